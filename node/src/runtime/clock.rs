@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use rustix::time::{ClockId, clock_gettime};
+
 use crate::protocol::time::{Moment, Time};
 
 /// A monotonic clock that starts at zero. Copies share the start.
@@ -99,6 +101,11 @@ impl Clock {
             None => std::future::pending().await,
         }
     }
+}
+
+/// The processor time that the calling thread has used.
+pub(crate) fn thread_cpu_time() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
 }
 
 fn milliseconds(time: Time) -> u64 {

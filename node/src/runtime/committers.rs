@@ -2,7 +2,7 @@
 
 use tokio::sync::mpsc::UnboundedSender;
 
-use super::committer::{Committer, Queued};
+use super::committer::Committer;
 use super::event::Event;
 use crate::protocol::replica::Output;
 use crate::store::StoreError;
@@ -17,10 +17,9 @@ impl Committers {
         Self(committers)
     }
 
-    /// Submits inputs to the committer of a shard: see [`Committer::submit`].
-    pub(crate) fn submit(&self, shard: usize, inputs: Vec<Queued>) -> Vec<Output> {
-        let committer = self.0.get(shard).filter(|_| !inputs.is_empty());
-        committer.map_or_else(Vec::new, |committer| committer.submit(inputs))
+    /// Returns the committer of a shard.
+    pub(crate) fn of(&self, shard: usize) -> &Committer {
+        &self.0[shard]
     }
 
     /// Returns the share of writes to refuse: see [`Committer::pressure`]. All of them use the same

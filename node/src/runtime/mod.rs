@@ -13,6 +13,8 @@
 //!     never waits for a disk             state writer:   cluster.state
 //! ```
 //!
+//! While it has time, the network thread commits small writes itself (`network_thread`).
+//!
 //! With several shards, each has these threads. The event loop of the first one also drives the
 //! exchange, gossip and HTTP.
 //!
@@ -31,6 +33,7 @@ mod event;
 mod event_loop;
 mod gossip_inbox;
 mod init;
+mod network_thread;
 mod node;
 mod node_message;
 mod open;

@@ -18,6 +18,7 @@ use tokio::sync::mpsc;
 use super::accept::Closing;
 use super::assemble::{Assembled, Started, assemble};
 use super::event::Event;
+use super::network_thread::NetworkThread;
 use super::open::Opened;
 use super::request_handler::RequestHandler;
 use super::start_error::StartError;
@@ -207,7 +208,8 @@ fn drive(runtime: &Runtime, node: Assembled) -> Result<(), StopError> {
         gossip,
         directory,
     } = node;
-    let (handler, state_writer) = runtime.block_on(async {
+    let thread = NetworkThread::of(&event_loop.handler);
+    let ended = thread.run(runtime, async move {
         let event_loop = event_loop.run(inbox, gossip, &closing).await;
         closing.send_replace(Closing::All);
         // Connections that do not take their last messages in time are cut off.
@@ -216,6 +218,7 @@ fn drive(runtime: &Runtime, node: Assembled) -> Result<(), StopError> {
         connector.close(CloseCode::SHUTDOWN, "the node stops").await;
         (event_loop.handler, event_loop.state_writer)
     });
+    let (handler, state_writer) = ended.ok_or(StopError::Failed)?;
     let RequestHandler {
         committers,
         readers,

@@ -16,6 +16,7 @@ use super::accept::{Closing, accept_all};
 use super::event::{Caller, Event, Update};
 use super::event_loop::MAX_EVENTS;
 use super::gossip_inbox::GossipSender;
+use super::network_thread::NetworkThread;
 use super::node::LAST_MESSAGES;
 use super::node_message::NodeRequest;
 use super::request_handler::RequestHandler;
@@ -70,7 +71,7 @@ impl ShardParts {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let thread = thread::Builder::new().name("network".to_owned());
         let thread = thread.spawn(move || {
-            runtime.block_on(self.run(current_ring));
+            NetworkThread::of(&self.handler).run(&runtime, self.run(current_ring));
             drop(ended);
         })?;
         Ok(ShardThread {

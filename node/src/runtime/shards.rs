@@ -11,6 +11,7 @@ use super::committer::{Committer, CommitterParts, DiskParts, Probe};
 use super::committers::{Committers, Outlets};
 use super::event::Event;
 use super::gossip_inbox::GossipSender;
+use super::network_thread::InlineCommits;
 use super::open::Opened;
 use super::peers::{Dialler, Peers};
 use super::readers::{READERS, ReaderParts, Readers};
@@ -47,6 +48,7 @@ pub(super) struct Common {
     views: Arc<Views>,
     traffic: Arc<Traffic>,
     committers: Arc<Committers>,
+    outlets: Outlets,
 }
 
 /// How the network threads beside the first one get connections.
@@ -104,6 +106,7 @@ impl Common {
             views,
             traffic: Arc::default(),
             committers: Arc::new(Committers::new(committers)),
+            outlets: outlets.clone(),
         })
     }
 
@@ -144,6 +147,7 @@ impl Common {
             store: self.store.clone(),
             views: Arc::clone(&self.views),
             committers: Arc::clone(&self.committers),
+            inline: Arc::new(InlineCommits::new(shard.index(), self.outlets.clone())),
             readers: Readers::start(&parts, shard.part_of(READERS), finish)
                 .map_err(StartError::system)?,
             coordinator: Coordinator::new(node, coordinator_config(&self.config, shard)),

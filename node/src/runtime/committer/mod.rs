@@ -1,5 +1,5 @@
-//! The committer: the thread that owns the [`Replica`] and writes the store, by group commit. Each
-//! shard has one.
+//! The committer: it owns the [`Replica`] and writes the store, by group commit. Each shard has
+//! one.
 //!
 //! ```text
 //!   node loop ──Vec<Queued>──> everything waiting, up to a cap
@@ -13,14 +13,18 @@
 //! Inputs gather while a batch is being written, so batches grow with the load. No output leaves
 //! before its batch is as durable as its request asked. About once a second, a thread of its own
 //! syncs what did not have to be synced.
+//!
+//! The committer has a thread. While that sleeps, the network thread may commit small writes in its
+//! place: see [`network_thread`](super::network_thread).
 
 mod worker;
 
-use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, AtomicUsize, Ordering};
 use std::sync::mpsc::{self, Sender};
+use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
+use std::time::Duration;
+use std::{fmt, io};
 
 use super::clock::Clock;
 use super::store::Store;
@@ -72,12 +76,13 @@ pub(crate) struct CommitterParts {
     pub(crate) statistics: SharedStatistics,
 }
 
-/// The handle of the committer thread.
-#[derive(Debug)]
+/// The handle of a committer.
 pub(crate) struct Committer {
     sender: Sender<Vec<Queued>>,
     shared: Arc<Shared>,
-    thread: JoinHandle<Result<(), StoreError>>,
+    /// The thread that holds the lock commits.
+    worker: Arc<Mutex<Worker>>,
+    thread: JoinHandle<()>,
 }
 
 /// State that the thread shares with its [`Committer`].
@@ -102,21 +107,47 @@ impl Committer {
         let shared = Arc::new(Shared::default());
         let syncer = Syncer::start(parts.store.clone())?;
         let helpers = (syncer, Preloader::start(parts.store.clone())?);
-        let worker = Worker::new(parts, inputs, Arc::clone(&shared), helpers, outputs);
+        let worker = Worker::new(parts, inputs, Arc::clone(&shared), helpers);
+        let worker = Arc::new(Mutex::new(worker));
+        let locked = Arc::clone(&worker);
         let thread = thread::Builder::new().name("committer".to_owned());
-        let thread = thread.spawn(move || worker.run())?;
+        let thread = thread.spawn(move || run(&locked, outputs))?;
         Ok(Self {
             sender,
             shared,
+            worker,
             thread,
         })
     }
 
-    /// Submits inputs. Beyond [`MOST_WAITING`] waiting inputs, reads, writes and requests are
+    /// Queues inputs as [`Committer::enqueue`] does, and has the committer thread handle them.
+    pub(crate) fn submit(&self, queued: Vec<Queued>) -> Vec<Output> {
+        let refused = self.enqueue(queued);
+        self.thread.thread().unpark();
+        refused
+    }
+
+    /// Commits the queued inputs on the calling thread, if they are small writes and the committer
+    /// thread sleeps. Otherwise that thread handles them. `send` is called before the next batch
+    /// begins, so that outputs stay in order.
+    pub(crate) fn commit_inline(&self, send: impl FnOnce(Vec<Output>)) {
+        let is_done = self.worker.try_lock().is_ok_and(|mut worker| {
+            let outputs = worker.commit_inline();
+            if !outputs.is_empty() {
+                send(outputs);
+            }
+            !worker.needs_thread()
+        });
+        if !is_done {
+            self.thread.thread().unpark();
+        }
+    }
+
+    /// Queues inputs. Beyond [`MOST_WAITING`] waiting inputs, reads, writes and requests are
     /// refused as overload, and the refusals are returned. Repairs and reports of unreadable rows
     /// are dropped. All other inputs are always accepted: the calls of this node that are under way
     /// bound them.
-    pub(crate) fn submit(&self, mut queued: Vec<Queued>) -> Vec<Output> {
+    pub(crate) fn enqueue(&self, mut queued: Vec<Queued>) -> Vec<Output> {
         let mut refused = Vec::new();
         if self.shared.waiting.load(Ordering::Relaxed) > MOST_WAITING {
             queued.retain(|queued| match queued.input.refused() {
@@ -153,13 +184,44 @@ impl Committer {
     /// When the last sync failed: the shutdown was not clean.
     pub(crate) fn stop(self) -> Result<(), StoreError> {
         drop(self.sender);
-        match self.thread.join() {
-            Ok(result) => result,
-            Err(_) => Err(StoreError::Io {
+        self.thread.thread().unpark();
+        let worker = self
+            .thread
+            .join()
+            .ok()
+            .and_then(|()| Arc::into_inner(self.worker));
+        match worker.and_then(|worker| worker.into_inner().ok()) {
+            Some(worker) => worker.finish(),
+            None => Err(StoreError::Io {
                 action: "finish writing to",
                 path: "the store".into(),
                 detail: "the committer thread had failed".to_owned(),
             }),
+        }
+    }
+}
+
+impl fmt::Debug for Committer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Committer").finish_non_exhaustive()
+    }
+}
+
+/// The committer thread. It runs until the node stops, or until an inline commit has panicked.
+fn run(worker: &Mutex<Worker>, mut send: impl FnMut(Vec<Output>)) {
+    // Statistics from before the first topology would show the node as not ready for a while.
+    thread::park_timeout(FIRST_SLEEP);
+    while let Ok(mut worker) = worker.lock()
+        && let Some(outputs) = worker.turn()
+    {
+        if !outputs.is_empty() {
+            send(outputs);
+        }
+        worker.publish_statistics();
+        let sleep = worker.begin_sleep();
+        drop(worker);
+        if !sleep.is_zero() {
+            thread::park_timeout(sleep);
         }
     }
 }
@@ -191,5 +253,7 @@ fn past_keys(shard: Shard) -> [Vec<u8>; 2] {
     [&b"hlc"[..], b"surely"].map(|key| key.iter().copied().chain(number).collect())
 }
 
+/// How long a new committer waits for its first input before it checks the disk.
+const FIRST_SLEEP: Duration = Duration::from_secs(1);
 /// The most waiting inputs: about half a second of work, at 20 microseconds each.
 const MOST_WAITING: usize = 32_768;

@@ -22,6 +22,7 @@ use super::clock::Clock;
 use super::committer::Queued;
 use super::committers::Committers;
 use super::event::{Caller, Event};
+use super::network_thread::InlineCommits;
 use super::node_message::NodeRequest;
 use super::peers::Peers;
 use super::readers::Readers;
@@ -47,6 +48,7 @@ pub(crate) struct RequestHandler {
     pub(crate) store: Store,
     pub(crate) views: Arc<Views>,
     pub(crate) committers: Arc<Committers>,
+    pub(crate) inline: Arc<InlineCommits>,
     pub(crate) readers: Readers,
     pub(crate) coordinator: Coordinator,
     pub(crate) api: ClientApi,
@@ -168,7 +170,15 @@ impl RequestHandler {
             let mut is_idle = true;
             for shard in 0..self.state.inputs.len() {
                 let inputs = std::mem::take(&mut self.state.inputs[shard]);
-                let refused = self.committers.submit(shard, inputs);
+                if inputs.is_empty() {
+                    continue;
+                }
+                let committer = self.committers.of(shard);
+                let refused = if self.inline.request(shard) {
+                    committer.enqueue(inputs)
+                } else {
+                    committer.submit(inputs)
+                };
                 is_idle &= refused.is_empty();
                 self.handle_outputs(shard, refused);
             }

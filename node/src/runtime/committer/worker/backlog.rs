@@ -7,7 +7,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::Worker;
-use crate::protocol::replica::Output;
 use crate::protocol::time::Time;
 use crate::store::Backlog;
 
@@ -33,7 +32,7 @@ impl Watch {
     }
 }
 
-impl<F: FnMut(Vec<Output>)> Worker<F> {
+impl Worker {
     /// Checks the engine, if it is time.
     pub(super) fn check_backlog(&mut self) {
         let now = self.parts.clock.time();

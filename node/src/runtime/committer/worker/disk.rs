@@ -19,7 +19,8 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 
-use super::{CHECK_EVERY, Worker, refusal_of};
+use super::failure::refusal_of;
+use super::{CHECK_EVERY, Worker};
 use crate::protocol::disk_space::{Room, RoomGauge};
 use crate::protocol::messages::{PeerReply, Refusal};
 use crate::protocol::replica::{Input, Output, WriteError};
@@ -132,7 +133,7 @@ impl Disk {
     }
 }
 
-impl<F: FnMut(Vec<Output>)> Worker<F> {
+impl Worker {
     /// Checks the disk once a second. Returns the answers to requests that cannot be carried out
     /// any more.
     pub(super) fn check_disk(&mut self) -> Vec<Output> {

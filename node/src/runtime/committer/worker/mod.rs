@@ -1,7 +1,8 @@
-//! The committer thread: gathers inputs, commits them, and sends the outputs.
+//! The work of the committer: it gathers inputs, commits them, and returns the outputs.
 
 mod backlog;
 mod disk;
+mod failure;
 mod preloader;
 mod queue;
 mod statistics;
@@ -9,17 +10,17 @@ mod syncer;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, TryRecvError};
+use std::sync::mpsc::{Receiver, TryRecvError};
 use std::time::Duration;
 
 use super::{CommitterParts, Queued, Shared, past_keys};
-use crate::protocol::messages::Refusal;
 use crate::protocol::replica::{Commit, Input, Output, Past};
-use crate::protocol::storage::{SourceError, Table};
+use crate::protocol::storage::Table;
 use crate::protocol::time::Time;
-use crate::store::{Engine, FailedSyncNote, StoreError};
+use crate::store::{Engine, StoreError};
 use backlog::Watch;
 use disk::Disk;
+use failure::BatchError;
 use queue::Queue;
 use starling::wire::Durability;
 
@@ -27,10 +28,9 @@ pub(in crate::runtime) use disk::{DiskParts, Probe};
 pub(super) use preloader::Preloader;
 pub(super) use syncer::Syncer;
 
-/// The state of the thread.
-pub(super) struct Worker<F> {
+/// The state of a committer.
+pub(super) struct Worker {
     parts: CommitterParts,
-    outputs: F,
     inputs: Receiver<Vec<Queued>>,
     shared: Arc<Shared>,
     syncer: Syncer,
@@ -46,25 +46,25 @@ pub(super) struct Worker<F> {
     /// A failed batch has left vnodes that cannot be recovered.
     damaged: bool,
     published: Option<Time>,
-    /// When the replica needs the next tick. Every batch can change it.
-    next_tick: Option<Time>,
+    /// When the committer thread wakes by itself.
+    wakes_at: Time,
+    /// Why an inline commit has failed. Nothing is committed until the vnodes have restarted.
+    unrecovered: Option<BatchError>,
     /// `None` if the store is in memory.
     disk: Option<Disk>,
 }
 
-impl<F: FnMut(Vec<Output>)> Worker<F> {
+impl Worker {
     pub(super) fn new(
         mut parts: CommitterParts,
         inputs: Receiver<Vec<Queued>>,
         shared: Arc<Shared>,
         (syncer, preloader): (Syncer, Preloader),
-        outputs: F,
     ) -> Self {
         let disk = parts.disk.take();
         Self {
             disk: disk.map(Disk::new),
             parts,
-            outputs,
             inputs,
             shared,
             syncer,
@@ -76,96 +76,112 @@ impl<F: FnMut(Vec<Output>)> Worker<F> {
             failure: None,
             damaged: false,
             published: None,
-            next_tick: None,
+            wakes_at: Time::default(),
+            unrecovered: None,
         }
     }
 
-    /// Runs until every sender of inputs is gone, then syncs the store.
-    pub(super) fn run(mut self) -> Result<(), StoreError> {
-        self.check_disk();
-        while self.gather() {
-            let mut outputs = self.check_disk();
-            self.check_backlog();
-            outputs.extend(self.check_sync());
-            outputs.extend(self.commit());
-            if !outputs.is_empty() {
-                (self.outputs)(outputs);
-            }
-            self.publish_statistics();
+    /// Does the work of the committer thread once: what is due, and one batch. Returns the outputs,
+    /// or `None` when the node stops and no input is left.
+    pub(super) fn turn(&mut self) -> Option<Vec<Output>> {
+        if let Some(error) = self.unrecovered.take() {
+            return Some(self.recover(error));
         }
+        if !self.gather() && self.queue.is_empty() {
+            return None;
+        }
+        let mut outputs = self.check_disk();
+        self.check_backlog();
+        outputs.extend(self.check_sync());
+        let now = self.parts.clock.time();
+        let next_tick = self.parts.replica.poll_timeout();
+        let tick = next_tick.filter(|time| *time <= now).map(|_| Input::Tick);
+        let committed = self.commit(tick);
+        outputs.extend(committed.unwrap_or_else(|error| self.recover(error)));
+        Some(outputs)
+    }
+
+    /// Commits the waiting inputs for the network thread, unless they may take long. Timeouts and
+    /// errors are left to the committer thread.
+    pub(super) fn commit_inline(&mut self) -> Vec<Output> {
+        self.gather();
+        // Once the committer thread is due, it takes the inputs. So it never starves for the lock.
+        let is_thread_due = self.wakes_at <= self.parts.clock.time();
+        if is_thread_due || self.unrecovered.is_some() || !self.queue.is_quick() {
+            return Vec::new();
+        }
+        self.check_backlog();
+        self.commit(None).unwrap_or_else(|error| {
+            self.unrecovered = Some(error);
+            Vec::new()
+        })
+    }
+
+    /// Returns how long the committer thread may sleep.
+    pub(super) fn begin_sleep(&mut self) -> Duration {
+        // A wait for the syncer may have used up the wake-up that came with new inputs.
+        if !self.gather() {
+            return Duration::ZERO;
+        }
+        self.wakes_at = self.next_turn();
+        self.parts.clock.until(self.wakes_at)
+    }
+
+    /// Is the committer thread needed before it wakes by itself?
+    pub(super) fn needs_thread(&self) -> bool {
+        self.next_turn() < self.wakes_at
+    }
+
+    fn next_turn(&self) -> Time {
+        let now = self.parts.clock.time();
+        if self.unrecovered.is_some() || !self.queue.is_empty() {
+            return now;
+        }
+        let timeouts = [
+            self.parts.replica.poll_timeout(),
+            self.disk.as_ref().and_then(Disk::next_check),
+            self.watch.next_check(),
+            self.syncer.next_look(now),
+        ];
+        let timeouts = timeouts.into_iter().flatten();
+        timeouts.fold(now.after(LONGEST_SLEEP), Time::min)
+    }
+
+    /// Ends the other threads and syncs the store.
+    pub(super) fn finish(mut self) -> Result<(), StoreError> {
         let synced = self.syncer.wait().unwrap_or(Ok(()));
         self.syncer.stop();
         self.preloader.stop();
         synced.and_then(|()| self.parts.store.borrow().barrier(Durability::Synced))
     }
 
-    /// Waits for inputs, or until a timeout is due, and takes all that wait. Returns false when the
-    /// node stops.
+    /// Queues all submitted inputs. Returns false when the node stops.
     fn gather(&mut self) -> bool {
-        self.next_tick = self.parts.replica.poll_timeout();
-        if self.queue.is_empty() {
-            let check = self.disk.as_ref().and_then(Disk::next_check);
-            let watch = self.watch.next_check();
-            let sync = self.syncer.next_look(self.parts.clock.time());
-            let timeouts = [self.next_tick, check, watch, sync];
-            let wait = match timeouts.into_iter().flatten().min() {
-                Some(time) => self.parts.clock.until(time),
-                None => LONGEST_SLEEP,
-            };
-            match self.inputs.recv_timeout(wait) {
-                Ok(queued) => self.queue.extend(queued),
-                Err(RecvTimeoutError::Timeout) => {}
-                Err(RecvTimeoutError::Disconnected) => return false,
-            }
-        }
         loop {
             match self.inputs.try_recv() {
                 Ok(queued) => self.queue.extend(queued),
-                Err(TryRecvError::Empty | TryRecvError::Disconnected) => return true,
+                Err(error) => return error == TryRecvError::Empty,
             }
         }
     }
 
-    /// Takes the inputs of the next batch, and adds a tick if one is due.
-    fn take(&mut self) -> Vec<Input> {
-        let mut inputs = self.queue.take();
-        self.shared
-            .waiting
-            .fetch_sub(inputs.len(), Ordering::Relaxed);
-        let now = self.parts.clock.time();
-        if self.next_tick.is_some_and(|time| time <= now) {
-            inputs.push(Input::Tick);
-        }
-        inputs
-    }
-
     /// Takes, handles and writes one batch. Returns its outputs.
-    fn commit(&mut self) -> Vec<Output> {
+    fn commit(&mut self, tick: Option<Input>) -> Result<Vec<Output>, BatchError> {
         let store = self.parts.store.clone();
         // Until the batch is written, no other shard can reopen the store.
         let engine = store.borrow();
         if engine.opening() != Some(self.opening) {
-            drop(engine);
-            return self.resume();
+            return Err(BatchError::Reopened);
         }
-        let mut inputs = self.take();
+        let mut inputs = self.queue.take();
+        let waiting = &self.shared.waiting;
+        waiting.fetch_sub(inputs.len(), Ordering::Relaxed);
+        inputs.extend(tick);
         self.hold_topology(&mut inputs);
         if inputs.is_empty() {
-            return Vec::new();
+            return Ok(Vec::new());
         }
-        let reshapes = inputs
-            .iter()
-            .any(|input| matches!(input, Input::Topology { .. }));
-        let committed = self.commit_to(&*engine, inputs);
-        drop(engine);
-        match committed {
-            Ok(outputs) => outputs,
-            Err(BatchError::Read(error)) => {
-                let corrupt = matches!(error, SourceError::Corrupt { .. });
-                self.fail(&Failure::new(&error, corrupt, reshapes), Refusal::Storage)
-            }
-            Err(BatchError::Write(error)) => self.handle_failed_write(&error, reshapes),
-        }
+        self.commit_to(&*engine, inputs)
     }
 
     /// Handles and writes one batch.
@@ -174,6 +190,8 @@ impl<F: FnMut(Vec<Output>)> Worker<F> {
         engine: &dyn Engine,
         inputs: Vec<Input>,
     ) -> Result<Vec<Output>, BatchError> {
+        let is_topology = |input: &Input| matches!(input, Input::Topology { .. });
+        let reshapes = inputs.iter().any(is_topology);
         let count = inputs.len();
         self.count_known(&inputs);
         let now = self.parts.clock.own();
@@ -186,14 +204,15 @@ impl<F: FnMut(Vec<Output>)> Worker<F> {
             let ahead_ms = self.parts.replica.wall_ahead_ms();
             self.parts.clock.correct(now, ahead_ms);
         }
-        let mut commit = handled.map_err(BatchError::Read)?;
+        let mut commit = handled.map_err(|error| BatchError::Read { error, reshapes })?;
         let stall = self.disk.as_ref().and_then(Disk::stall);
         if let Some(stall) = stall {
             // Every write was refused, so nobody is promised anything.
             commit.barrier = Durability::Memory;
             stall.explain(&mut commit.outputs);
         }
-        self.write(engine, &mut commit).map_err(BatchError::Write)?;
+        self.write(engine, &mut commit)
+            .map_err(|error| BatchError::Write { error, reshapes })?;
         self.succeed(count, &commit);
         if commit.sync && stall.is_some() {
             self.parts.replica.handle_sync(false);
@@ -223,34 +242,6 @@ impl<F: FnMut(Vec<Output>)> Worker<F> {
     fn finish_sync(&mut self, result: &Result<(), StoreError>) {
         let is_same = self.parts.store.borrow().opening() == Some(self.opening);
         self.parts.replica.handle_sync(result.is_ok() && is_same);
-    }
-
-    /// Handles an error of the store. `reshapes` says whether the batch at hand would have created
-    /// vnodes. Returns the answers to this batch.
-    fn handle_failed_write(&mut self, error: &StoreError, reshapes: bool) -> Vec<Output> {
-        if error.must_abort() {
-            self.abort(error);
-        }
-        if self.disk.is_some() {
-            return self.stall(error);
-        }
-        let failure = Failure::new(error, error.is_corruption(), reshapes);
-        self.fail(&failure, refusal_of(error))
-    }
-
-    /// Ends the process after a failed sync: nothing that it remembers can be trusted to be on the
-    /// disk.
-    fn abort(&self, error: &StoreError) -> ! {
-        tracing::error!(%error, "the node stops at once");
-        let note = self.disk.as_ref().and_then(Disk::failed_sync);
-        if let Some(Err(error)) = note.map(FailedSyncNote::write) {
-            tracing::error!(
-                %error,
-                "the failed sync could not be noted: before the next start, mount the file system \
-                 again, so that this node compares its data with the other owners"
-            );
-        }
-        std::process::abort()
     }
 
     fn log_read_error(&mut self) {
@@ -297,30 +288,6 @@ impl<F: FnMut(Vec<Output>)> Worker<F> {
         engine.barrier(commit.barrier)
     }
 
-    /// Handles a failed batch. Returns its answers. The vnodes restart from the store, which is
-    /// synced first, because a vnode considers everything that it finds there durable.
-    fn fail(&mut self, failure: &Failure, refusal: Refusal) -> Vec<Output> {
-        tracing::error!(error = %failure.reason, "a batch failed; the vnodes restart");
-        self.parts.metrics.failed_commits.inc();
-        if failure.corrupt {
-            self.parts.metrics.corruptions.inc();
-        }
-        let synced = self.parts.store.borrow().barrier(Durability::Synced);
-        if let Err(error) = synced {
-            if error.must_abort() {
-                self.abort(&error);
-            }
-            if self.disk.is_some() {
-                return self.stall(&error);
-            }
-            tracing::error!(%error, "the store could not be synced after a failure");
-        }
-        let outputs = self.restart_vnodes(refusal);
-        self.damaged |= failure.reshapes;
-        self.failure = Some(failure.reason.clone());
-        outputs
-    }
-
     /// Updates the views of vnodes that are catching up. They can finish without a write.
     fn refresh_views(&mut self) {
         if self.catching_up {
@@ -331,39 +298,6 @@ impl<F: FnMut(Vec<Output>)> Worker<F> {
     }
 }
 
-/// Why a batch was not written.
-enum BatchError {
-    Read(SourceError),
-    Write(StoreError),
-}
-
-/// A failed batch, for the log and the status.
-struct Failure {
-    reason: String,
-    /// Stored data is damaged.
-    corrupt: bool,
-    /// The batch would have created vnodes.
-    reshapes: bool,
-}
-
-impl Failure {
-    fn new(error: &impl ToString, corrupt: bool, reshapes: bool) -> Self {
-        Self {
-            reason: error.to_string(),
-            corrupt,
-            reshapes,
-        }
-    }
-}
-
-fn refusal_of(error: &StoreError) -> Refusal {
-    if error.is_disk_full() {
-        Refusal::DiskFull
-    } else {
-        Refusal::Storage
-    }
-}
-
-const LONGEST_SLEEP: Duration = Duration::from_secs(3600);
+const LONGEST_SLEEP: Duration = Duration::from_secs(1);
 /// The time between two checks of the free disk space.
 const CHECK_EVERY: Duration = Duration::from_secs(1);

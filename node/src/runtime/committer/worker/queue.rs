@@ -13,6 +13,7 @@ use std::collections::VecDeque;
 use crate::protocol::messages::PeerRequest;
 use crate::protocol::replica::Input;
 use crate::runtime::committer::Queued;
+use starling::wire::Durability;
 
 /// Waiting inputs, small and large ones in the order of their arrival.
 #[derive(Debug, Default)]
@@ -26,9 +27,14 @@ impl Queue {
         self.small.is_empty() && self.large.is_empty()
     }
 
+    /// Do only small writes wait, none of which needs a sync?
+    pub(super) fn is_quick(&self) -> bool {
+        self.large.is_empty() && self.small.iter().all(is_quick)
+    }
+
     /// Takes the inputs of the next batch.
     pub(super) fn take(&mut self) -> Vec<Input> {
-        let mut batch = Vec::new();
+        let mut batch = Vec::with_capacity(self.small.len().min(MOST_INPUTS));
         fill(&mut batch, &mut self.small, MOST_INPUTS);
         let large = if batch.is_empty() {
             MOST_INPUTS
@@ -65,6 +71,18 @@ impl Extend<Queued> for Queue {
             }
         }
     }
+}
+
+fn is_quick(Queued { input, bytes }: &Queued) -> bool {
+    let durability = match input {
+        Input::Write { durability, .. } => *durability,
+        Input::Request {
+            request: PeerRequest::Replicate(replicate),
+            ..
+        } => replicate.durability,
+        _ => return false,
+    };
+    durability < Durability::Synced && *bytes <= FEW_BYTES
 }
 
 /// Whether an input can take long. Only requests of replicas can: the limits of operations keep

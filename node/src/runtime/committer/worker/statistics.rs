@@ -5,10 +5,10 @@ use std::time::Duration;
 use super::Worker;
 use crate::admin::Statistics;
 use crate::protocol::messages::PeerReply;
-use crate::protocol::replica::{Commit, Input, Output};
+use crate::protocol::replica::{Commit, Input};
 use crate::protocol::storage::Table;
 
-impl<F: FnMut(Vec<Output>)> Worker<F> {
+impl Worker {
     /// Counts pulled events that were already here. The count should stay near zero, or pulls are
     /// wasted.
     pub(super) fn count_known(&self, inputs: &[Input]) {
@@ -38,7 +38,7 @@ impl<F: FnMut(Vec<Output>)> Worker<F> {
     }
 
     /// Publishes statistics about once a second, and more often while some vnode is catching up.
-    pub(super) fn publish_statistics(&mut self) {
+    pub(in crate::runtime::committer) fn publish_statistics(&mut self) {
         let now = self.parts.clock.time();
         let shard = self.parts.replica.shard().index();
         let shown = self.parts.statistics.of_shard(shard);
