@@ -80,7 +80,10 @@ impl Encoder {
 
     /// Appends a varint.
     pub fn varint(&mut self, value: u64) {
-        self.varint_wide(u128::from(value));
+        match u8::try_from(value) {
+            Ok(byte @ ..0x80) => self.u8(byte),
+            _ => self.varint_wide(u128::from(value)),
+        }
     }
 
     /// Appends a varint of up to 128 bits.
@@ -169,6 +172,10 @@ impl<'a> Decoder<'a> {
     /// # Errors
     /// When the input ends, the value has more than 64 bits, or the form is not the shortest.
     pub fn varint(&mut self, field: &'static str) -> Result<u64, DecodeError> {
+        if let [byte @ ..0x80, rest @ ..] = self.rest {
+            self.rest = rest;
+            return Ok(u64::from(*byte));
+        }
         let wide = self.varint_wide(field)?;
         u64::try_from(wide).map_err(|_too_wide| DecodeError::Invalid { field })
     }

@@ -9,15 +9,22 @@
 //!   in the set # # # # . # # . #      ranges (1,4) (6,7) (9,9)      base 4
 //! ```
 
-use std::collections::BTreeMap;
+use smallvec::SmallVec;
 
 use crate::actor::Actor;
 use crate::codec::{DecodeError, Decoder, Encoder};
 use crate::dot::Dot;
 
 /// Sorted ranges of counters from 1, both ends included. They are disjoint and not adjacent.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Ranges(Vec<(u64, u64)>);
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Ranges(SmallVec<[(u64, u64); 1]>);
+
+impl Clone for Ranges {
+    /// Copies all ranges at once, which the derived method does not.
+    fn clone(&self) -> Self {
+        Self(SmallVec::from_slice(&self.0))
+    }
+}
 
 impl Ranges {
     fn contains(&self, counter: u64) -> bool {
@@ -36,6 +43,15 @@ impl Ranges {
     }
 
     fn insert(&mut self, first: u64, last: u64) {
+        // Most events arrive in order.
+        match self.0.last_mut() {
+            Some((begin, _)) if first < *begin => self.insert_between(first, last),
+            Some((_, end)) if first <= end.saturating_add(1) => *end = last.max(*end),
+            Some(_) | None => self.0.push((first, last)),
+        }
+    }
+
+    fn insert_between(&mut self, first: u64, last: u64) {
         // All ranges that overlap or touch the new one are merged with it.
         let from = self
             .0
@@ -50,7 +66,12 @@ impl Ranges {
                     (begin.min(other_begin), end.max(other_end))
                 },
             );
-        self.0.splice(from..to.max(from), [merged]);
+        if from < to {
+            self.0[from] = merged;
+            self.0.drain(from + 1..to);
+        } else {
+            self.0.insert(from, merged);
+        }
     }
 
     fn join(&mut self, other: &Self) {
@@ -70,12 +91,12 @@ impl Ranges {
                 _ => joined.push((first, last)),
             }
         }
-        self.0 = joined;
+        self.0 = joined.into();
     }
 
     /// Returns the counters that are in `self` and not in `other`.
     fn difference(&self, other: &Self) -> Self {
-        let mut left = Vec::new();
+        let mut left = SmallVec::new();
         let mut others = other.0.iter().copied().peekable();
         for &(first, last) in &self.0 {
             while others.next_if(|&(_, end)| end < first).is_some() {}
@@ -116,7 +137,7 @@ impl Ranges {
             field: "range of counters",
         };
         let count = decoder.count("ranges of counters")?;
-        let mut ranges = Vec::with_capacity(count);
+        let mut ranges = SmallVec::with_capacity(count);
         let mut before = 0_u64;
         for index in 0..count {
             let gap = decoder.varint("gap before a range")?;
@@ -140,7 +161,8 @@ impl Ranges {
 /// A set of dots.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DotSet {
-    actors: BTreeMap<Actor, Ranges>,
+    /// Sorted by actor. Most sets have one actor with one range, and need no allocation.
+    actors: SmallVec<[(Actor, Ranges); 1]>,
 }
 
 impl DotSet {
@@ -153,20 +175,23 @@ impl DotSet {
     pub fn insert_range(&mut self, actor: Actor, first: u64, last: u64) {
         let first = first.max(1);
         if first <= last {
-            self.actors.entry(actor).or_default().insert(first, last);
+            self.ranges_mut(actor).insert(first, last);
         }
     }
 
     /// Adds every dot of `other`.
     pub fn join(&mut self, other: &Self) {
-        for (&actor, ranges) in &other.actors {
-            self.actors.entry(actor).or_default().join(ranges);
+        for (actor, ranges) in &other.actors {
+            match self.place_of(*actor) {
+                Ok(place) => self.actors[place].1.join(ranges),
+                Err(place) => self.actors.insert(place, (*actor, ranges.clone())),
+            }
         }
     }
 
     /// Removes the dots at or below the base that `floor` has for their actor.
     pub fn remove_bases(&mut self, floor: &Self) {
-        self.actors.retain(|actor, ranges| {
+        self.actors.retain(|(actor, ranges)| {
             let base = floor.base(*actor);
             if base > 0 {
                 ranges.0.retain_mut(|(first, last)| {
@@ -181,22 +206,20 @@ impl DotSet {
     /// Returns whether `dot` is in the set.
     #[must_use]
     pub fn contains(&self, dot: Dot) -> bool {
-        self.actors
-            .get(&dot.actor)
+        self.ranges_of(dot.actor)
             .is_some_and(|ranges| ranges.contains(dot.counter))
     }
 
     /// Returns the greatest counter up to which all events of `actor` are in the set, or 0.
     #[must_use]
     pub fn base(&self, actor: Actor) -> u64 {
-        self.actors.get(&actor).map_or(0, Ranges::base)
+        self.ranges_of(actor).map_or(0, Ranges::base)
     }
 
     /// Returns the greatest counter of `actor` in the set, or 0.
     #[must_use]
     pub fn last(&self, actor: Actor) -> u64 {
-        self.actors
-            .get(&actor)
+        self.ranges_of(actor)
             .and_then(|ranges| ranges.0.last())
             .map_or(0, |&(_, last)| last)
     }
@@ -204,9 +227,9 @@ impl DotSet {
     /// Returns only the contiguous histories: the set's version vector.
     #[must_use]
     pub fn bases(&self) -> Self {
-        let bases = self.actors.iter().filter_map(|(&actor, ranges)| {
+        let bases = self.actors.iter().filter_map(|&(actor, ref ranges)| {
             let base = ranges.base();
-            (base > 0).then(|| (actor, Ranges(vec![(1, base)])))
+            (base > 0).then(|| (actor, Ranges([(1, base)].into())))
         });
         Self {
             actors: bases.collect(),
@@ -217,8 +240,8 @@ impl DotSet {
     #[must_use]
     pub fn difference(&self, other: &Self) -> Self {
         let none = Ranges::default();
-        let left = self.actors.iter().filter_map(|(&actor, ranges)| {
-            let left = ranges.difference(other.actors.get(&actor).unwrap_or(&none));
+        let left = self.actors.iter().filter_map(|&(actor, ref ranges)| {
+            let left = ranges.difference(other.ranges_of(actor).unwrap_or(&none));
             (!left.0.is_empty()).then_some((actor, left))
         });
         Self {
@@ -267,7 +290,7 @@ impl DotSet {
 
     /// Returns the actors that have dots in the set, in order.
     pub fn actors(&self) -> impl Iterator<Item = Actor> + '_ {
-        self.actors.keys().copied()
+        self.actors.iter().map(|(actor, _)| *actor)
     }
 
     /// Returns all dots in order. Ranges can be long, so use it only for sets that are known to be
@@ -281,7 +304,7 @@ impl DotSet {
 
     /// Returns all ranges as (actor, first, last), in order.
     pub fn ranges(&self) -> impl Iterator<Item = (Actor, u64, u64)> + '_ {
-        self.actors.iter().flat_map(|(&actor, ranges)| {
+        self.actors.iter().flat_map(|&(actor, ref ranges)| {
             ranges
                 .0
                 .iter()
@@ -304,20 +327,38 @@ impl DotSet {
     /// When the bytes are not the canonical encoding of a set.
     pub fn decode(decoder: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         let count = decoder.count("actors of a set of dots")?;
-        let mut actors = BTreeMap::new();
+        let mut actors = SmallVec::new();
         for _ in 0..count {
             let actor = Actor::decode(decoder)?;
             if actors
-                .last_key_value()
-                .is_some_and(|(&last, _)| last >= actor)
+                .last()
+                .is_some_and(|(last, _): &(Actor, _)| *last >= actor)
             {
                 return Err(DecodeError::Invalid {
                     field: "order of actors",
                 });
             }
-            actors.insert(actor, Ranges::decode(decoder)?);
+            actors.push((actor, Ranges::decode(decoder)?));
         }
         Ok(Self { actors })
+    }
+
+    fn place_of(&self, actor: Actor) -> Result<usize, usize> {
+        self.actors
+            .binary_search_by_key(&actor, |(known, _)| *known)
+    }
+
+    fn ranges_of(&self, actor: Actor) -> Option<&Ranges> {
+        self.place_of(actor).ok().map(|place| &self.actors[place].1)
+    }
+
+    /// Returns the ranges of an actor. The caller must not leave them empty.
+    fn ranges_mut(&mut self, actor: Actor) -> &mut Ranges {
+        let place = self.place_of(actor).unwrap_or_else(|place| {
+            self.actors.insert(place, (actor, Ranges::default()));
+            place
+        });
+        &mut self.actors[place].1
     }
 }
 

@@ -238,7 +238,7 @@ impl Row {
             .values()
             .map(|version| version.body.len() + 64)
             .sum();
-        let mut encoder = Encoder::with_capacity(bodies + 16);
+        let mut encoder = Encoder::with_capacity(bodies + SPARE_BYTES);
         encoder.u8(FORMAT);
         encoder.varint(self.versions.len() as u64);
         for (dot, version) in &self.versions {
@@ -319,6 +319,8 @@ fn decode_version(decoder: &mut Decoder<'_>) -> Result<(Dot, Version), DecodeErr
     Ok((dot, version))
 }
 
+/// Room for a context and a checksum, so that the buffer of a row rarely has to grow.
+const SPARE_BYTES: usize = 96;
 const FORMAT: u8 = 1;
 const HAS_OPERATION: u8 = 1;
 const EXPIRES: u8 = 2;

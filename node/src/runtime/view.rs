@@ -11,9 +11,11 @@
 //! sends the read to the committer. A clock newer than the row would turn a new write into a
 //! delete. An older one would make a deleted sibling reappear.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering, fence};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
+
+use rustc_hash::FxHashMap;
 
 use crate::protocol::messages::{ReadRows, Refusal, RowsRead};
 use crate::protocol::replica::Replica;
@@ -26,7 +28,7 @@ use ring::VnodeId;
 /// The views of all vnodes of a node. The committer updates them.
 #[derive(Debug, Default)]
 pub(crate) struct Views {
-    vnodes: RwLock<BTreeMap<VnodeId, Arc<VnodeView>>>,
+    vnodes: RwLock<FxHashMap<VnodeId, Arc<VnodeView>>>,
 }
 
 /// The view of one vnode.
@@ -39,9 +41,16 @@ struct VnodeView {
 
 #[derive(Clone, Debug, Default)]
 struct Shown {
-    bases: Arc<Clock>,
+    bases: Clock,
     clears: Arc<Clears>,
     catching_up: bool,
+}
+
+impl VnodeView {
+    fn begin(&self) {
+        // After a failed batch the number is odd already, and stays odd.
+        self.number.fetch_or(1, Ordering::SeqCst);
+    }
 }
 
 impl Views {
@@ -49,8 +58,7 @@ impl Views {
     pub(crate) fn begin(&self, touched: &[VnodeId]) {
         let views = self.vnodes.read().unwrap_or_else(PoisonError::into_inner);
         for view in touched.iter().filter_map(|id| views.get(id)) {
-            // After a failed batch the number is odd already, and stays odd.
-            view.number.fetch_or(1, Ordering::SeqCst);
+            view.begin();
         }
     }
 
@@ -58,14 +66,12 @@ impl Views {
     /// only the committers read them until their vnodes have restarted.
     pub(crate) fn begin_all(&self) {
         let views = self.vnodes.read().unwrap_or_else(PoisonError::into_inner);
-        for view in views.values() {
-            view.number.fetch_or(1, Ordering::SeqCst);
-        }
+        views.values().for_each(|view| view.begin());
     }
 
     /// The batch is written: publishes the new state of a vnode.
     pub(crate) fn publish(&self, vnode: &Vnode) {
-        let bases = Arc::new(Clock::of(vnode.clock().dots().bases()));
+        let bases = Clock::of(vnode.clock().dots().bases());
         self.show(
             vnode.id(),
             Shown {
@@ -129,9 +135,8 @@ impl Views {
             let rows = read_rows(source, &read.selection, &shown.clears, limits);
             fence(Ordering::SeqCst);
             if view.number.load(Ordering::SeqCst) == before {
-                let clock = || Clock::clone(&shown.bases);
                 return Some(rows.map(|rows| {
-                    rows.map(|selected| selected.answer(read, clock(), shown.catching_up))
+                    rows.map(|selected| selected.answer(read, shown.bases, shown.catching_up))
                 }));
             }
         }

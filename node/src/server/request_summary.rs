@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use smallvec::SmallVec;
+
 use starling::wire::{ReadRequest, Request, ScanRequest, SessionWork, WriteRequest};
 
 /// The bucket and the key of a request, cut to what a line of the log shows.
@@ -20,7 +22,7 @@ pub struct RequestSummary {
 /// The first bytes of a name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Shortened {
-    shown: Vec<u8>,
+    shown: SmallVec<[u8; 32]>,
     is_cut: bool,
 }
 
@@ -100,7 +102,7 @@ impl Shortened {
     fn new(bytes: &[u8]) -> Self {
         let shown = bytes.get(..MAX_SHOWN).unwrap_or(bytes);
         Self {
-            shown: shown.to_vec(),
+            shown: SmallVec::from_slice(shown),
             is_cut: shown.len() < bytes.len(),
         }
     }

@@ -9,7 +9,7 @@ use starling::wire::{self, Response, SessionDone, SessionResponse, WriteResponse
 /// response to a write loses the state of the key, and any other becomes a failure.
 #[must_use]
 pub fn encode_response(response: &Response) -> Bytes {
-    let mut bytes = BytesMut::new();
+    let mut bytes = BytesMut::with_capacity(USUAL_BYTES);
     let Err(error) = wire::encode(response, &mut bytes) else {
         return bytes.freeze();
     };
@@ -47,3 +47,6 @@ fn without_state(response: &Response) -> Option<Response> {
         _ => None,
     }
 }
+
+/// Most responses fit into so many bytes.
+const USUAL_BYTES: usize = 384;

@@ -130,7 +130,9 @@ fn open_context(
     let mut scopes = vec![location.scope(&key, &Path::root(), None)];
     if let [edit] = &item.edits[..] {
         let path = path(&edit.path)?;
-        scopes.push(location.scope(&key, &path, None));
+        if !path.names().is_empty() {
+            scopes.push(location.scope(&key, &path, None));
+        }
         if let Mutation::Remove(elements) | Mutation::Add(elements) = &edit.mutation
             && let [element] = &elements[..]
         {

@@ -10,7 +10,7 @@ mod outcome;
 mod register;
 mod vnodes;
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use prometheus_client::encoding::text::encode;
@@ -39,6 +39,9 @@ pub(crate) struct Metrics {
     registry: Mutex<Registry>,
     operations: Family<[Label; 2], Counter>,
     latency: Latencies,
+    /// What these two have for successful reads and for writes. To look that up costs more than to
+    /// count.
+    frequent: [OnceLock<(Counter, Histogram)>; 2],
     commits: Counter,
     batch_inputs: Histogram,
     written_bytes: Counter,
@@ -120,6 +123,7 @@ impl Metrics {
             registry: Mutex::default(),
             operations: Family::default(),
             latency: Family::new_with_constructor(latency_histogram),
+            frequent: Default::default(),
             commits: Counter::default(),
             batch_inputs: Histogram::new(exponential_buckets(1.0, 2.0, 10)),
             written_bytes: Counter::default(),
@@ -165,12 +169,19 @@ impl Metrics {
 
     /// Counts a response to a client.
     pub(crate) fn count_response(&self, kind: RequestKind, response: &Response, took: Duration) {
-        let kind = kind.label();
-        let labels = [("kind", kind), ("outcome", outcome(response))];
-        self.operations.get_or_create(&labels).inc();
-        self.latency
-            .get_or_create(&[("kind", kind)])
-            .observe(took.as_secs_f64());
+        let look_up = || {
+            let labels = [("kind", kind.label()), ("outcome", outcome(response))];
+            let count = self.operations.get_or_create(&labels).clone();
+            (count, self.latency.get_or_create(&[labels[0]]).clone())
+        };
+        let (count, latency) = match (kind, response) {
+            (_, Response::Failed(_))
+            | (RequestKind::Inspect | RequestKind::Cluster | RequestKind::Refused, _) => &look_up(),
+            (RequestKind::Read, _) => self.frequent[0].get_or_init(look_up),
+            (RequestKind::Write, _) => self.frequent[1].get_or_init(look_up),
+        };
+        count.inc();
+        latency.observe(took.as_secs_f64());
     }
 
     /// Counts a batch that was written.

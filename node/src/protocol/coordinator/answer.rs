@@ -46,13 +46,15 @@ pub(in crate::protocol) fn answer(
     } else {
         // A join keeps the first of two versions under one dot. So the replies with all values come
         // first.
-        let (complete, others): (Vec<_>, Vec<_>) =
-            replies.partition(|reply| reply.left_out.is_empty());
-        let mut joined = Joined::default();
-        complete
-            .into_iter()
-            .chain(others)
-            .for_each(|r| joined.add(r));
+        let (mut joined, mut others) = (Joined::default(), Vec::new());
+        for reply in replies {
+            if reply.left_out.is_empty() {
+                joined.add(reply);
+            } else {
+                others.push(reply);
+            }
+        }
+        others.into_iter().for_each(|reply| joined.add(reply));
         joined.finish()
     };
     if let Some(until) = &until {
@@ -84,7 +86,7 @@ fn seen_after(mut seen: DotSet, replies: &BTreeMap<NodeId, RowsRead>) -> DotSet 
     for reply in replies.values() {
         joined.add(reply.clone());
     }
-    let shown: Vec<(&RowKey, Dot)> = joined.rows().iter().flat_map(dots_of).collect();
+    let shown: Vec<(&RowKey, Dot)> = joined.rows().flat_map(dots_of).collect();
     let shows_all = |reply: &RowsRead| dots(reply).eq(shown.iter().copied());
     let complete = replies.values();
     let complete = complete.filter(|reply| reply.until.is_none() && shows_all(reply));

@@ -15,8 +15,8 @@ use crdt::{Context, Row};
 /// seen is gone. The clocks that fill the rows are the same for all rows, so they are kept once.
 #[derive(Debug, Default)]
 pub(in crate::protocol) struct Joined {
-    /// The rows, not filled.
-    rows: BTreeMap<RowKey, Row>,
+    /// The rows in the order of their keys, not filled.
+    rows: Vec<KeyedRow>,
     /// The join of the replicas' clocks, which fills all rows.
     seen: Context,
 }
@@ -34,54 +34,57 @@ impl Joined {
     /// Joins the answer of one more replica. Its rows are in the order of their keys.
     pub(in crate::protocol) fn add(&mut self, reply: RowsRead) {
         let clock = Context::of(reply.clock.dots().bases());
-        let mut theirs = reply.rows.into_iter().peekable();
-        let mut new = Vec::new();
-        for (key, row) in &mut self.rows {
-            while let Some(keyed) = theirs.next_if(|keyed| keyed.key < *key) {
-                new.push(keyed);
+        let (seen, none) = (&self.seen, Row::default());
+        let mut mine = self.rows.iter_mut().peekable();
+        let mut new = reply.rows;
+        new.retain_mut(|theirs| {
+            while let Some(keyed) = mine.next_if(|keyed| keyed.key < theirs.key) {
+                keyed.row.join_filled(seen, &none, &clock);
             }
-            let same = theirs.next_if(|keyed| keyed.key == *key);
-            let same = same.map_or_else(Row::default, |keyed| keyed.row);
-            row.join_filled(&self.seen, &same, &clock);
-        }
-        new.extend(theirs);
-        let seen = &self.seen;
-        let new = new.into_iter().map(|KeyedRow { key, mut row }| {
-            row.join_filled(&clock, &Row::default(), seen);
-            (key, row)
+            let same = mine.next_if(|keyed| keyed.key == theirs.key);
+            let is_new = same.is_none();
+            match same {
+                Some(keyed) => keyed.row.join_filled(seen, &theirs.row, &clock),
+                None => theirs.row.join_filled(&clock, &none, seen),
+            }
+            is_new
         });
+        mine.for_each(|keyed| keyed.row.join_filled(seen, &none, &clock));
         if self.rows.is_empty() {
-            self.rows = new.collect();
+            self.rows = new;
         } else {
-            self.rows.extend(new);
+            self.rows.append(&mut new);
         }
+        self.rows.sort_by(|a, b| a.key.cmp(&b.key));
         self.seen.join(&clock);
     }
 
     /// Removes the rows that a large removal has cleared, and the rows that record such removals.
     fn hide_cleared(&mut self) {
         let mut clears = Clears::default();
-        for (key, row) in &self.rows {
+        for KeyedRow { key, row } in &self.rows {
             clears.observe(key, row);
         }
-        self.rows.retain(|key, row| {
+        self.rows.retain_mut(|KeyedRow { key, row }| {
             clears.hide(key, row);
             key.leaf() != Leaf::Cleared
         });
     }
 
     /// Returns the joined rows, not filled.
-    pub(in crate::protocol) fn rows(&self) -> &BTreeMap<RowKey, Row> {
-        &self.rows
+    pub(in crate::protocol) fn rows(&self) -> impl Iterator<Item = (&RowKey, &Row)> + Clone {
+        self.rows.iter().map(|keyed| (&keyed.key, &keyed.row))
     }
 
     /// Returns what readers see of the join.
     pub(in crate::protocol) fn finish(mut self) -> JoinedRows {
         self.hide_cleared();
-        let context = context_of_reader(&self.seen, &self.rows);
-        self.rows.retain(|_, row| !row.versions().is_empty());
+        let rows = self.rows.into_iter().map(|keyed| (keyed.key, keyed.row));
+        let mut rows: BTreeMap<RowKey, Row> = rows.collect();
+        let context = context_of_reader(&self.seen, &rows);
+        rows.retain(|_, row| !row.versions().is_empty());
         JoinedRows {
-            rows: self.rows,
+            rows,
             bases: self.seen,
             context,
         }
@@ -96,7 +99,7 @@ pub fn context_of_reader(bases: &Context, rows: &BTreeMap<RowKey, Row>) -> Conte
     for (key, row) in rows {
         // A row's context may name events of other rows that the sender of this row had seen. It
         // speaks for this row alone. But a value is the only row of its key.
-        if key.leaf() == Leaf::Value && key.path().names().is_empty() {
+        if key.leaf() == Leaf::Value && !key.is_in_field() {
             context.join(row.context());
         }
         row.versions().keys().for_each(|&dot| context.insert(dot));

@@ -29,7 +29,7 @@ pub(in crate::protocol) fn missing_values(replies: &BTreeMap<NodeId, RowsRead>) 
     // Versions that the join does not show are overwritten, and their values are not needed.
     let mut joined = Joined::default();
     replies.values().for_each(|reply| joined.add(reply.clone()));
-    let dots = joined.rows().values().flat_map(|row| row.versions().keys());
+    let dots = joined.rows().flat_map(|(_, row)| row.versions().keys());
     let unsent = dots.filter(|dot| !sent.contains(dot));
     unsent.for_each(|&dot| missing.insert(dot));
     missing

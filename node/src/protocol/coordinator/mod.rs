@@ -18,6 +18,7 @@ mod late_owners;
 mod live_owners;
 mod map_fields;
 mod monotonic;
+mod node_set;
 mod operation;
 mod outbox;
 mod reachability;
@@ -32,6 +33,8 @@ mod tests;
 mod write;
 
 use std::collections::{BTreeMap, BTreeSet};
+
+use rustc_hash::FxHashMap;
 
 use crate::protocol::messages::{PeerReply, RowsRead};
 use crate::protocol::replica::Output;
@@ -71,7 +74,7 @@ pub struct Coordinator {
     admission: Admission,
     in_flight: BTreeMap<u64, InFlight>,
     /// The next timeout of each operation, and the same in the order of time.
-    timeout_of: BTreeMap<u64, Time>,
+    timeout_of: FxHashMap<u64, Time>,
     timeouts: BTreeSet<(Time, u64)>,
     outbox: Outbox,
 }
@@ -90,7 +93,7 @@ impl Coordinator {
             peers: Reachability::default(),
             admission: Admission::default(),
             in_flight: BTreeMap::new(),
-            timeout_of: BTreeMap::new(),
+            timeout_of: FxHashMap::default(),
             timeouts: BTreeSet::new(),
             outbox: Outbox::new(node, pace),
         }
@@ -194,7 +197,7 @@ impl Coordinator {
                     stand_ins: ring.map_or_else(Vec::new, |ring| self.peers.stand_ins(ring, vnode)),
                 };
                 let owners_until = now.time.after(self.config.stand_in_after);
-                let write = Write::new(now.time, ticket, operation, routes, owners_until);
+                let mut write = Write::new(now.time, ticket, operation, routes, owners_until);
                 write.begin(out);
                 InFlight::Write(Box::new(write))
             }

@@ -1,6 +1,8 @@
 //! What a coordinator sends: inputs to this node's replica, and calls to peers.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
+
+use rustc_hash::FxHashMap;
 
 use crate::protocol::coordinator::OperationResult;
 use crate::protocol::messages::{PeerRequest, ReadRows, Selection};
@@ -39,7 +41,7 @@ pub(in crate::protocol) struct Outbox {
     node: NodeId,
     effects: VecDeque<Effect>,
     next_call: u64,
-    calls: BTreeMap<u64, Call>,
+    calls: FxHashMap<u64, Call>,
     /// How fast the peers answer.
     pub(in crate::protocol) pace: LatencyTracker,
     /// The number of hedged reads.
@@ -64,7 +66,7 @@ impl Outbox {
             node,
             effects: VecDeque::new(),
             next_call: 0,
-            calls: BTreeMap::new(),
+            calls: FxHashMap::default(),
             pace,
             hedged: 0,
             values_fetched: 0,

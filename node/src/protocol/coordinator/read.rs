@@ -10,6 +10,7 @@ use crate::mutants::mutant;
 use crate::protocol::coordinator::answer::answer;
 use crate::protocol::coordinator::large_values;
 use crate::protocol::coordinator::monotonic::Unconfirmed;
+use crate::protocol::coordinator::node_set::NodeSet;
 use crate::protocol::coordinator::read_repair::{Stale, repairs};
 use crate::protocol::coordinator::session::MissingEvents;
 use crate::protocol::coordinator::{LiveOwners, OperationError, ReadDone, ReadOperation};
@@ -25,12 +26,12 @@ pub(in crate::protocol) struct Read {
     operation: ReadOperation,
     /// The owners that may be asked, best first.
     owners: Vec<NodeId>,
-    /// The owners that have not been asked.
-    not_asked: VecDeque<NodeId>,
+    /// How many of them have been asked.
+    asked: usize,
     /// The owners that [`Read::poll_transmit`] returns next.
     to_ask: VecDeque<NodeId>,
     /// The owners that have been asked and have not answered.
-    outstanding: BTreeSet<NodeId>,
+    outstanding: NodeSet,
     replies: BTreeMap<NodeId, RowsRead>,
     /// The owners whose replicas refuse reads.
     refusing: BTreeSet<NodeId>,
@@ -106,9 +107,8 @@ impl Read {
             reachable,
             required,
         });
-        let mut not_asked: VecDeque<NodeId> = owners.iter().copied().collect();
-        let first = if refused.is_some() { 0 } else { required };
-        let to_ask: VecDeque<NodeId> = not_asked.drain(..usize::from(first)).collect();
+        let asked = usize::from(if refused.is_some() { 0 } else { required });
+        let to_ask: VecDeque<NodeId> = owners.iter().copied().take(asked).collect();
         let ReadTimeouts {
             hedge_after,
             ask_next_after,
@@ -117,7 +117,7 @@ impl Read {
         Self {
             operation,
             owners,
-            not_asked,
+            asked,
             outstanding: to_ask.iter().copied().collect(),
             to_ask,
             replies: BTreeMap::new(),
@@ -155,7 +155,7 @@ impl Read {
             // This is the answer to the first request. The one with all values follows.
             return;
         }
-        if !self.outstanding.remove(&from) {
+        if !self.outstanding.remove(from) {
             return;
         }
         self.add_reply(from, rows);
@@ -215,7 +215,7 @@ impl Read {
                 if is_refused {
                     self.refusing.insert(from);
                 }
-                if is_refused && self.not_asked.is_empty() {
+                if is_refused && self.asked == self.owners.len() {
                     self.refused = Some(failed);
                 } else {
                     self.ask_next();
@@ -230,7 +230,7 @@ impl Read {
             self.timed_out = true;
         } else if self.session.as_mut().is_some_and(|s| s.handle_timeout(now)) {
             self.to_ask = self.owners.iter().copied().collect();
-            self.outstanding.extend(&self.owners);
+            self.outstanding = self.owners.iter().copied().collect();
         } else if now >= self.ask_next_at {
             self.ask_next();
             self.ask_next_at = now.after(self.ask_next_after);
@@ -239,13 +239,13 @@ impl Read {
 
     /// Returns the owner that a hedge would ask, if it is time for one.
     pub(in crate::protocol) fn poll_hedge(&self, now: Time) -> Option<NodeId> {
-        let next = self.not_asked.front().copied();
+        let next = self.owners.get(self.asked).copied();
         next.filter(|_| self.hedge_at.is_some_and(|at| at <= now))
     }
 
     /// Returns the owners that have been asked and have not answered.
     pub(in crate::protocol) fn outstanding(&self) -> impl Iterator<Item = NodeId> {
-        self.outstanding.iter().copied()
+        self.outstanding.iter()
     }
 
     /// Sends the hedge if the budget allows it. Otherwise the read waits until the owners that it
@@ -347,7 +347,7 @@ impl Read {
     /// Returns when to call [`Read::handle_timeout`].
     pub(in crate::protocol) fn poll_timeout(&self) -> Time {
         let next_round_at = self.session.as_ref().and_then(|s| s.poll_timeout());
-        let next_owner_at = (!self.not_asked.is_empty()).then(|| {
+        let next_owner_at = (self.asked < self.owners.len()).then(|| {
             self.hedge_at
                 .unwrap_or(self.ask_next_at)
                 .min(self.ask_next_at)
@@ -374,11 +374,10 @@ impl Read {
     fn ask_next(&mut self) {
         // If no reply has all values, the owner that was to send them has failed or is slow. The
         // next one sends them instead.
-        self.wants_all_values |= self
-            .replies
-            .values()
-            .all(|reply| !reply.left_out.is_empty());
-        if let Some(next) = self.not_asked.pop_front() {
+        let mut replies = self.replies.values();
+        self.wants_all_values |= replies.all(|reply| !reply.left_out.is_empty());
+        if let Some(&next) = self.owners.get(self.asked) {
+            self.asked += 1;
             self.outstanding.insert(next);
             self.to_ask.push_back(next);
         }

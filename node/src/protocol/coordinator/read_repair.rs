@@ -36,12 +36,12 @@ pub(in crate::protocol) fn repairs(
         let mut both = Joined::default();
         both.add(mine.clone());
         both.add(theirs.clone());
-        let versions = both.rows().values().flat_map(|row| row.versions().values());
+        let versions = both.rows().flat_map(|(_, row)| row.versions().values());
         let newest_ms = versions.map(|version| version.hlc.milliseconds()).max();
         if newest_ms.unwrap_or(0) > young_ms {
             continue;
         }
-        let shown = both.rows().iter().flat_map(dots_of);
+        let shown = both.rows().flat_map(dots_of);
         if !dots(mine).eq(shown.clone()) {
             repairs.push((peer, Stale::Here));
         }

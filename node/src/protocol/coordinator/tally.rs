@@ -1,9 +1,8 @@
 //! Counts the owners that have a write, in every live layout at once.
 
-use std::collections::BTreeSet;
-
 use crate::mutants::mutant;
 use crate::protocol::coordinator::live_owners::LiveOwners;
+use crate::protocol::coordinator::node_set::NodeSet;
 use ring::{LayoutId, NodeId};
 
 /// The owners that have acknowledged a write. The quorum is reached when each layout has at least
@@ -12,8 +11,8 @@ use ring::{LayoutId, NodeId};
 pub struct Tally {
     owners: LiveOwners,
     required: u8,
-    acked: BTreeSet<NodeId>,
-    failed: BTreeSet<NodeId>,
+    acked: NodeSet,
+    failed: NodeSet,
 }
 
 impl Tally {
@@ -23,8 +22,8 @@ impl Tally {
         Self {
             owners,
             required,
-            acked: BTreeSet::new(),
-            failed: BTreeSet::new(),
+            acked: NodeSet::default(),
+            failed: NodeSet::default(),
         }
     }
 
@@ -35,13 +34,13 @@ impl Tally {
 
     /// Records that an owner has the write.
     pub fn ack(&mut self, node: NodeId) {
-        self.failed.remove(&node);
+        self.failed.remove(node);
         self.acked.insert(node);
     }
 
     /// Records that an owner will not have the write in time.
     pub fn fail(&mut self, node: NodeId) {
-        if !self.acked.contains(&node) {
+        if !self.acked.contains(node) {
             self.failed.insert(node);
         }
     }
@@ -55,7 +54,7 @@ impl Tally {
     /// Returns the number of acks in the layout that has the fewest.
     #[must_use]
     pub fn acks(&self) -> u8 {
-        self.fewest(|node| self.acked.contains(&node))
+        self.fewest(|node| self.acked.contains(node))
     }
 
     /// Returns whether the quorum is reached.
@@ -67,7 +66,7 @@ impl Tally {
     /// Returns the number of acks that are still possible in the layout that has the fewest.
     #[must_use]
     pub fn possible(&self) -> u8 {
-        self.fewest(|node| !self.failed.contains(&node))
+        self.fewest(|node| !self.failed.contains(node))
     }
 
     /// Returns whether the quorum cannot be reached any more.

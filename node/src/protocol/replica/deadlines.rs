@@ -23,15 +23,14 @@ impl Replica {
     /// Refuses the inputs whose deadline has passed, and returns the others.
     pub(super) fn refuse_overdue(
         &mut self,
-        inputs: Vec<Input>,
+        mut inputs: Vec<Input>,
         batch: &mut Batch<'_>,
     ) -> Vec<Input> {
         let now = batch.now.time;
-        let (overdue, inputs): (Vec<Input>, Vec<Input>) =
-            inputs.into_iter().partition(|input| input.is_overdue(now));
-        self.expired += u64::try_from(overdue.len()).unwrap_or(u64::MAX);
-        let refused = overdue.iter().filter_map(Input::refused);
-        batch.outputs.extend(refused);
+        for overdue in inputs.extract_if(.., |input| input.is_overdue(now)) {
+            self.expired += 1;
+            batch.outputs.extend(overdue.refused());
+        }
         inputs
     }
 }

@@ -155,15 +155,16 @@ impl Replica {
             stage: Stage::new(source),
             barrier: Durability::Memory,
             sync: false,
-            outputs: Vec::new(),
-            touched: Vec::new(),
+            outputs: Vec::with_capacity(inputs.len()),
+            touched: Vec::with_capacity(inputs.len()),
             read_ahead: Vec::new(),
         };
         self.hints.handle_time(batch.now.time);
         if inputs.iter().any(Input::serves_client) {
             self.pace.handle_client(batch.now.time);
         }
-        self.pending = inputs.iter().filter_map(Pending::of).collect();
+        self.pending.clear();
+        self.pending.extend(inputs.iter().filter_map(Pending::of));
         let inputs = self.refuse_overdue(inputs, &mut batch);
         if let Err(error) = self.handle_all(inputs, &mut batch) {
             self.vnodes.note_damage(&error);

@@ -12,7 +12,7 @@
 //! counts twice, and while one that this node made in a bounded counter may have a copy that is not
 //! known here. A retry after that is not recognised.
 
-use std::collections::BTreeMap;
+use std::borrow::Cow;
 use std::ops::ControlFlow;
 
 use crate::mutants::mutant;
@@ -114,16 +114,17 @@ impl Records {
         events: &[&Event],
         stage: &mut Stage<'_>,
     ) -> Result<Vec<Record>, SourceError> {
-        let mut operations: BTreeMap<OpId, Vec<&Event>> = BTreeMap::new();
-        for &event in events {
-            if let Some(operation) = event.operation {
-                operations.entry(operation.id).or_default().push(event);
-            }
+        let id_of = |event: &&Event| event.operation.map(|operation| operation.id);
+        let mut events = Cow::from(events);
+        if !events.is_sorted_by_key(id_of) {
+            events.to_mut().sort_by_key(id_of);
         }
         let mut duplicates = Vec::new();
-        for (id, events) in operations {
-            let known = self.get(id, stage)?;
-            duplicates.extend(self.enter_in(known, id, &events, stage));
+        for events in events.chunk_by(|a, b| id_of(a) == id_of(b)) {
+            if let Some(id) = events.first().and_then(id_of) {
+                let known = self.get(id, stage)?;
+                duplicates.extend(self.enter_in(known, id, events, stage));
+            }
         }
         Ok(duplicates)
     }

@@ -91,8 +91,8 @@ impl EventLog {
 
     /// Writes the entry of an event.
     pub(super) fn append(&self, event: &Event, is_unsettled: bool, stage: &mut Stage<'_>) {
-        let mut entry = vec![u8::from(is_unsettled)];
-        entry.extend_from_slice(&event.encode_value());
+        let mut entry = event.encode_value();
+        entry.insert(0, u8::from(is_unsettled));
         stage.put(Table::Dotlog, event_key(self.vnode, event.dot), entry);
     }
 

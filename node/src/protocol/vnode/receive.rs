@@ -28,6 +28,10 @@ impl Vnode {
             // One message may hold an event twice.
             if self.is_new(event) {
                 let before = stage.row(&event.row)?;
+                if !self.records.may_have_aliases(&event.row) {
+                    self.apply(event, before, delta, stage);
+                    continue;
+                }
                 self.apply(event, before.clone(), delta, stage);
                 own_changes.extend(self.remove_aliases(
                     hlc,

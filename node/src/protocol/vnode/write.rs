@@ -157,14 +157,11 @@ impl Vnode {
                 context.join(&Context::of(plan.beside));
             }
             let delta = delta(plan.body, &event, plan.context, command.remaining_ttl_ms());
-            // The plan does not show cleared versions, but these may have aliases here, too.
-            let stored = if self.clears().is_empty() {
-                None
-            } else {
-                Some(stage.row(&event.row)?)
-            };
-            self.apply(&event, plan.before.clone(), &delta, stage);
-            changed_rows.push((event.row.clone(), stored.unwrap_or(plan.before)));
+            if is_recorded || self.records.may_have_aliases(&event.row) {
+                // The plan does not show cleared versions, but these may have aliases here, too.
+                changed_rows.push((event.row.clone(), stage.row(&event.row)?));
+            }
+            self.apply(&event, plan.before, &delta, stage);
             changes.push(Change { event, delta });
         }
         let events: Vec<&Event> = changes.iter().map(|change| &change.event).collect();

@@ -14,9 +14,10 @@ mod replicas;
 mod slow_requests;
 mod trace;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+
+use rustc_hash::FxHashMap;
 
 use super::clock::Clock;
 use super::committer::Queued;
@@ -69,9 +70,9 @@ pub(crate) struct Traffic {
 #[derive(Debug)]
 pub(crate) struct HandlerState {
     /// The clients' operations, by ticket. At most as many as the coordinator accepts.
-    operations: BTreeMap<u64, PendingOperation>,
+    operations: FxHashMap<u64, PendingOperation>,
     /// The peers' requests that the committers handle, by call.
-    requests: BTreeMap<u64, ReplyTo>,
+    requests: FxHashMap<u64, ReplyTo>,
     dispatcher: Dispatcher,
     /// The inputs for each committer, which gets them at the end of the turn.
     inputs: Vec<Vec<Queued>>,
@@ -102,8 +103,8 @@ impl HandlerState {
     /// Begins without a request.
     pub(crate) fn new(shard: Shard) -> Self {
         Self {
-            operations: BTreeMap::new(),
-            requests: BTreeMap::new(),
+            operations: FxHashMap::default(),
+            requests: FxHashMap::default(),
             dispatcher: Dispatcher::new(shard.count()),
             inputs: Shard::all(shard.count()).map(|_| Vec::new()).collect(),
             last_number: u64::try_from(shard.index()).unwrap_or(0),

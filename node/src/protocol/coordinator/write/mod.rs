@@ -24,7 +24,7 @@ use crate::protocol::keys::RowKey;
 use crate::protocol::messages::{Again, Kept, PeerRequest, ReadRows, Replicate, RowsRead};
 use crate::protocol::replica::{Held, Input, WriteError};
 use crate::protocol::time::Time;
-use crate::protocol::vnode::{Sending, Written};
+use crate::protocol::vnode::{Command, Sending, Written};
 use crdt::dots::DotSet;
 use crdt::{Context, Row};
 use ring::NodeId;
@@ -131,7 +131,7 @@ impl Write {
 
     /// Sends the write to this node's replica. In a session it first asks the replica whether it
     /// holds what the session has seen.
-    pub(in crate::protocol) fn begin(&self, out: &mut Outbox) {
+    pub(in crate::protocol) fn begin(&mut self, out: &mut Outbox) {
         if self.failed.is_some() {
             return;
         }
@@ -142,11 +142,16 @@ impl Write {
         }
     }
 
-    fn enter(&self, out: &mut Outbox) {
+    /// Hands the command to this node's replica. That happens once, so it takes the targets along.
+    fn enter(&mut self, out: &mut Outbox) {
+        let targets = std::mem::take(&mut self.operation.command.targets);
         out.submit(Input::Write {
             ticket: self.ticket,
             vnode: self.operation.vnode,
-            command: self.operation.command.clone(),
+            command: Command {
+                targets,
+                ..self.operation.command
+            },
             durability: self.operation.durability,
             stands_in: self.stands_in,
             until: self.operation.deadline,

@@ -63,7 +63,7 @@ pub fn encode<T: Serialize>(message: &T) -> Result<Vec<u8>, MessageError> {
 /// # Errors
 /// None for the types of this module; the encoder's signature asks for it.
 pub fn encode_after<T: Serialize>(header: &[u8], message: &T) -> Result<Vec<u8>, MessageError> {
-    let mut bytes = Vec::with_capacity(256);
+    let mut bytes = Vec::with_capacity(512);
     bytes.extend_from_slice(header);
     bytes.push(VERSION);
     match rmp_serde::encode::write(&mut bytes, message) {
