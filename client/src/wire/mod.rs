@@ -27,7 +27,9 @@ mod ring;
 mod session;
 mod siblings;
 
-pub use codec::{Lenient, VERSION, WireError, decode, decode_response, encode};
+pub use codec::{
+    Lenient, MessagePack, VERSION, WireError, decode, decode_response, encode, trailing_bytes,
+};
 pub use contents::{Content, ContentsRequest, ContentsResponse};
 pub use failure::{Failure, FailureKind, Outcome};
 pub use kinds::{Edit, Kind, Mutation, UnknownKind};

@@ -21,10 +21,10 @@ mod tests;
 pub use self::lenient::Lenient;
 
 use bytes::{BufMut, BytesMut};
-use rmp_serde::decode::ReadReader;
+use rmp_serde::decode::{Error as DecodeError, ReadRefReader};
 use rmp_serde::{Deserializer, Serializer};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::limits::MAX_MESSAGE;
@@ -123,7 +123,7 @@ pub fn decode_response<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, WireError
 
 fn decode_by<'a, T>(
     bytes: &'a [u8],
-    deserialize: impl FnOnce(&mut MessagePack<'_, 'a>) -> Result<T, rmp_serde::decode::Error>,
+    deserialize: impl FnOnce(&mut MessagePack<'a>) -> Result<T, DecodeError>,
 ) -> Result<T, WireError> {
     if bytes.len() > MAX_MESSAGE {
         return Err(WireError::TooLarge {
@@ -131,23 +131,33 @@ fn decode_by<'a, T>(
             limit: MAX_MESSAGE,
         });
     }
-    let (&version, mut rest) = bytes.split_first().ok_or(WireError::Empty)?;
+    let (&version, rest) = bytes.split_first().ok_or(WireError::Empty)?;
     if version != VERSION {
         return Err(WireError::UnknownVersion { found: version });
     }
-    let mut deserializer = Deserializer::new(&mut rest);
+    let mut deserializer = Deserializer::from_read_ref(rest);
     deserializer.set_max_depth(MAX_DEPTH);
     let message = deserialize(&mut deserializer).map_err(|error| WireError::Malformed {
         reason: error.to_string(),
     })?;
-    if rest.is_empty() {
-        Ok(message)
-    } else {
-        Err(WireError::TrailingBytes { count: rest.len() })
+    match trailing_bytes(&mut deserializer, rest) {
+        0 => Ok(message),
+        count => Err(WireError::TrailingBytes { count }),
     }
 }
 
-type MessagePack<'r, 'a> = Deserializer<ReadReader<&'r mut &'a [u8]>>;
+/// Returns how many bytes follow the message that `deserializer` has read from `bytes`.
+pub fn trailing_bytes(deserializer: &mut MessagePack<'_>, mut bytes: &[u8]) -> usize {
+    // A deserializer that reads in place does not tell its position, but fails at the end.
+    if let Err(DecodeError::InvalidMarkerRead(_)) = bool::deserialize(deserializer) {
+        return 0;
+    }
+    IgnoredAny::deserialize(&mut Deserializer::new(&mut bytes)).ok();
+    bytes.len()
+}
+
+/// Reads MessagePack in place, without a copy of each string.
+pub type MessagePack<'a> = Deserializer<ReadRefReader<'a, [u8]>>;
 
 /// No valid message nests deeper. The limit protects the stack.
 const MAX_DEPTH: usize = 32;

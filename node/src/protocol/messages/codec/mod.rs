@@ -17,7 +17,7 @@ use std::fmt;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use starling::wire::Lenient;
+use starling::wire::{Lenient, MessagePack, trailing_bytes};
 
 /// Why bytes are not a message. They were ignored.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -79,7 +79,7 @@ pub fn encode_after<T: Serialize>(header: &[u8], message: &T) -> Result<Vec<u8>,
 /// # Errors
 /// When the bytes are not exactly one message.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, MessageError> {
-    decode_by(bytes, |rest| rmp_serde::decode::from_read(rest))
+    decode_by(bytes, |deserializer| T::deserialize(deserializer))
 }
 
 /// Decodes a reply. Fields that a newer node has added are ignored.
@@ -87,27 +87,23 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, MessageError> {
 /// # Errors
 /// As for [`decode`].
 pub fn decode_reply<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, MessageError> {
-    decode_by(bytes, |rest| {
-        T::deserialize(Lenient(&mut rmp_serde::Deserializer::new(rest)))
-    })
+    decode_by(bytes, |deserializer| T::deserialize(Lenient(deserializer)))
 }
 
 fn decode_by<T>(
     bytes: &[u8],
-    deserialize: impl FnOnce(&mut &[u8]) -> Result<T, rmp_serde::decode::Error>,
+    deserialize: impl FnOnce(&mut MessagePack<'_>) -> Result<T, rmp_serde::decode::Error>,
 ) -> Result<T, MessageError> {
-    let (&version, mut rest) = bytes.split_first().ok_or(MessageError::Empty)?;
+    let (&version, rest) = bytes.split_first().ok_or(MessageError::Empty)?;
     if version != VERSION {
         return Err(MessageError::UnknownVersion { found: version });
     }
-    match deserialize(&mut rest) {
-        Ok(message) if rest.is_empty() => Ok(message),
-        Ok(_) => Err(MessageError::Malformed {
-            reason: format!("{} bytes too many", rest.len()),
-        }),
-        Err(error) => Err(MessageError::Malformed {
-            reason: error.to_string(),
-        }),
+    let malformed = |reason| MessageError::Malformed { reason };
+    let mut deserializer = MessagePack::from_read_ref(rest);
+    let message = deserialize(&mut deserializer).map_err(|error| malformed(error.to_string()))?;
+    match trailing_bytes(&mut deserializer, rest) {
+        0 => Ok(message),
+        count => Err(malformed(format!("{count} bytes too many"))),
     }
 }
 
