@@ -10,7 +10,7 @@
 //! stalled are free.
 //!
 //! Of the other peers, faster ones are asked first. The expected response time is the last latency,
-//! or a moving average if that is greater, times the number of open requests. It decays while the
+//! or a moving average if that is greater, times the batches of open requests. It decays while the
 //! peer is not asked, so that a peer that was slow gets another chance.
 //!
 //! Work that should stay at one peer, and move only if that pays off, follows the average alone: a
@@ -219,7 +219,7 @@ impl PeerStats {
     fn expected(&self, now: Duration) -> u64 {
         let under_way = u64::try_from(self.open.len()).unwrap_or(u64::MAX);
         let latency = self.decayed(now).max(NEGLIGIBLE);
-        latency.saturating_mul(under_way.saturating_add(1))
+        latency.saturating_mul(under_way / BATCH + 1)
     }
 }
 
@@ -279,6 +279,9 @@ const DECAY_AT: u32 = 2_000;
 const MIN_HEDGE_DELAY: Duration = Duration::from_millis(2);
 /// Peers with latencies below this many microseconds are treated as equal.
 const NEGLIGIBLE: u64 = 1_024;
+/// So many open requests count as one. They travel in one packet and are answered together, which
+/// costs less than to spread them over two peers.
+const BATCH: u64 = 32;
 /// A peer is slow if it takes this many times as long as another one.
 const SLOW_FACTOR: u64 = 4;
 /// Without answers, the average halves in this many seconds.

@@ -95,12 +95,14 @@ fn faster_peers_are_asked_first_and_slow_ones_are_tried_again() {
 }
 
 #[test]
-fn open_requests_count_and_small_differences_do_not() {
+fn batches_of_open_requests_count_and_small_differences_do_not() {
     let mut tracker = LatencyTracker::new(LONGEST);
     answering(&mut tracker, A, 0, 1);
     answering(&mut tracker, B, 0, 0);
     assert_eq!(tracker.rank(at(100), A), tracker.rank(at(100), B));
-    (0..3).for_each(|number| tracker.handle_sent(A, (at(100), number)));
+    (0..31).for_each(|number| tracker.handle_sent(A, (at(100), number)));
+    assert_eq!(tracker.rank(at(100), A), tracker.rank(at(100), B));
+    tracker.handle_sent(A, (at(100), 31));
     assert!(tracker.rank(at(100), A) > tracker.rank(at(100), B));
 }
 

@@ -67,7 +67,8 @@ impl Reachability {
     }
 
     /// Returns the reachable owners of a vnode, best first. This node comes first, and slow peers
-    /// come last. Equal peers stay in the order of the preference list.
+    /// come last. Of equal peers, the one with the next number after this node's is first. So the
+    /// reads of one node share packets, and those of all nodes are still spread evenly.
     pub(in crate::protocol) fn sort_owners(
         &self,
         here: NodeId,
@@ -85,7 +86,15 @@ impl Reachability {
         reachable.sort_by_cached_key(|&node| {
             let (rank, health) = (rank(node), self.health_of(node));
             let is_slow = rank.is_stalled();
-            (node != here, is_slow, health, rank, is_lagging(node))
+            let distance = node.0.wrapping_sub(here.0);
+            (
+                node != here,
+                is_slow,
+                health,
+                rank,
+                is_lagging(node),
+                distance,
+            )
         });
         reachable
     }
@@ -128,17 +137,17 @@ mod tests {
         }
     }
 
-    /// Returns the order in which node 2 asks the owners 1, 2, 3 and 4.
+    /// Returns the order in which node 5 asks the owners 1, 3, 4 and 5.
     fn order(peers: &Reachability) -> Vec<u64> {
         order_at(peers, &LatencyTracker::new(Duration::from_millis(50)))
     }
 
     /// Returns that order a second after the start.
     fn order_at(peers: &Reachability, pace: &LatencyTracker) -> Vec<u64> {
-        let owners = [1, 2, 3, 4].map(NodeId).into_iter();
+        let owners = [4, 3, 5, 1].map(NodeId).into_iter();
         let rank = |node| pace.rank(Duration::from_secs(1), node);
         let order = peers
-            .sort_owners(NodeId(2), vnode(0), owners, rank)
+            .sort_owners(NodeId(5), vnode(0), owners, rank)
             .into_iter();
         order.map(|node| node.0).collect()
     }
@@ -153,11 +162,23 @@ mod tests {
         let now = Duration::from_secs(1);
         pace.handle_sent(NodeId(1), (now - Duration::from_millis(9), 1));
         pace.handle_answer(now, NodeId(1), (now - Duration::from_millis(9), 1));
-        assert_eq!(order_at(&peers, &pace), [2, 3, 4, 1]);
+        assert_eq!(order_at(&peers, &pace), [5, 3, 4, 1]);
         pace.handle_sent(NodeId(3), (Duration::ZERO, 2));
-        assert_eq!(order_at(&peers, &pace), [2, 4, 1, 3]);
+        assert_eq!(order_at(&peers, &pace), [5, 4, 1, 3]);
         peers.set_health(NodeId(4), PeerHealth::Suspect);
-        assert_eq!(order_at(&peers, &pace), [2, 1, 4, 3]);
+        assert_eq!(order_at(&peers, &pace), [5, 1, 4, 3]);
+    }
+
+    #[test]
+    fn each_of_equal_owners_is_asked_first_by_one_other() {
+        let (mut peers, owners) = (Reachability::default(), [7, 2, 5].map(NodeId));
+        owners
+            .iter()
+            .for_each(|&peer| peers.set_connected(peer, true));
+        let pace = LatencyTracker::new(Duration::from_millis(50));
+        let rank = |node| pace.rank(Duration::ZERO, node);
+        let asked = |here| peers.sort_owners(here, vnode(0), owners.into_iter(), rank)[1];
+        assert_eq!(owners.map(asked), [2, 5, 7].map(NodeId));
     }
 
     #[test]
@@ -170,7 +191,7 @@ mod tests {
         peers.set_lagging(NodeId(3), BTreeSet::from([vnode(1)]));
         assert_eq!(
             order(&peers),
-            [2, 3, 4, 1],
+            [5, 3, 4, 1],
             "only node 1 lags with this vnode"
         );
         let mut pace = LatencyTracker::new(Duration::from_millis(50));
@@ -179,9 +200,9 @@ mod tests {
             pace.handle_sent(slow, (now - Duration::from_millis(9), 1));
             pace.handle_answer(now, slow, (now - Duration::from_millis(9), 1));
         }
-        assert_eq!(order_at(&peers, &pace), [2, 1, 3, 4], "node 1 is faster");
+        assert_eq!(order_at(&peers, &pace), [5, 1, 3, 4], "node 1 is faster");
         peers.set_lagging(NodeId(1), BTreeSet::new());
-        assert_eq!(order(&peers), [2, 1, 3, 4]);
+        assert_eq!(order(&peers), [5, 1, 3, 4]);
     }
 
     #[test]
@@ -190,17 +211,17 @@ mod tests {
         for peer in [1, 3, 4].map(NodeId) {
             peers.set_connected(peer, true);
         }
-        assert_eq!(order(&peers), [2, 1, 3, 4]);
+        assert_eq!(order(&peers), [5, 1, 3, 4]);
         peers.set_health(NodeId(1), PeerHealth::Suspect);
-        assert_eq!(order(&peers), [2, 3, 4, 1]);
+        assert_eq!(order(&peers), [5, 3, 4, 1]);
         peers.set_health(NodeId(3), PeerHealth::Down);
-        assert_eq!(order(&peers), [2, 4, 1]);
+        assert_eq!(order(&peers), [5, 4, 1]);
         assert!(!peers.is_reachable(NodeId(3)) && peers.is_reachable(NodeId(1)));
         peers.set_connected(NodeId(4), false);
-        assert_eq!(order(&peers), [2, 1]);
+        assert_eq!(order(&peers), [5, 1]);
         peers.set_health(NodeId(3), PeerHealth::Good);
         peers.set_health(NodeId(1), PeerHealth::Good);
-        assert_eq!(order(&peers), [2, 1, 3]);
+        assert_eq!(order(&peers), [5, 1, 3]);
     }
 
     #[test]
@@ -208,6 +229,6 @@ mod tests {
         let mut peers = Reachability::default();
         peers.set_health(NodeId(3), PeerHealth::Good);
         assert!(!peers.is_reachable(NodeId(3)));
-        assert_eq!(order(&peers), [2]);
+        assert_eq!(order(&peers), [5]);
     }
 }
