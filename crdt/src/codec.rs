@@ -10,8 +10,6 @@
 use std::error::Error;
 use std::fmt;
 
-use bytes::Bytes;
-
 /// Why bytes could not be decoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
@@ -249,14 +247,6 @@ impl<'a> Decoder<'a> {
             .ok_or(DecodeError::Truncated { field })?;
         self.rest = rest;
         Ok(head)
-    }
-
-    /// Reads a length and that many bytes into a buffer of their own.
-    ///
-    /// # Errors
-    /// As for [`Decoder::bytes`].
-    pub fn owned_bytes(&mut self, field: &'static str) -> Result<Bytes, DecodeError> {
-        self.bytes(field).map(Bytes::copy_from_slice)
     }
 
     /// Reads the number of items that follow. Each item takes at least one byte, so a forged count

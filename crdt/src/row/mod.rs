@@ -272,12 +272,24 @@ impl Row {
     /// # Errors
     /// When the bytes are not the canonical encoding of a row.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        Self::decode_with(bytes, Bytes::copy_from_slice)
+    }
+
+    /// Reads the *outline* of a row: the same with empty bodies.
+    ///
+    /// # Errors
+    /// As for [`Row::decode`].
+    pub fn decode_outline(bytes: &[u8]) -> Result<Self, DecodeError> {
+        Self::decode_with(bytes, |_| Bytes::new())
+    }
+
+    fn decode_with(bytes: &[u8], body: fn(&[u8]) -> Bytes) -> Result<Self, DecodeError> {
         let mut decoder = Decoder::new(bytes);
         decoder.format(FORMAT, "row")?;
         let count = decoder.count("versions of a row")?;
         let mut versions = Versions::with_capacity(count);
         for _ in 0..count {
-            let (dot, version) = decode_version(&mut decoder)?;
+            let (dot, version) = decode_version(&mut decoder, body)?;
             if !versions.push(dot, version) {
                 return Err(DecodeError::Invalid {
                     field: "order of versions",
@@ -290,7 +302,10 @@ impl Row {
     }
 }
 
-fn decode_version(decoder: &mut Decoder<'_>) -> Result<(Dot, Version), DecodeError> {
+fn decode_version(
+    decoder: &mut Decoder<'_>,
+    body: fn(&[u8]) -> Bytes,
+) -> Result<(Dot, Version), DecodeError> {
     let dot = Dot::decode(decoder)?;
     let hlc = Hlc::from_bits(decoder.u64("version's stamp")?);
     let flags = decoder.u8("version's flags")?;
@@ -309,7 +324,7 @@ fn decode_version(decoder: &mut Decoder<'_>) -> Result<(Dot, Version), DecodeErr
     } else {
         Some(decoder.u64("version's expiry")?)
     };
-    let body = decoder.owned_bytes("version's body")?;
+    let body = body(decoder.bytes("version's body")?);
     let version = Version {
         hlc,
         op,

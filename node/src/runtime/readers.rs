@@ -122,7 +122,7 @@ impl ReaderParts {
             let source = &*store;
             queued
                 .input
-                .visit_written_rows(|row| drop(source.get(Table::Data, row)));
+                .visit_written_rows(|row, _| drop(source.get(Table::Data, row)));
             range.iter().for_each(|range| drop(range.run(source)));
             return None;
         };

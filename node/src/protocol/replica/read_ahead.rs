@@ -6,7 +6,8 @@ use std::ops::ControlFlow;
 use crate::protocol::keys::{data_range, successor};
 use crate::protocol::messages::{Cursor, PeerRequest, Sync};
 use crate::protocol::replica::Input;
-use crate::protocol::storage::{Keys, Source, SourceError, Table};
+use crate::protocol::storage::{Keys, Overwrites, Source, SourceError, Table};
+use crdt::kinds::Leaf;
 use ring::QBits;
 
 /// The first entries of a range.
@@ -40,18 +41,25 @@ impl ReadAhead {
 
 impl Input {
     /// Calls `visit` with the keys of the rows that are changed, as far as they are known without
-    /// the store.
-    pub fn visit_written_rows(&self, mut visit: impl FnMut(&[u8])) {
+    /// the store, and with what is overwritten in each.
+    pub fn visit_written_rows(&self, mut visit: impl FnMut(&[u8], &Overwrites<'_>)) {
         if let Self::Write { command, .. } = self {
-            let rows = command.written_rows(|_, _| true);
-            rows.iter().for_each(|row| visit(row.as_bytes()));
+            command.visit_rows(
+                |_, _| true,
+                |target, row| {
+                    let is_put = row.leaf() == Leaf::Value;
+                    let overwrites = |dot| is_put && target.put_overwrites(dot, command.age_ms > 0);
+                    visit(row.as_bytes(), &overwrites);
+                },
+            );
         } else if let Self::Request {
             request: PeerRequest::Replicate(replicate),
             ..
         } = self
         {
-            let rows = replicate.changes.iter().map(|change| &change.event.row);
-            rows.for_each(|row| visit(row.as_bytes()));
+            for change in &replicate.changes {
+                visit(change.event.row.as_bytes(), &|dot| change.overwrites(dot));
+            }
         }
     }
 
@@ -145,7 +153,7 @@ mod tests {
             until: Time::NEVER,
         };
         let mut rows = Vec::new();
-        input.visit_written_rows(|row| rows.push(row.to_vec()));
+        input.visit_written_rows(|row, _| rows.push(row.to_vec()));
         assert_eq!(rows, [row(7).as_bytes()]);
     }
 

@@ -14,8 +14,9 @@ mod write_batch;
 
 use std::ops::ControlFlow;
 
+use crdt::{Dot, Row};
 pub use error::SourceError;
-pub use rows::{decode_keyed, decode_row, encode_row};
+pub use rows::{decode_keyed, decode_row, encode_row, outline_of};
 pub use stage::Stage;
 pub use table::Table;
 pub use write_batch::{Keys, WriteBatch, is_in};
@@ -47,6 +48,9 @@ pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 /// Does the same as [`Visit`], and may fail.
 pub type TryVisit<'a> = dyn FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, SourceError> + 'a;
 
+/// Tells whether a write overwrites the version with a dot.
+pub type Overwrites<'a> = dyn Fn(Dot) -> bool + 'a;
+
 /// Ordered keys and values to read from.
 pub trait Source {
     /// Reads the value of a key.
@@ -54,6 +58,19 @@ pub trait Source {
     /// # Errors
     /// When the store cannot be read, or the value is damaged.
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, SourceError>;
+
+    /// Returns a row with empty bodies, if the store has that in memory.
+    fn outline(&self, _key: &[u8]) -> Option<Row> {
+        None
+    }
+
+    /// Returns the outline of a row if a write overwrites all of its versions. Such a write needs
+    /// none of the bodies, so a large value is replaced without being read.
+    fn overwritten(&self, key: &[u8], overwrites: &Overwrites<'_>) -> Option<Row> {
+        let outline = self.outline(key)?;
+        let is_overwritten = outline.versions().keys().all(|&dot| overwrites(dot));
+        is_overwritten.then_some(outline)
+    }
 
     /// Visits the keys of a range until the visitor breaks. One scan sees one state of the store,
     /// even if somebody writes meanwhile.

@@ -185,6 +185,12 @@ impl Source for Stage<'_> {
         }
     }
 
+    fn outline(&self, key: &[u8]) -> Option<Row> {
+        let outline = self.source.outline(key)?;
+        let is_staged = self.changes.of(Table::Data).contains_key(key);
+        (!is_staged && !self.changes.removes(Table::Data, key)).then_some(outline)
+    }
+
     fn scan_range(
         &self,
         table: Table,

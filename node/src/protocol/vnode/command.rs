@@ -8,7 +8,7 @@ use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::kinds::map::Path;
 use crdt::kinds::rules::{Duplicates, Update};
-use crdt::{Context, OpId};
+use crdt::{Context, Dot, OpId};
 use ring::NodeId;
 use starling::wire::Siblings;
 
@@ -115,32 +115,34 @@ impl Command {
 
     /// Returns the rows in which it writes versions that carry the operation's id.
     pub(super) fn rows_with_id(&self) -> Vec<RowKey> {
-        self.written_rows(|leaf, update| {
+        let has_id = |leaf: Leaf, update: &Update| {
             leaf.rules().duplicates == Duplicates::Aliases && leaf.rules().writes(update)
-        })
+        };
+        let mut rows = Vec::new();
+        self.visit_rows(has_id, |_, row| rows.push(row));
+        rows
     }
 
-    /// Returns the rows to which it writes values, and those that it updates in a way that
+    /// Visits the rows to which it writes values, and those that it updates in a way that
     /// `includes` accepts.
-    pub(in crate::protocol) fn written_rows(
+    pub(in crate::protocol) fn visit_rows(
         &self,
         includes: impl Fn(Leaf, &Update) -> bool,
-    ) -> Vec<RowKey> {
-        let mut rows = Vec::new();
+        mut visit: impl FnMut(&Target, RowKey),
+    ) {
         for target in &self.targets {
             for FieldEdit { path, action } in &target.edits {
                 let row = |leaf, part: &[u8]| target.prefix.row_at(path, leaf, part);
                 match action {
-                    Action::Put(_) => rows.push(row(Leaf::Value, &[])),
+                    Action::Put(_) => visit(target, row(Leaf::Value, &[])),
                     Action::Update(leaf, updates) => {
                         let included = updates.iter().filter(|(_, update)| includes(*leaf, update));
-                        rows.extend(included.map(|(part, _)| row(*leaf, part)));
+                        included.for_each(|(part, _)| visit(target, row(*leaf, part)));
                     }
                     Action::Increment(_) | Action::Bounded(_) | Action::Clear(_) => {}
                 }
             }
         }
-        rows
     }
 }
 
@@ -150,6 +152,12 @@ impl Target {
     pub fn size(&self) -> usize {
         let payloads = self.edits.iter().map(|edit| edit.action.size());
         self.prefix.as_bytes().len() + payloads.sum::<usize>()
+    }
+
+    /// Is it certain that a put overwrites the version with this dot?
+    pub(in crate::protocol) fn put_overwrites(&self, dot: Dot, is_retry: bool) -> bool {
+        // What a retry leaves standing depends on the size of the bodies.
+        !is_retry && (self.siblings == Siblings::Latest || self.context.contains(dot))
     }
 
     /// Did the client send no context at all?

@@ -3,10 +3,17 @@
 use crate::protocol::event::Event;
 use crate::protocol::keys::KeyPrefix;
 use crate::protocol::messages::Change;
-use crate::protocol::storage::{SourceError, Stage};
+use crate::protocol::storage::{Source, SourceError, Stage};
 use crate::protocol::vnode::Vnode;
-use crdt::Hlc;
 use crdt::dots::DotSet;
+use crdt::{Dot, Hlc};
+
+impl Change {
+    /// Does the delta remove the version with this dot from its row?
+    pub(in crate::protocol) fn overwrites(&self, dot: Dot) -> bool {
+        self.delta.context().contains(dot) && !self.delta.versions().contains_key(&dot)
+    }
+}
 
 impl Vnode {
     /// Applies the deltas that are new here and ignores the others. Returns the events that this
@@ -24,10 +31,12 @@ impl Vnode {
         let new: Vec<&Event> = events.filter(|event| self.is_new(event)).collect();
         self.record_events(&new, stage)?;
         let mut own_changes = Vec::new();
-        for Change { event, delta } in changes {
+        for change @ Change { event, delta } in changes {
             // One message may hold an event twice.
             if self.is_new(event) {
-                let before = stage.row(&event.row)?;
+                let outline =
+                    stage.overwritten(event.row.as_bytes(), &|dot| change.overwrites(dot));
+                let before = outline.map_or_else(|| stage.row(&event.row), Ok)?;
                 if !self.records.may_have_aliases(&event.row) {
                     self.apply(event, before, delta, stage);
                     continue;

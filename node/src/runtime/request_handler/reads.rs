@@ -52,10 +52,12 @@ impl RequestHandler {
             return true;
         };
         let mut is_cached = true;
-        input.visit_written_rows(|row| is_cached &= engine.has_in_memory(row));
+        input.visit_written_rows(|row, overwrites| {
+            is_cached &= engine.has_in_memory(row) || engine.overwritten(row, overwrites).is_some();
+        });
         is_cached
             || engine.read_memory(&mut |source| {
-                input.visit_written_rows(|row| drop(source.get(Table::Data, row)));
+                input.visit_written_rows(|row, _| drop(source.get(Table::Data, row)));
             })
     }
 

@@ -102,6 +102,11 @@ impl Faults {
         bad.cloned().collect()
     }
 
+    /// Is no fault to come?
+    pub(super) fn are_none(&self) -> bool {
+        self.left == [0; 5] && self.bad.is_empty()
+    }
+
     /// Whether the fault strikes this call.
     pub(super) fn strike(&mut self, fault: Fault) -> bool {
         let left = &mut self.left[fault.index()];

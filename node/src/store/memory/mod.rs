@@ -28,7 +28,10 @@ use self::tail::Tail;
 use super::backlog::Backlog;
 use super::engine::{Engine, EngineStatistics, Reader};
 use super::error::StoreError;
-use crate::protocol::storage::{KeyRange, Source, SourceError, Table, Visit, WriteBatch};
+use crate::protocol::storage::{
+    KeyRange, Source, SourceError, Table, Visit, WriteBatch, decode_row, outline_of,
+};
+use crdt::Row;
 use starling::wire::Durability;
 
 mod fault;
@@ -154,6 +157,17 @@ impl Source for MemoryEngine {
         let bad = self.meet_in(table)?;
         BadStretch::check(&bad, key, DATABASE)?;
         Ok(self.rows_of(table).get(key).cloned())
+    }
+
+    /// A healthy store has the outline of every row, so that simulated writes use outlines too.
+    fn outline(&self, key: &[u8]) -> Option<Row> {
+        let state = self.lock();
+        let stored = state.tables[Table::Data.index()]
+            .get(key)
+            .filter(|_| state.faults.are_none())?;
+        decode_row(key, stored)
+            .ok()
+            .and_then(|_| outline_of(stored))
     }
 
     fn scan_range(

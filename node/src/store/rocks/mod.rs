@@ -29,6 +29,7 @@ use super::backlog::Backlog;
 use super::engine::{Engine, EngineStatistics, Reader};
 use super::error::StoreError;
 use crate::protocol::storage::{KeyRange, Source, SourceError, Table, Visit, WriteBatch};
+use crdt::Row;
 use starling::wire::Durability;
 
 mod compaction_priority;
@@ -123,6 +124,10 @@ impl Source for RocksEngine {
             let value = self.db.get_cf(family, key);
             value.map_err(|error| self.failure(&error).to("read from").into())
         })
+    }
+
+    fn outline(&self, key: &[u8]) -> Option<Row> {
+        self.rows.outline(key)
     }
 
     fn scan_range(

@@ -77,7 +77,7 @@ impl RocksConfig {
 
     /// The part of the cache that holds single rows.
     pub(super) fn row_cache_bytes(self) -> usize {
-        self.cache_bytes / 4
+        self.cache_bytes / 3
     }
 
     /// The options of the whole database.
@@ -138,7 +138,7 @@ impl RocksConfig {
             // Each compaction copies the rows in its files. Large ones are in files of their own,
             // and are copied once these belong to the oldest quarter.
             options.set_enable_blob_files(true);
-            options.set_min_blob_size(LARGE_ROW);
+            options.set_min_blob_size(size(LARGE_ROW));
             options.set_blob_compression_type(DBCompressionType::Lz4);
             options.set_enable_blob_gc(true);
         }
@@ -257,5 +257,5 @@ const _: () = assert!(
 /// So many deleted rows one after the other delay a scan by a quarter of a millisecond.
 const DELETED_IN_A_ROW: usize = 1_000;
 /// From this size on a row is stored in a blob file.
-const LARGE_ROW: u64 = 4 << 10;
+pub(super) const LARGE_ROW: usize = 4 << 10;
 const CACHE_SHARD_BITS: i32 = 2;

@@ -5,26 +5,38 @@
 //!
 //! A write replaces the cached row once the database has the new one. A read that began before that
 //! cannot bring the old row back: the write has invalidated its place in the cache.
+//!
+//! A write of a large row leaves only its outline here, which is all that the next write needs. The
+//! whole row is cached when somebody reads it.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
 use quick_cache::Weighter;
 use quick_cache::sync::{Cache, GuardResult};
+use smallvec::SmallVec;
 
-use crate::protocol::storage::{Keys, SourceError, Table, WriteBatch};
+use super::options::LARGE_ROW;
+use crate::protocol::storage::{Keys, SourceError, Table, WriteBatch, outline_of};
+use crdt::Row;
 
 /// Rows in their stored form, by their keys.
 #[derive(Debug)]
 pub(super) struct RowCache {
-    rows: Cache<Vec<u8>, Cached, Size>,
+    rows: Cache<Key, Cached, Size>,
+    outlines: Cache<Key, Cached, Size>,
+    /// A large row was written. Until then, nobody has to look for outlines.
+    has_outlines: AtomicBool,
     removals: Removals,
 }
 
-/// A row in the cache.
+/// Most keys fit into their entry, which saves each lookup a cache miss of the processor.
+type Key = SmallVec<[u8; 56]>;
+
+/// A row or an outline in the cache.
 #[derive(Debug, Clone)]
 struct Cached {
     /// `None` stands for a row that does not exist.
@@ -91,8 +103,8 @@ impl Removals {
 #[derive(Debug, Clone)]
 struct Size;
 
-impl Weighter<Vec<u8>, Cached> for Size {
-    fn weight(&self, key: &Vec<u8>, cached: &Cached) -> u64 {
+impl Weighter<Key, Cached> for Size {
+    fn weight(&self, key: &Key, cached: &Cached) -> u64 {
         let bytes = key.len() + cached.row.as_ref().map_or(0, |row| row.len()) + OVERHEAD;
         u64::try_from(bytes).unwrap_or(u64::MAX)
     }
@@ -102,8 +114,11 @@ impl RowCache {
     /// Creates an empty cache of at most `bytes` bytes.
     pub(super) fn new(bytes: usize) -> Self {
         let capacity = u64::try_from(bytes).unwrap_or(u64::MAX);
+        let for_outlines = capacity / 4;
         Self {
-            rows: Cache::with_weighter(bytes / TYPICAL_ROW, capacity, Size),
+            rows: Cache::with_weighter(bytes / TYPICAL_ROW, capacity - for_outlines, Size),
+            outlines: Cache::with_weighter(bytes / 4 / TYPICAL_ROW, for_outlines, Size),
+            has_outlines: AtomicBool::new(false),
             removals: Removals::default(),
         }
     }
@@ -126,6 +141,18 @@ impl RowCache {
         self.rows.contains_key(key)
     }
 
+    /// Returns the outline of a large row that was written lately.
+    pub(super) fn outline(&self, key: &[u8]) -> Option<Row> {
+        if !self.has_outlines.load(Ordering::Relaxed) {
+            return None;
+        }
+        let cached = self
+            .outlines
+            .get(key)
+            .filter(|cached| !self.removals.hide(key, cached))?;
+        Row::decode(&cached.row?).ok()
+    }
+
     /// Records what was written to the database.
     pub(super) fn handle_write(&self, batch: &WriteBatch) {
         let removed = batch.removed().filter(|(table, _)| *table == Table::Data);
@@ -141,7 +168,10 @@ impl RowCache {
         read: impl FnOnce() -> Result<Option<Vec<u8>>, SourceError>,
     ) -> Result<Option<Vec<u8>>, SourceError> {
         // While another thread reads the same row, this one does not wait for it.
-        let place = match self.rows.get_value_or_guard(key, Some(Duration::ZERO)) {
+        let place = match self
+            .rows
+            .get_value_or_guard(&Key::from_slice(key), Some(Duration::ZERO))
+        {
             GuardResult::Value(cached) if !self.removals.hide(key, &cached) => {
                 return Ok(cached.row.map(Vec::from));
             }
@@ -164,13 +194,19 @@ impl RowCache {
 
     /// Replaces a row. `None` stands for a deletion: that takes no place from rows in use.
     fn replace(&self, key: &[u8], row: Option<&[u8]>) {
-        match row {
-            Some(row) if is_kept(Some(row)) => {
-                let removals = self.removals.last();
-                let row = Some(row.into());
-                self.rows.insert(key.to_vec(), Cached { row, removals });
-            }
-            Some(_) | None => drop(self.rows.remove(key)),
+        let removals = self.removals.last();
+        let set = |cache: &Cache<Key, Cached, Size>, row: Option<&[u8]>| match row.map(Box::from) {
+            None => drop(cache.remove(key)),
+            row => cache.insert(Key::from_slice(key), Cached { row, removals }),
+        };
+        let large = row.filter(|row| row.len() >= LARGE_ROW);
+        set(&self.rows, row.filter(|_| large.is_none()));
+        if large.is_some() {
+            self.has_outlines.store(true, Ordering::Relaxed);
+        }
+        if self.has_outlines.load(Ordering::Relaxed) {
+            let outline = large.and_then(outline_of).map(|outline| outline.encode());
+            set(&self.outlines, outline.as_deref());
         }
     }
 }
@@ -183,12 +219,14 @@ fn is_kept(row: Option<&[u8]>) -> bool {
 const LARGEST_ROW: usize = 64 << 10;
 /// With its key and what the cache needs for it.
 const TYPICAL_ROW: usize = 400;
-/// What an entry needs beside key and row: two allocations, its place in the list and in the table.
+/// What an entry needs beside key and row: an allocation, its place in the list and in the table.
 const OVERHEAD: usize = 128;
 
 #[cfg(test)]
 mod tests {
     use super::{LARGEST_ROW, RowCache, SourceError, Table, WriteBatch};
+    use crate::protocol::storage::encode_row;
+    use crdt::{Actor, Context, Dot, Hlc, Row, Version};
 
     fn unread() -> Result<Option<Vec<u8>>, SourceError> {
         panic!("the row is in the cache")
@@ -257,6 +295,30 @@ mod tests {
             assert_eq!(cache.get(key, || Ok(None)), Ok(row), "{number}");
             cache.replace(key, Some(&[2]));
             assert_eq!(cache.get(key, unread), Ok(Some(vec![2])));
+        }
+    }
+
+    #[test]
+    fn the_outline_of_a_large_row_stays_until_the_row_changes() {
+        let row = |bytes| {
+            let version = Version::new(Hlc::at(1), None, vec![7; bytes].into());
+            Row::write(
+                Dot::new(Actor { node: 1, nonce: 1 }, 1),
+                version,
+                Context::default(),
+            )
+        };
+        let mut changes: [WriteBatch; 3] = Default::default();
+        changes[0].put(Table::Data, *b"key", encode_row(b"key", &row(1)));
+        changes[1].delete(Table::Data, *b"key");
+        changes[2].delete_range(Table::Data, b"a".to_vec()..b"z".to_vec());
+        let cache = RowCache::new(1 << 20);
+        for change in changes {
+            cache.replace(b"key", Some(&encode_row(b"key", &row(5_000))));
+            assert_eq!(cache.outline(b"key"), Some(row(0)));
+            assert!(!cache.contains(b"key"));
+            cache.handle_write(&change);
+            assert_eq!(cache.outline(b"key"), None);
         }
     }
 

@@ -38,7 +38,7 @@ pub(in crate::protocol) struct Plan {
     /// The index of the command's target.
     pub(super) target: usize,
     pub(super) row: RowKey,
-    /// The row as it is before the change.
+    /// The row as it is before the change. Versions that it overwrites may lack their bodies.
     pub(super) before: Row,
     pub(super) body: Body,
     /// What the change overwrites.
@@ -174,7 +174,13 @@ impl<'a> Planner<'a> {
     }
 
     fn put(&mut self, target: &Target, key: &RowKey, value: &Bytes) -> Checked<()> {
-        let current = self.row(key)?;
+        let overwrites = |dot| target.put_overwrites(dot, self.retry.is_some());
+        let current = match self.stage.overwritten(key.as_bytes(), &overwrites) {
+            Some(outline) if !self.places.contains_key(key) => {
+                self.vnode.rows.without_cleared(key, outline)
+            }
+            Some(_) | None => self.row(key)?,
+        };
         let mut context = target.context.clone();
         let mut siblings = RetrySiblings::default();
         match target.siblings {
