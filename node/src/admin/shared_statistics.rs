@@ -70,6 +70,7 @@ impl Statistics {
         self.catching_up += other.catching_up;
         self.quarantined.extend(other.quarantined.clone());
         self.records += other.records;
+        self.events += other.events;
         self.clocks = ClockSize {
             actors: self.clocks.actors + other.clocks.actors,
             beyond_bases: self.clocks.beyond_bases + other.clocks.beyond_bases,

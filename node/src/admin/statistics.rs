@@ -41,7 +41,7 @@ pub(crate) struct Statistics {
     pub(crate) lags: BTreeMap<NodeId, Lag>,
     /// The approximate number of rows.
     pub(crate) rows: u64,
-    /// The approximate number of events in the dotlog.
+    /// The number of events in the dotlog.
     pub(crate) events: u64,
     /// The bytes of the store's files.
     pub(crate) disk_bytes: u64,
@@ -128,7 +128,7 @@ impl Statistics {
             hints_damaged: damaged_hints(replica.hints()),
             lags: replica.lags(now),
             rows: engine.rows_of(Table::Data),
-            events: engine.rows_of(Table::Dotlog),
+            events: replica.vnodes().map(Vnode::logged_events).sum(),
             disk_bytes: engine.disk_bytes,
             stalls: engine.stalls,
             stamps_ahead: replica.stamps_ahead(),

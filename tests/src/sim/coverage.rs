@@ -91,6 +91,7 @@ pub const SOMETIMES: &[&str] = &[
     "a disk was restored from a backup",
     "a disk was wiped",
     "a dotlog entry was trimmed",
+    "a dotlog entry was trimmed unread",
     "a full sync was finished",
     "a full sync went on after a restart",
     "a hint was dropped",

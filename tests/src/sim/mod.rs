@@ -65,6 +65,7 @@ pub(crate) mod sessions;
 mod simulation;
 mod summaries;
 mod trace;
+mod trims;
 mod wire;
 
 use std::fmt;

@@ -53,6 +53,7 @@ impl Simulation {
                 _ => {}
             }
         }
+        self.record_trimmed_ranges(node, changes);
         let (mut events, mut rows) = (LoggedEvents::new(), ChangedRows::new());
         for (table, key, value) in changes.iter() {
             match (table, value) {
@@ -62,7 +63,10 @@ impl Simulation {
                         events.entry(vnode).or_default().push(event);
                     }
                 }
-                (Table::Dotlog, None) => self.record_trimmed(node, key)?,
+                (Table::Dotlog, None) => {
+                    let dot = dot_of_event_key(key).map_err(|error| naming(&error))?;
+                    self.record_trimmed(node, dot);
+                }
                 (Table::Data, _) => {
                     let row = RowKey::decode(key).map_err(|error| naming(&error))?;
                     if let Some(vnode) = self.vnode_of(&row) {
@@ -74,24 +78,6 @@ impl Simulation {
             }
         }
         Ok((events, rows))
-    }
-
-    /// Records that a node has trimmed an event. Entries that are deleted because a damaged vnode
-    /// is emptied do not count: that vnode's clock does not contain them any more.
-    fn record_trimmed(&mut self, node: usize, key: &[u8]) -> Result<(), InvariantViolation> {
-        let dot = dot_of_event_key(key).map_err(|error| naming(&error))?;
-        let entry = self.ledger.entry(dot);
-        let vnode = entry.and_then(|entry| self.vnode_of(&entry.event.row));
-        let process = self.nodes[node].process.as_ref();
-        let clock_of = |id| Some(process?.replica.vnode(id)?.clock());
-        let has_seen = |&id: &VnodeId| clock_of(id).is_some_and(|clock| clock.contains(dot));
-        if let Some(vnode) = vnode.filter(has_seen) {
-            self.coverage.count("a dotlog entry was trimmed");
-            let now = self.queue.now();
-            self.trace.say(now, format_args!("n{node} trims {dot}"));
-            self.ledger.trim(vnode, dot);
-        }
-        Ok(())
     }
 
     /// Records the events of a client's write.
@@ -365,7 +351,7 @@ impl Simulation {
         Ok(())
     }
 
-    fn vnode_of(&self, row: &RowKey) -> Option<VnodeId> {
+    pub(super) fn vnode_of(&self, row: &RowKey) -> Option<VnodeId> {
         let (_, partition) = row.vnode(bits())?;
         Some(VnodeId {
             n: self.ring.layout().n(),

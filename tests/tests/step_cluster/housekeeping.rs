@@ -17,7 +17,25 @@ use starling_tests::rings::of_equal_nodes;
 
 #[test]
 fn housekeeping_trims_only_a_part_of_all_vnodes_in_one_batch() {
-    let mut node = SingleNode::new();
+    let mut config = ReplicaConfig::default();
+    config.limits.events_per_range = u64::MAX;
+    let batches = write_and_trim(config);
+    let all = usize::from(PARTITIONS) * WRITES;
+    assert_eq!(batches.iter().sum::<usize>(), all);
+    let most = batches.iter().max().copied().unwrap_or(0);
+    assert!(most <= 2 * WRITES, "{most} of {all} entries in one batch");
+}
+
+#[test]
+fn housekeeping_trims_many_puts_without_deleting_each() {
+    let batches = write_and_trim(ReplicaConfig::default());
+    assert_eq!(batches.iter().sum::<usize>(), 0);
+}
+
+/// Writes to all vnodes and lets their logs become empty. Returns how many single entries each
+/// batch deleted.
+fn write_and_trim(config: ReplicaConfig) -> Vec<usize> {
+    let mut node = SingleNode::new(config);
     let all = usize::from(PARTITIONS) * WRITES;
     (0..all).for_each(|sequence| node.put(sequence as u64));
     let mut batches = Vec::new();
@@ -27,9 +45,8 @@ fn housekeeping_trims_only_a_part_of_all_vnodes_in_one_batch() {
             batches.push(node.handle(Input::Tick));
         }
     }
-    assert_eq!(batches.iter().sum::<usize>(), all);
-    let most = batches.iter().max().copied().unwrap_or(0);
-    assert!(most <= 2 * WRITES, "{most} of {all} entries in one batch");
+    assert_eq!(node.engine.statistics().rows_of(Table::Dotlog), 0);
+    batches
 }
 
 /// The only node of a cluster, which owns all partitions.
@@ -40,8 +57,8 @@ struct SingleNode {
 }
 
 impl SingleNode {
-    fn new() -> Self {
-        let replica = Replica::new(HERE, ReplicaConfig::default(), false, 1, Past::default());
+    fn new(config: ReplicaConfig) -> Self {
+        let replica = Replica::new(HERE, config, false, 1, Past::default());
         let mut node = Self {
             engine: MemoryEngine::new(),
             replica,

@@ -107,7 +107,7 @@ fn store(metrics: &Metrics, registry: &mut Registry) {
         ("rows", "Rows, approximately", &metrics.rows),
         (
             "dotlog_events",
-            "Events in the event log, approximately. They are kept until all owners have them, so \
+            "Events in the event log. They are kept until all owners have them, so \
              the number grows while an owner is down",
             &metrics.dotlog_events,
         ),

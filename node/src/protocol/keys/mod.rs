@@ -33,9 +33,9 @@ use crdt::kinds::map::{self, Path};
 use ring::{BucketId, PartitionId, QBits, Token, VnodeId};
 pub use tables::{
     Bounds, catch_up_key, catch_up_key_beside, checkpoint_key, checkpoint_range, cleared_key,
-    cleared_range, damaged_key, dot_of_event_key, event_key, full_sync_key, missing_causes_key,
-    record_key, row_of_cleared_key, settling_key, successor, vnode_end, vnode_of_checkpoint,
-    vnode_prefix,
+    cleared_range, damaged_key, dot_of_event_key, dots_of_event_keys, event_key, full_sync_key,
+    missing_causes_key, record_key, row_of_cleared_key, settling_key, successor, vnode_end,
+    vnode_of_checkpoint, vnode_prefix,
 };
 
 /// The common beginning of the keys of all rows of one key.

@@ -2,6 +2,7 @@
 
 use crate::protocol::keys::RowKey;
 use crdt::codec::{DecodeError, Decoder, Encoder};
+use crdt::dots::DotSet;
 use crdt::{Actor, Dot, OpId};
 use ring::{PartitionId, ReplicaCount, VnodeId};
 
@@ -53,6 +54,18 @@ pub fn dot_of_event_key(key: &[u8]) -> Result<Dot, DecodeError> {
     let counter = decoder.u64("dotlog key's counter")?;
     decoder.finish()?;
     Ok(Dot::new(actor, counter))
+}
+
+/// The dots of a range of the dotlog that is trimmed: it reaches from the key of one event to the
+/// successor of another. None if the range is that of a whole vnode.
+#[must_use]
+pub fn dots_of_event_keys(from: &[u8], to: &[u8]) -> DotSet {
+    let mut dots = DotSet::default();
+    let last = to.strip_suffix(&[0]).map(dot_of_event_key);
+    if let (Ok(first), Some(Ok(last))) = (dot_of_event_key(from), last) {
+        dots.insert_range(first.actor, first.counter, last.counter);
+    }
+    dots
 }
 
 /// The key of an operation's record.

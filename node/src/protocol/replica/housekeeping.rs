@@ -232,7 +232,10 @@ fn clean(
     let purged = vnode.purge_cleared(hlc, limits, stage)?;
     made.extend(purged.own_changes);
     let trimmed = if vnode.is_trim_due() {
-        vnode.trim(hlc, limits, stage)?
+        let ranges = vnode.trim_ranges(limits, stage);
+        let mut trimmed = vnode.trim(hlc, limits, stage)?;
+        trimmed.entries += ranges;
+        trimmed
     } else {
         Trimmed::default()
     };

@@ -103,7 +103,8 @@ impl WriteBatch {
         removed.any(|keys| &keys.start[..] <= from && to <= &keys.end[..])
     }
 
-    fn removed_from(&self, table: Table) -> impl Iterator<Item = &Keys> {
+    /// The ranges of one table that are removed.
+    pub fn removed_from(&self, table: Table) -> impl Iterator<Item = &Keys> {
         let removed = self.removed().filter(move |(of, _)| *of == table);
         removed.map(|(_, keys)| keys)
     }

@@ -19,6 +19,7 @@ use crate::protocol::keys::{
     Bounds, checkpoint_key, dot_of_event_key, event_key, successor, vnode_end, vnode_prefix,
 };
 use crate::protocol::storage::{Source, SourceError, Stage, Table};
+use crate::protocol::vnode::trim::has_work_at_trim;
 use crdt::dots::DotSet;
 use crdt::{Actor, Clock, Dot};
 use ring::VnodeId;
@@ -30,6 +31,8 @@ pub(in crate::protocol) struct EventLog {
     unlogged: Clock,
     /// How often housekeeping has left entries that may be trimmed, because they are few.
     postponed: u8,
+    /// The entries that must be read before they are trimmed, and all earlier ones of their actors.
+    to_read: DotSet,
 }
 
 /// An entry of the event log.
@@ -52,10 +55,11 @@ pub(in crate::protocol) struct LogSearch {
 }
 
 impl EventLog {
-    /// Returns the log of a vnode with this checkpoint.
-    pub(super) fn new(vnode: VnodeId, unlogged: Clock) -> Self {
+    /// Returns the log of a vnode with this checkpoint and this clock.
+    pub(super) fn new(vnode: VnodeId, unlogged: Clock, clock: &Clock) -> Self {
         Self {
             vnode,
+            to_read: clock.missing_from(&unlogged),
             unlogged,
             postponed: 0,
         }
@@ -90,7 +94,11 @@ impl EventLog {
     }
 
     /// Writes the entry of an event.
-    pub(super) fn append(&self, event: &Event, is_unsettled: bool, stage: &mut Stage<'_>) {
+    pub(super) fn append(&mut self, event: &Event, is_unsettled: bool, stage: &mut Stage<'_>) {
+        if is_unsettled || has_work_at_trim(event) {
+            self.to_read
+                .insert_range(event.dot.actor, 1, event.dot.counter);
+        }
         let mut entry = event.encode_value();
         entry.insert(0, u8::from(is_unsettled));
         stage.put(Table::Dotlog, event_key(self.vnode, event.dot), entry);
@@ -100,6 +108,31 @@ impl EventLog {
     pub(super) fn remove(&mut self, dot: Dot, stage: &mut Stage<'_>) {
         stage.delete(Table::Dotlog, event_key(self.vnode, dot));
         self.unlogged.insert(dot);
+    }
+
+    /// Deletes the entries of these dots that need not be read, if at least `shortest` follow each
+    /// other. Returns how many ranges it deleted.
+    pub(super) fn remove_ranges(
+        &mut self,
+        dots: &DotSet,
+        shortest: u64,
+        stage: &mut Stage<'_>,
+    ) -> usize {
+        let mut ranges = 0;
+        for (actor, first, last) in dots.difference(&self.to_read).ranges() {
+            if last - first + 1 >= shortest {
+                let (from, to) = self.keys(actor, first, last);
+                stage.delete_range(Table::Dotlog, from..to);
+                let mut removed = DotSet::default();
+                removed.insert_range(actor, first, last);
+                self.unlogged.join(&removed);
+                ranges += 1;
+            }
+        }
+        if ranges > 0 {
+            self.checkpoint(stage);
+        }
+        ranges
     }
 
     /// Is it time to trim, if so many entries may go? To find them costs more than to delete them,
@@ -288,7 +321,7 @@ mod tests {
     #[test]
     fn a_search_tells_logged_events_from_trimmed_and_unknown_ones() {
         let mut stage = Stage::new(&EmptyStore);
-        let mut log = EventLog::new(ID, Clock::default());
+        let mut log = EventLog::new(ID, Clock::default(), &Clock::default());
         (1..=4).for_each(|counter| log.append(&event(counter), false, &mut stage));
         log.remove(dot(2), &mut stage);
         let clock = Clock::of(dots(&[1, 2, 3, 4]));
@@ -302,7 +335,7 @@ mod tests {
 
     #[test]
     fn a_few_entries_wait_for_more_but_not_for_ever() {
-        let mut log = EventLog::new(ID, Clock::default());
+        let mut log = EventLog::new(ID, Clock::default(), &Clock::default());
         assert!(log.is_trim_due(ENOUGH));
         let rounds = (0..20).filter(|_| log.is_trim_due(1));
         assert_eq!(rounds.count(), 2);
@@ -312,7 +345,7 @@ mod tests {
     #[test]
     fn an_entry_says_whether_its_row_is_settled() {
         let mut stage = Stage::new(&EmptyStore);
-        let log = EventLog::new(ID, Clock::default());
+        let mut log = EventLog::new(ID, Clock::default(), &Clock::default());
         log.append(&event(1), true, &mut stage);
         log.append(&event(2), false, &mut stage);
         let entries = log.entries(&dots(&[1, 2]), 10, &stage).unwrap();

@@ -28,6 +28,9 @@ pub struct Limits {
     pub events_per_pull: usize,
     /// Events trimmed from the event log in one batch. Default 4,096.
     pub events_per_trim: usize,
+    /// So many consecutive events are trimmed as one range. Each removed range slows reads of the
+    /// log down until it is compacted. Default 16.
+    pub events_per_range: u64,
     /// How long after its first try an operation may be retried. A later retry is refused. Default
     /// 15 minutes.
     pub retry_window: RetryWindow,
@@ -52,6 +55,7 @@ impl Default for Limits {
             rows_at_once: 4_096,
             events_per_pull: 4_096,
             events_per_trim: 4_096,
+            events_per_range: 16,
             retry_window: RetryWindow::DEFAULT,
             records: 4_194_304,
             room: Room::Ample,

@@ -2,12 +2,13 @@
 
 use crate::mutants::mutant;
 use crate::protocol::counters::garbage_collection::{self, Collection};
-use crate::protocol::event::Event;
+use crate::protocol::event::{Effect, Event};
 use crate::protocol::messages::Change;
 use crate::protocol::storage::{SourceError, Stage};
 use crate::protocol::vnode::event_log::LogEntry;
 use crate::protocol::vnode::{Limits, Vnode};
 use crdt::dots::DotSet;
+use crdt::kinds::Leaf;
 use crdt::{Clock, Hlc};
 
 /// What one pass of trimming did.
@@ -21,7 +22,32 @@ pub struct Trimmed {
     pub own_changes: Vec<Change>,
 }
 
+/// May [`Vnode::trim`] have more to do for this event than to delete its entry?
+pub(super) fn has_work_at_trim(event: &Event) -> bool {
+    let effect = event.operation.map(|operation| operation.effect);
+    let is_increment = matches!(effect, Some(Effect::Increment(_)));
+    let leaf = event.row.leaf();
+    leaf == Leaf::Rights || (leaf == Leaf::Share && !is_increment)
+}
+
 impl Vnode {
+    /// How many entries the event log has.
+    #[must_use]
+    pub fn logged_events(&self) -> u64 {
+        self.clock.missing_from(self.log.unlogged()).len()
+    }
+
+    /// Trims whole ranges of entries without reading them, and leaves the rest to [`Vnode::trim`].
+    /// Returns how many ranges it deleted.
+    pub(in crate::protocol) fn trim_ranges(
+        &mut self,
+        limits: &Limits,
+        stage: &mut Stage<'_>,
+    ) -> usize {
+        self.log
+            .remove_ranges(&self.trimmable(), limits.events_per_range, stage)
+    }
+
     /// Should housekeeping trim the log now?
     pub(in crate::protocol) fn is_trim_due(&mut self) -> bool {
         let trimmable = self.trimmable().len();

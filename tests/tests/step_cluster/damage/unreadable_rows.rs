@@ -115,6 +115,7 @@ fn occasional_read_errors_of_one_vnode_do_not_stop_the_scrub_pass_of_others() {
 fn trimming() -> StepCluster {
     let mut config = ReplicaConfig::default();
     config.limits.events_per_trim = 1;
+    config.limits.events_per_range = u64::MAX;
     let mut cluster = StepCluster::new(3, 3, config);
     assert_eq!(cluster.put(NODES[1], "k5"), Ok(()));
     cluster.advance(5);

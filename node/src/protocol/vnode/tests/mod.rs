@@ -111,7 +111,13 @@ impl Owner {
     fn commit<T>(&mut self, act: impl FnOnce(&mut Vnode, &mut Stage<'_>, &Limits) -> T) -> T {
         let mut stage = Stage::new(&self.disk);
         let result = act(&mut self.vnode, &mut stage, &self.limits);
-        for (table, key, value) in stage.into_changes().iter() {
+        let changes = stage.into_changes();
+        for (table, keys) in changes.removed() {
+            self.disk
+                .0
+                .retain(|(of, key), _| *of != table || !keys.contains(key));
+        }
+        for (table, key, value) in changes.iter() {
             match value {
                 Some(value) => self.disk.0.insert((table, key.to_vec()), value.to_vec()),
                 None => self.disk.0.remove(&(table, key.to_vec())),

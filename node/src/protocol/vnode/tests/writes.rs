@@ -116,6 +116,28 @@ fn a_delete_leaves_nothing_once_every_owner_holds_it_durably() {
 }
 
 #[test]
+fn entries_are_trimmed_unread_only_if_their_rows_are_known_to_be_settled() {
+    let mut owners: Vec<Owner> = NODES.into_iter().map(Owner::new).collect();
+    let first = owners[0].write(1, &Context::default(), put("a")).unwrap();
+    let second = owners[0].write(2, &first.contexts[0], put("b")).unwrap();
+    for change in [changes(&second), changes(&first)] {
+        owners[1].receive(change);
+        owners[2].receive(change);
+    }
+    owners[2].restart(8);
+    exchange_clocks(&mut owners);
+    for (owner, to_read) in owners.iter_mut().zip([0, 2, 2]) {
+        owner.limits.events_per_range = 1;
+        owner.commit(|vnode, stage, limits| vnode.trim_ranges(limits, stage));
+        assert_eq!(owner.stored(Table::Dotlog), to_read);
+        assert_eq!(owner.trim(), to_read);
+        let clock = owner.vnode.clock().clone();
+        owner.restart(9);
+        assert_eq!(owner.vnode.clock(), &clock);
+    }
+}
+
+#[test]
 fn a_restarted_vnode_makes_events_under_a_new_actor() {
     let mut owner = Owner::new(NodeId(1));
     let before = owner.write(1, &Context::default(), put("a")).unwrap();

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::Worker;
 use crate::admin::Statistics;
+use crate::protocol::keys::dots_of_event_keys;
 use crate::protocol::messages::PeerReply;
 use crate::protocol::replica::{Commit, Input};
 use crate::protocol::storage::Table;
@@ -31,10 +32,10 @@ impl Worker {
     pub(super) fn count_trimmed(&self, commit: &Commit) {
         let changes = commit.changes.changes_of(Table::Dotlog);
         let gone = changes.filter(|(_, value)| value.is_none());
-        self.parts
-            .metrics
-            .trimmed
-            .inc_by(u64::try_from(gone.count()).unwrap_or(u64::MAX));
+        let ranges = commit.changes.removed_from(Table::Dotlog);
+        let ranges = ranges.map(|keys| dots_of_event_keys(&keys.start, &keys.end).len());
+        let trimmed = gone.map(|_| 1).chain(ranges).sum();
+        self.parts.metrics.trimmed.inc_by(trimmed);
     }
 
     /// Publishes statistics about once a second, and more often while some vnode is catching up.

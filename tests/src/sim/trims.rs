@@ -1,0 +1,35 @@
+//! Records in the ledger which events the nodes trim.
+
+use super::simulation::Simulation;
+use crdt::Dot;
+use ring::VnodeId;
+use starling_node::protocol::keys::dots_of_event_keys;
+use starling_node::protocol::storage::{Table, WriteBatch};
+
+impl Simulation {
+    /// Records that a node has trimmed an event. Entries that are deleted because a damaged vnode
+    /// is emptied do not count: that vnode's clock does not contain them any more.
+    pub(super) fn record_trimmed(&mut self, node: usize, dot: Dot) {
+        let entry = self.ledger.entry(dot);
+        let vnode = entry.and_then(|entry| self.vnode_of(&entry.event.row));
+        let process = self.nodes[node].process.as_ref();
+        let clock_of = |id| Some(process?.replica.vnode(id)?.clock());
+        let has_seen = |&id: &VnodeId| clock_of(id).is_some_and(|clock| clock.contains(dot));
+        if let Some(vnode) = vnode.filter(has_seen) {
+            self.coverage.count("a dotlog entry was trimmed");
+            let now = self.queue.now();
+            self.trace.say(now, format_args!("n{node} trims {dot}"));
+            self.ledger.trim(vnode, dot);
+        }
+    }
+
+    /// Records the events that a batch trims by ranges.
+    pub(super) fn record_trimmed_ranges(&mut self, node: usize, changes: &WriteBatch) {
+        for keys in changes.removed_from(Table::Dotlog) {
+            for dot in dots_of_event_keys(&keys.start, &keys.end).iter() {
+                self.coverage.count("a dotlog entry was trimmed unread");
+                self.record_trimmed(node, dot);
+            }
+        }
+    }
+}
