@@ -41,6 +41,9 @@ pub trait Engine: Source + Debug + Send + Sync + 'static {
     /// may have dropped the pages it could not write, and a second try would report success.
     fn barrier(&self, durability: Durability) -> Result<(), StoreError>;
 
+    /// Adapts background work to what the store holds. One thread calls it about once a second.
+    fn maintain(&self) {}
+
     /// Sizes, for people and metrics. Cheap, not exact.
     fn statistics(&self) -> EngineStatistics;
 

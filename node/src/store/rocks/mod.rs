@@ -21,6 +21,7 @@ use rocksdb::properties::{
 };
 use rocksdb::{ColumnFamily, ColumnFamilyDescriptor, DB, DBRawIterator, ReadOptions};
 
+use self::blob_collection::BlobCollection;
 use self::errors::{Failure, LogFailure};
 use self::in_memory::InMemory;
 pub use self::options::{LogRecovery, RocksConfig};
@@ -32,6 +33,7 @@ use crate::protocol::storage::{KeyRange, Source, SourceError, Table, Visit, Writ
 use crdt::Row;
 use starling::wire::Durability;
 
+mod blob_collection;
 mod compaction_priority;
 mod errors;
 mod in_memory;
@@ -49,6 +51,7 @@ pub struct RocksEngine {
     database: PathBuf,
     db: DB,
     rows: RowCache,
+    blobs: BlobCollection,
     log_failure: LogFailure,
 }
 
@@ -75,6 +78,7 @@ impl RocksEngine {
             database: database.to_path_buf(),
             db,
             rows: RowCache::new(config.row_cache_bytes()),
+            blobs: BlobCollection::default(),
             log_failure: LogFailure::default(),
         })
     }
@@ -188,6 +192,14 @@ impl Engine for RocksEngine {
                 .db
                 .flush_wal(true)
                 .map_err(|error| self.log_failure.of(self.failure(&error).to_sync())),
+        }
+    }
+
+    fn maintain(&self) {
+        if let Ok(family) = self.family(Table::Data)
+            && let Err(error) = self.blobs.adjust(&self.db, family)
+        {
+            tracing::warn!(%error, "overwritten large values may use disk space for longer");
         }
     }
 

@@ -136,11 +136,10 @@ impl RocksConfig {
         }
         if table == Table::Data {
             // Each compaction copies the rows in its files. Large ones are in files of their own,
-            // and are copied once these belong to the oldest quarter.
+            // and are copied only to free space (`blob_collection`).
             options.set_enable_blob_files(true);
             options.set_min_blob_size(size(LARGE_ROW));
             options.set_blob_compression_type(DBCompressionType::Lz4);
-            options.set_enable_blob_gc(true);
         }
         Ok(options)
     }

@@ -163,6 +163,9 @@ impl Worker {
             }
             self.published = None;
         }
+        if is_first && disk.room().takes_writes() {
+            self.parts.store.borrow().maintain();
+        }
         let may_reopen = disk.may_reopen(now, has_room);
         let outputs = if may_reopen {
             self.resume()
