@@ -11,16 +11,16 @@ use crate::wire::{Kind, MAX_PAGE};
 ///
 /// | | cost | error |
 /// |---|---|---|
-/// | `len` | that of reading all | none, except for concurrent changes |
+/// | `len` | that of reading all at one replica | none, except for concurrent changes |
 /// | `approximate_len` | that of some thousand | none up to 4,096; then 6 %, from 16,000 3 % |
 ///
 /// A field name in a map counts once, whatever the kind and size of its fields.
 ///
 /// `len` counts at the nodes, by pages, and sends no elements to the client. The result is exact
 /// but not a snapshot: an element that exists the whole time is counted once, and one that is added
-/// or removed meanwhile may be counted or not. It costs the nodes about as much as reading
-/// everything, because each page is joined from r replicas. With [`r(1)`](Length::r) only one
-/// replica is asked, and elements that it lacks are not counted.
+/// or removed meanwhile may be counted or not. One replica reads the page, and r replicas
+/// compare their clocks. If it lacks a write, the page is joined from all of them. With
+/// [`r(1)`](Length::r) only one replica is asked, and elements that it lacks are not counted.
 ///
 /// `approximate_len` looks at up to 1,024 elements, items or names, which all replicas choose alike
 /// by their hashes. Like a read it asks r replicas, and it skips removed and expired ones. A

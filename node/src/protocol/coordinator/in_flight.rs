@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use crate::protocol::coordinator::clocks_first::ClocksFirst;
 use crate::protocol::coordinator::inspect::Inspect;
 use crate::protocol::coordinator::monotonic::Confirmation;
 use crate::protocol::coordinator::outbox::Outbox;
@@ -23,6 +24,8 @@ use ring::{LayoutId, NodeId};
 /// An operation in flight.
 #[derive(Debug)]
 pub(in crate::protocol) enum InFlight {
+    /// A read that may need only the clocks of the other owners.
+    ClocksFirst(Box<ClocksFirst>),
     /// A read that waits for its owners.
     Read(Box<Read>),
     /// A monotonic read that has its answer and waits for enough owners to hold it.
@@ -43,6 +46,7 @@ impl InFlight {
         out: &mut Outbox,
     ) {
         match self {
+            Self::ClocksFirst(read) => read.handle_rows(now.time, from, rows, out),
             Self::Read(read) => read.handle_rows(now.time, from, rows),
             Self::Confirmation(confirmation) => confirmation.handle_rows(now, from, rows, out),
             Self::Write(write) => write.handle_rows(from, rows),
@@ -61,7 +65,7 @@ impl InFlight {
         match self {
             Self::Write(write) => write.handle_ack(from, acked, out),
             Self::Confirmation(confirmation) => confirmation.handle_ack(now, from, acked, out),
-            Self::Read(_) | Self::Inspect(_) => {}
+            Self::ClocksFirst(_) | Self::Read(_) | Self::Inspect(_) => {}
         }
     }
 
@@ -74,7 +78,9 @@ impl InFlight {
     ) -> bool {
         match self {
             Self::Write(write) => write.handle_refused(now, from, refusal),
-            Self::Read(_) | Self::Confirmation(_) | Self::Inspect(_) => false,
+            Self::ClocksFirst(_) | Self::Read(_) | Self::Confirmation(_) | Self::Inspect(_) => {
+                false
+            }
         }
     }
 
@@ -84,7 +90,7 @@ impl InFlight {
             Self::Write(write) => write.forget_before(layout),
             Self::Confirmation(confirmation) => confirmation.forget_before(layout),
             Self::Read(read) => read.forget_before(layout),
-            Self::Inspect(_) => {}
+            Self::ClocksFirst(_) | Self::Inspect(_) => {}
         }
     }
 
@@ -93,7 +99,7 @@ impl InFlight {
         match self {
             Self::Write(write) => write.handle_held(now, held, out),
             Self::Confirmation(confirmation) => confirmation.handle_held(now, held, out),
-            Self::Read(_) | Self::Inspect(_) => {}
+            Self::ClocksFirst(_) | Self::Read(_) | Self::Inspect(_) => {}
         }
     }
 
@@ -111,6 +117,7 @@ impl InFlight {
     /// Handles the time that [`InFlight::poll_timeout`] named.
     pub(in crate::protocol) fn handle_timeout(&mut self, now: Time, out: &mut Outbox) {
         match self {
+            Self::ClocksFirst(read) => read.handle_timeout(now),
             Self::Read(read) => {
                 if let Some(next) = read.poll_hedge(now) {
                     let since_start = now.since_start();
@@ -135,6 +142,11 @@ impl InFlight {
         repair_after: Duration,
         out: &mut Outbox,
     ) {
+        if let Self::ClocksFirst(first) = self
+            && let Some(read) = first.poll_fallback(now.time, out)
+        {
+            *self = Self::Read(read);
+        }
         let Self::Read(read) = self else {
             return;
         };
@@ -157,6 +169,7 @@ impl InFlight {
     /// Returns the result once there is one.
     pub(in crate::protocol) fn poll_result(&mut self) -> Option<OperationResult> {
         match self {
+            Self::ClocksFirst(read) => read.poll_result().map(Ok).map(OperationResult::Read),
             Self::Read(read) => read.poll_event().map(OperationResult::Read),
             Self::Confirmation(confirmation) => {
                 confirmation.poll_result().map(OperationResult::Read)
@@ -169,6 +182,7 @@ impl InFlight {
     /// Returns when to call [`InFlight::handle_timeout`].
     pub(in crate::protocol) fn poll_timeout(&self) -> Time {
         match self {
+            Self::ClocksFirst(read) => read.poll_timeout(),
             Self::Read(read) => read.poll_timeout(),
             Self::Confirmation(confirmation) => confirmation.poll_timeout(),
             Self::Write(write) => write.poll_timeout(),

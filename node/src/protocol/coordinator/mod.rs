@@ -8,6 +8,7 @@
 
 mod admission;
 mod answer;
+mod clocks_first;
 mod config;
 mod counts;
 mod in_flight;
@@ -40,6 +41,7 @@ use crate::protocol::messages::{PeerReply, RowsRead};
 use crate::protocol::replica::Output;
 use crate::protocol::time::{Moment, Time};
 use admission::Admission;
+use clocks_first::ClocksFirst;
 pub use config::CoordinatorConfig;
 use in_flight::InFlight;
 use inspect::Inspect;
@@ -184,6 +186,12 @@ impl Coordinator {
         };
         let reachable = self.peers.sort_owners(here, vnode, asked.into_iter(), rank);
         let in_flight = match operation {
+            ClientOperation::Read(operation) if operation.asks_clocks_first() => {
+                let read = Box::new(self.read(now.time, operation.clone(), reachable, owners));
+                let (until, out) = (now.time.after(self.config.ask_next_after), &mut self.outbox);
+                let first = ClocksFirst::begin(now.time, ticket, operation, read, until, out);
+                InFlight::ClocksFirst(Box::new(first))
+            }
             ClientOperation::Read(operation) => {
                 InFlight::Read(Box::new(self.read(now.time, operation, reachable, owners)))
             }

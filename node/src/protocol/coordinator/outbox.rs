@@ -142,6 +142,12 @@ impl Outbox {
         self.call(NO_OPERATION, &[peer], request, until);
     }
 
+    /// Keeps the replies to an operation's calls in flight from reaching it.
+    pub(in crate::protocol) fn ignore_replies(&mut self, ticket: u64) {
+        let calls = self.calls.values_mut().filter(|call| call.ticket == ticket);
+        calls.for_each(|call| call.ticket = NO_OPERATION);
+    }
+
     /// Answers the client of an operation.
     pub(in crate::protocol) fn finish(&mut self, ticket: u64, result: OperationResult) {
         self.effects.push_back(Effect::Finished { ticket, result });

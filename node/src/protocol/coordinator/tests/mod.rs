@@ -1,5 +1,6 @@
 //! Tests the coordinator with three owners that answer when the test says so.
 
+mod clocks_first;
 mod large_values;
 mod monotonic;
 mod sessions;
@@ -68,6 +69,8 @@ struct Harness {
     /// The rows of the nodes that have any.
     rows: BTreeMap<NodeId, Vec<KeyedRow>>,
     serving: Serving,
+    /// Reads compare clocks first.
+    is_large: bool,
     /// The durability that monotonic reads ask for. `None` for other reads.
     monotonic: Option<Durability>,
     /// The pulls that were asked for and have not ended.
@@ -99,6 +102,7 @@ impl Harness {
             clocks: BTreeMap::new(),
             rows: BTreeMap::new(),
             serving: Serving::Prompt,
+            is_large: false,
             monotonic: None,
             pulls: VecDeque::new(),
         }
@@ -125,6 +129,7 @@ impl Harness {
         let operation = ClientOperation::Read(ReadOperation {
             session,
             monotonic: self.monotonic,
+            is_large: self.is_large,
             ..ReadOperation::new(vnode(), Selection::Key(prefix), r, deadline)
         });
         self.coordinator

@@ -1,0 +1,47 @@
+//! Reads that ask the other owners only for their clocks.
+
+use super::{HERE, Harness, OTHERS};
+use crdt::{Actor, Dot};
+use ring::NodeId;
+
+/// Begins such a read, while these nodes have seen an event that the others lack.
+fn begun(ahead: &[NodeId]) -> Harness {
+    let mut harness = Harness::new();
+    harness.is_large = true;
+    for &node in ahead {
+        let dot = Dot::new(Actor { node: 1, nonce: 1 }, 1);
+        harness.clocks.entry(node).or_default().insert(dot);
+    }
+    harness.read(0);
+    harness
+}
+
+#[test]
+fn the_clock_is_enough_of_a_peer_that_has_seen_no_more() {
+    for ahead in [&[][..], &[HERE]] {
+        let mut harness = begun(ahead);
+        harness.answer(1, &OTHERS);
+        assert_eq!((harness.answered, harness.open.len()), (1, 0));
+    }
+}
+
+#[test]
+fn a_peer_that_has_seen_more_is_asked_for_its_rows() {
+    let mut harness = begun(&OTHERS);
+    harness.answer(1, &OTHERS);
+    assert_eq!((harness.answered, harness.open.len()), (0, 1));
+    harness.answer(2, &OTHERS);
+    assert_eq!(harness.answered, 1);
+}
+
+#[test]
+fn a_late_clock_is_not_taken_for_the_rows_of_its_peer() {
+    let mut harness = begun(&[]);
+    harness.pass(50);
+    let for_rows = harness.open.split_off(1);
+    harness.answer(51, &OTHERS);
+    assert_eq!(harness.answered, 0);
+    harness.open = for_rows;
+    harness.answer(52, &OTHERS);
+    assert_eq!(harness.answered, 1);
+}
