@@ -309,6 +309,7 @@ impl Simulation {
             ..ReplicaConfig::default()
         };
         if self.plan.small_messages {
+            config.limits.events_per_range = 1;
             config.limits.message_bytes = 600;
         }
         if !self.plan.scrubs {
