@@ -6,9 +6,10 @@ use std::process::ExitCode;
 
 use starling_node::cli;
 
-/// Most allocations are small and short-lived, for which mimalloc was the cheapest measured.
+/// Most allocations are small and short-lived, and the same thread frees them. For these jemalloc
+/// was the cheapest measured.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     cli::run()
