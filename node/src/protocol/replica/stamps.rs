@@ -113,7 +113,7 @@ impl Replica {
         self.hlc.rejected
     }
 
-    /// Returns what this node knows of time. It is stored with every batch, for the next process.
+    /// Returns what this node knows of time. It is stored with the batches, for the next process.
     #[must_use]
     pub fn past(&self) -> Past {
         Past {

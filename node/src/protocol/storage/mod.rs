@@ -10,6 +10,7 @@ mod error;
 mod rows;
 mod stage;
 mod table;
+mod table_changes;
 mod write_batch;
 
 use std::ops::ControlFlow;

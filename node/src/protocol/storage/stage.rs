@@ -1,9 +1,10 @@
 //! A write batch in the making, over the store that it will be written to.
 
 use std::fmt;
-use std::ops::{Bound, ControlFlow};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use super::table_changes::Staged;
 use super::{
     KeyRange, Keys, Source, SourceError, Table, Visit, WriteBatch, decode_row, encode_row, is_in,
 };
@@ -187,7 +188,7 @@ impl Source for Stage<'_> {
 
     fn outline(&self, key: &[u8]) -> Option<Row> {
         let outline = self.source.outline(key)?;
-        let is_staged = self.changes.of(Table::Data).contains_key(key);
+        let is_staged = self.changes.of(Table::Data).get(key).is_some();
         (!is_staged && !self.changes.removes(Table::Data, key)).then_some(outline)
     }
 
@@ -198,8 +199,7 @@ impl Source for Stage<'_> {
         visit: &mut Visit<'_>,
     ) -> Result<(), SourceError> {
         let KeyRange { from, to, reverse } = range;
-        let bounds = (Bound::Included(from), Bound::Excluded(to.max(from)));
-        let staged = self.changes.of(table).range::<[u8], _>(bounds);
+        let staged = self.changes.of(table).range(from, to);
         let mut under = |visit: &mut Visit<'_>| {
             if self.changes.removes_all(table, from, to) {
                 return Ok(());
@@ -222,9 +222,6 @@ impl Source for Stage<'_> {
 
 /// Scans the source under a batch.
 type Scan<'a> = dyn FnMut(&mut Visit<'_>) -> Result<(), SourceError> + 'a;
-
-/// A key that the batch changes, with its new value.
-type Staged<'a> = (&'a Vec<u8>, &'a Option<Vec<u8>>);
 
 /// Scans the source under a batch, and shows `visit` each key as it will be after the batch.
 #[expect(

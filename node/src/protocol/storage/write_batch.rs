@@ -1,9 +1,9 @@
 //! The changes that a store makes together or not at all.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::Table;
+use super::table_changes::TableChanges;
 
 /// Changes to any tables that are written atomically: first ranges of keys are removed, then each
 /// key gets its last new value.
@@ -12,7 +12,7 @@ use super::Table;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WriteBatch {
     removed: Vec<(Table, Keys)>,
-    tables: [Changed; Table::COUNT],
+    tables: [TableChanges; Table::COUNT],
 }
 
 /// All keys from one to before another.
@@ -24,9 +24,6 @@ pub fn is_in(keys: &Keys, key: &[u8]) -> bool {
     &keys.start[..] <= key && key < &keys.end[..]
 }
 
-/// The changes of one table: the new value of each key, or `None` where the key is deleted.
-pub(super) type Changed = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
-
 /// One change: the table, the key, and the new value or `None`.
 type Change<'a> = (Table, &'a [u8], Option<&'a [u8]>);
 
@@ -37,13 +34,13 @@ impl WriteBatch {
     /// Whether the batch changes nothing.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.removed.is_empty() && self.tables.iter().all(BTreeMap::is_empty)
+        self.removed.is_empty() && self.tables.iter().all(|table| table.len() == 0)
     }
 
     /// How many keys the batch changes, without the ranges that it removes.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.tables.iter().map(BTreeMap::len).sum()
+        self.tables.iter().map(TableChanges::len).sum()
     }
 
     /// The bytes of all keys and values.
@@ -86,7 +83,7 @@ impl WriteBatch {
     /// Removes all keys of a range.
     pub fn delete_range(&mut self, table: Table, keys: Keys) {
         if !keys.is_empty() {
-            self.tables[table.index()].retain(|key, _| !keys.contains(key));
+            self.tables[table.index()].retain(|key| !is_in(&keys, key));
             self.removed.push((table, keys));
         }
     }
@@ -119,7 +116,7 @@ impl WriteBatch {
         }
     }
 
-    pub(super) fn of(&self, table: Table) -> &Changed {
+    pub(super) fn of(&self, table: Table) -> &TableChanges {
         &self.tables[table.index()]
     }
 }

@@ -13,7 +13,7 @@ impl Planner<'_> {
             return Ok(Err(Rejected::NotWhole { waits_for }));
         }
         let key = rights.row(&target.prefix);
-        let planned = self.places.get(&key).map(|&place| &self.plans[place].body);
+        let planned = self.place_of(&key).map(|place| &self.plans[place].body);
         let before = match planned {
             Some(Body::Rights(_, before)) => *before,
             Some(Body::None | Body::Bytes(_) | Body::Reset(_) | Body::Added(..)) | None => 0,

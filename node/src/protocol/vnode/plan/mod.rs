@@ -75,7 +75,7 @@ pub(in crate::protocol) struct Planner<'a> {
     /// The index of the target at hand.
     target: usize,
     plans: Vec<Plan>,
-    /// Where the plan of a row is in `plans`.
+    /// Where the plan of a row is in `plans`, but for the first one: most commands have no other.
     places: BTreeMap<RowKey, usize>,
 }
 
@@ -128,7 +128,7 @@ impl<'a> Planner<'a> {
             stage,
             retry: None,
             target: 0,
-            plans: Vec::new(),
+            plans: Vec::with_capacity(1),
             places: BTreeMap::new(),
         }
     }
@@ -176,7 +176,7 @@ impl<'a> Planner<'a> {
     fn put(&mut self, target: &Target, key: &RowKey, value: &Bytes) -> Checked<()> {
         let overwrites = |dot| target.put_overwrites(dot, self.retry.is_some());
         let current = match self.stage.overwritten(key.as_bytes(), &overwrites) {
-            Some(outline) if !self.places.contains_key(key) => {
+            Some(outline) if self.place_of(key).is_none() => {
                 self.vnode.rows.without_cleared(key, outline)
             }
             Some(_) | None => self.row(key)?,
@@ -208,7 +208,7 @@ impl<'a> Planner<'a> {
 
     fn increment(&mut self, target: &Target, path: &Path, amount: i64) -> Checked<()> {
         let key = target.prefix.share(path, self.vnode.actor);
-        let planned = self.places.get(&key).map(|&place| &self.plans[place].body);
+        let planned = self.place_of(&key).map(|place| &self.plans[place].body);
         let before = match planned {
             Some(Body::Added(_, before)) => *before,
             Some(Body::None | Body::Bytes(_) | Body::Reset(_) | Body::Rights(..)) | None => 0,
@@ -268,7 +268,7 @@ impl<'a> Planner<'a> {
 
     /// Notes in the plan of a row what a retry leaves standing there.
     fn leave_beside(&mut self, row: &RowKey, siblings: &RetrySiblings) {
-        if let Some(&place) = self.places.get(row) {
+        if let Some(place) = self.place_of(row) {
             self.plans[place].beside.join(&siblings.older);
         }
     }
@@ -276,7 +276,7 @@ impl<'a> Planner<'a> {
     /// Reads a row and joins what is planned for it already.
     fn row(&self, key: &RowKey) -> Result<Row, SourceError> {
         let mut row = self.vnode.rows.get(key, self.stage)?;
-        if let Some(&place) = self.places.get(key) {
+        if let Some(place) = self.place_of(key) {
             let plan = &self.plans[place];
             let delta = match &plan.body {
                 Body::Bytes(body) => {
@@ -295,7 +295,7 @@ impl<'a> Planner<'a> {
     /// Adds the plan of a row, which is given as it is now. If the row has a plan, the new version
     /// replaces the planned one, and the contexts are joined.
     fn push(&mut self, row: RowKey, before: Row, body: Body, context: Context) {
-        if let Some(&place) = self.places.get(&row) {
+        if let Some(place) = self.place_of(&row) {
             let plan = &mut self.plans[place];
             let mut pending = DotSet::default();
             pending.insert(PENDING);
@@ -304,7 +304,9 @@ impl<'a> Planner<'a> {
             plan.body = body;
             return;
         }
-        self.places.insert(row.clone(), self.plans.len());
+        if !self.plans.is_empty() {
+            self.places.insert(row.clone(), self.plans.len());
+        }
         self.plans.push(Plan {
             target: self.target,
             row,
@@ -313,6 +315,15 @@ impl<'a> Planner<'a> {
             context,
             beside: DotSet::default(),
         });
+    }
+
+    fn place_of(&self, row: &RowKey) -> Option<usize> {
+        let is_first = self.plans.first()?.row == *row;
+        if is_first {
+            Some(0)
+        } else {
+            self.places.get(row).copied()
+        }
     }
 
     /// Does the client's context cover all versions that the key shows here?

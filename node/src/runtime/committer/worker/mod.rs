@@ -46,6 +46,8 @@ pub(super) struct Worker {
     /// A failed batch has left vnodes that cannot be recovered.
     damaged: bool,
     published: Option<Time>,
+    /// The [`Past::passed_ms`] that was written last.
+    stored_passed_ms: u64,
     /// When the committer thread wakes by itself.
     wakes_at: Time,
     /// Why an inline commit has failed. Nothing is committed until the vnodes have restarted.
@@ -76,6 +78,7 @@ impl Worker {
             failure: None,
             damaged: false,
             published: None,
+            stored_passed_ms: 0,
             wakes_at: Time::default(),
             unrecovered: None,
         }
@@ -274,9 +277,14 @@ impl Worker {
         let CommitterParts { views, replica, .. } = &self.parts;
         if !commit.changes.is_empty() {
             let Past { stamp, passed_ms } = replica.past();
-            let numbers = [stamp.to_bits(), passed_ms].map(u64::to_be_bytes);
-            for (key, number) in past_keys(replica.shard()).into_iter().zip(numbers) {
-                commit.changes.put(Table::Meta, key, number);
+            let [stamp_key, passed_key] = past_keys(replica.shard());
+            let changes = &mut commit.changes;
+            changes.put(Table::Meta, stamp_key, stamp.to_bits().to_be_bytes());
+            // An earlier time has certainly passed too, so most batches can leave it as it is.
+            let since_ms = passed_ms.checked_sub(self.stored_passed_ms);
+            if since_ms.is_none_or(|since_ms| since_ms >= PASSED_EVERY_MS) {
+                self.stored_passed_ms = passed_ms;
+                changes.put(Table::Meta, passed_key, passed_ms.to_be_bytes());
             }
             views.begin(&commit.touched);
             engine.write(&commit.changes)?;
@@ -298,6 +306,8 @@ impl Worker {
     }
 }
 
+/// How far the stored [`Past::passed_ms`] may lag.
+const PASSED_EVERY_MS: u64 = 100;
 const LONGEST_SLEEP: Duration = Duration::from_secs(1);
 /// The time between two checks of the free disk space.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
