@@ -242,7 +242,11 @@ impl Replica {
                 return Some(Vec::new());
             };
             vnode.fills_from()?;
-            return Some(vnode.peers().map(|(owner, _)| owner).collect());
+            // While it has something to pull, a second comparison would not speed it up.
+            let pulling = vnode.filling.as_ref().filter(|_| vnode.may_pull());
+            let is_asked = |owner: &NodeId| pulling.is_some_and(|it| it.asked.contains(owner));
+            let owners = vnode.peers().map(|(owner, _)| owner);
+            return Some(owners.filter(|owner| !is_asked(owner)).collect());
         }
         if !self.vnodes.topology.is_leaving(id) {
             return None;
