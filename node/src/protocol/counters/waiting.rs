@@ -288,7 +288,11 @@ impl Replica {
     ) -> Result<Result<Written, WriteError>, SourceError> {
         let hlc = self.hlc.stamp(batch.now.wall_ms);
         let written = self.work(id, batch, |vnode, limits, stage| {
-            vnode.write(hlc, command, limits, stage)
+            let mut written = vnode.write(hlc, command, limits, stage)?;
+            if let Ok(written) = &mut written {
+                vnode.shorten_contexts(command, written, stage)?;
+            }
+            Ok(written)
         })?;
         let written = match written {
             Ok(written) => written,

@@ -5,7 +5,7 @@ use crate::protocol::event::{Event, Operation};
 use crate::protocol::keys::RowKey;
 use crate::protocol::messages::Change;
 use crate::protocol::storage::{SourceError, Stage};
-use crate::protocol::vnode::command::{Command, Rejected, Sending, Written};
+use crate::protocol::vnode::command::{Action, Command, FieldEdit, Rejected, Sending, Written};
 use crate::protocol::vnode::plan::{Body, Plan, Planner};
 use crate::protocol::vnode::{Limits, Vnode};
 use crdt::dots::DotSet;
@@ -55,6 +55,36 @@ impl Vnode {
         };
         let written = self.carry_out(hlc, command, plans, earlier.is_recorded, stage);
         written.map(Ok)
+    }
+
+    /// Keeps the contexts of a client short that puts again and again without a read: each put adds
+    /// a dot. A context that covers all versions of the value gets the bases of the clock, as it
+    /// would by a read here. Stand-ins must not do this, since they drop rows that are still valid.
+    pub(in crate::protocol) fn shorten_contexts(
+        &self,
+        command: &Command,
+        written: &mut Written,
+        stage: &Stage<'_>,
+    ) -> Result<(), SourceError> {
+        for (target, context) in command.targets.iter().zip(&mut written.contexts) {
+            let exact = context.dots().ranges().filter(|&(_, first, _)| first > 1);
+            // A value outside of maps is the only row of its key.
+            if exact.count() > MOST_EXACT_DOTS
+                && let [
+                    FieldEdit {
+                        path,
+                        action: Action::Put(_),
+                    },
+                ] = &target.edits[..]
+                && path.names().is_empty()
+            {
+                let row = stage.row(&target.prefix.row(Leaf::Value, &[]))?;
+                if row.versions().keys().all(|&dot| context.contains(dot)) {
+                    context.fill(&self.clock);
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Finds out whether this vnode has applied the operation before.
@@ -220,3 +250,6 @@ fn delta(body: Body, event: &Event, context: Context, ttl_ms: Option<u64>) -> Ro
 pub(in crate::protocol) fn share_of(key: &RowKey, row: &Row) -> Result<Share, SourceError> {
     Share::of(row).map_err(|error| SourceError::senseless(key.as_bytes(), error))
 }
+
+/// The context of a put is shortened when it has more dots than this beside its version vector.
+const MOST_EXACT_DOTS: usize = 4;

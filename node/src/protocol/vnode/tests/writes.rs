@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::protocol::messages::Pull;
 use crate::protocol::storage::{Stage, Table};
 use crate::protocol::vnode::tests::{
-    ID, NODES, Owner, changes, command, edit, exchange_clocks, put,
+    ID, NODES, Owner, batch, changes, command, edit, exchange_clocks, key_of, put,
 };
 use crate::protocol::vnode::{Action, Rejected};
 use crdt::kinds::Leaf;
@@ -135,6 +135,34 @@ fn entries_are_trimmed_unread_only_if_their_rows_are_known_to_be_settled() {
         owner.restart(9);
         assert_eq!(owner.vnode.clock(), &clock);
     }
+}
+
+#[test]
+fn the_context_of_many_puts_stays_short_and_covers_no_unseen_sibling() {
+    let mut owner = Owner::new(NodeId(1));
+    let mut context = Context::default();
+    for op in 1..100 {
+        let other_key = vec![(key_of(&u64::to_be_bytes(op)), vec![edit(&[], put("other"))])];
+        owner.run(&batch(100 + op, other_key)).unwrap();
+        if op == 50 {
+            assert!(context.dots().ranges().count() <= 5, "{context:?}");
+            owner
+                .write(999, &Context::default(), put("unseen"))
+                .unwrap();
+        }
+        let mut command = command(op, vec![edit(&[], put("own"))]);
+        command.targets[0].context = context;
+        let mut written = owner.run(&command).unwrap();
+        let stage = Stage::new(&owner.disk);
+        owner
+            .vnode
+            .shorten_contexts(&command, &mut written, &stage)
+            .unwrap();
+        context = written.contexts.remove(0);
+    }
+    let mut values = owner.values();
+    values.sort();
+    assert_eq!(values, ["own", "unseen"]);
 }
 
 #[test]
