@@ -143,7 +143,8 @@ fn records(
     let from = after.map_or_else(|| start.clone(), successor).max(start);
     let end = vnode_end(vnode.id);
     let mut records = Vec::new();
-    let mut room = Room::new(2 * limits.rows_per_page, limits);
+    // Records are small, and a busy cluster has many more of them than rows.
+    let mut room = Room::new(8 * limits.rows_per_page, limits);
     stage.scan(Table::Records, &from, &end, &mut |key, value| {
         records.push(KeyedRecord {
             key: ByteBuf::from(key),
