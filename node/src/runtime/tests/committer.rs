@@ -1,5 +1,6 @@
 //! The committer over a store that fails.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::Duration;
@@ -23,7 +24,7 @@ use ring::{
     BucketId, ClusterId, Layout, NodeId, NodeRole, NodeState, PartitionId, QBits, ReplicaCount,
     Ring, RoleStamp, Roles, Token, VnodeId, Zone,
 };
-use starling::wire::Durability;
+use starling::wire::{Durability, Siblings};
 
 const NODE: NodeId = NodeId(1);
 /// A vnode of it.
@@ -159,6 +160,42 @@ fn a_store_that_cannot_be_read_fails_the_batch_and_not_the_node() {
     );
     committer.submit(vec![put(3)]);
     assert_eq!(outcome(&outputs, 3), Ok(()));
+    committer.stop().expect("an orderly end");
+}
+
+#[test]
+fn small_writes_are_committed_inline_and_failures_are_left_to_the_thread() {
+    let engine = Arc::new(MemoryEngine::new());
+    let (sender, outputs) = mpsc::channel();
+    let (committer, _views) = committer(Arc::clone(&engine), sender.clone());
+    committer.submit(vec![Queued::small(one_node_ring()), put(1)]);
+    assert_eq!(outcome(&outputs, 1), Ok(()));
+    let tickets = Cell::new(1);
+    let write = |wanted| {
+        tickets.update(|ticket| ticket + 1);
+        let (mut queued, mut is_inline) = (put(tickets.get()), false);
+        if let Input::Write {
+            durability,
+            command,
+            ..
+        } = &mut queued.input
+        {
+            *durability = wanted;
+            command.targets[0].siblings = Siblings::Latest;
+        }
+        committer.enqueue(vec![queued]);
+        committer.commit_inline(|written| is_inline = sender.send(written).is_ok());
+        (outcome(&outputs, tickets.get()), is_inline)
+    };
+    // While the committer thread is awake, it takes the write.
+    let commits_inline = || write(Durability::Wal) == (Ok(()), true);
+    eventually("an inline commit", commits_inline);
+    engine.inject(Fault::WriteError, u32::MAX);
+    let refused = Err(WriteError::Refused(Refusal::Storage));
+    assert_eq!(write(Durability::Wal), (refused, false));
+    engine.heal();
+    eventually("an inline commit after the failure", commits_inline);
+    assert_eq!(write(Durability::Synced), (Ok(()), false));
     committer.stop().expect("an orderly end");
 }
 
