@@ -75,7 +75,7 @@ pub fn run(seed: u64, options: RetryOptions) -> Result<RetryCoverage, String> {
 #[derive(Debug, Clone)]
 pub(super) enum OwnerMessage {
     Deltas(Vec<Change>),
-    Pulled(usize, Pulled),
+    Pulled(usize, Box<Pulled>),
 }
 
 /// The owners, the messages in transit between them, and the operations so far.
@@ -280,7 +280,7 @@ impl RetryRun {
         let Some(pulled) = self.request_pull(to, from) else {
             return;
         };
-        let message = OwnerMessage::Pulled(from, pulled);
+        let message = OwnerMessage::Pulled(from, Box::new(pulled));
         if self.random.bool() {
             self.deliver_to(to, &message);
         } else {
@@ -291,7 +291,7 @@ impl RetryRun {
     /// Lets one owner pull from another. The answer arrives at once.
     pub(super) fn pull_at_once(&mut self, to: usize, from: usize) {
         if let Some(pulled) = self.request_pull(to, from) {
-            self.deliver_to(to, &OwnerMessage::Pulled(from, pulled));
+            self.deliver_to(to, &OwnerMessage::Pulled(from, Box::new(pulled)));
         }
     }
 

@@ -222,7 +222,7 @@ impl Replica {
                 continue;
             }
             let purpose = Purpose::Hint(HintCall::Deliver(absorb.vnode));
-            self.call(owner, purpose, PeerRequest::Absorb(absorb), batch);
+            self.call(owner, purpose, PeerRequest::Absorb(Box::new(absorb)), batch);
         }
         Ok(())
     }

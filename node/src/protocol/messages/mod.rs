@@ -41,7 +41,7 @@ pub enum PeerRequest {
     /// Confirms the events of a repeated operation, or pulls them.
     Again(Again),
     /// Stores rows with their dots.
-    Absorb(Absorb),
+    Absorb(Box<Absorb>),
     /// Keeps hints for the owners; the receiver is a stand-in.
     Keep(Kept),
     /// Reads rows with the clock that belongs to them.
@@ -78,7 +78,7 @@ pub enum PeerReply {
     /// Answers [`PeerRequest::Compare`].
     Differences(Differences),
     /// Answers [`PeerRequest::Pull`] and [`PeerRequest::PullKey`].
-    Pulled(Pulled),
+    Pulled(Box<Pulled>),
     /// Answers [`PeerRequest::Sync`].
     Page(Box<Page>),
     /// Answers [`PeerRequest::Examine`].

@@ -99,7 +99,9 @@ impl Replica {
                 pulled.unwrap_or_else(|| Err(self.unused(pull.vnode)))
             }
         };
-        Ok(pulled.map_or_else(PeerReply::Refused, PeerReply::Pulled))
+        Ok(pulled
+            .map(Box::new)
+            .map_or_else(PeerReply::Refused, PeerReply::Pulled))
     }
 
     /// Returns what a peer lacks of one key, from the vnode or from hints.
@@ -119,7 +121,9 @@ impl Replica {
                 pulled.unwrap_or_else(|| Err(self.unused(pull.vnode)))
             }
         };
-        Ok(pulled.map_or_else(PeerReply::Refused, PeerReply::Pulled))
+        Ok(pulled
+            .map(Box::new)
+            .map_or_else(PeerReply::Refused, PeerReply::Pulled))
     }
 
     fn answer_sync(&mut self, sync: &Sync, batch: &Batch<'_>) -> Result<PeerReply, SourceError> {

@@ -134,11 +134,11 @@ fn requests() -> Vec<PeerRequest> {
             durability,
             dots: dots(),
         }),
-        PeerRequest::Absorb(Absorb {
+        PeerRequest::Absorb(Box::new(Absorb {
             vnode,
             durability,
             bundle: bundle(),
-        }),
+        })),
         PeerRequest::Repair {
             vnode,
             prefix: prefix(),
@@ -243,7 +243,7 @@ fn replies() -> Vec<PeerReply> {
         PeerReply::Acked,
         PeerReply::Rows(rows),
         PeerReply::Differences(differences),
-        PeerReply::Pulled(pulled),
+        PeerReply::Pulled(Box::new(pulled)),
         PeerReply::Page(Box::new(page)),
         PeerReply::Examined(Examined {
             clock: 7,
