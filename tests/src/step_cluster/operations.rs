@@ -107,6 +107,11 @@ impl StepCluster {
         self.handle(node, Input::Unreadable(id));
     }
 
+    /// Limits what a node receives for its new vnodes.
+    pub fn limit_transfers(&mut self, node: NodeId, bytes_per_second: u64) {
+        self.handle(node, Input::TransferLimit(bytes_per_second));
+    }
+
     /// Starts a scrub pass at one node.
     pub fn scrub(&mut self, node: NodeId) {
         self.handle(node, Input::Scrub);

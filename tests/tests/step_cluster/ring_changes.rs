@@ -7,7 +7,7 @@ use ring::change::Phase;
 use ring::{ClusterId, LayoutId, NodeId, NodeState, ReplicaCount, RingState, Roles};
 use starling_node::mutants::{self, Mutant};
 use starling_node::protocol::replica::ReplicaConfig;
-use starling_tests::step_cluster::StepCluster;
+use starling_tests::step_cluster::{StepCluster, increment};
 
 #[test]
 fn a_node_leaves_as_soon_as_the_new_owners_have_synced_its_data() {
@@ -65,6 +65,24 @@ fn a_node_does_not_leave_while_a_new_owner_lacks_its_data() {
         assert!(cluster.run_phase(Phase::Leave(newest)).is_some());
     }
     mutants::activate(None);
+}
+
+#[test]
+fn records_count_towards_the_limit_of_a_transfer() {
+    let mut config = ReplicaConfig::default();
+    config.limits.rows_per_page = 8;
+    let mut cluster = StepCluster::new(4, 3, config);
+    let [leaver, _, _, new] = cluster.nodes::<4>();
+    // One row, and more than 40 kB of records.
+    for sequence in 1..=1_000 {
+        let written = cluster.write_at(leaver, increment(sequence), false);
+        written.expect("the write is accepted");
+    }
+    cluster.advance(30);
+    cluster.limit_transfers(new, 20_000);
+    let newest = begin_to_leave(&mut cluster, leaver);
+    let took = cluster.run_phase(Phase::Fill(newest));
+    assert!(took > Some(Duration::from_secs(2)), "{took:?}");
 }
 
 fn put(cluster: &mut StepCluster, node: NodeId, key: &str) {

@@ -3,9 +3,7 @@
 //! One comparison with a peer is under way at a time, one pull for a vnode, and a few pulls for a
 //! node. A call that fails is forgotten: the next comparison starts over.
 
-use crate::protocol::messages::{
-    Bundle, Difference, Differences, Fingerprint, Page, PeerRequest, Pulled,
-};
+use crate::protocol::messages::{Difference, Differences, Fingerprint, Page, PeerRequest, Pulled};
 use crate::protocol::replica::calls::{Call, Purpose, Unanswered};
 use crate::protocol::replica::{Batch, Replica, ReplicaConfig};
 use crate::protocol::storage::SourceError;
@@ -183,7 +181,7 @@ impl Replica {
             return Ok(());
         }
         let id = pulled.vnode;
-        self.note_received(id, &pulled.bundle, call.begun, batch);
+        self.note_received(id, pulled.bundle.size(), call.begun, batch);
         let absorbed = self.absorb_bundle(id, &pulled.bundle, Durability::Memory, batch)?;
         let vnode = self.vnodes.get_mut(&id).filter(|_| absorbed.is_ok());
         if let (Purpose::Pull(_), Some(vnode)) = (&call.purpose, vnode) {
@@ -213,7 +211,7 @@ impl Replica {
         if is_short(page, &self.config.limits) {
             self.pace.handle_client(batch.now.time);
         }
-        self.note_received(page.vnode, &page.bundle, call.begun, batch);
+        self.note_received(page.vnode, page.size(), call.begun, batch);
         let hlc = self.take_stamps(page.bundle.events.iter().map(|event| event.hlc), batch);
         let own_changes = self.work(page.vnode, batch, |vnode, _, stage| {
             vnode.absorb_page(hlc, page, stage)
@@ -233,13 +231,13 @@ impl Replica {
         }
     }
 
-    /// Notes rows that another owner has sent, and that it was asked for at `begun`. If they fill a
-    /// new vnode, they go to the log at once, so that a kill of this process costs none of them.
-    fn note_received(&mut self, id: VnodeId, bundle: &Bundle, begun: Time, batch: &mut Batch<'_>) {
+    /// Notes data that another owner has sent, and that it was asked for at `begun`. If that fills
+    /// a new vnode, it goes to the log at once, so that a kill of this process costs none of it.
+    fn note_received(&mut self, id: VnodeId, bytes: usize, begun: Time, batch: &mut Batch<'_>) {
         if self.vnodes.get(&id).is_some_and(Vnode::is_being_filled) {
             let need = self.vnodes.topology.need_for(id);
             self.pace
-                .handle_received(batch.now.time, begun, bundle, need);
+                .handle_received(batch.now.time, begun, bytes, need);
             batch.barrier = batch.barrier.max(Durability::Wal);
         }
     }

@@ -174,7 +174,7 @@ pub struct Bundle {
 }
 
 impl Bundle {
-    /// Returns about how many bytes its rows have.
+    /// Returns about how many bytes its rows and records have.
     #[must_use]
     pub fn size(&self) -> usize {
         let rows = self.rows.iter().map(|keyed| {
@@ -182,7 +182,7 @@ impl Bundle {
             let bodies: usize = versions.map(|version| version.body.len() + VERSION).sum();
             keyed.key.as_bytes().len() + bodies
         });
-        rows.sum()
+        rows.chain(self.records.iter().map(KeyedRecord::size)).sum()
     }
 }
 
@@ -322,6 +322,12 @@ pub struct KeyedRecord {
     pub value: serde_bytes::ByteBuf,
 }
 
+impl KeyedRecord {
+    fn size(&self) -> usize {
+        self.key.len() + self.value.len()
+    }
+}
+
 /// A page of a vnode in key order: rows or records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Page {
@@ -344,6 +350,14 @@ pub struct Page {
     /// first page after the last page. It pulls all other events.
     #[serde(with = "encoded")]
     pub unlogged: Clock,
+}
+
+impl Page {
+    /// Returns about how many bytes its rows and records have.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        self.bundle.size() + self.records.iter().map(KeyedRecord::size).sum::<usize>()
+    }
 }
 
 /// The bytes of a version beside its body.

@@ -7,7 +7,6 @@
 
 use std::time::Duration;
 
-use crate::protocol::messages::Bundle;
 use crate::protocol::time::Time;
 
 /// Spaces out what is received. Without clients and without a limit nothing waits.
@@ -71,15 +70,15 @@ impl Pace {
         self.is_awaited = false;
     }
 
-    /// Notes rows that were received, and asked for at `begun`.
+    /// Notes bytes that were received, and asked for at `begun`.
     pub(in crate::protocol) fn handle_received(
         &mut self,
         now: Time,
         begun: Time,
-        bundle: &Bundle,
+        bytes: usize,
         need: Need,
     ) {
-        let bytes = u64::try_from(bundle.size()).unwrap_or(u64::MAX);
+        let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
         let micros = bytes.saturating_mul(1_000_000);
         if let Some(pause) = micros.checked_div(self.bytes_per_second) {
             self.next = self.next.max(now).after(Duration::from_micros(pause));
@@ -120,26 +119,9 @@ const SHORT_REST: (u32, Duration) = (2, Duration::from_millis(100));
 
 #[cfg(test)]
 mod tests {
-    use super::{Bundle, Duration, Need, Pace, Time};
-    use crate::protocol::keys::KeyPrefix;
-    use crate::protocol::messages::KeyedRow;
-    use crdt::kinds::Leaf;
-    use crdt::{Actor, Context, Dot, Hlc, Row, Version};
-    use ring::{BucketId, Token};
+    use super::{Duration, Need, Pace, Time};
 
-    /// Rows of 10,000 bytes.
-    fn bundle(rows: usize) -> Bundle {
-        let dot = Dot::new(Actor { node: 1, nonce: 1 }, 1);
-        let version = Version::new(Hlc::at(1), None, vec![7; 10_000].into());
-        let row = KeyedRow {
-            key: KeyPrefix::new(3, Token(7), BucketId(9), b"k", b"").row(Leaf::Value, b""),
-            row: Row::write(dot, version, Context::default()),
-        };
-        Bundle {
-            rows: vec![row; rows],
-            ..Bundle::default()
-        }
-    }
+    const PART: usize = 10_100;
 
     fn at(ms: u64) -> Time {
         Time::at(Duration::from_millis(ms))
@@ -160,16 +142,16 @@ mod tests {
     fn the_pause_after_a_part_is_longer_if_the_part_took_long() {
         let mut pace = Pace::default();
         pace.handle_client(at(0));
-        pace.handle_received(at(10), at(7), &bundle(1), Need::Balance);
+        pace.handle_received(at(10), at(7), PART, Need::Balance);
         assert!(!pace.allows_more(at(33)));
         assert_eq!(pace.poll_timeout(), Some(at(34)));
         pace.begin_look();
         assert!(pace.allows_more(at(34)));
         assert_eq!(pace.poll_timeout(), None);
         // A source that hung is no reason to wait for ever.
-        pace.handle_received(at(90), at(10), &bundle(1), Need::Balance);
+        pace.handle_received(at(90), at(10), PART, Need::Balance);
         assert!(!pace.allows_more(at(289)) && pace.allows_more(at(290)));
-        pace.handle_received(at(1_100), at(1_000), &bundle(1), Need::Balance);
+        pace.handle_received(at(1_100), at(1_000), PART, Need::Balance);
         assert!(pace.allows_more(at(1_100)), "no client is served any more");
     }
 
@@ -177,14 +159,13 @@ mod tests {
     fn missing_copies_are_made_sooner() {
         let mut pace = Pace::default();
         pace.handle_client(at(0));
-        pace.handle_received(at(10), at(7), &bundle(1), Need::MissingCopy);
+        pace.handle_received(at(10), at(7), PART, Need::MissingCopy);
         assert!(!pace.allows_more(at(15)) && pace.allows_more(at(16)));
     }
 
     #[test]
     fn what_was_received_too_fast_delays_the_next_part() {
-        let bundle = bundle(1);
-        let receive = |pace: &mut Pace, at| pace.handle_received(at, at, &bundle, Need::Balance);
+        let receive = |pace: &mut Pace, at| pace.handle_received(at, at, PART, Need::Balance);
         let mut pace = Pace::default();
         receive(&mut pace, at(0));
         assert!(pace.allows_more(at(0)), "there is no limit");
@@ -202,7 +183,7 @@ mod tests {
         let mut pace = Pace::default();
         pace.set(10_000_000);
         pace.handle_client(at(0));
-        pace.handle_received(at(50), at(0), &bundle(1), Need::Balance);
+        pace.handle_received(at(50), at(0), PART, Need::Balance);
         assert!(pace.allows_more(at(52)));
     }
 }
