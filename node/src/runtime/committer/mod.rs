@@ -23,7 +23,6 @@ use std::sync::atomic::{AtomicU16, AtomicUsize, Ordering};
 use std::sync::mpsc::{self, Sender};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
 use std::{fmt, io};
 
 use super::clock::Clock;
@@ -209,8 +208,6 @@ impl fmt::Debug for Committer {
 
 /// The committer thread. It runs until the node stops, or until an inline commit has panicked.
 fn run(worker: &Mutex<Worker>, mut send: impl FnMut(Vec<Output>)) {
-    // Statistics from before the first topology would show the node as not ready for a while.
-    thread::park_timeout(FIRST_SLEEP);
     while let Ok(mut worker) = worker.lock()
         && let Some(outputs) = worker.turn()
     {
@@ -253,7 +250,5 @@ fn past_keys(shard: Shard) -> [Vec<u8>; 2] {
     [&b"hlc"[..], b"surely"].map(|key| key.iter().copied().chain(number).collect())
 }
 
-/// How long a new committer waits for its first input before it checks the disk.
-const FIRST_SLEEP: Duration = Duration::from_secs(1);
 /// The most waiting inputs: about half a second of work, at 20 microseconds each.
 const MOST_WAITING: usize = 32_768;

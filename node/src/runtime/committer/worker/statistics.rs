@@ -43,7 +43,10 @@ impl Worker {
         let now = self.parts.clock.time();
         let shard = self.parts.replica.shard().index();
         let shown = self.parts.statistics.of_shard(shard);
-        let every = if shown.catching_up > 0 || shown.vnodes == 0 {
+        let every = if shown.vnodes == 0 && self.parts.replica.vnodes().next().is_some() {
+            // The node is not ready until they are shown, and this thread may sleep for long now.
+            Duration::ZERO
+        } else if shown.catching_up > 0 || shown.vnodes == 0 {
             SOON
         } else {
             PUBLISH_EVERY
