@@ -8,9 +8,10 @@
 //!
 //! Files: `workload` the kinds of operations · `operations` running one · `worker` the loop ·
 //! `preload` the data they need · `schedule` when operations start · `cpu` CPU time and memory of
-//! processes · `report` the result.
+//! processes · `report` the result · `latency_log` the single latencies.
 
 mod cpu;
+mod latency_log;
 mod operations;
 mod preload;
 mod report;
@@ -18,6 +19,7 @@ mod schedule;
 mod worker;
 mod workload;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -34,6 +36,7 @@ use super::exit::Exit;
 use super::output::Output;
 use super::progress_bar;
 use cpu::ProcessMonitor;
+use latency_log::LatencyLog;
 use report::BenchReport;
 use starling::{Client, Context, Kind};
 use worker::{Benchmark, KeyContexts};
@@ -106,6 +109,9 @@ pub(crate) struct BenchOptions {
     /// Process ids of the nodes, if they run on this machine; detected if omitted.
     #[arg(long, value_delimiter = ',', value_name = "PID")]
     pids: Vec<u32>,
+    /// Write the start time and the latency of each operation to this new file, as CSV.
+    #[arg(long, value_name = "FILE")]
+    latency_log: Option<PathBuf>,
 }
 
 impl BenchOptions {
@@ -145,6 +151,8 @@ pub(crate) async fn run(
         create = create.n(n);
     }
     create.await?;
+    let log = options.latency_log.as_deref().map(LatencyLog::create);
+    let log = log.transpose()?;
     let monitor = ProcessMonitor::new(&options.pids, client);
     if let Some(requested) = options
         .concurrency
@@ -162,14 +170,16 @@ pub(crate) async fn run(
         preload::run(client, &options, &bucket, output).await?
     };
     let benchmark = Arc::new(Benchmark::new(&options, bucket.clone())?);
+    benchmark.tally().log = log.map(LatencyLog::start);
     let before = monitor.usage();
     let watch = Stopwatch::start();
     measure(client, &benchmark, options.concurrency(), &contexts.into()).await?;
     let elapsed = watch.elapsed();
     let used = monitor.usage().since(&before);
-    let tally = benchmark.tally();
+    let mut tally = benchmark.tally();
     let report = BenchReport::new(&options, &tally, elapsed, used);
     report.print(output)?;
+    tally.log.take().map(LatencyLog::finish).transpose()?;
     Ok(if tally.errors.is_empty() {
         Exit::Done
     } else {

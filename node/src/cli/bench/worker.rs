@@ -15,6 +15,7 @@ use bytes::Bytes;
 use hdrhistogram::Histogram;
 
 use super::BenchOptions;
+use super::latency_log::LatencyLog;
 use super::operations::{OperationResult, OperationRunner};
 use super::schedule::{Schedule, ScheduledOperation};
 use super::workload::{KeyElements, Workload};
@@ -65,6 +66,7 @@ pub(super) struct OperationTally {
     pub(super) errors: BTreeMap<String, u64>,
     /// How many elements were read.
     pub(super) elements: u64,
+    pub(super) log: Option<LatencyLog>,
 }
 
 /// The last context of each key of a worker.
@@ -215,6 +217,9 @@ impl BenchWorker {
             let result = self.run_operation(key, is_read).await;
             let latency = overdue + watch.elapsed();
             let micros = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
+            if let Some(log) = &mut self.benchmark.tally().log {
+                log.record(operation.due, micros, result.is_ok());
+            }
             match result {
                 Ok(result) => {
                     self.benchmark
@@ -267,6 +272,7 @@ impl OperationTally {
             writes: histogram()?,
             errors: BTreeMap::new(),
             elements: 0,
+            log: None,
         })
     }
 
