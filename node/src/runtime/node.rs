@@ -2,8 +2,8 @@
 //!
 //! The `network` thread runs the event loop, the connections and the HTTP server on one
 //! current-thread runtime, because a runtime with several threads costs three times the CPU. The
-//! `committer` thread owns the replica and writes the store. With several shards, each has both.
-//! Nothing is global, so several nodes can run in one process.
+//! `committer` thread writes what the network thread does not commit inline. With several shards,
+//! each has both. Nothing is global, so several nodes can run in one process.
 
 use std::fmt;
 use std::net::SocketAddr;
