@@ -219,27 +219,27 @@ fn a_restarted_node_keeps_its_data() {
     let put = |client: &Caller<'_>, name, value: &[u8]| {
         assert!(matches!(client.put(name, value, 1), Response::Written(_)));
     };
+    let large = [7; 10_000];
     put(&client, "k", b"v");
-    // Too large to be read with the first row.
-    put(&client, "changed", &[7; 10_000]);
+    put(&client, "read", &large);
+    put(&client, "changed", &large);
     node.shutdown().expect("an orderly end");
     let node = Node::start(config).expect("the node again");
     eventually("the node is ready again", || is_ready(&node));
-    assert_eq!(
-        value(&world.client(&node).get("k", 1, false)),
-        Some(&b"v"[..])
-    );
-    // The row was in a file, which only the reader threads open.
+    // The scrub pass may have brought small rows into memory by now. Large ones stay in their
+    // files, which only the reader threads open.
     let has_read = |times: u64| {
         let (_, metrics) = http(node.http_address(), "/metrics");
         let line = format!("starling_disk_reads_total {times}\n");
         assert!(metrics.contains(&line), "{metrics}");
     };
+    let client = world.client(&node);
+    assert_eq!(value(&client.get("read", 1, false)), Some(&large[..]));
     has_read(1);
     // They also read the row that a write changes, before the committer needs it.
-    let client = world.client(&node);
     put(&client, "changed", b"v");
     has_read(2);
     put(&client, "changed", b"v");
     has_read(2);
+    assert_eq!(value(&client.get("k", 1, false)), Some(&b"v"[..]));
 }
