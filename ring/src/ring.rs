@@ -132,10 +132,11 @@ impl Ring {
 
     /// Returns whether the live layouts give a partition to different nodes.
     pub fn is_changing(&self, n: ReplicaCount, partition: PartitionId) -> bool {
-        let sorted = |list: PreferenceList| list.iter().collect::<BTreeSet<NodeId>>();
-        let mut lists = self.live_owners(n, partition).map(|(_, list)| sorted(list));
-        let first = lists.next();
-        lists.any(|list| Some(list) != first)
+        let mut lists = self.live_owners(n, partition).map(|(_, list)| list);
+        let Some(first) = lists.next() else {
+            return false;
+        };
+        lists.any(|list| list.len() != first.len() || list.iter().any(|node| !first.contains(node)))
     }
 
     /// Returns the token of the keys with this partition key.

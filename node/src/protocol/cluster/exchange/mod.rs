@@ -156,8 +156,16 @@ impl Exchange {
             members: members.clone(),
             ..known.state.clone()
         };
-        match Known::of(state, self.here) {
-            Ok(known) => self.state = Some(known),
+        // The digest does not cover the members.
+        let digest = known.digest;
+        match state.encode() {
+            Ok(bytes) => {
+                self.state = Some(Known {
+                    state,
+                    bytes,
+                    digest,
+                });
+            }
             Err(error) => self.events.push_back(Event::Unusable {
                 peer: self.here.node,
                 error,
