@@ -3,7 +3,7 @@
 //! At each step all nodes change the owners of some partitions together, and requests wait for that
 //! for some milliseconds. So steps should be rare. But a long one delays everything that needs all
 //! owners of a partition, such as trimming its event log. So a step has as many partitions as are
-//! filled in a few seconds.
+//! filled in half a minute.
 
 use std::time::Duration;
 
@@ -62,7 +62,7 @@ impl StepSize {
 }
 
 /// How long a step should take.
-const STEP: Duration = Duration::from_secs(5);
+const STEP: Duration = Duration::from_secs(30);
 /// The partitions of the first step, and the least of all others.
 const FEWEST: usize = 16;
 const MOST: usize = 256;
@@ -94,7 +94,7 @@ mod tests {
         let mut sizes = Vec::new();
         for (layout, took_ms) in layouts
             .into_iter()
-            .zip([100, 5_000, 10_000, 60_000, 10, 10])
+            .zip([100, 30_000, 60_000, 360_000, 10, 10])
         {
             sizes.push(size.next(Time::at(now)));
             size.handle_layout(Time::at(now), layout);
