@@ -74,7 +74,10 @@ impl Replica {
             {
                 self.call(peer, purpose, request, batch);
                 busy.push(id);
-                may_fill -= usize::from(is_filled);
+                if is_filled {
+                    may_fill -= 1;
+                    self.pace.handle_asked(batch.now.time);
+                }
             }
         }
     }
@@ -208,6 +211,7 @@ impl Replica {
             vnode.interrupt_sync();
             return Ok(());
         }
+        self.pace.handle_page(batch.now.time);
         if is_short(page, &self.config.limits) {
             self.pace.handle_client(batch.now.time);
         }

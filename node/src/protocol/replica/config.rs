@@ -57,8 +57,8 @@ pub struct ReplicaConfig {
 
 impl ReplicaConfig {
     /// Returns the configuration for background work in so many parts. Each part reads fewer rows,
-    /// because all writes wait for it, and the parts follow each other faster.
-    pub(in crate::protocol) fn in_parts(&self, parts: u32) -> Self {
+    /// because all writes wait for it, and `per_round` of them take the time of a whole.
+    pub(in crate::protocol) fn in_parts(&self, parts: u32, per_round: u32) -> Self {
         let part = |rows: usize| rows.div_ceil(usize::try_from(parts).unwrap_or(usize::MAX));
         let limits = Limits {
             rows_at_once: part(self.limits.rows_at_once),
@@ -69,7 +69,7 @@ impl ReplicaConfig {
         Self {
             limits,
             verify_rows: part(self.verify_rows),
-            scrub_every: self.scrub_every / parts,
+            scrub_every: self.scrub_every / per_round,
             scrub_rows: part(self.scrub_rows),
             ..self.clone()
         }

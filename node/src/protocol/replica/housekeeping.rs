@@ -9,7 +9,7 @@
 //! ```
 //!
 //! While clients write, each of them reads an eighth as much at one time, and a sweep comes every
-//! 62 ms.
+//! 62 ms, unless the node transfers a vnode.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -51,7 +51,7 @@ impl Housekeeping {
         round.into_iter().chain(sweep).min()
     }
 
-    /// Ends a step of the sweep, which is cut into this many parts.
+    /// Ends a step of the sweep, of which there are this many in a round.
     fn end_sweep(&mut self, now: Time, parts: u32) {
         self.next_sweep = now.after(ROUND / parts);
         self.is_in_parts = parts > 1;
@@ -96,7 +96,8 @@ impl Replica {
         }
         let config = self.background_config(now);
         if self.housekeeping.next_sweep <= now {
-            self.housekeeping.end_sweep(now, self.pace.parts(now));
+            self.housekeeping
+                .end_sweep(now, self.pace.parts_per_round(now));
             self.remove_expired(&config.limits, batch)?;
             self.vnodes.verify(config.verify_rows, batch)?;
             let next = self.vnodes.next_to_verify(config.verify_rows);
@@ -118,7 +119,8 @@ impl Replica {
 
     /// Returns how much background work one batch may do.
     pub(in crate::protocol) fn background_config(&self, now: Time) -> ReplicaConfig {
-        self.config.in_parts(self.pace.parts(now))
+        let (parts, per_round) = (self.pace.parts(now), self.pace.parts_per_round(now));
+        self.config.in_parts(parts, per_round)
     }
 
     /// Cleans the vnodes that are left in this round. Returns the last one if the step ends early.

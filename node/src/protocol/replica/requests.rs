@@ -130,6 +130,7 @@ impl Replica {
         let Some(vnode) = self.vnodes.get(&sync.vnode) else {
             return Ok(PeerReply::Refused(self.unused(sync.vnode)));
         };
+        self.pace.handle_page(batch.now.time);
         let limits = self.background_config(batch.now.time).limits;
         let page = vnode.answer_sync(sync, &limits, &batch.stage);
         let page = self.looked(sync.vnode, page)?;

@@ -1,9 +1,11 @@
 //! How fast this node receives the data of vnodes that it is given. The receiver sets the pace,
 //! because it knows all that it receives: several owners send at one time.
 //!
-//! While clients use the node or one that sends, it asks for little at a time, and pauses after
-//! each part. So the transfer takes longer, and the clients notice less of it. The pauses are short
-//! while copies are missing. With a limit, the operator decides instead.
+//! While clients use the node or one that sends, it asks for one small part at a time, and pauses
+//! after each. So the transfer takes longer, and the clients notice less of it. The pauses are
+//! short while copies are missing. With a limit, the operator decides instead.
+//!
+//! Senders and receivers also scrub less meanwhile, which makes up for the work of the transfer.
 
 use std::time::Duration;
 
@@ -20,6 +22,8 @@ pub(in crate::protocol) struct Pace {
     is_awaited: bool,
     /// When a client was served last.
     served: Option<Time>,
+    /// When a page was sent or received last.
+    transferred: Option<Time>,
 }
 
 impl Pace {
@@ -34,6 +38,11 @@ impl Pace {
         self.served = self.served.max(Some(now));
     }
 
+    /// Notes that this node has sent or received a page of a full sync.
+    pub(in crate::protocol) fn handle_page(&mut self, now: Time) {
+        self.transferred = Some(now);
+    }
+
     /// Returns how many vnodes may be filled at a time, out of `most`.
     pub(in crate::protocol) fn at_a_time(&self, now: Time, most: usize) -> usize {
         if self.gives_way(now) {
@@ -46,6 +55,17 @@ impl Pace {
     /// Returns into how many parts background work is cut. All writes of clients wait for a part.
     pub(in crate::protocol) fn parts(&self, now: Time) -> u32 {
         if self.gives_way(now) { PARTS } else { 1 }
+    }
+
+    /// Returns how many of these parts a sweep or a scrub takes in the time of a whole one. While
+    /// pages are transferred, they take the place of the other parts.
+    pub(in crate::protocol) fn parts_per_round(&self, now: Time) -> u32 {
+        let is_recent = |at: Time| now.since(at) < TRANSFER_ENDS_AFTER;
+        if self.transferred.is_some_and(is_recent) {
+            1
+        } else {
+            self.parts(now)
+        }
     }
 
     /// Do clients use this node, or one that sends to it?
@@ -70,6 +90,14 @@ impl Pace {
         self.is_awaited = false;
     }
 
+    /// Notes that a part was asked for. Beside clients, the next one waits for it: a quorum does
+    /// not wait for one busy sender, but it does for two.
+    pub(in crate::protocol) fn handle_asked(&mut self, now: Time) {
+        if self.bytes_per_second == 0 && self.gives_way(now) {
+            self.next = now.after(LONGEST_WAIT);
+        }
+    }
+
     /// Notes bytes that were received, and asked for at `begun`.
     pub(in crate::protocol) fn handle_received(
         &mut self,
@@ -83,12 +111,11 @@ impl Pace {
         if let Some(pause) = micros.checked_div(self.bytes_per_second) {
             self.next = self.next.max(now).after(Duration::from_micros(pause));
         } else if self.gives_way(now) {
-            let (rest, longest) = match need {
+            let rest = match need {
                 Need::Balance => REST,
                 Need::MissingCopy => SHORT_REST,
             };
-            let rest = (now.since(begun) * rest).min(longest);
-            self.next = self.next.max(now.after(rest));
+            self.next = now.after((now.since(begun) * rest).min(LONGEST_WAIT));
         }
     }
 }
@@ -110,12 +137,15 @@ const PARTS: u32 = 8;
 /// A node counts as used for so long after it has served a client. Most clients do not send all the
 /// time, and each of their requests would meet a transfer at full speed.
 const GIVES_WAY_FOR: Duration = Duration::from_secs(1);
-/// How long the pause after a part is, compared to the time that the part took, and at most. Busy
-/// nodes need longer for a part, so they get longer pauses. A source that hangs is no reason to
-/// wait.
-const REST: (u32, Duration) = (8, Duration::from_millis(200));
+/// A node counts as transferring for so long after a page. The owners of a vnode send in turn.
+const TRANSFER_ENDS_AFTER: Duration = Duration::from_secs(5);
+/// How long the pause after a part is, compared to the time that the part took. Busy nodes need
+/// longer for a part, so they get longer pauses.
+const REST: u32 = 8;
 /// The same while copies are missing: then another failure is worse than slow requests.
-const SHORT_REST: (u32, Duration) = (2, Duration::from_millis(100));
+const SHORT_REST: u32 = 1;
+/// The longest pause, and the longest wait for a part. A source that hangs is no reason to wait.
+const LONGEST_WAIT: Duration = Duration::from_millis(200);
 
 #[cfg(test)]
 mod tests {
@@ -160,7 +190,34 @@ mod tests {
         let mut pace = Pace::default();
         pace.handle_client(at(0));
         pace.handle_received(at(10), at(7), PART, Need::MissingCopy);
-        assert!(!pace.allows_more(at(15)) && pace.allows_more(at(16)));
+        assert!(!pace.allows_more(at(12)) && pace.allows_more(at(13)));
+    }
+
+    #[test]
+    fn beside_clients_a_part_waits_for_the_last_one_but_not_for_ever() {
+        let mut pace = Pace::default();
+        pace.handle_asked(at(0));
+        assert!(pace.allows_more(at(0)), "no client is served");
+        pace.handle_client(at(0));
+        pace.handle_asked(at(0));
+        assert!(!pace.allows_more(at(199)) && pace.allows_more(at(200)));
+        pace.handle_asked(at(200));
+        pace.handle_received(at(201), at(200), PART, Need::Balance);
+        assert!(pace.allows_more(at(210)));
+        pace.set(10_000_000);
+        pace.handle_asked(at(210));
+        assert!(pace.allows_more(at(210)), "the operator decides");
+    }
+
+    #[test]
+    fn pages_take_the_place_of_most_parts_of_a_scrub() {
+        let mut pace = Pace::default();
+        pace.handle_client(at(0));
+        assert_eq!(pace.parts_per_round(at(0)), 8);
+        pace.handle_page(at(0));
+        pace.handle_client(at(4_999));
+        assert_eq!(pace.parts_per_round(at(4_999)), 1);
+        assert_eq!(pace.parts_per_round(at(5_000)), 8);
     }
 
     #[test]
