@@ -150,6 +150,13 @@ impl StepCluster {
         }
     }
 
+    /// Lets all nodes begin a phase of a ring change.
+    pub fn begin_phase(&mut self, phase: Phase) {
+        for node in self.nodes.keys().copied().collect::<Vec<_>>() {
+            self.handle(node, Input::Phase(phase));
+        }
+    }
+
     /// Takes all nodes through a phase of a ring change. Returns how long that took; `None` if they
     /// have not done within ten seconds what the phase asks.
     pub fn run_phase(&mut self, phase: Phase) -> Option<Duration> {

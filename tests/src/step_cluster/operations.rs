@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::{StepCluster, TOKEN};
+use crdt::kinds::Leaf;
 use crdt::{Context, Dot, OpId};
 use ring::{BucketId, NodeId, ReplicaCount, VnodeId};
 use starling::wire::Durability;
@@ -22,15 +23,23 @@ impl StepCluster {
     ///
     /// # Errors
     /// If the replica refuses the write.
+    ///
+    /// # Panics
+    /// If the command changes no key.
     pub fn write_at(
         &mut self,
         node: NodeId,
         command: Command,
         stands_in: bool,
     ) -> Result<Written, WriteError> {
+        let row = command.targets[0].prefix.row(Leaf::Value, &[]);
+        let (_, partition) = row.vnode(self.bits).expect("the key has a token");
         let write = Input::Write {
             ticket: command.operation.sequence,
-            vnode: self.vnode(),
+            vnode: VnodeId {
+                n: self.n,
+                partition,
+            },
             command,
             durability: Durability::Synced,
             stands_in,

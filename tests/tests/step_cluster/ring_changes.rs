@@ -4,10 +4,14 @@
 use std::time::Duration;
 
 use ring::change::Phase;
-use ring::{ClusterId, LayoutId, NodeId, NodeState, ReplicaCount, RingState, Roles};
+use ring::{
+    BucketId, ClusterId, LayoutId, NodeId, NodeState, ReplicaCount, RingState, Roles, VnodeId,
+};
 use starling_node::mutants::{self, Mutant};
+use starling_node::protocol::keys::KeyPrefix;
 use starling_node::protocol::replica::ReplicaConfig;
-use starling_tests::step_cluster::{StepCluster, increment};
+use starling_node::protocol::vnode::Action;
+use starling_tests::step_cluster::{StepCluster, command, increment};
 
 #[test]
 fn a_node_leaves_as_soon_as_the_new_owners_have_synced_its_data() {
@@ -83,6 +87,42 @@ fn records_count_towards_the_limit_of_a_transfer() {
     let newest = begin_to_leave(&mut cluster, leaver);
     let took = cluster.run_phase(Phase::Fill(newest));
     assert!(took > Some(Duration::from_secs(2)), "{took:?}");
+}
+
+#[test]
+fn a_vnode_that_lags_all_the_time_does_not_keep_the_next_one_from_being_filled() {
+    let config = ReplicaConfig {
+        pulls: 1,
+        ..ReplicaConfig::default()
+    };
+    let mut cluster = StepCluster::new(4, 3, config);
+    let [leaver, _, _, new] = cluster.nodes::<4>();
+    let newest = begin_to_leave(&mut cluster, leaver);
+    let ring = cluster.ring().clone();
+    let mut given = ring.vnodes_of(new, &[ReplicaCount::DEFAULT]);
+    given.retain(|id| ring.is_changing(id.n, id.partition));
+    let (busy, quiet) = (*given.first().unwrap(), *given.last().unwrap());
+    assert_ne!(busy, quiet);
+    let write = |cluster: &mut StepCluster, vnode: VnodeId, sequence: u64| {
+        let (token, _) = vnode.partition.range(ring.layout().q_bits());
+        let mut put = command(sequence, Action::Put(vec![7; 3_000].into()));
+        put.targets[0].prefix = KeyPrefix::new(3, token, BucketId(1), &sequence.to_be_bytes(), b"");
+        let written = cluster.write_at(leaver, put, false);
+        written.expect("the write is accepted");
+    };
+    write(&mut cluster, busy, 1);
+    write(&mut cluster, quiet, 2);
+    // The new owner gets the writes only by pulls, and they come faster than the limit allows.
+    cluster.limit_transfers(new, 1_000);
+    cluster.begin_phase(Phase::Fill(newest));
+    for sequence in 3..100 {
+        write(&mut cluster, busy, sequence);
+        cluster.advance_in_steps(1, 100);
+    }
+    for id in [busy, quiet] {
+        let vnode = cluster.replica(new).vnode(id).expect("it is in use");
+        assert_eq!(vnode.fills_from(), None, "{id:?}");
+    }
 }
 
 fn put(cluster: &mut StepCluster, node: NodeId, key: &str) {

@@ -3,6 +3,7 @@
 //! One comparison with a peer is under way at a time, one pull for a vnode, and a few pulls for a
 //! node. A call that fails is forgotten: the next comparison starts over.
 
+use crate::protocol::anti_entropy::pull_order::Candidate;
 use crate::protocol::messages::{Difference, Differences, Fingerprint, Page, PeerRequest, Pulled};
 use crate::protocol::replica::calls::{Call, Purpose, Unanswered};
 use crate::protocol::replica::{Batch, Replica, ReplicaConfig};
@@ -55,26 +56,30 @@ impl Replica {
         }
         let mut busy: Vec<VnodeId> = self.calls.values().filter_map(Call::occupied).collect();
         let vnodes = self.vnodes.values().filter(|vnode| vnode.may_pull());
-        let vnodes: Vec<(VnodeId, bool)> = vnodes
-            .map(|vnode| (vnode.id(), vnode.is_being_filled()))
-            .collect();
+        let vnodes = vnodes.map(|vnode| Candidate {
+            id: vnode.id(),
+            is_being_filled: vnode.is_being_filled(),
+        });
+        let mut vnodes: Vec<Candidate> = vnodes.collect();
+        self.pull_order.sort(&mut vnodes);
         self.may_pull = !vnodes.is_empty();
         let under_way = vnodes
             .iter()
-            .filter(|(id, is_filled)| *is_filled && busy.contains(id));
+            .filter(|vnode| vnode.is_being_filled && busy.contains(&vnode.id));
         let most = self.pace.at_a_time(batch.now.time, self.config.pulls);
         let mut may_fill = most.saturating_sub(under_way.count());
-        for (id, is_filled) in vnodes {
+        for vnode in vnodes {
             if busy.len() >= self.config.pulls {
                 return;
             }
-            if !busy.contains(&id)
-                && (!is_filled || may_fill > 0)
-                && let Some((peer, purpose, request)) = self.next_pull(id, batch.now.time)
+            if !busy.contains(&vnode.id)
+                && (!vnode.is_being_filled || may_fill > 0)
+                && let Some((peer, purpose, request)) = self.next_pull(vnode.id, batch.now.time)
             {
                 self.call(peer, purpose, request, batch);
-                busy.push(id);
-                if is_filled {
+                busy.push(vnode.id);
+                self.pull_order.handle_pull(vnode);
+                if vnode.is_being_filled {
                     may_fill -= 1;
                     self.pace.handle_asked(batch.now.time);
                 }
@@ -229,8 +234,7 @@ impl Replica {
 
     /// Reports the phase of a ring change if this vnode was the last one that had to be filled.
     fn report_phase_after(&mut self, id: VnodeId, batch: &mut Batch<'_>) {
-        let is_filled = |vnode: &Vnode| vnode.is_being_filled() && vnode.fills_from().is_none();
-        if self.vnodes.get(&id).is_some_and(is_filled) {
+        if self.vnodes.get(&id).is_some_and(Vnode::is_filled) {
             self.report_phase(batch);
         }
     }

@@ -18,4 +18,5 @@ mod incarnations;
 pub(super) mod lag;
 pub(super) mod owners;
 pub(super) mod pull;
+pub(super) mod pull_order;
 pub(super) mod replies;

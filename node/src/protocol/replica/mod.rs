@@ -27,6 +27,7 @@ use std::collections::BTreeMap;
 
 use crate::mutants::mutant;
 pub use crate::protocol::anti_entropy::lag::Lag;
+use crate::protocol::anti_entropy::pull_order::PullOrder;
 use crate::protocol::counters::{RightsQueue, Work};
 use crate::protocol::disk_space::Room;
 use crate::protocol::hints::Hints;
@@ -73,6 +74,7 @@ pub struct Replica {
     pub(in crate::protocol) pace: Pace,
     /// Some vnode may lack what another owner has.
     pub(in crate::protocol) may_pull: bool,
+    pub(in crate::protocol) pull_order: PullOrder,
     /// Requests that wait for the current batch.
     pub(in crate::protocol) pending: Vec<Pending>,
     housekeeping: Housekeeping,
@@ -131,6 +133,7 @@ impl Replica {
             ring_work: RingWork::default(),
             pace: Pace::default(),
             may_pull: false,
+            pull_order: PullOrder::default(),
             pending: Vec::new(),
             housekeeping: Housekeeping::default(),
             syncs: Syncs::default(),

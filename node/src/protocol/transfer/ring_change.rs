@@ -128,9 +128,14 @@ impl Vnode {
         self.filling = is_filling.then(Filling::default);
     }
 
-    /// Is this vnode being filled?
+    /// Does this vnode still lack what it is filled with?
     pub(in crate::protocol) fn is_being_filled(&self) -> bool {
-        self.filling.is_some()
+        self.fills_from().is_some()
+    }
+
+    /// Was this vnode filled in the present phase? From then on it pulls like any other.
+    pub(in crate::protocol) fn is_filled(&self) -> bool {
+        self.filling.is_some() && !self.is_being_filled()
     }
 
     /// Returns the first owner for which a vnode that is being filled waits; `None` if it is
