@@ -130,8 +130,8 @@ enum Command {
     Export(export::ExportOptions),
     /// Benchmark a cluster: throughput, latency, and CPU time per operation.
     ///
-    /// Each worker starts its next operation when the previous one has ended. The keys are written
-    /// before the measurement, and stay in the bucket.
+    /// Each worker starts its next operation when the previous one has ended. Workloads that read
+    /// write their keys before the measurement. All keys stay in the bucket.
     Bench(bench::BenchOptions),
     /// Print shell completions.
     Completions(manual::CompletionsOptions),

@@ -1,5 +1,5 @@
 //! Writes the data that a workload needs before it is measured: every key, so that gets find
-//! something and puts replace something, or all elements of every key.
+//! something, or all elements of every key.
 //!
 //! The number of concurrent writes does not depend on `--concurrency`.
 
