@@ -33,8 +33,8 @@ use crate::protocol::storage::{KeyRange, Source, SourceError, Table, Visit, Writ
 use crdt::Row;
 use starling::wire::Durability;
 
+mod background_priority;
 mod blob_collection;
-mod compaction_priority;
 mod errors;
 mod in_memory;
 mod options;
@@ -71,8 +71,8 @@ impl RocksEngine {
             .collect::<Result<Vec<_>, _>>()
             .and_then(|families| DB::open_cf_descriptors(&config.database(), database, families))
             .map_err(|error| Failure::new(database, &error).to_open())?;
-        if let Err(error) = compaction_priority::lower() {
-            tracing::warn!(%error, "compactions have the same priority as requests");
+        if let Err(error) = background_priority::lower() {
+            tracing::warn!(%error, "flushes and compactions have the same priority as requests");
         }
         Ok(Self {
             database: database.to_path_buf(),
