@@ -275,21 +275,30 @@ impl Row {
         Self::decode_with(bytes, Bytes::copy_from_slice)
     }
 
-    /// Reads the *outline* of a row: the same with empty bodies.
+    /// Reads the *outline* of a row: the same with empty bodies. Returns it with the length of the
+    /// shortest body, which is `usize::MAX` if there is none.
     ///
     /// # Errors
     /// As for [`Row::decode`].
-    pub fn decode_outline(bytes: &[u8]) -> Result<Self, DecodeError> {
-        Self::decode_with(bytes, |_| Bytes::new())
+    pub fn decode_outline(bytes: &[u8]) -> Result<(Self, usize), DecodeError> {
+        let mut shortest = usize::MAX;
+        let outline = Self::decode_with(bytes, |body| {
+            shortest = shortest.min(body.len());
+            Bytes::new()
+        })?;
+        Ok((outline, shortest))
     }
 
-    fn decode_with(bytes: &[u8], body: fn(&[u8]) -> Bytes) -> Result<Self, DecodeError> {
+    fn decode_with(
+        bytes: &[u8],
+        mut body: impl FnMut(&[u8]) -> Bytes,
+    ) -> Result<Self, DecodeError> {
         let mut decoder = Decoder::new(bytes);
         decoder.format(FORMAT, "row")?;
         let count = decoder.count("versions of a row")?;
         let mut versions = Versions::with_capacity(count);
         for _ in 0..count {
-            let (dot, version) = decode_version(&mut decoder, body)?;
+            let (dot, version) = decode_version(&mut decoder, &mut body)?;
             if !versions.push(dot, version) {
                 return Err(DecodeError::Invalid {
                     field: "order of versions",
@@ -304,7 +313,7 @@ impl Row {
 
 fn decode_version(
     decoder: &mut Decoder<'_>,
-    body: fn(&[u8]) -> Bytes,
+    body: impl FnOnce(&[u8]) -> Bytes,
 ) -> Result<(Dot, Version), DecodeError> {
     let dot = Dot::decode(decoder)?;
     let hlc = Hlc::from_bits(decoder.u64("version's stamp")?);

@@ -21,7 +21,7 @@ use crate::protocol::messages::{ReadRows, Refusal, RowsRead};
 use crate::protocol::replica::Replica;
 use crate::protocol::storage::{Source, SourceError};
 use crate::protocol::vnode::clears::Clears;
-use crate::protocol::vnode::{Limits, Vnode, read_rows};
+use crate::protocol::vnode::{Limits, Vnode, select};
 use crdt::Clock;
 use ring::VnodeId;
 
@@ -132,7 +132,7 @@ impl Views {
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner)
                 .clone();
-            let rows = read_rows(source, &read.selection, &shown.clears, limits);
+            let rows = select(source, read, &shown.clears, limits);
             fence(Ordering::SeqCst);
             if view.number.load(Ordering::SeqCst) == before {
                 return Some(rows.map(|rows| {

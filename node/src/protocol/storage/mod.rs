@@ -7,6 +7,7 @@
 #[cfg(test)]
 pub(super) mod empty;
 mod error;
+mod outline;
 mod rows;
 mod stage;
 mod table;
@@ -17,7 +18,8 @@ use std::ops::ControlFlow;
 
 use crdt::{Dot, Row};
 pub use error::SourceError;
-pub use rows::{decode_keyed, decode_row, encode_row, outline_of};
+pub use outline::Outline;
+pub use rows::{decode_keyed, decode_row, encode_row};
 pub use stage::Stage;
 pub use table::Table;
 pub use write_batch::{Keys, WriteBatch, is_in};
@@ -60,15 +62,15 @@ pub trait Source {
     /// When the store cannot be read, or the value is damaged.
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, SourceError>;
 
-    /// Returns a row with empty bodies, if the store has that in memory.
-    fn outline(&self, _key: &[u8]) -> Option<Row> {
+    /// Returns the outline of a row, if the store has that in memory.
+    fn outline(&self, _key: &[u8]) -> Option<Outline> {
         None
     }
 
     /// Returns the outline of a row if a write overwrites all of its versions. Such a write needs
     /// none of the bodies, so a large value is replaced without being read.
     fn overwritten(&self, key: &[u8], overwrites: &Overwrites<'_>) -> Option<Row> {
-        let outline = self.outline(key)?;
+        let outline = self.outline(key)?.row;
         let is_overwritten = outline.versions().keys().all(|&dot| overwrites(dot));
         is_overwritten.then_some(outline)
     }

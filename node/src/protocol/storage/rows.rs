@@ -36,13 +36,6 @@ pub fn decode_row(key: &[u8], stored: &[u8]) -> Result<Row, SourceError> {
     Row::decode(bytes).map_err(|error| SourceError::corrupt(key, error))
 }
 
-/// Returns the outline of a row that [`encode_row`] has just made. The checksum is not checked.
-#[must_use]
-pub fn outline_of(stored: &[u8]) -> Option<Row> {
-    let (bytes, _) = stored.split_last_chunk::<8>()?;
-    Row::decode_outline(bytes).ok()
-}
-
 /// Reads a row with its key.
 ///
 /// # Errors

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use super::table_changes::Staged;
 use super::{
-    KeyRange, Keys, Source, SourceError, Table, Visit, WriteBatch, decode_row, encode_row, is_in,
+    KeyRange, Keys, Outline, Source, SourceError, Table, Visit, WriteBatch, decode_row, encode_row,
+    is_in,
 };
 use crate::protocol::counters::in_maps;
 use crate::protocol::keys::{RowKey, successor};
@@ -186,7 +187,7 @@ impl Source for Stage<'_> {
         }
     }
 
-    fn outline(&self, key: &[u8]) -> Option<Row> {
+    fn outline(&self, key: &[u8]) -> Option<Outline> {
         let outline = self.source.outline(key)?;
         let is_staged = self.changes.of(Table::Data).get(key).is_some();
         (!is_staged && !self.changes.removes(Table::Data, key)).then_some(outline)

@@ -48,7 +48,7 @@ pub use command::{Action, Command, FieldEdit, PartUpdate, Rejected, Sending, Tar
 use crdt::{Actor, Clock};
 use event_log::EventLog;
 pub use limits::Limits;
-pub use read::{Selected, read_rows};
+pub use read::{Selected, read_rows, select};
 pub(crate) use recover::Remains;
 pub use recover::VnodeSetup;
 use ring::VnodeId;

@@ -29,9 +29,8 @@ use super::backlog::Backlog;
 use super::engine::{Engine, EngineStatistics, Reader};
 use super::error::StoreError;
 use crate::protocol::storage::{
-    KeyRange, Source, SourceError, Table, Visit, WriteBatch, decode_row, outline_of,
+    KeyRange, Outline, Source, SourceError, Table, Visit, WriteBatch, decode_row,
 };
-use crdt::Row;
 use starling::wire::Durability;
 
 mod fault;
@@ -159,15 +158,15 @@ impl Source for MemoryEngine {
         Ok(self.rows_of(table).get(key).cloned())
     }
 
-    /// A healthy store has the outline of every row, so that simulated writes use outlines too.
-    fn outline(&self, key: &[u8]) -> Option<Row> {
+    /// A healthy store has the outline of every row, so that simulations use outlines too.
+    fn outline(&self, key: &[u8]) -> Option<Outline> {
         let state = self.lock();
         let stored = state.tables[Table::Data.index()]
             .get(key)
             .filter(|_| state.faults.are_none())?;
         decode_row(key, stored)
             .ok()
-            .and_then(|_| outline_of(stored))
+            .and_then(|_| Outline::of(stored))
     }
 
     fn scan_range(

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use rocksdb::{ErrorKind, ReadOptions, ReadTier};
 
 use super::RocksEngine;
-use crate::protocol::storage::{KeyRange, Source, SourceError, Table, Visit};
+use crate::protocol::storage::{KeyRange, Outline, Source, SourceError, Table, Visit};
 
 /// Reads that never touch a file. They fail if a file would be needed.
 pub(super) struct InMemory<'a> {
@@ -41,6 +41,10 @@ impl Source for InMemory<'_> {
             let value = self.engine.db.get_cf_opt(family, key, &options());
             value.map_err(|error| self.failed(&error))
         })
+    }
+
+    fn outline(&self, key: &[u8]) -> Option<Outline> {
+        self.engine.outline(key)
     }
 
     fn scan_range(

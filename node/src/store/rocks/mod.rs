@@ -29,8 +29,7 @@ use self::row_cache::RowCache;
 use super::backlog::Backlog;
 use super::engine::{Engine, EngineStatistics, Reader};
 use super::error::StoreError;
-use crate::protocol::storage::{KeyRange, Source, SourceError, Table, Visit, WriteBatch};
-use crdt::Row;
+use crate::protocol::storage::{KeyRange, Outline, Source, SourceError, Table, Visit, WriteBatch};
 use starling::wire::Durability;
 
 mod background_priority;
@@ -130,7 +129,7 @@ impl Source for RocksEngine {
         })
     }
 
-    fn outline(&self, key: &[u8]) -> Option<Row> {
+    fn outline(&self, key: &[u8]) -> Option<Outline> {
         self.rows.outline(key)
     }
 

@@ -6,8 +6,8 @@
 //! A write replaces the cached row once the database has the new one. A read that began before that
 //! cannot bring the old row back: the write has invalidated its place in the cache.
 //!
-//! A write of a large row leaves only its outline here, which is all that the next write needs. The
-//! whole row is cached when somebody reads it.
+//! A write of a large row leaves only its outline here, which is all that the next write needs,
+//! and a read whose value another owner sends. The whole row is cached when somebody reads it.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -20,8 +20,7 @@ use quick_cache::sync::{Cache, GuardResult};
 use smallvec::SmallVec;
 
 use super::options::LARGE_ROW;
-use crate::protocol::storage::{Keys, SourceError, Table, WriteBatch, outline_of};
-use crdt::Row;
+use crate::protocol::storage::{Keys, Outline, SourceError, Table, WriteBatch};
 
 /// Rows in their stored form, by their keys.
 #[derive(Debug)]
@@ -142,7 +141,7 @@ impl RowCache {
     }
 
     /// Returns the outline of a large row that was written lately.
-    pub(super) fn outline(&self, key: &[u8]) -> Option<Row> {
+    pub(super) fn outline(&self, key: &[u8]) -> Option<Outline> {
         if !self.has_outlines.load(Ordering::Relaxed) {
             return None;
         }
@@ -150,7 +149,7 @@ impl RowCache {
             .outlines
             .get(key)
             .filter(|cached| !self.removals.hide(key, cached))?;
-        Row::decode(&cached.row?).ok()
+        Outline::decode(&cached.row?)
     }
 
     /// Records what was written to the database.
@@ -205,7 +204,7 @@ impl RowCache {
             self.has_outlines.store(true, Ordering::Relaxed);
         }
         if self.has_outlines.load(Ordering::Relaxed) {
-            let outline = large.and_then(outline_of).map(|outline| outline.encode());
+            let outline = large.and_then(Outline::of).map(|outline| outline.encode());
             set(&self.outlines, outline.as_deref());
         }
     }
@@ -315,7 +314,8 @@ mod tests {
         let cache = RowCache::new(1 << 20);
         for change in changes {
             cache.replace(b"key", Some(&encode_row(b"key", &row(5_000))));
-            assert_eq!(cache.outline(b"key"), Some(row(0)));
+            let outline = cache.outline(b"key").expect("the row is large");
+            assert_eq!((outline.row, outline.shortest_body), (row(0), 5_000));
             assert!(!cache.contains(b"key"));
             cache.handle_write(&change);
             assert_eq!(cache.outline(b"key"), None);

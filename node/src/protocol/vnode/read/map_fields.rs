@@ -60,8 +60,8 @@ pub(super) fn read(
     rows.sort_by(|a, b| a.key.cmp(&b.key));
     Ok(Selected {
         rows,
-        until: None,
         sampled,
+        ..Selected::default()
     })
 }
 

@@ -17,8 +17,8 @@ use crate::protocol::storage::{
 };
 use crate::protocol::vnode::clears::Clears;
 use crate::protocol::vnode::{Limits, Vnode};
-use crdt::Clock;
 use crdt::dots::DotSet;
+use crdt::{Clock, Row};
 
 /// The rows of a selection.
 #[derive(Debug, Default)]
@@ -30,6 +30,8 @@ pub struct Selected {
     /// For a sample, the bound of the hashes: it has all rows whose part, or name in a map, has a
     /// smaller hash.
     pub sampled: Option<u64>,
+    /// The versions whose bodies were not read.
+    pub left_out: DotSet,
 }
 
 impl Vnode {
@@ -44,7 +46,7 @@ impl Vnode {
         stage: &Stage<'_>,
     ) -> Result<Result<RowsRead, Refusal>, SourceError> {
         let source = source_of(stage);
-        let selected = read_rows(source, &read.selection, self.clears(), limits)?;
+        let selected = select(source, read, self.clears(), limits)?;
         let clock = if read.whole_clock {
             self.clock.clone()
         } else {
@@ -66,10 +68,9 @@ impl Selected {
     /// Returns the answer to a read. The clock must belong to the rows.
     #[must_use]
     pub fn answer(mut self, read: &ReadRows, clock: Clock, catching_up: bool) -> RowsRead {
-        let mut left_out = DotSet::default();
         if let Some(most) = read.bodies_up_to {
             for keyed in &mut self.rows {
-                leave_bodies_out(keyed, most, &mut left_out);
+                leave_bodies_out(keyed, most, &mut self.left_out);
             }
         }
         RowsRead {
@@ -78,7 +79,7 @@ impl Selected {
             catching_up,
             until: self.until,
             sampled: self.sampled,
-            left_out,
+            left_out: self.left_out,
         }
     }
 }
@@ -86,7 +87,7 @@ impl Selected {
 /// Empties the bodies of a row that are longer than `most` bytes, and adds the dots of their
 /// versions to `left_out`.
 fn leave_bodies_out(keyed: &mut KeyedRow, most: u32, left_out: &mut DotSet) {
-    let is_long = |body: &Bytes| u32::try_from(body.len()).unwrap_or(u32::MAX) > most;
+    let is_long = |body: &Bytes| is_longer(body.len(), most);
     let versions = keyed.row.versions().iter();
     let mut long = versions
         .filter(|(_, version)| is_long(&version.body))
@@ -104,12 +105,44 @@ fn leave_bodies_out(keyed: &mut KeyedRow, most: u32, left_out: &mut DotSet) {
     }
 }
 
+fn is_longer(length: usize, most: u32) -> bool {
+    u32::try_from(length).unwrap_or(u32::MAX) > most
+}
+
 /// Returns a row without its bodies.
 fn without_bodies(keyed: &KeyedRow) -> KeyedRow {
     KeyedRow {
         key: keyed.key.clone(),
         row: keyed.row.map_bodies(|_| Bytes::new()),
     }
+}
+
+/// Reads what a request selects, as [`read_rows`] does. A row whose bodies would all be left out of
+/// the answer is not read if the store has its outline.
+///
+/// # Errors
+/// As for [`read_rows`].
+pub fn select(
+    source: &dyn Source,
+    read: &ReadRows,
+    clears: &Clears,
+    limits: &Limits,
+) -> Result<Result<Selected, Refusal>, SourceError> {
+    if let (Selection::Row(key), Some(most)) = (&read.selection, read.bodies_up_to)
+        && let Some(outline) = source.outline(key.as_bytes())
+        && is_longer(outline.shortest_body, most)
+    {
+        let row = visible(key, outline.row, clears);
+        let mut left_out = DotSet::default();
+        let dots = row.iter().flat_map(|keyed| keyed.row.versions().keys());
+        dots.for_each(|&dot| left_out.insert(dot));
+        let selected = with_clears(source, key, row, clears)?;
+        return Ok(Ok(Selected {
+            left_out,
+            ..selected
+        }));
+    }
+    read_rows(source, &read.selection, clears, limits)
 }
 
 /// Reads the rows of a selection without the versions that a clear has removed. The rows of the
@@ -157,20 +190,35 @@ fn read_row(
     clears: &Clears,
     limits: &Limits,
 ) -> Result<Result<Selected, Refusal>, SourceError> {
-    let mut selected = Selected::default();
+    let mut row = None;
     if let Some(stored) = source.get(Table::Data, key.as_bytes())? {
-        let mut row = decode_row(key.as_bytes(), &stored)?;
-        if !(clears.hide(key, &mut row) && row.is_empty()) {
-            if key.as_bytes().len() + stored.len() > limits.message_bytes {
-                return Ok(Err(Refusal::TooLarge));
-            }
-            let key = key.clone();
-            selected.rows.push(KeyedRow { key, row });
+        row = visible(key, decode_row(key.as_bytes(), &stored)?, clears);
+        if row.is_some() && key.as_bytes().len() + stored.len() > limits.message_bytes {
+            return Ok(Err(Refusal::TooLarge));
         }
     }
+    with_clears(source, key, row, clears).map(Ok)
+}
+
+/// Returns a row without the versions that a clear has removed; `None` if nothing is left of it.
+fn visible(key: &RowKey, mut row: Row, clears: &Clears) -> Option<KeyedRow> {
+    let is_gone = clears.hide(key, &mut row) && row.is_empty();
+    let key = key.clone();
+    (!is_gone).then_some(KeyedRow { key, row })
+}
+
+/// Selects the row of a key and the clears that cover the key.
+fn with_clears(
+    source: &dyn Source,
+    key: &RowKey,
+    row: Option<KeyedRow>,
+    clears: &Clears,
+) -> Result<Selected, SourceError> {
+    let mut selected = Selected::default();
+    selected.rows.extend(row);
     let (from, to) = (key.as_bytes(), successor(key.as_bytes()));
     add_clears(source, from, &to, clears, &mut selected.rows)?;
-    Ok(Ok(selected))
+    Ok(selected)
 }
 
 /// Reads the rows of a range, up to its limit.

@@ -54,7 +54,7 @@ pub(super) fn read(
     add_clears(source, &range.from, &range.to, clears, &mut rows)?;
     Ok(Ok(Selected {
         rows,
-        until: None,
         sampled: Some(bound),
+        ..Selected::default()
     }))
 }

@@ -1,0 +1,41 @@
+//! The outline of a row. A store keeps it in memory where the whole row is too large for that.
+
+use crdt::Row;
+
+/// A row without its bodies.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Outline {
+    /// The row with empty bodies.
+    pub row: Row,
+    /// The length of the shortest body that was left out.
+    pub shortest_body: usize,
+}
+
+impl Outline {
+    /// Returns the outline of a row that [`encode_row`](super::encode_row) has just made. The
+    /// checksum is not checked.
+    #[must_use]
+    pub fn of(stored: &[u8]) -> Option<Self> {
+        let (bytes, _) = stored.split_last_chunk::<8>()?;
+        let (row, shortest_body) = Row::decode_outline(bytes).ok()?;
+        Some(Self { row, shortest_body })
+    }
+
+    /// Encodes it for a cache in this process.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        let mut bytes = self.row.encode();
+        bytes.extend_from_slice(&self.shortest_body.to_ne_bytes());
+        bytes
+    }
+
+    /// Reads what [`Outline::encode`] has made.
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        let (row, shortest_body) = bytes.split_last_chunk()?;
+        Some(Self {
+            row: Row::decode(row).ok()?,
+            shortest_body: usize::from_ne_bytes(*shortest_body),
+        })
+    }
+}
