@@ -1,6 +1,7 @@
 //! The `starling` command against three real nodes: checks the output and the exit code of commands
 //! for every kind of data.
 
+mod bench;
 mod certificates;
 mod package;
 mod status;

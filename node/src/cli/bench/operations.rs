@@ -20,6 +20,8 @@ pub(super) struct OperationResult {
     pub(super) context: Option<Context>,
     /// How many elements were read, or written before the measurement.
     pub(super) elements: u64,
+    /// A get has found no value.
+    pub(super) is_not_found: bool,
 }
 
 impl OperationRunner<'_> {
@@ -45,10 +47,10 @@ impl OperationRunner<'_> {
             | Workload::HllAdd
             | Workload::ListPush => {
                 let read = self.with_r(self.bucket.get(key)).await?;
-                let context = read.context().clone();
                 Ok(OperationResult {
-                    context: Some(context),
+                    context: Some(read.context().clone()),
                     elements: 0,
+                    is_not_found: read.siblings().is_empty(),
                 })
             }
         }
@@ -111,7 +113,7 @@ impl OperationRunner<'_> {
                 let context = self.with_options(write).await?.context().clone();
                 Ok(OperationResult {
                     context: Some(context),
-                    elements: 0,
+                    ..OperationResult::default()
                 })
             }
         }
@@ -167,8 +169,8 @@ impl OperationRunner<'_> {
             }
         }
         Ok(OperationResult {
-            context: None,
             elements: to.saturating_sub(from),
+            ..OperationResult::default()
         })
     }
 
@@ -196,8 +198,8 @@ impl OperationRunner<'_> {
             elements += 1;
         }
         Ok(OperationResult {
-            context: None,
             elements,
+            ..OperationResult::default()
         })
     }
 
@@ -242,8 +244,8 @@ impl OperationRunner<'_> {
             elements += 1;
         }
         Ok(OperationResult {
-            context: None,
             elements,
+            ..OperationResult::default()
         })
     }
 
@@ -257,8 +259,8 @@ impl OperationRunner<'_> {
             length = length.r(r);
         }
         Ok(OperationResult {
-            context: None,
             elements: length.await?,
+            ..OperationResult::default()
         })
     }
 
@@ -314,8 +316,8 @@ struct Jobs(Vec<(Key, Context)>);
 impl Jobs {
     fn result(&self) -> OperationResult {
         OperationResult {
-            context: None,
             elements: u64::try_from(self.0.len()).unwrap_or(u64::MAX),
+            ..OperationResult::default()
         }
     }
 }

@@ -36,6 +36,7 @@ impl<'a> BenchReport<'a> {
     }
 
     pub(super) fn print(&self, output: Output) -> anyhow::Result<()> {
+        self.warn_of_absent_keys(output);
         if output.is_json() {
             output.json(&self.to_json())?;
             return Ok(());
@@ -70,6 +71,19 @@ impl<'a> BenchReport<'a> {
             output.note(output.styled(Style::Error, error));
         }
         Ok(())
+    }
+
+    /// Such gets cost less than others, so the figures are not those that the user wants.
+    fn warn_of_absent_keys(&self, output: Output) {
+        if self.tally.not_found > 0 {
+            let warning = format!(
+                "{} of {} gets found no value: leave out --no-load, or give the --prefix of a run \
+                 that wrote these keys",
+                group_digits(self.tally.not_found),
+                group_digits(self.tally.reads.len())
+            );
+            output.note(output.styled(Style::Warning, warning));
+        }
     }
 
     /// Returns the number of elements of each key, if the workload has any.
@@ -185,6 +199,7 @@ impl<'a> BenchReport<'a> {
             "reads": latencies(&self.tally.reads),
             "writes": latencies(&self.tally.writes),
             "errors": self.tally.errors,
+            "not_found": self.tally.not_found,
             "cpu_us_per_operation": {
                 "nodes": self.per_operation(self.used.nodes),
                 "client": self.per_operation(self.used.client),

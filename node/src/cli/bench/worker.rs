@@ -66,6 +66,8 @@ pub(super) struct OperationTally {
     pub(super) errors: BTreeMap<String, u64>,
     /// How many elements were read.
     pub(super) elements: u64,
+    /// How many gets found no value.
+    pub(super) not_found: u64,
     pub(super) log: Option<LatencyLog>,
 }
 
@@ -222,9 +224,7 @@ impl BenchWorker {
             }
             match result {
                 Ok(result) => {
-                    self.benchmark
-                        .tally()
-                        .record(is_read, micros, result.elements);
+                    self.benchmark.tally().record(is_read, micros, &result);
                     self.store_context(key, result.context);
                 }
                 Err(error) => {
@@ -272,19 +272,21 @@ impl OperationTally {
             writes: histogram()?,
             errors: BTreeMap::new(),
             elements: 0,
+            not_found: 0,
             log: None,
         })
     }
 
     /// Records an operation that succeeded.
-    fn record(&mut self, is_read: bool, micros: u64, elements: u64) {
+    fn record(&mut self, is_read: bool, micros: u64, result: &OperationResult) {
         let latencies = if is_read {
             &mut self.reads
         } else {
             &mut self.writes
         };
         latencies.saturating_record(micros);
-        self.elements += elements;
+        self.elements += result.elements;
+        self.not_found += u64::from(result.is_not_found);
     }
 
     /// Returns how many operations succeeded.

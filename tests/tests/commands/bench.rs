@@ -1,0 +1,27 @@
+//! `starling bench` against real nodes.
+
+use anyhow::ensure;
+use serde_json::Value;
+
+use super::in_memory;
+use starling_tests::cluster::Cluster;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_benchmark_warns_of_gets_that_find_no_value() -> anyhow::Result<()> {
+    let cluster = Cluster::start(in_memory()).await?;
+    for (flags, not_found) in [
+        ("--prefix a", 0),
+        ("--prefix a --no-load", 0),
+        ("--no-load", 50),
+    ] {
+        let line = format!("bench --workload get --keys 20 --count 50 --json {flags}");
+        let output = cluster.run_line(&line).await?;
+        ensure!(output.code == 0, "{line}: {}", output.err);
+        let report: Value = serde_json::from_str(&output.out)?;
+        ensure!(report["operations"] == 50, "{line}: {report}");
+        ensure!(report["not_found"] == not_found, "{line}: {report}");
+        let warns = output.err.contains("50 of 50 gets found no value");
+        ensure!(warns == (not_found > 0), "{line}: {}", output.err);
+    }
+    cluster.finish()
+}
