@@ -38,10 +38,14 @@ pub(super) fn committer(
     engine: Arc<MemoryEngine>,
     outputs: Sender<Vec<Output>>,
 ) -> (Committer, Arc<Views>) {
-    committer_over(Store::fixed(engine), outputs)
+    committer_over(Store::fixed(engine), SharedStatistics::new(1), outputs)
 }
 
-fn committer_over(store: Store, outputs: Sender<Vec<Output>>) -> (Committer, Arc<Views>) {
+fn committer_over(
+    store: Store,
+    statistics: SharedStatistics,
+    outputs: Sender<Vec<Output>>,
+) -> (Committer, Arc<Views>) {
     let views = Arc::new(Views::default());
     let parts = CommitterParts {
         replica: Replica::new(NODE, ReplicaConfig::default(), false, 7, Past::default()),
@@ -50,7 +54,7 @@ fn committer_over(store: Store, outputs: Sender<Vec<Output>>) -> (Committer, Arc
         views: Arc::clone(&views),
         clock: Clock::start(),
         metrics: Arc::new(Metrics::new()),
-        statistics: SharedStatistics::new(1),
+        statistics,
     };
     // The test may have ended.
     let committer = Committer::start(parts, move |written| drop(outputs.send(written)));
@@ -59,6 +63,10 @@ fn committer_over(store: Store, outputs: Sender<Vec<Output>>) -> (Committer, Arc
 
 /// A ring that this node owns alone.
 pub(super) fn one_node_ring() -> Input {
+    ring_of(&[NODE])
+}
+
+fn ring_of(nodes: &[NodeId]) -> Input {
     let role = NodeRole {
         stamp: RoleStamp {
             counter: 1,
@@ -68,7 +76,7 @@ pub(super) fn one_node_ring() -> Input {
         weight: 100,
         zone: Zone::new("z").expect("a zone"),
     };
-    let roles: Roles = [(NODE, role)].into_iter().collect();
+    let roles: Roles = nodes.iter().map(|&node| (node, role.clone())).collect();
     let bits = QBits::new(2).expect("four partitions");
     let layout = Layout::first(roles, bits, ReplicaCount::DEFAULT).expect("a layout");
     let ring = Box::new(Ring::new(ClusterId(1), layout));
@@ -224,7 +232,7 @@ fn vnodes_restart_when_another_shard_has_reopened_the_store() {
     let open = || Ok(Arc::new(MemoryEngine::new()) as Arc<dyn Engine>);
     let store = Store::new(Arc::new(lost), Arc::new(open));
     let (sender, outputs) = mpsc::channel();
-    let (committer, views) = committer_over(store.clone(), sender);
+    let (committer, views) = committer_over(store.clone(), SharedStatistics::new(1), sender);
     let input = one_node_ring();
     committer.submit(vec![Queued { input, bytes: 0 }, put(1)]);
     assert_eq!(outcome(&outputs, 1), Ok(()));
@@ -271,5 +279,24 @@ fn writes_do_not_wait_for_the_sync_in_the_background() {
     committer.submit(vec![put(3)]);
     assert_eq!(outcome(&outputs, 3), Ok(()));
     drop(held);
+    committer.stop().expect("an orderly end");
+}
+
+#[test]
+fn the_end_of_a_catch_up_is_shown_at_once() {
+    let store = Store::fixed(Arc::new(MemoryEngine::new()));
+    let statistics = SharedStatistics::new(1);
+    let (sender, outputs) = mpsc::channel();
+    let (committer, _views) = committer_over(store, statistics.clone(), sender);
+    committer.submit(vec![Queued::small(ring_of(&[NODE, NodeId(2)]))]);
+    eventually("the vnodes wait for the other owner", || {
+        statistics.latest().catching_up > 0
+    });
+    committer.submit(vec![Queued::small(one_node_ring()), put(1)]);
+    assert_eq!(outcome(&outputs, 1), Ok(()));
+    // The statistics of a batch are published before the next one begins.
+    committer.submit(vec![put(2)]);
+    assert_eq!(outcome(&outputs, 2), Ok(()));
+    assert_eq!(statistics.latest().catching_up, 0);
     committer.stop().expect("an orderly end");
 }

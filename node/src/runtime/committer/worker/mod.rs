@@ -302,6 +302,10 @@ impl Worker {
             let views = &self.parts.views;
             let refresh = |still, vnode| views.refresh(vnode) | still;
             self.catching_up = self.parts.replica.vnodes().fold(false, refresh);
+            if !self.catching_up {
+                // `status` must not call a node degraded whose change of the ring has ended.
+                self.published = None;
+            }
         }
     }
 }
