@@ -113,8 +113,8 @@ pub(super) fn explain(view: &RingView, waiting: &Waiting) -> String {
             let name = view.name(*node);
             let pace = match view.report.bytes_per_second {
                 0 => {
-                    ", and gives way to clients; `starling ring limit 50MB` lets it receive that \
-                     much in a second"
+                    ", slowly if clients use the cluster; `starling ring limit 50MB` lets it \
+                     receive that much in a second"
                 }
                 _ => "",
             };
