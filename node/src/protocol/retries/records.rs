@@ -17,7 +17,7 @@ use std::ops::ControlFlow;
 
 use crate::mutants::mutant;
 use crate::protocol::event::Event;
-use crate::protocol::keys::{record_key, successor, vnode_end, vnode_prefix};
+use crate::protocol::keys::{record_key, vnode_end, vnode_prefix};
 use crate::protocol::messages::KeyedRecord;
 use crate::protocol::retries::duplicates::Duplicates;
 #[cfg(feature = "mutants")]
@@ -235,23 +235,20 @@ impl Records {
         }
         let first = vnode_prefix(self.vnode).to_vec();
         let (from, to) = (first.max(self.sweep_from.clone()), vnode_end(self.vnode));
-        let found = stage.range(Table::Records, &from, &to, RECORDS_PER_SWEEP)?;
+        let step = stage.step(Table::Records, &from, &to, RECORDS_PER_SWEEP)?;
         let mut expired = Vec::new();
-        for (key, value) in &found {
+        for (key, value) in step.entries.iter() {
             let (id, record) = decode(key, value)?;
             self.next_newest.note(id);
             if window.has_record_expired(record.hlc, now_ms) && !self.duplicates.is_open(id) {
                 expired.push((id, record));
             }
         }
-        self.sweep_from = match found.last() {
-            Some((key, _)) if found.len() == RECORDS_PER_SWEEP => successor(key),
-            _ => {
-                self.swept_ms = now_ms;
-                self.newest = std::mem::take(&mut self.next_newest);
-                Vec::new()
-            }
-        };
+        if step.next.is_none() {
+            self.swept_ms = now_ms;
+            self.newest = std::mem::take(&mut self.next_newest);
+        }
+        self.sweep_from = step.next.unwrap_or_default();
         Ok(expired)
     }
 

@@ -32,6 +32,17 @@ struct ReadAhead {
 /// A key and its value.
 pub(crate) type Entry = (Vec<u8>, Vec<u8>);
 
+/// The entries that one step of a pass over a range reads.
+#[derive(Debug)]
+pub(crate) struct Step {
+    pub(crate) entries: Arc<[Entry]>,
+    /// Where the next step begins; `None` at the end of the range.
+    pub(crate) next: Option<Vec<u8>>,
+}
+
+/// A step reads fewer entries if they are larger than this on average.
+const BYTES_PER_ENTRY: usize = 2 << 10;
+
 impl<'a> Stage<'a> {
     /// Begins an empty batch over `source`.
     #[must_use]
@@ -100,8 +111,35 @@ impl<'a> Stage<'a> {
         Ok(found)
     }
 
-    /// Reads the first `limit` entries of a range, and remembers them: the keys up to the last one
-    /// are not looked for in the store any more, whether they are there or not.
+    /// Reads the first `limit` entries `from <= key < to`, and fewer if they are large: all writes
+    /// wait for a step, and its entries are in memory together. It reads at least one.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub(crate) fn step(
+        &self,
+        table: Table,
+        from: &[u8],
+        to: &[u8],
+        limit: usize,
+    ) -> Result<Step, SourceError> {
+        let (mut entries, mut next) = (Vec::new(), None);
+        let mut room = limit.saturating_mul(BYTES_PER_ENTRY);
+        self.scan(table, from, to, &mut |key, value| {
+            entries.push((key.to_vec(), value.to_vec()));
+            room = room.saturating_sub(key.len() + value.len());
+            if entries.len() < limit && room > 0 {
+                return ControlFlow::Continue(());
+            }
+            next = Some(successor(key));
+            ControlFlow::Break(())
+        })?;
+        let entries = entries.into();
+        Ok(Step { entries, next })
+    }
+
+    /// Reads a [step](Self::step), and remembers its entries: the keys up to the last one are not
+    /// looked for in the store any more, whether they are there or not.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -110,17 +148,17 @@ impl<'a> Stage<'a> {
         table: Table,
         mut keys: Keys,
         limit: usize,
-    ) -> Result<Arc<[Entry]>, SourceError> {
-        let entries: Arc<[Entry]> = self.range(table, &keys.start, &keys.end, limit)?.into();
-        if let Some((last, _)) = entries.last().filter(|_| entries.len() == limit) {
-            keys.end = successor(last);
+    ) -> Result<Step, SourceError> {
+        let step = self.step(table, &keys.start, &keys.end, limit)?;
+        if let Some(next) = &step.next {
+            keys.end.clone_from(next);
         }
         self.read.push(ReadAhead {
             table,
             keys,
-            entries: Arc::clone(&entries),
+            entries: Arc::clone(&step.entries),
         });
-        Ok(entries)
+        Ok(step)
     }
 
     /// The range that was read at once and that has this key.

@@ -9,7 +9,7 @@
 //!   meta "settling"   the events that the contexts name
 //! ```
 
-use crate::protocol::keys::{Bounds, RowKey, settling_key, successor};
+use crate::protocol::keys::{Bounds, RowKey, settling_key};
 use crate::protocol::storage::{Source, SourceError, Stage, Table, decode_row};
 use crate::protocol::vnode::{Limits, Vnode};
 use crdt::Clock;
@@ -56,8 +56,8 @@ impl SettlePass {
         let Some(from) = self.next.take() else {
             return Ok(0);
         };
-        let found = stage.range(Table::Data, &from.max(start), &end, rows)?;
-        for (key, stored) in &found {
+        let step = stage.step(Table::Data, &from.max(start), &end, rows)?;
+        for (key, stored) in step.entries.iter() {
             let mut row = decode_row(key, stored)?;
             if !row.context().is_empty() {
                 let key = RowKey::decode(key).map_err(|error| SourceError::corrupt(key, error))?;
@@ -65,12 +65,11 @@ impl SettlePass {
                 stage.put_row(&key, &row);
             }
         }
-        if found.len() == rows {
-            self.next = found.last().map(|(key, _)| successor(key));
-        } else {
+        self.next = step.next;
+        if self.next.is_none() {
             stage.delete(Table::Meta, settling_key(vnode));
         }
-        Ok(found.len())
+        Ok(step.entries.len())
     }
 }
 

@@ -6,12 +6,13 @@
 //! that does not show it says "gone" to every owner that still has the version. The context of the
 //! row stays until the clock explains it, so nothing that the version had overwritten comes back.
 //!
-//! A node sweeps one vnode after the other, a bounded number of rows at a time. So expired data may
-//! stay on the disk for a while: about twenty minutes with ten million rows. A vnode in which a
-//! whole sweep found nothing that expires is left alone until such a version is written.
+//! A node sweeps one vnode after the other, a bounded number of rows and bytes at a time. So
+//! expired data may stay on the disk for a while: about twenty minutes with ten million rows, or
+//! with 20 GB of large ones. A vnode in which a whole sweep found nothing that expires is left
+//! alone until such a version is written.
 
 use crate::mutants::mutant;
-use crate::protocol::keys::{Bounds, RowKey, successor};
+use crate::protocol::keys::{Bounds, RowKey};
 use crate::protocol::storage::{SourceError, Stage, Table, decode_row};
 use crate::protocol::vnode::{Limits, Vnode};
 use crdt::{Clock, Row};
@@ -56,11 +57,11 @@ impl ExpirySweep {
         stage: &mut Stage<'_>,
     ) -> Result<usize, SourceError> {
         let from = self.next.clone().max(start);
-        let found = stage.range(Table::Data, &from, &end, rows)?;
+        let step = stage.step(Table::Data, &from, &end, rows)?;
         self.next = Vec::new();
         let before_ms = now_ms.saturating_sub(GRACE_MS);
         let mut changed = 0;
-        for (key, stored) in &found {
+        for (key, stored) in step.entries.iter() {
             let mut row = decode_row(key, stored)?;
             self.observe(&row);
             let removals = row.context().dots().len();
@@ -73,8 +74,8 @@ impl ExpirySweep {
                 changed += usize::from(has_expired);
             }
         }
-        if let Some((last, _)) = found.last().filter(|_| found.len() == rows) {
-            self.next = successor(last);
+        if let Some(next) = step.next {
+            self.next = next;
         } else {
             self.is_needed = std::mem::take(&mut self.has_found);
         }

@@ -133,8 +133,8 @@ impl Vnode {
         let sent: BTreeSet<&RowKey> = page.bundle.rows.iter().map(|keyed| &keyed.key).collect();
         let absent = Row::default();
         // That also saves a read for each row of the page.
-        let found = stage.read_ahead(Table::Data, from..to, ROWS_PER_STEP)?;
-        for (key, stored) in found.iter() {
+        let step = stage.read_ahead(Table::Data, from..to, ROWS_PER_STEP)?;
+        for (key, stored) in step.entries.iter() {
             let KeyedRow { key, row: here } = decode_keyed(key, stored)?;
             if !sent.contains(&key) {
                 let mut joined = self.joined(&key, &absent, (&page.bundle, trimmed), stage)?;
@@ -144,7 +144,7 @@ impl Vnode {
                 }
             }
         }
-        let last = found.last().filter(|_| found.len() == ROWS_PER_STEP);
+        let last = step.entries.last().filter(|_| step.next.is_some());
         Ok(last.map(|(key, _)| Cursor::RowsAfter(ByteBuf::from(key.clone()))))
     }
 }

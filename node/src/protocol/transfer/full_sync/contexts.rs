@@ -8,7 +8,7 @@
 //! context on the way.
 
 use super::progress::Unexplained;
-use crate::protocol::keys::{RowKey, successor};
+use crate::protocol::keys::RowKey;
 use crate::protocol::messages::KeyedRow;
 use crate::protocol::storage::{SourceError, Stage, Table, decode_keyed};
 use crate::protocol::vnode::{Limits, Vnode};
@@ -53,11 +53,10 @@ impl Vnode {
         } = unexplained;
         let (start, end) = self.rows.range();
         let (from, to) = (from.max(start), to.unwrap_or(end));
-        let most = limits.rows_at_once / 4;
-        let found = stage.range(Table::Data, &from, &to, most)?;
+        let step = stage.step(Table::Data, &from, &to, limits.rows_at_once / 4)?;
         let mut shown = DotSet::default();
-        let mut rows = Vec::with_capacity(found.len());
-        for (key, stored) in &found {
+        let mut rows = Vec::with_capacity(step.entries.len());
+        for (key, stored) in step.entries.iter() {
             let keyed = decode_keyed(key, stored)?;
             let versions = keyed.row.versions().keys().copied();
             let brought = versions.filter(|&dot| brings.contains(dot));
@@ -71,15 +70,15 @@ impl Vnode {
             row.strip(&self.clock);
             stage.put_row(&key, &row);
         }
-        match found.last().filter(|_| found.len() == most) {
-            Some((last, _)) => {
+        match step.next {
+            Some(next) => {
                 if let Some(progress) = &mut self.full_sync.progress {
-                    progress.add_contexts_from(successor(last));
+                    progress.add_contexts_from(next);
                 }
             }
             None => self.finish_sync(stage),
         }
-        Ok(found.len())
+        Ok(step.entries.len())
     }
 }
 

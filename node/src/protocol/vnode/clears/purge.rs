@@ -11,7 +11,7 @@
 use std::sync::Arc;
 
 use crate::mutants::mutant;
-use crate::protocol::keys::{Bounds, RowKey, cleared_key, successor};
+use crate::protocol::keys::{Bounds, RowKey, cleared_key};
 use crate::protocol::messages::{Change, KeyedRow};
 use crate::protocol::storage::{SourceError, Stage, Table, decode_keyed};
 use crate::protocol::vnode::clears::Clears;
@@ -131,9 +131,9 @@ impl Rows {
         let Some((clear, (from, to))) = self.clears.unpurged() else {
             return Ok(None);
         };
-        let found = stage.range(Table::Data, &from, &to, rows)?;
+        let step = stage.step(Table::Data, &from, &to, rows)?;
         let mut purged = Vec::new();
-        for (key, stored) in &found {
+        for (key, stored) in step.entries.iter() {
             let before = decode_keyed(key, stored)?;
             let mut row = before.row.clone();
             if self.clears.hide(&before.key, &mut row) {
@@ -142,9 +142,7 @@ impl Rows {
                 purged.push(before);
             }
         }
-        let last = found.last().filter(|_| found.len() == rows);
-        let next = last.map(|(key, _)| successor(key));
-        Arc::make_mut(&mut self.clears).set_purged(&clear, next);
+        Arc::make_mut(&mut self.clears).set_purged(&clear, step.next);
         Ok(Some(purged))
     }
 

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use crate::protocol::messages::{KeyedRow, Pull};
 use crate::protocol::storage::{Stage, Table};
 use crate::protocol::vnode::tests::{
-    NODES, Owner, changes, command, edit, key, path, pull_all, put,
+    NODES, Owner, changes, command, edit, key, key_of, path, pull_all, put,
 };
 use crate::protocol::vnode::{Action, Command};
 use crdt::kinds::Leaf;
@@ -283,4 +283,19 @@ fn an_element_that_was_also_added_without_a_time_to_live_stays() {
         let row = owner.row(&key().row(Leaf::Element, b"e"));
         assert_eq!(row.versions().len(), 1);
     }
+}
+
+#[test]
+fn a_sweep_takes_more_steps_for_large_rows() {
+    let mut owner = Owner::new(NodeId(1));
+    owner.limits.rows_at_once = 100;
+    for op in 1..=10 {
+        let value = Action::Put(Bytes::from(vec![7; 60_000]));
+        let mut command = with_ttl(op, 1_000, value);
+        command.targets[0].prefix = key_of(&op.to_be_bytes());
+        owner.run(&command).unwrap();
+    }
+    let removed = [(); 3].map(|()| sweep(&mut owner, 2 * GRACE_MS));
+    assert_eq!(removed, [4, 4, 2]);
+    assert_eq!(owner.stored(Table::Data), 0);
 }
