@@ -25,3 +25,15 @@ async fn a_benchmark_warns_of_gets_that_find_no_value() -> anyhow::Result<()> {
     }
     cluster.finish()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_benchmark_refuses_values_that_nodes_do_not_accept() -> anyhow::Result<()> {
+    let cluster = Cluster::start(in_memory()).await?;
+    let line = |size| format!("bench --workload put --keys 1 --count 1 --value-size {size}");
+    let largest = cluster.run_line(&line("1MiB")).await?;
+    ensure!(largest.code == 0, "{}", largest.err);
+    let refused = cluster.run_line(&line("1025KiB")).await?;
+    ensure!(refused.code != 0, "{}", refused.out);
+    ensure!(refused.err.contains("at most 1.0 MiB"), "{}", refused.err);
+    cluster.finish()
+}

@@ -38,6 +38,7 @@ use super::progress_bar;
 use cpu::ProcessMonitor;
 use latency_log::LatencyLog;
 use report::BenchReport;
+use starling::wire::MAX_VALUE;
 use starling::{Client, Context, Kind};
 use worker::{Benchmark, KeyContexts};
 use workload::Workload;
@@ -64,8 +65,8 @@ pub(crate) struct BenchOptions {
     #[arg(long, value_name = "COUNT",
           value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
     rate: Option<u32>,
-    /// Size of a value.
-    #[arg(long, default_value = "100B", value_name = "SIZE")]
+    /// Size of a value, at most 1MiB.
+    #[arg(long, default_value = "100B", value_name = "SIZE", value_parser = value_size)]
     value_size: ByteSize,
     /// Number of keys; 100,000 if omitted, and 1 for workloads on --elements.
     #[arg(long, value_name = "COUNT",
@@ -133,6 +134,15 @@ impl BenchOptions {
         let limit = self.keys().saturating_mul(WRITERS_PER_KEY);
         requested.min(u16::try_from(limit).unwrap_or(u16::MAX))
     }
+}
+
+/// Parses the size of a value that nodes accept.
+fn value_size(text: &str) -> Result<ByteSize, String> {
+    let (size, most) = (text.parse()?, ByteSize(MAX_VALUE as u64));
+    if size > most {
+        return Err(format!("a value has at most {most}: give a smaller size"));
+    }
+    Ok(size)
 }
 
 /// Runs a benchmark and prints the result. Fails if any operation failed.

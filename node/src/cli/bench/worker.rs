@@ -94,7 +94,7 @@ impl Benchmark {
             .map_or(StopAfter::Elapsed(options.duration), StopAfter::Count);
         let size = usize::try_from(options.value_size.as_u64()).unwrap_or(usize::MAX);
         let mut random = fastrand::Rng::with_seed(1);
-        let value = std::iter::repeat_with(|| random.alphanumeric()).take(size.min(MAX_VALUE));
+        let value = std::iter::repeat_with(|| random.alphanumeric()).take(size);
         Ok(Self {
             workload,
             elements: workload.elements(options.elements),
@@ -313,7 +313,6 @@ fn random_prefix() -> &'static str {
     PREFIX.get_or_init(|| format!("{:08x}", fastrand::u32(..)))
 }
 
-const MAX_VALUE: usize = starling::wire::MAX_VALUE;
 /// In microseconds. Longer latencies count as one minute.
 const MAX_LATENCY: u64 = 60_000_000;
 const MAX_MESSAGES: usize = 20;
