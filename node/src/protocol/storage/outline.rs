@@ -12,8 +12,7 @@ pub struct Outline {
 }
 
 impl Outline {
-    /// Returns the outline of a row that [`encode_row`](super::encode_row) has just made. The
-    /// checksum is not checked.
+    /// Returns the outline of a row in its stored form. The checksum is not checked.
     #[must_use]
     pub fn of(stored: &[u8]) -> Option<Self> {
         let (bytes, _) = stored.split_last_chunk::<8>()?;

@@ -7,7 +7,7 @@
 //! cannot bring the old row back: the write has invalidated its place in the cache.
 //!
 //! A write of a large row leaves only its outline here, which is all that the next write needs,
-//! and a read whose value another owner sends. The whole row is cached when somebody reads it.
+//! and a read whose value another owner sends. A read caches the whole row and its outline.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -15,19 +15,19 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
-use quick_cache::Weighter;
-use quick_cache::sync::{Cache, GuardResult};
+use quick_cache::sync::{Cache, DefaultLifecycle, GuardResult, PlaceholderGuard};
+use quick_cache::{DefaultHashBuilder, Weighter};
 use smallvec::SmallVec;
 
 use super::options::LARGE_ROW;
-use crate::protocol::storage::{Keys, Outline, SourceError, Table, WriteBatch};
+use crate::protocol::storage::{Keys, Outline, SourceError, Table, WriteBatch, decode_row};
 
 /// Rows in their stored form, by their keys.
 #[derive(Debug)]
 pub(super) struct RowCache {
     rows: Cache<Key, Cached, Size>,
     outlines: Cache<Key, Cached, Size>,
-    /// A large row was written. Until then, nobody has to look for outlines.
+    /// A large row was read or written. Until then, nobody has to look for outlines.
     has_outlines: AtomicBool,
     removals: Removals,
 }
@@ -43,6 +43,17 @@ struct Cached {
     /// How many removals there had been when the row was read or written.
     removals: u64,
 }
+
+/// The result of looking for an entry.
+enum Lookup<'a> {
+    Found(Cached),
+    /// With its place, if this thread may fill it.
+    Missing(Option<Place<'a>>),
+}
+
+/// The reserved place of an entry. A write of the row invalidates it.
+type Place<'a> =
+    PlaceholderGuard<'a, Key, Cached, Size, DefaultHashBuilder, DefaultLifecycle<Key, Cached>>;
 
 /// The ranges of rows that were removed from the database. The cache still has their rows, and
 /// shows none that is older than the removal. To search them all would delay many writes, since the
@@ -140,7 +151,7 @@ impl RowCache {
         self.rows.contains_key(key)
     }
 
-    /// Returns the outline of a large row that was written lately.
+    /// Returns the outline of a large row that was read or written lately.
     pub(super) fn outline(&self, key: &[u8]) -> Option<Outline> {
         if !self.has_outlines.load(Ordering::Relaxed) {
             return None;
@@ -166,29 +177,47 @@ impl RowCache {
         key: &[u8],
         read: impl FnOnce() -> Result<Option<Vec<u8>>, SourceError>,
     ) -> Result<Option<Vec<u8>>, SourceError> {
-        // While another thread reads the same row, this one does not wait for it.
-        let place = match self
-            .rows
-            .get_value_or_guard(&Key::from_slice(key), Some(Duration::ZERO))
-        {
-            GuardResult::Value(cached) if !self.removals.hide(key, &cached) => {
-                return Ok(cached.row.map(Vec::from));
-            }
-            GuardResult::Value(_) => {
-                self.rows.remove(key);
-                None
-            }
-            GuardResult::Guard(place) => Some(place),
-            GuardResult::Timeout => None,
+        // This comes before the lookup. So a write that overtakes this read sees the flag, too.
+        let has_outlines = self.has_outlines.load(Ordering::Relaxed);
+        let place = match self.look_up(&self.rows, key) {
+            Lookup::Found(cached) => return Ok(cached.row.map(Vec::from)),
+            Lookup::Missing(place) => place,
         };
+        let outline = has_outlines.then(|| self.look_up(&self.outlines, key));
         let removals = self.removals.last();
         let row = read()?;
+        // It fails if the row was written meanwhile.
+        let keep = |place: Place<'_>, row| drop(place.insert(Cached { row, removals }));
         if let Some(place) = place.filter(|_| is_kept(row.as_deref())) {
-            let row = row.as_deref().map(Into::into);
-            // It fails if the row was written meanwhile.
-            place.insert(Cached { row, removals }).ok();
+            keep(place, row.as_deref().map(Into::into));
+        }
+        if let Some(large) = row.as_deref().filter(|row| row.len() >= LARGE_ROW) {
+            self.has_outlines.store(true, Ordering::Relaxed);
+            // The outline of a damaged row would hide the damage.
+            if let Some(Lookup::Missing(Some(place))) = outline
+                && decode_row(key, large).is_ok()
+                && let Some(outline) = Outline::of(large)
+            {
+                keep(place, Some(outline.encode().into()));
+            }
         }
         Ok(row)
+    }
+
+    /// Finds an entry, or reserves its place.
+    fn look_up<'a>(&self, cache: &'a Cache<Key, Cached, Size>, key: &[u8]) -> Lookup<'a> {
+        // While another thread reads the same row, this one does not wait for it.
+        match cache.get_value_or_guard(&Key::from_slice(key), Some(Duration::ZERO)) {
+            GuardResult::Value(cached) if !self.removals.hide(key, &cached) => {
+                Lookup::Found(cached)
+            }
+            GuardResult::Value(_) => {
+                cache.remove(key);
+                Lookup::Missing(None)
+            }
+            GuardResult::Guard(place) => Lookup::Missing(Some(place)),
+            GuardResult::Timeout => Lookup::Missing(None),
+        }
     }
 
     /// Replaces a row. `None` stands for a deletion: that takes no place from rows in use.
@@ -222,111 +251,4 @@ const TYPICAL_ROW: usize = 400;
 const OVERHEAD: usize = 128;
 
 #[cfg(test)]
-mod tests {
-    use super::{LARGEST_ROW, RowCache, SourceError, Table, WriteBatch};
-    use crate::protocol::storage::encode_row;
-    use crdt::{Actor, Context, Dot, Hlc, Row, Version};
-
-    fn unread() -> Result<Option<Vec<u8>>, SourceError> {
-        panic!("the row is in the cache")
-    }
-
-    #[test]
-    fn rows_are_read_once_and_follow_the_writes() {
-        let cache = RowCache::new(1 << 20);
-        assert_eq!(cache.get(b"key", || Ok(Some(vec![1]))), Ok(Some(vec![1])));
-        assert_eq!(cache.get(b"key", unread), Ok(Some(vec![1])));
-        cache.replace(b"key", Some(&[2]));
-        assert_eq!(cache.get(b"key", unread), Ok(Some(vec![2])));
-        cache.replace(b"key", None);
-        assert_eq!(cache.get(b"key", || Ok(None)), Ok(None));
-        assert_eq!(cache.get(b"key", unread), Ok(None));
-    }
-
-    #[test]
-    fn a_read_that_a_write_has_overtaken_leaves_nothing_behind() {
-        let cache = RowCache::new(1 << 20);
-        for row in [Some(vec![2]), None, Some(vec![2; LARGEST_ROW + 1])] {
-            let key = format!("{:?}", row.as_ref().map(Vec::len));
-            let overtaken = cache.get(key.as_bytes(), || {
-                cache.replace(key.as_bytes(), row.as_deref());
-                Ok(Some(vec![1]))
-            });
-            assert_eq!(overtaken, Ok(Some(vec![1])));
-            assert_eq!(cache.get(key.as_bytes(), || Ok(row.clone())), Ok(row));
-        }
-    }
-
-    #[test]
-    fn no_row_of_a_removed_range_stays() {
-        let cache = RowCache::new(1 << 20);
-        let mut removal = WriteBatch::default();
-        removal.delete_range(Table::Data, b"b".to_vec()..b"c".to_vec());
-        for key in [b"a", b"b", b"c"] {
-            cache.replace(key, Some(&[1]));
-        }
-        cache.handle_write(&removal);
-        assert_eq!(cache.get(b"a", unread), Ok(Some(vec![1])));
-        assert_eq!(cache.get(b"b", || Ok(None)), Ok(None));
-        assert_eq!(cache.get(b"c", unread), Ok(Some(vec![1])));
-        // A read that began before the removal ends after it.
-        let overtaken = cache.get(b"bb", || {
-            cache.handle_write(&removal);
-            Ok(Some(vec![1]))
-        });
-        assert_eq!(overtaken, Ok(Some(vec![1])));
-        assert_eq!(cache.get(b"bb", || Ok(None)), Ok(None));
-    }
-
-    #[test]
-    fn removals_that_overlap_hide_all_their_rows_and_no_later_one() {
-        let cache = RowCache::new(1 << 20);
-        let keys: Vec<Vec<u8>> = (0..20).map(|key| vec![key]).collect();
-        keys.iter().for_each(|key| cache.replace(key, Some(&[1])));
-        for (from, to) in [(2, 4), (8, 12), (3, 9), (15, 16), (15, 16)] {
-            let mut removal = WriteBatch::default();
-            removal.delete_range(Table::Data, vec![from]..vec![to]);
-            cache.handle_write(&removal);
-        }
-        for (key, number) in keys.iter().zip(0..) {
-            let is_removed = (2..12).contains(&number) || number == 15;
-            let row = (!is_removed).then(|| vec![1]);
-            assert_eq!(cache.get(key, || Ok(None)), Ok(row), "{number}");
-            cache.replace(key, Some(&[2]));
-            assert_eq!(cache.get(key, unread), Ok(Some(vec![2])));
-        }
-    }
-
-    #[test]
-    fn the_outline_of_a_large_row_stays_until_the_row_changes() {
-        let row = |bytes| {
-            let version = Version::new(Hlc::at(1), None, vec![7; bytes].into());
-            Row::write(
-                Dot::new(Actor { node: 1, nonce: 1 }, 1),
-                version,
-                Context::default(),
-            )
-        };
-        let mut changes: [WriteBatch; 3] = Default::default();
-        changes[0].put(Table::Data, *b"key", encode_row(b"key", &row(1)));
-        changes[1].delete(Table::Data, *b"key");
-        changes[2].delete_range(Table::Data, b"a".to_vec()..b"z".to_vec());
-        let cache = RowCache::new(1 << 20);
-        for change in changes {
-            cache.replace(b"key", Some(&encode_row(b"key", &row(5_000))));
-            let outline = cache.outline(b"key").expect("the row is large");
-            assert_eq!((outline.row, outline.shortest_body), (row(0), 5_000));
-            assert!(!cache.contains(b"key"));
-            cache.handle_write(&change);
-            assert_eq!(cache.outline(b"key"), None);
-        }
-    }
-
-    #[test]
-    fn a_failed_read_is_not_remembered() {
-        let cache = RowCache::new(1 << 20);
-        let error = SourceError::corrupt(b"key", "damaged");
-        assert_eq!(cache.get(b"key", || Err(error.clone())), Err(error));
-        assert_eq!(cache.get(b"key", || Ok(Some(vec![1]))), Ok(Some(vec![1])));
-    }
-}
+mod tests;
