@@ -96,6 +96,11 @@ fn keys() -> Vec<Row> {
             "Remove elements in parts. `limits.rows_per_operation`",
         ),
         (
+            "values that one operation touches and its context does not cover",
+            bytes(limits.rewritten_bytes),
+            "Read the key again, or change it in parts",
+        ),
+        (
             "a set, list or map that is read at once",
             bytes(limits.message_bytes),
             "Read it by pages",

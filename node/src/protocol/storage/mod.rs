@@ -21,6 +21,7 @@ pub use error::SourceError;
 pub use outline::Outline;
 pub use rows::{decode_keyed, decode_row, encode_row};
 pub use stage::Stage;
+pub(crate) use stage::Step;
 pub use table::Table;
 pub use write_batch::{Keys, WriteBatch, is_in};
 

@@ -265,6 +265,11 @@ pub enum Rejected {
         /// The limit.
         limit: usize,
     },
+    /// The operation would write more bytes of other values again than one batch may.
+    RewritesTooMuch {
+        /// The limit in bytes.
+        limit: usize,
+    },
     /// The first try was too long ago to know whether it was applied.
     TooLate {
         /// The retry window in milliseconds.

@@ -10,8 +10,11 @@ pub struct Limits {
     pub siblings: usize,
     /// Rows that one operation may change. A larger operation is refused. Default 10,000.
     pub rows_per_operation: usize,
-    /// Rows that the removal of a whole key or field removes one by one. If there are more, one
-    /// clear removes them all. Default 128.
+    /// Bytes of stored values that one operation may write again, because it changes their rows and
+    /// leaves them standing. A larger operation is refused. Default 64 MiB.
+    pub rewritten_bytes: usize,
+    /// Rows that the removal of a whole key or field removes one by one, and twice as many KiB. If
+    /// there are more, one clear removes them all. Default 128.
     pub rows_cleared_singly: usize,
     /// Clears that a vnode keeps while an owner is down. Beyond this limit rows are removed one by
     /// one, up to `rows_per_operation`. Default 1,024.
@@ -48,6 +51,7 @@ impl Default for Limits {
         Self {
             siblings: 64,
             rows_per_operation: 10_000,
+            rewritten_bytes: 64 << 20,
             rows_cleared_singly: 128,
             clears: 1_024,
             message_bytes: 4 << 20,

@@ -127,21 +127,20 @@ fn unreachable(reached: &dyn fmt::Display, required: u8, instead: &str) -> Failu
 }
 
 fn of_rejected(rejected: Rejected) -> Failure {
+    let too_large = |message: String| refused(FailureKind::TooLarge, message);
     match rejected {
-        Rejected::TooManySiblings { limit } => refused(
-            FailureKind::TooLarge,
-            format!(
-                "the key has {limit} concurrent values and may not have more; nothing was \
-                 written: read it, and write one value over the context of that read"
-            ),
-        ),
-        Rejected::TooManyRows { limit } => refused(
-            FailureKind::TooLarge,
-            format!(
-                "the operation touches more than {limit} rows; nothing was written: remove \
-                 elements in parts"
-            ),
-        ),
+        Rejected::TooManySiblings { limit } => too_large(format!(
+            "the key has {limit} concurrent values and may not have more; nothing was written: \
+             read it, and write one value over the context of that read"
+        )),
+        Rejected::TooManyRows { limit } => too_large(format!(
+            "the operation touches more than {limit} rows; nothing was written: remove elements \
+             in parts"
+        )),
+        Rejected::RewritesTooMuch { limit } => too_large(format!(
+            "the operation touches more than {limit} bytes of values that its context does not \
+             cover; nothing was written: read the key again, or change it in parts"
+        )),
         Rejected::TooLate { window_ms } => too_late(window_ms),
         Rejected::OperationReused => refused(
             FailureKind::BadOperation,

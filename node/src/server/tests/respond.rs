@@ -191,6 +191,10 @@ fn rejected() -> Vec<(Rejected, FailureKind)> {
             FailureKind::TooLarge,
         ),
         (Rejected::TooManyRows { limit: 9 }, FailureKind::TooLarge),
+        (
+            Rejected::RewritesTooMuch { limit: 9 },
+            FailureKind::TooLarge,
+        ),
         (Rejected::OperationReused, FailureKind::BadOperation),
         (Rejected::NotOfKind, FailureKind::WrongKind),
         (Rejected::CounterOverflow, FailureKind::BadRequest),

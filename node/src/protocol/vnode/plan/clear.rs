@@ -1,13 +1,13 @@
 //! Plans the removal of a whole key, of a field, or of one leaf of a field.
 //!
 //! A few rows are removed one by one, each by an event that names exactly the versions that were
-//! seen. Many rows are removed by one clear ([`crdt::kinds::cleared`]). Only the counters among
-//! them are still reset one by one; marks tell where they are (`counters/in_maps`).
+//! seen. Many or large rows are removed by one clear ([`crdt::kinds::cleared`]). Only the counters
+//! among them are still reset one by one; marks tell where they are (`counters/in_maps`).
 
 use crate::protocol::counters::in_maps;
 use crate::protocol::keys::{Bounds, RowKey};
 use crate::protocol::messages::KeyedRow;
-use crate::protocol::storage::{SourceError, Table, decode_keyed};
+use crate::protocol::storage::{SourceError, Step, Table, decode_keyed};
 use crate::protocol::vnode::command::Target;
 use crate::protocol::vnode::plan::{Body, Checked, Planner};
 use crate::protocol::vnode::rows::versions_of;
@@ -46,20 +46,10 @@ impl Planner<'_> {
         } else {
             self.limits.rows_per_operation
         };
-        let found = self
-            .stage
-            .range(Table::Data, &range.0, &range.1, limit + 1)?;
-        if found.len() <= limit {
-            for (key, stored) in found {
-                let KeyedRow { key, row } = decode_keyed(&key, &stored)?;
-                if key.leaf() != Leaf::Cleared {
-                    self.erase(target, key, row)?;
-                }
-            }
-            return Ok(Ok(()));
-        }
-        if !may_clear {
-            return Ok(Err(self.too_many_rows()));
+        let (from, to) = &range;
+        let step = self.stage.step(Table::Data, from, to, limit + 1)?;
+        if step.next.is_none() || !may_clear {
+            return self.erase_all(target, step, to);
         }
         let scope = leaf.map_or(ClearScope::Below, ClearScope::Leaf);
         let seen = self.vnode.clock.dots();
@@ -72,6 +62,29 @@ impl Planner<'_> {
         match leaf {
             Some(_) => Ok(Ok(())),
             None => self.reset_shares(target, path, &range),
+        }
+    }
+
+    /// Plans the removal of the rows of `step`, and of those that follow it up to `end`. Only one
+    /// step is in memory at a time.
+    fn erase_all(&mut self, target: &Target, mut step: Step, end: &[u8]) -> Checked<()> {
+        let mut room = self.limits.rows_per_operation;
+        loop {
+            let Some(left) = room.checked_sub(step.entries.len()) else {
+                return Ok(Err(self.too_many_rows()));
+            };
+            room = left;
+            for (key, stored) in step.entries.iter() {
+                let KeyedRow { key, row } = decode_keyed(key, stored)?;
+                if key.leaf() != Leaf::Cleared {
+                    self.erase(target, key, row)?;
+                }
+            }
+            let size = self.check_size();
+            let Some(from) = step.next.filter(|_| size.is_ok()) else {
+                return Ok(size);
+            };
+            step = self.stage.step(Table::Data, &from, end, room + 1)?;
         }
     }
 

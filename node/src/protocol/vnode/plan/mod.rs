@@ -9,6 +9,7 @@
 
 mod bounded;
 mod clear;
+mod size;
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -77,6 +78,8 @@ pub(in crate::protocol) struct Planner<'a> {
     plans: Vec<Plan>,
     /// Where the plan of a row is in `plans`, but for the first one: most commands have no other.
     places: BTreeMap<RowKey, usize>,
+    /// The bytes of the bodies that these other plans keep of their rows.
+    rewritten_bytes: usize,
 }
 
 impl Plan {
@@ -130,6 +133,7 @@ impl<'a> Planner<'a> {
             target: 0,
             plans: Vec::with_capacity(1),
             places: BTreeMap::new(),
+            rewritten_bytes: 0,
         }
     }
 
@@ -142,11 +146,8 @@ impl<'a> Planner<'a> {
                 return Ok(Err(Rejected::NotCurrent));
             }
             for edit in &target.edits {
-                if let Err(rejected) = self.edit(target, edit)? {
+                if let Err(rejected) = self.edit(target, edit)?.and_then(|()| self.check_size()) {
                     return Ok(Err(rejected));
-                }
-                if self.plans.len() > self.limits.rows_per_operation {
-                    return Ok(Err(self.too_many_rows()));
                 }
             }
         }
@@ -163,7 +164,8 @@ impl<'a> Planner<'a> {
             Action::Bounded(amount) => self.change_bounded(target, *amount),
             Action::Update(leaf, updates) => {
                 for (part, update) in updates {
-                    if let Err(rejected) = self.update(target, &row(*leaf, part), update)? {
+                    let updated = self.update(target, &row(*leaf, part), update)?;
+                    if let Err(rejected) = updated.and_then(|()| self.check_size()) {
                         return Ok(Err(rejected));
                     }
                 }
@@ -294,7 +296,7 @@ impl<'a> Planner<'a> {
 
     /// Adds the plan of a row, which is given as it is now. If the row has a plan, the new version
     /// replaces the planned one, and the contexts are joined.
-    fn push(&mut self, row: RowKey, before: Row, body: Body, context: Context) {
+    fn push(&mut self, row: RowKey, mut before: Row, body: Body, context: Context) {
         if let Some(place) = self.place_of(&row) {
             let plan = &mut self.plans[place];
             let mut pending = DotSet::default();
@@ -306,6 +308,7 @@ impl<'a> Planner<'a> {
         }
         if !self.plans.is_empty() {
             self.places.insert(row.clone(), self.plans.len());
+            self.shrink(&mut before, &context);
         }
         self.plans.push(Plan {
             target: self.target,
@@ -346,12 +349,6 @@ impl<'a> Planner<'a> {
             })
         })?;
         Ok(is_current)
-    }
-
-    fn too_many_rows(&self) -> Rejected {
-        Rejected::TooManyRows {
-            limit: self.limits.rows_per_operation,
-        }
     }
 }
 

@@ -10,6 +10,7 @@ mod full_sync;
 mod garbage_collection;
 mod interrupted_syncs;
 mod large_bodies;
+mod large_operations;
 mod list_items;
 mod lost_disks;
 mod lost_logs;
