@@ -196,7 +196,10 @@ fn blocks(table: Table, cache: &Cache) -> BlockBasedOptions {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(cache);
     blocks.set_format_version(FILE_FORMAT);
-    blocks.set_block_size(8 << 10);
+    // A read of one row copies, checks and decompresses its whole block. With 8 KiB, that read
+    // costs an eighth more, and files are only 2 % smaller.
+    let block_kib = if table == Table::Data { 4 } else { 8 };
+    blocks.set_block_size(block_kib << 10);
     // Indexes and filters are in the cache, so that memory does not grow with the rows.
     blocks.set_cache_index_and_filter_blocks(true);
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
