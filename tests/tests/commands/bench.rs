@@ -4,7 +4,7 @@ use anyhow::ensure;
 use serde_json::Value;
 
 use super::in_memory;
-use starling_tests::cluster::Cluster;
+use starling_tests::cluster::{Cluster, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_benchmark_warns_of_gets_that_find_no_value() -> anyhow::Result<()> {
@@ -35,5 +35,31 @@ async fn a_benchmark_refuses_values_that_nodes_do_not_accept() -> anyhow::Result
     let refused = cluster.run_line(&line("1025KiB")).await?;
     ensure!(refused.code != 0, "{}", refused.out);
     ensure!(refused.err.contains("at most 1.0 MiB"), "{}", refused.err);
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_benchmark_uses_an_existing_bucket_of_its_kind() -> anyhow::Result<()> {
+    let cluster = Cluster::start(in_memory()).await?;
+    let created = cluster
+        .run_line("bucket create own --n 2 --siblings latest")
+        .await?;
+    ensure!(created.code == 0, "{}", created.err);
+    let line = |flags| format!("bench --bucket own --keys 1 --count 1 --workload {flags}");
+    // A minority of the nodes may not know the bucket yet.
+    until("a benchmark of the bucket", || async {
+        let output = cluster.run_line(&line("put")).await.ok()?;
+        (output.code == 0).then_some(())
+    })
+    .await?;
+    for flags in ["counter", "put --n 3"] {
+        let refused = cluster.run_line(&line(flags)).await?;
+        ensure!(refused.code != 0, "{flags}: {}", refused.out);
+        ensure!(
+            refused.err.contains("bucket own exists"),
+            "{flags}: {}",
+            refused.err
+        );
+    }
     cluster.finish()
 }

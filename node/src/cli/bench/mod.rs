@@ -39,7 +39,7 @@ use cpu::ProcessMonitor;
 use latency_log::LatencyLog;
 use report::BenchReport;
 use starling::wire::MAX_VALUE;
-use starling::{Client, Context, Kind};
+use starling::{Client, Context};
 use worker::{Benchmark, KeyContexts};
 use workload::Workload;
 
@@ -151,16 +151,7 @@ pub(crate) async fn run(
     options: BenchOptions,
     output: Output,
 ) -> anyhow::Result<Exit> {
-    let kind = options.workload.kind();
-    let bucket = options
-        .bucket
-        .clone()
-        .unwrap_or_else(|| default_bucket(kind));
-    let mut create = client.create_bucket(&bucket).kind(kind);
-    if let Some(n) = options.n {
-        create = create.n(n);
-    }
-    create.await?;
+    let bucket = prepare_bucket(client, &options).await?;
     let log = options.latency_log.as_deref().map(LatencyLog::create);
     let log = log.transpose()?;
     let monitor = ProcessMonitor::new(&options.pids, client);
@@ -195,6 +186,25 @@ pub(crate) async fn run(
     } else {
         Exit::Failed
     })
+}
+
+/// Returns the name of the bucket, and creates it unless there is one that suits the options.
+async fn prepare_bucket(client: &Client, options: &BenchOptions) -> anyhow::Result<String> {
+    let kind = options.workload.kind();
+    let name = options.bucket.clone();
+    let name = name.unwrap_or_else(|| format!("bench-{kind}"));
+    let topology = client.topology();
+    let existing = topology.bucket(&name);
+    let suits = existing
+        .is_some_and(|bucket| bucket.kind == kind && options.n.is_none_or(|n| n == bucket.n));
+    if !suits {
+        let mut create = client.create_bucket(&name).kind(kind);
+        if let Some(n) = options.n {
+            create = create.n(n);
+        }
+        create.await?;
+    }
+    Ok(name)
 }
 
 /// Runs the workers. Each starts with the contexts of its preloaded keys.
@@ -237,10 +247,6 @@ fn draw_progress(count: Option<u64>) -> ProgressBar {
         None => "{elapsed} {human_pos} operations, {per_sec}",
     };
     progress_bar::draw(count, template)
-}
-
-fn default_bucket(kind: Kind) -> String {
-    format!("bench-{kind}")
 }
 
 const KEYS: u64 = 100_000;
