@@ -6,6 +6,7 @@ use serde_json::json;
 use super::data::kind_parser;
 use super::exit::Exit;
 use super::output::{Output, TableCell};
+use ring::ReplicaCount;
 use starling::{BucketProperties, Client, Durability, Kind, Siblings};
 
 /// Create and list buckets.
@@ -22,8 +23,8 @@ pub(crate) enum BucketCommand {
         /// later.
         #[arg(long, value_name = "COUNT")]
         n: Option<u8>,
-        /// Concurrent values (siblings) kept for each key, 1 to 255; 'latest' keeps only the last
-        /// one written. 64 if omitted.
+        /// Concurrent values (siblings) kept for each key, from 1 to the nodes' `limits.siblings`
+        /// (64 by default, at most 255); 'latest' keeps only the last one written. 64 if omitted.
         #[arg(long, value_name = "COUNT|latest")]
         siblings: Option<Siblings>,
         /// Let stand-ins accept writes for owners that are down, unless the write says otherwise.
@@ -51,7 +52,9 @@ impl BucketCommand {
                 if let Some(siblings) = siblings {
                     bucket = bucket.siblings(siblings);
                 }
-                print(&[bucket.await?], output)?;
+                let bucket = bucket.await?;
+                note_missing_replicas(client, &bucket, output);
+                print(&[bucket], output)?;
             }
             Self::List => {
                 client.refresh().await?;
@@ -60,6 +63,19 @@ impl BucketCommand {
             }
         }
         Ok(Exit::Done)
+    }
+}
+
+/// Says so if the cluster is too small for the bucket's n.
+fn note_missing_replicas(client: &Client, bucket: &BucketProperties, output: Output) {
+    let Ok(n) = ReplicaCount::new(bucket.n) else {
+        return;
+    };
+    let owners = client.topology().ring().layout().width(n);
+    if owners < usize::from(n) {
+        output.note(format_args!(
+            "each key has only {owners} of its {n} replicas until more nodes join the ring"
+        ));
     }
 }
 

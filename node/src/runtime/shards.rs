@@ -151,7 +151,7 @@ impl Common {
             readers: Readers::start(&parts, shard.part_of(READERS), finish)
                 .map_err(StartError::system)?,
             coordinator: Coordinator::new(node, coordinator_config(&self.config, shard)),
-            api: ClientApi::new(node),
+            api: ClientApi::new(node).with_sibling_limit(self.limits.siblings),
             peers: Peers::new(dialler),
             metrics: Arc::clone(&self.metrics),
             traffic: Arc::clone(&self.traffic),

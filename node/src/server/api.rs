@@ -5,6 +5,7 @@ use serde_bytes::ByteBuf;
 use super::failure;
 use super::token::TokenKey;
 use crate::protocol::cluster::{Alarm, BucketError, BucketRecord, Buckets, ClusterState};
+use crate::protocol::vnode::Limits;
 use ring::{Layout, LayoutId, MemberMap, MemberState, NodeId, ReplicaCount, Ring, RingState};
 use starling::wire::{Bucket, Durability, Failure, MemberAddress, Response, Topology};
 
@@ -16,6 +17,8 @@ pub struct ClientApi {
     /// The layout that this node reads by, while there are several.
     reads: Option<LayoutId>,
     cluster: Option<ClusterView>,
+    /// The most siblings that this node lets a put leave.
+    pub(super) sibling_limit: usize,
 }
 
 /// Whether a node accepts operations.
@@ -49,6 +52,16 @@ impl ClientApi {
             state: ServingState::Starting,
             reads: None,
             cluster: None,
+            sibling_limit: Limits::default().siblings,
+        }
+    }
+
+    /// Sets the node's limit of siblings. A new bucket may not ask for more.
+    #[must_use]
+    pub fn with_sibling_limit(self, sibling_limit: usize) -> Self {
+        Self {
+            sibling_limit,
+            ..self
         }
     }
 

@@ -6,11 +6,11 @@ use super::contents::contents;
 use super::failure;
 use super::keys::keys;
 use super::session::in_session;
-use crate::protocol::cluster::BucketProperties;
+use crate::protocol::cluster::{BucketError, BucketProperties, BucketRecord};
 use crate::protocol::coordinator::OperationResult;
 use crate::protocol::time::Moment;
 use ring::{NodeId, ReplicaCount};
-use starling::wire::{self, CreateBucket, Failure, Request, Response};
+use starling::wire::{self, CreateBucket, Failure, Kind, Request, Response, Siblings};
 
 impl ClientApi {
     /// Decodes and checks a request. Any bytes are accepted: the result is an operation or a
@@ -78,7 +78,7 @@ impl ClientApi {
             siblings,
             sloppy,
         } = create;
-        self.serving()?;
+        let cluster = self.serving()?;
         wire::validate_bucket_name(&name).map_err(|error| failure::bad_request(&error))?;
         let n = ReplicaCount::new(n).map_err(|error| failure::bad_request(&error))?;
         let properties = BucketProperties {
@@ -87,7 +87,31 @@ impl ClientApi {
             siblings,
             sloppy,
         };
+        match cluster.buckets.of_name(&name) {
+            Some(known) => check_equal(known, properties)?,
+            None => self.check_siblings(properties)?,
+        }
         Ok(Accepted::Task(NodeTask::CreateBucket { name, properties }))
+    }
+
+    /// Refuses a new bucket that promises more siblings than this node lets a put leave.
+    fn check_siblings(&self, properties: BucketProperties) -> Result<(), Failure> {
+        let limit = self.sibling_limit;
+        // A request without a number carries the default, which must work with any limit.
+        let is_chosen = properties.siblings != Siblings::default();
+        let has_siblings = matches!(properties.kind, Kind::Value | Kind::Map);
+        match properties.siblings {
+            Siblings::Keep(count)
+                if is_chosen && has_siblings && usize::from(count.get()) > limit =>
+            {
+                Err(failure::bad_request(&format_args!(
+                    "node {} allows {limit} siblings of a key, not {count}; no bucket was made: \
+                     ask for at most {limit}, or first raise `limits.siblings` on all nodes",
+                    self.name_of(self.node)
+                )))
+            }
+            Siblings::Keep(_) | Siblings::Latest => Ok(()),
+        }
     }
 
     /// Makes the response to a client from the result of its operation.
@@ -129,4 +153,24 @@ impl ClientApi {
             None => response,
         }
     }
+}
+
+/// Refuses other properties than those of the existing bucket, and names them.
+fn check_equal(known: &BucketRecord, wanted: BucketProperties) -> Result<(), Failure> {
+    let differences = known.differences(wanted);
+    // Only a later version can compare a bucket with an extension.
+    if differences.is_empty() || !known.extension.is_empty() {
+        return Ok(());
+    }
+    let known = known.clone();
+    let conflict = failure::of_bucket(&BucketError::Conflict { known });
+    let message = format!(
+        "{} for a bucket with {}",
+        conflict.message,
+        differences.join(", ")
+    );
+    Err(Failure {
+        message,
+        ..conflict
+    })
 }

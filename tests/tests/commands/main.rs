@@ -2,6 +2,7 @@
 //! for every kind of data.
 
 mod bench;
+mod buckets;
 mod certificates;
 mod package;
 mod status;
@@ -340,5 +341,12 @@ fn in_memory() -> Options {
     Options {
         engine: Engine::Memory,
         ..Options::default()
+    }
+}
+
+fn one_node() -> Options {
+    Options {
+        nodes: 1,
+        ..in_memory()
     }
 }

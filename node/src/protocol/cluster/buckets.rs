@@ -250,6 +250,24 @@ impl BucketProperties {
 }
 
 impl BucketRecord {
+    /// Describes each of the `wanted` properties that this bucket does not have.
+    #[must_use]
+    pub fn differences(&self, wanted: BucketProperties) -> Vec<String> {
+        let BucketProperties {
+            kind,
+            n,
+            siblings,
+            sloppy,
+        } = wanted;
+        let all = [
+            (kind != self.kind).then(|| format!("kind {kind}")),
+            (n != self.n).then(|| format!("n = {n}")),
+            (siblings != self.siblings).then(|| format!("siblings = {siblings}")),
+            (sloppy != self.sloppy).then(|| format!("sloppy = {sloppy}")),
+        ];
+        all.into_iter().flatten().collect()
+    }
+
     fn properties(&self) -> BucketProperties {
         BucketProperties {
             kind: self.kind,
@@ -322,9 +340,9 @@ impl fmt::Display for BucketError {
             Self::Name(error) => error.fmt(f),
             Self::Conflict { known } => write!(
                 f,
-                "bucket {} exists with kind {}, n = {} and siblings = {}, which are fixed for its \
-                 life; it stays as it is: choose another name",
-                known.name, known.kind, known.n, known.siblings
+                "bucket {} exists with kind {}, n = {}, siblings = {} and sloppy = {}, which are \
+                 fixed for its life; it stays as it is: choose another name",
+                known.name, known.kind, known.n, known.siblings, known.sloppy
             ),
             Self::Newer { name } => write!(
                 f,

@@ -131,7 +131,8 @@ fn of_rejected(rejected: Rejected) -> Failure {
     match rejected {
         Rejected::TooManySiblings { limit } => too_large(format!(
             "the key has {limit} concurrent values and may not have more; nothing was written: \
-             read it, and write one value over the context of that read"
+             read it, and write one value over the context of that read. The limit is the lower \
+             of the bucket's siblings and the node's `limits.siblings`"
         )),
         Rejected::TooManyRows { limit } => too_large(format!(
             "the operation touches more than {limit} rows; nothing was written: remove elements \
