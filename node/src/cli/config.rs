@@ -38,6 +38,9 @@ impl ConfigCommand {
             Self::Check(ConfigPath { config: path }) => {
                 let config = Config::load(&path)?;
                 let checked = check(&config)?;
+                for warning in config.storage.warnings() {
+                    output.note(warning);
+                }
                 output.line(format_args!(
                     "{} is valid: node {} in zone {}, QUIC {}, HTTP {}, data in {}{}",
                     path.display(),

@@ -1,6 +1,7 @@
-//! Fits the memory settings into the memory that the process may use.
+//! Fits the storage settings between their minimums and the memory that the process may use.
 
 use super::{Size, StorageSection};
+use crate::protocol::disk_space::RoomGauge;
 
 impl StorageSection {
     /// Returns the settings for a process that may use `memory` bytes. The sizes that nobody has
@@ -22,11 +23,38 @@ impl StorageSection {
             ..self.clone()
         }
     }
+
+    /// Returns a warning for each size that is below its minimum. The node uses the minimum.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let reserve = u32::try_from(RoomGauge::LEAST >> 20).unwrap_or(u32::MAX);
+        let sizes = [
+            ("cache", self.cache, Size::mebibytes(1)),
+            ("write_buffer", self.write_buffer, Size::mebibytes(1)),
+            ("reserve", self.reserve, Size::mebibytes(reserve)),
+        ];
+        let too_small = sizes.into_iter().filter(|(_, size, least)| size < least);
+        let warning = |(key, size, least)| {
+            format!("storage.{key} = \"{size}\" is below its minimum; the node uses {least}")
+        };
+        too_small.map(warning).collect()
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::{Size, StorageSection};
+
+    #[test]
+    fn a_size_below_its_minimum_gets_a_warning() {
+        let mut storage = StorageSection::default();
+        assert!(storage.warnings().is_empty());
+        storage.reserve = Size::mebibytes(1);
+        assert_eq!(
+            storage.warnings(),
+            ["storage.reserve = \"1MiB\" is below its minimum; the node uses 16MiB"]
+        );
+    }
 
     #[test]
     fn unchanged_sizes_shrink_with_the_memory() {
