@@ -3,8 +3,8 @@
 use anyhow::ensure;
 use serde_json::Value;
 
-use super::in_memory;
-use starling_tests::cluster::{Cluster, until};
+use super::{in_memory, one_node};
+use starling_tests::cluster::{Cluster, PATIENCE, starling, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_benchmark_warns_of_gets_that_find_no_value() -> anyhow::Result<()> {
@@ -60,6 +60,70 @@ async fn a_benchmark_uses_an_existing_bucket_of_its_kind() -> anyhow::Result<()>
             "{flags}: {}",
             refused.err
         );
+    }
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_benchmark_at_a_rate_ends_although_the_nodes_are_gone() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(one_node()).await?;
+    let client = cluster.client().await?;
+    client.create_bucket("b").await?;
+    // Waiting for the timeouts of these operations would take longer than any test may.
+    let flags = "--rate 1000 --duration 3s --concurrency 2 --keys 2 --timeout 1h --json";
+    let running = tokio::process::Command::new(starling()?)
+        .args([
+            "bench",
+            "--workload",
+            "put",
+            "--bucket",
+            "b",
+            "--seed",
+            &cluster.url(),
+        ])
+        .args(flags.split(' '))
+        .kill_on_drop(true)
+        .output();
+    let killing = async {
+        let has_key = || async { client.bucket("b").keys().try_next().await.ok()? };
+        until("the first put", has_key).await?;
+        cluster.node(0).kill()
+    };
+    let (output, killed) = tokio::join!(tokio::time::timeout(PATIENCE, running), killing);
+    let (output, ()) = (output??, killed?);
+    let report: Value = serde_json::from_slice(&output.stdout)?;
+    ensure!(output.status.code() == Some(1), "{report}");
+    ensure!(report["missed"].as_u64() > Some(0), "{report}");
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_benchmark_changes_only_its_own_data_unless_told_to_overwrite() -> anyhow::Result<()> {
+    let cluster = Cluster::start(one_node()).await?;
+    for (workload, write) in [
+        ("mixed", "put mixed user-00000001 Ada"),
+        ("queue", "put queue user-00000001 Ada --sort a"),
+        ("set-remove", "sadd set-remove user-00000001 Ada"),
+        (
+            "map-remove",
+            "sadd map-remove user-00000001 --field names Ada",
+        ),
+    ] {
+        let flags = "--prefix user --keys 2 --elements 3 --count 2";
+        let bench = format!("bench --workload {workload} --bucket {workload} {flags}");
+        for (line, code) in [
+            (&*bench, 0),
+            (&format!("{bench} --value-size 7B"), 0),
+            (write, 0),
+            (&bench, 1),
+        ] {
+            let output = cluster.run_line(line).await?;
+            ensure!(output.code == code, "{line}: {output:?}");
+        }
+        let kept = cluster.run_line(&format!("export {workload}")).await?;
+        ensure!(kept.out.contains("Ada"), "{workload}: {kept:?}");
+        let output = cluster.run_line(&format!("{bench} --overwrite")).await?;
+        ensure!(output.code == 0, "{workload}: {output:?}");
     }
     cluster.finish()
 }

@@ -8,11 +8,13 @@
 //!
 //! Files: `workload` the kinds of operations · `operations` running one · `worker` the loop ·
 //! `preload` the data they need · `schedule` when operations start · `cpu` CPU time and memory of
-//! processes · `report` the result · `latency_log` the single latencies.
+//! processes · `report` the result · `latency_log` the single latencies · `other_data` keys that
+//! a benchmark must not change.
 
 mod cpu;
 mod latency_log;
 mod operations;
+mod other_data;
 mod preload;
 mod report;
 mod schedule;
@@ -38,6 +40,7 @@ use super::progress_bar;
 use cpu::ProcessMonitor;
 use latency_log::LatencyLog;
 use report::BenchReport;
+use schedule::StopAfter;
 use starling::wire::MAX_VALUE;
 use starling::{Client, Context};
 use worker::{Benchmark, KeyContexts};
@@ -62,6 +65,8 @@ pub(crate) struct BenchOptions {
     count: Option<u64>,
     /// Start operations at this rate per second, instead of one whenever another ends. If all
     /// --concurrency workers are busy when an operation is due, the delay counts as latency.
+    /// Operations that have not started by the end of --duration are reported as missed, and those
+    /// without an answer 2 s later as failed.
     #[arg(long, value_name = "COUNT",
           value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
     rate: Option<u32>,
@@ -107,6 +112,10 @@ pub(crate) struct BenchOptions {
     /// Do not write the keys and elements first, because an earlier run with the same --prefix has.
     #[arg(long)]
     no_load: bool,
+    /// Overwrite or delete data that no benchmark wrote, if --bucket has some in the keys of
+    /// --prefix. Counters and sketches are only added to, and are not checked.
+    #[arg(long)]
+    overwrite: bool,
     /// Process ids of the nodes, if they run on this machine; detected if omitted.
     #[arg(long, value_delimiter = ',', value_name = "PID")]
     pids: Vec<u32>,
@@ -116,6 +125,11 @@ pub(crate) struct BenchOptions {
 }
 
 impl BenchOptions {
+    fn stop_after(&self) -> StopAfter {
+        self.count
+            .map_or(StopAfter::Elapsed(self.duration), StopAfter::Count)
+    }
+
     fn keys(&self) -> u64 {
         let elements = self.workload.elements(self.elements);
         let default = if elements.is_preloaded { 1 } else { KEYS };
@@ -152,6 +166,7 @@ pub(crate) async fn run(
     output: Output,
 ) -> anyhow::Result<Exit> {
     let bucket = prepare_bucket(client, &options).await?;
+    other_data::check(client, &options, &bucket).await?;
     let log = options.latency_log.as_deref().map(LatencyLog::create);
     let log = log.transpose()?;
     let monitor = ProcessMonitor::new(&options.pids, client);
@@ -174,11 +189,14 @@ pub(crate) async fn run(
     benchmark.tally().log = log.map(LatencyLog::start);
     let before = monitor.usage();
     let watch = Stopwatch::start();
-    measure(client, &benchmark, options.concurrency(), &contexts.into()).await?;
+    measure(client, &benchmark, &options, &contexts.into()).await?;
     let elapsed = watch.elapsed();
     let used = monitor.usage().since(&before);
+    let missed = benchmark
+        .schedule
+        .missed(benchmark.done.load(Ordering::Relaxed));
     let mut tally = benchmark.tally();
-    let report = BenchReport::new(&options, &tally, elapsed, used);
+    let report = BenchReport::new(&options, &tally, elapsed, used, missed);
     report.print(output)?;
     tally.log.take().map(LatencyLog::finish).transpose()?;
     Ok(if tally.errors.is_empty() {
@@ -211,10 +229,10 @@ async fn prepare_bucket(client: &Client, options: &BenchOptions) -> anyhow::Resu
 async fn measure(
     client: &Client,
     benchmark: &Arc<Benchmark>,
-    workers: u16,
+    options: &BenchOptions,
     contexts: &Arc<[Option<Context>]>,
 ) -> anyhow::Result<()> {
-    let bar = draw_progress(benchmark.count());
+    let (bar, workers) = (draw_progress(options.count), options.concurrency());
     let mut running = JoinSet::new();
     for number in 0..workers {
         let (benchmark, client) = (Arc::clone(benchmark), client.clone());

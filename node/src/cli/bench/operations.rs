@@ -325,12 +325,16 @@ impl Jobs {
 /// Names an element. Names sort like their numbers. Preloaded elements have even numbers, so new
 /// ones fall between them.
 fn element(number: u64) -> String {
-    format!("element-{number:010}")
+    format!("{ELEMENT}{number:010}")
 }
 
 fn field(number: u64) -> String {
-    format!("field-{number:010}")
+    format!("{FIELD}{number:010}")
 }
 
+/// What the names of elements and sort keys start with.
+pub(super) const ELEMENT: &str = "element-";
+/// What the names of fields start with.
+pub(super) const FIELD: &str = "field-";
 /// How many elements of a key one write preloads.
 pub(super) const ELEMENTS_PER_WRITE: u64 = 500;

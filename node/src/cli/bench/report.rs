@@ -18,6 +18,8 @@ pub(super) struct BenchReport<'a> {
     tally: &'a OperationTally,
     elapsed: Duration,
     used: ResourceUsage,
+    /// Operations that were due, and did not start.
+    missed: u64,
 }
 
 impl<'a> BenchReport<'a> {
@@ -26,17 +28,20 @@ impl<'a> BenchReport<'a> {
         tally: &'a OperationTally,
         elapsed: Duration,
         used: ResourceUsage,
+        missed: u64,
     ) -> Self {
         Self {
             options,
             tally,
             elapsed,
             used,
+            missed,
         }
     }
 
     pub(super) fn print(&self, output: Output) -> anyhow::Result<()> {
         self.warn_of_absent_keys(output);
+        self.warn_of_missed_operations(output);
         if output.is_json() {
             output.json(&self.to_json())?;
             return Ok(());
@@ -81,6 +86,18 @@ impl<'a> BenchReport<'a> {
                  that wrote these keys",
                 group_digits(self.tally.not_found),
                 group_digits(self.tally.reads.len())
+            );
+            output.note(output.styled(Style::Warning, warning));
+        }
+    }
+
+    /// They would have had the longest latencies, so the figures look better than they are.
+    fn warn_of_missed_operations(&self, output: Output) {
+        if self.missed > 0 {
+            let warning = format!(
+                "the rate was not reached: {} operations were due and did not start before the \
+                 end, so the latencies leave them out",
+                group_digits(self.missed)
             );
             output.note(output.styled(Style::Warning, warning));
         }
@@ -199,6 +216,7 @@ impl<'a> BenchReport<'a> {
             "reads": latencies(&self.tally.reads),
             "writes": latencies(&self.tally.writes),
             "errors": self.tally.errors,
+            "missed": self.missed,
             "not_found": self.tally.not_found,
             "cpu_us_per_operation": {
                 "nodes": self.per_operation(self.used.nodes),

@@ -38,21 +38,13 @@ pub(super) struct Benchmark {
     prefix: String,
     pub(super) keys: u64,
     reads: u8,
-    stop_after: StopAfter,
-    schedule: Schedule,
+    pub(super) schedule: Schedule,
     stopped: AtomicBool,
     /// Operations finished, or elements preloaded, for the progress bar.
     pub(super) done: AtomicU64,
     /// Jobs that were appended to queues.
     pub(super) appended: AtomicU64,
     tally: Mutex<OperationTally>,
-}
-
-/// When to stop.
-#[derive(Debug, Clone, Copy)]
-enum StopAfter {
-    Elapsed(Duration),
-    Count(u64),
 }
 
 /// Latencies and errors of the operations.
@@ -89,17 +81,12 @@ struct BenchWorker {
 impl Benchmark {
     pub(super) fn new(options: &BenchOptions, bucket: String) -> anyhow::Result<Self> {
         let workload = options.workload;
-        let stop_after = options
-            .count
-            .map_or(StopAfter::Elapsed(options.duration), StopAfter::Count);
         let size = usize::try_from(options.value_size.as_u64()).unwrap_or(usize::MAX);
-        let mut random = fastrand::Rng::with_seed(1);
-        let value = std::iter::repeat_with(|| random.alphanumeric()).take(size);
         Ok(Self {
             workload,
             elements: workload.elements(options.elements),
             page_size: options.page_size,
-            value: value.collect::<String>().into(),
+            value: value_text().take(size).collect::<String>().into(),
             r: options.r,
             w: options.w,
             durability: options.durability.map(Into::into),
@@ -110,8 +97,7 @@ impl Benchmark {
                 .unwrap_or_else(|| random_prefix().to_owned()),
             keys: options.keys(),
             reads: options.reads,
-            stop_after,
-            schedule: Schedule::new(options.rate),
+            schedule: Schedule::new(options.rate, options.stop_after()),
             stopped: AtomicBool::new(false),
             done: AtomicU64::new(0),
             appended: AtomicU64::new(0),
@@ -122,14 +108,6 @@ impl Benchmark {
     /// Locks the tally of the operations so far.
     pub(super) fn tally(&self) -> MutexGuard<'_, OperationTally> {
         self.tally.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Returns the number of operations to run, if it is fixed.
-    pub(super) fn count(&self) -> Option<u64> {
-        match self.stop_after {
-            StopAfter::Elapsed(_) => None,
-            StopAfter::Count(count) => Some(count),
-        }
     }
 
     /// Tells the workers to stop after their current operation.
@@ -175,12 +153,7 @@ impl Benchmark {
 
     /// Returns the next operation, or `None` when the benchmark ends.
     fn next(&self) -> Option<ScheduledOperation> {
-        let operation = self.schedule.next();
-        let is_wanted = match self.stop_after {
-            StopAfter::Elapsed(duration) => operation.due < duration,
-            StopAfter::Count(count) => operation.number < count,
-        };
-        (is_wanted && !self.is_stopped()).then_some(operation)
+        self.schedule.next().filter(|_| !self.is_stopped())
     }
 
     fn is_stopped(&self) -> bool {
@@ -216,7 +189,7 @@ impl BenchWorker {
                 .workload
                 .is_read(percentile, self.benchmark.reads);
             let watch = Stopwatch::start();
-            let result = self.run_operation(key, is_read).await;
+            let result = self.run_until_end(key, is_read).await;
             let latency = overdue + watch.elapsed();
             let micros = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
             if let Some(log) = &mut self.benchmark.tally().log {
@@ -228,12 +201,26 @@ impl BenchWorker {
                     self.store_context(key, result.context);
                 }
                 Err(error) => {
-                    self.benchmark.tally().record_error(&error);
+                    self.benchmark.tally().record_error(error);
                     // Do not flood a cluster that refuses requests at once.
                     tokio::time::sleep(Duration::from_millis(10)).await;
                 }
             }
             self.benchmark.done.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Runs an operation for as long as the schedule allows. Returns the message of its error.
+    async fn run_until_end(&mut self, key: u64, is_read: bool) -> Result<OperationResult, String> {
+        let left = self.benchmark.schedule.time_left();
+        let operation = self.run_operation(key, is_read);
+        let result = match left {
+            Some(left) => tokio::time::timeout(left, operation).await,
+            None => Ok(operation.await),
+        };
+        match result {
+            Ok(result) => result.map_err(|error| format!("{:?}: {error}", error.kind())),
+            Err(_) => Err("Timeout: no answer before the benchmark ended".to_owned()),
         }
     }
 
@@ -294,8 +281,7 @@ impl OperationTally {
         self.reads.len() + self.writes.len()
     }
 
-    fn record_error(&mut self, error: &Error) {
-        let message = format!("{:?}: {error}", error.kind());
+    fn record_error(&mut self, message: String) {
         let is_known = self.errors.contains_key(&message);
         let message = if is_known || self.errors.len() < MAX_MESSAGES {
             message
@@ -304,6 +290,12 @@ impl OperationTally {
         };
         *self.errors.entry(message).or_default() += 1;
     }
+}
+
+/// Returns the text with which the values of all benchmarks start, whatever their size.
+pub(super) fn value_text() -> impl Iterator<Item = char> {
+    let mut random = fastrand::Rng::with_seed(1);
+    std::iter::repeat_with(move || random.alphanumeric())
 }
 
 /// Returns a prefix for keys, which is the same for preloading and measuring, and differs between
