@@ -29,6 +29,7 @@ mod repair;
 mod ring;
 mod server;
 mod status;
+mod terminal;
 mod text;
 mod version;
 
@@ -42,7 +43,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use connect::GlobalOptions;
 use data::{DataCommand, KeyArgs};
 use exit::Exit;
-use output::{Output, Style};
+use output::{Color, Output, Style};
 use starling::Client;
 
 /// A leaderless key-value store.
@@ -163,15 +164,15 @@ pub fn definition() -> clap::Command {
 pub fn run() -> ExitCode {
     let cli = match Cli::parse(std::env::args_os()) {
         Ok(cli) => cli,
-        Err(error) => {
-            // Help is an answer, not an error. If it cannot be printed, nothing is left to do.
-            error.print().unwrap_or_default();
-            return if error.use_stderr() {
-                Exit::Usage
-            } else {
-                Exit::Done
-            }
-            .into();
+        Err(error) if error.use_stderr() => {
+            // The message quotes arguments, which clap would print as they are.
+            Output::new(false, Color::Never).note(error.to_string().trim_end());
+            return Exit::Usage.into();
+        }
+        Err(help) => {
+            // If the help cannot be printed, nothing is left to do.
+            help.print().unwrap_or_default();
+            return Exit::Done.into();
         }
     };
     let output = cli.global.output();

@@ -1,11 +1,18 @@
 //! Prints data to stdout and notes to stderr, with colour only if people read it.
+//!
+//! Pipes and files get the exact bytes of data. On a terminal, and in notes, control characters are
+//! escaped (`terminal`).
 
+use std::borrow::Cow;
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
+use std::sync::LazyLock;
 
 use clap::ValueEnum;
 use comfy_table::{Attribute, Cell, CellAlignment, Color as CellColor, Table, presets};
 use serde::Serialize;
+
+use super::terminal::{Content, escape_controls};
 
 /// When to use colour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -23,6 +30,8 @@ pub(crate) enum Color {
 pub(crate) struct Output {
     is_json: bool,
     is_colored: bool,
+    /// Whether stdout is a terminal.
+    is_terminal: bool,
 }
 
 /// The style of a text.
@@ -45,18 +54,20 @@ pub(crate) struct TableCell {
 
 impl Output {
     pub(crate) fn new(is_json: bool, color: Color) -> Self {
+        let is_terminal = io::stdout().is_terminal();
         let is_colored = match color {
             Color::Always => true,
             Color::Never => false,
             Color::Auto => {
                 let is_disabled =
                     std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
-                !is_disabled && io::stdout().is_terminal()
+                !is_disabled && is_terminal
             }
         };
         Self {
             is_json,
             is_colored,
+            is_terminal,
         }
     }
 
@@ -75,20 +86,32 @@ impl Output {
 
     /// Prints a line of data.
     pub(crate) fn line(self, text: impl Display) -> io::Result<()> {
-        writeln!(io::stdout().lock(), "{text}")
+        let mut text = text.to_string();
+        if self.is_terminal {
+            text = escape_controls(text.as_bytes(), Content::Lines);
+        }
+        writeln!(io::stdout().lock(), "{}", with_colors(&text))
     }
 
-    /// Prints bytes as they are, and a line feed.
-    pub(crate) fn bytes(self, bytes: &[u8]) -> io::Result<()> {
+    /// Prints bytes, and a line feed.
+    pub(crate) fn bytes(self, bytes: &[u8], content: Content) -> io::Result<()> {
         let mut stdout = io::stdout().lock();
-        stdout.write_all(bytes)?;
+        stdout.write_all(&self.for_stdout(bytes, content))?;
         stdout.write_all(b"\n")
+    }
+
+    /// Returns what to write to stdout for these bytes.
+    pub(crate) fn for_stdout(self, bytes: &[u8], content: Content) -> Cow<'_, [u8]> {
+        if self.is_terminal {
+            escape_controls(bytes, content).into_bytes().into()
+        } else {
+            bytes.into()
+        }
     }
 
     /// Prints a value as one line of JSON.
     pub(crate) fn json(self, value: &impl Serialize) -> io::Result<()> {
-        let text = serde_json::to_string(value)?;
-        self.line(text)
+        self.bytes(&serde_json::to_vec(value)?, Content::Json)
     }
 
     /// Prints a table, with numbers aligned to the right. It has no borders, so that `cut` and
@@ -97,7 +120,7 @@ impl Output {
         let mut table = Table::new();
         table.load_style(presets::NOTHING);
         let heading = |text: &&str| {
-            let cell = Cell::new(text);
+            let cell = Cell::new(self.cell_text((*text).to_owned()));
             if self.is_colored {
                 cell.add_attribute(Attribute::Bold)
             } else {
@@ -120,7 +143,7 @@ impl Output {
                 } else {
                     CellAlignment::Left
                 };
-                let cell = Cell::new(content.text).set_alignment(alignment);
+                let cell = Cell::new(self.cell_text(content.text)).set_alignment(alignment);
                 match content.style.filter(|_| self.is_colored) {
                     Some(Style::Good) => cell.fg(CellColor::Green),
                     Some(Style::Error) => cell.fg(CellColor::Red),
@@ -132,15 +155,26 @@ impl Output {
             };
             table.add_row(row.into_iter().map(cell).collect::<Vec<_>>());
         }
-        self.line(table.trim_fmt())
+        // The cells are escaped already, and the remaining escape sequences are the table's own.
+        writeln!(io::stdout().lock(), "{}", table.trim_fmt())
+    }
+
+    fn cell_text(self, text: String) -> String {
+        if self.is_terminal {
+            escape_controls(text.as_bytes(), Content::Entry)
+        } else {
+            text
+        }
     }
 
     /// Prints a note to stderr. If that fails, the note is lost.
     pub(crate) fn note(self, text: impl Display) {
-        writeln!(io::stderr().lock(), "{text}").unwrap_or_default();
+        let text = escape_controls(text.to_string().as_bytes(), Content::Lines);
+        writeln!(io::stderr().lock(), "{}", with_colors(&text)).unwrap_or_default();
     }
 
-    /// Applies a style to a text, if colour is on.
+    /// Applies a style to a text, if colour is on. The result is for [`Output::line`] and
+    /// [`Output::note`].
     pub(crate) fn styled(self, style: Style, text: impl Display) -> String {
         if !self.is_colored {
             return text.to_string();
@@ -152,7 +186,8 @@ impl Output {
             Style::Bold => "1",
             Style::Dim => "2",
         };
-        format!("\u{1b}[{code}m{text}\u{1b}[0m")
+        let mark = &*STYLE_MARK;
+        format!("{mark}{code}m{text}{mark}0m")
     }
 }
 
@@ -174,3 +209,12 @@ impl<T: Into<String>> From<T> for TableCell {
         }
     }
 }
+
+/// Turns the marks of [`Output::styled`] into escape sequences.
+fn with_colors(text: &str) -> String {
+    text.replace(&*STYLE_MARK, "\u{1b}[")
+}
+
+/// Stands for the start of a style's escape sequence until the text around it is escaped. It is
+/// random, so that no user's text can contain it.
+static STYLE_MARK: LazyLock<String> = LazyLock::new(|| format!("<{:032x}>", fastrand::u128(..)));

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::options::ReadOptions;
-use super::render::{lines, state_json};
+use super::render::{print_state, state_json};
 use super::target::{TargetArgs, TargetHandle};
 use super::{CommandEnv, kinds};
 use crate::cli::exit::Exit;
@@ -74,9 +74,7 @@ fn print<T>(
     if output.is_json() {
         output.json(&answer(target, Some((kind, state)), found))?;
     } else {
-        for line in lines(state) {
-            output.bytes(&line)?;
-        }
+        print_state(state, output)?;
         if options.show_context {
             output.note(format_args!("context: {}", found.context().to_token()));
         }

@@ -1,8 +1,12 @@
 //! Formats the contents of keys and fields, as text and as JSON.
 
+use std::io;
+
 use serde_json::{Value, json};
 
 use super::path::name_text;
+use crate::cli::output::Output;
+use crate::cli::terminal::Content;
 use crate::cli::text::{bytes_json, escape, hex};
 use starling::{FieldState, Kind, ListItem, MapState};
 
@@ -14,6 +18,18 @@ struct TreeField {
     kind: Kind,
     /// Its content. Empty for a map, whose fields follow.
     lines: Vec<Vec<u8>>,
+}
+
+/// Prints a state. On a terminal, only a single value may take several lines.
+pub(super) fn print_state(state: &FieldState, output: Output) -> io::Result<()> {
+    let lines = lines(state);
+    let content = match state {
+        FieldState::Value(_) | FieldState::Register(_) if lines.len() == 1 => Content::Lines,
+        _ => Content::Entry,
+    };
+    lines
+        .iter()
+        .try_for_each(|line| output.bytes(line, content))
 }
 
 /// Formats a state: one line for each value, element or item, and a map as a tree.

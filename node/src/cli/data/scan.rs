@@ -9,6 +9,7 @@ use super::options::RangeOptions;
 use super::render::{lines, state_json};
 use super::{CommandEnv, kind_of};
 use crate::cli::exit::Exit;
+use crate::cli::terminal::Content;
 use crate::cli::text::{bytes_json, escape};
 use starling::wire::State;
 use starling::{Entry, FieldState, Found, Key, Scan};
@@ -103,7 +104,7 @@ pub(super) async fn print_scan<T: 'static>(
             output.json(&to_json(&item))?;
         } else {
             for line in to_lines(&item) {
-                output.bytes(&line)?;
+                output.bytes(&line, Content::Entry)?;
             }
         }
     }

@@ -11,6 +11,7 @@ use super::render::{lines, state_json};
 use super::target::TargetArgs;
 use super::{CommandEnv, kind_of, read, write};
 use crate::cli::exit::Exit;
+use crate::cli::terminal::Content;
 use crate::cli::text::{bytes_json, escape, read_value};
 use starling::wire::State;
 use starling::{Error, FieldState, Found, Key};
@@ -127,7 +128,7 @@ fn print_one(env: &CommandEnv, key: &str, found: &Found<State>) -> anyhow::Resul
     } else {
         for line in lines(&state) {
             let key = escape(key.as_bytes());
-            output.bytes(&[key.as_bytes(), b"\t", &line].concat())?;
+            output.bytes(&[key.as_bytes(), b"\t", &line].concat(), Content::Entry)?;
         }
     }
     if exit == Exit::Failed {

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::CommandEnv;
 use super::options::WriteOptions;
-use super::render::{lines, state_json};
+use super::render::{print_state, state_json};
 use super::target::TargetArgs;
 use crate::cli::exit::Exit;
 use starling::{FieldState, Write, Written};
@@ -42,8 +42,8 @@ fn print(
         output.json(&answer)?;
         return Ok(());
     }
-    for line in state.as_ref().map(lines).unwrap_or_default() {
-        output.bytes(&line)?;
+    if let Some(state) = &state {
+        print_state(state, output)?;
     }
     if written.stand_ins() > 0 {
         output.note(stand_in_note(written));
