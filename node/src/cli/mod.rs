@@ -109,7 +109,8 @@ enum Command {
     ///
     /// The name of the file decides how it is read: `.csv` and `.tsv` as tables with a header,
     /// `.jsonl`, `.ndjson` and `.json` as JSON objects. The whole file is checked before the first
-    /// write.
+    /// write. A field is also found in another letter case, or with spaces around its name. If a
+    /// heading has spaces before or after it, so may the cells of its column; quotes keep them.
     ///
     /// A record that cannot be imported is reported with its line, and the others are written. The
     /// same command continues an interrupted import and tries the records with errors again; its
@@ -117,6 +118,10 @@ enum Command {
     /// remembers its operation (`limits.retry_window`). Later, an import into counters stops
     /// instead of counting twice. Put corrected records into a new file, because a changed file is
     /// imported from its start.
+    ///
+    /// Once an import is complete, the same command is a new import: counters count the records
+    /// again, and values get siblings, unless --replace is given. Registers, flags, and values in a
+    /// bucket with `--siblings latest` take the imported content, as with any other write.
     ///
     /// Only an export can be imported into lists and maps.
     Import(import::ImportOptions),
@@ -128,6 +133,9 @@ enum Command {
     /// An export is not a snapshot: keys that are written meanwhile have their old or their new
     /// content. It does not contain the removals that a `remove-set` remembers, and an import
     /// leaves out what has expired.
+    ///
+    /// A table has the exact contents. A note says if a spreadsheet would run some of its cells as
+    /// formulas; --escape-formulas prevents that.
     Export(export::ExportOptions),
     /// Benchmark a cluster: throughput, latency, and CPU time per operation.
     ///

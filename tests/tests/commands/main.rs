@@ -7,6 +7,7 @@ mod certificates;
 mod package;
 mod status;
 mod tables;
+mod terminal;
 
 use anyhow::{Context, ensure};
 use serde_json::Value;

@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 
-use super::cluster;
+use super::{cluster, expect};
 use starling::wire::{Edit, Mutation};
 use starling::{Bucket, Client, Key, Kind};
-use starling_tests::cluster::Cluster;
 
 /// The contents of a key, as edits and whether each one has an expiry. Sorted where the order has
 /// no meaning.
@@ -228,8 +227,31 @@ async fn csv_exports_are_complete_or_refused() -> anyhow::Result<()> {
     cluster.finish()
 }
 
-async fn expect(cluster: &Cluster, line: &str) -> anyhow::Result<()> {
-    let output = cluster.run_line(line).await?;
-    ensure!(output.code == 0, "{line}: {}{}", output.out, output.err);
-    Ok(())
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn formulas_are_reported_or_escaped_and_survive_an_import() -> anyhow::Result<()> {
+    let cluster = cluster(1).await?;
+    let client = cluster.client().await?;
+    client.create_bucket("cells").await?;
+    for (key, value) in [("=key", "@SUM(A1)"), ("number", "-7"), ("'quoted", "'=1")] {
+        client.bucket("cells").put(key, value).await?;
+    }
+    for format in ["csv", "tsv"] {
+        let plain = expect(&cluster, &format!("export cells --format {format}")).await?;
+        ensure!(plain.err.contains("would run 2 of the cells"), "{plain:?}");
+        ensure!(plain.out.contains("\n=key"), "{plain:?}");
+        let line = format!("export cells -o safe.{format} --escape-formulas");
+        let safe = expect(&cluster, &line).await?;
+        ensure!(!safe.err.contains("formulas"), "{safe:?}");
+        let table = std::fs::read_to_string(cluster.directory().join(format!("safe.{format}")))?;
+        for cell in ["\"'=key\"", "\"'@SUM(A1)\"", "\"-7\""] {
+            ensure!(table.contains(cell), "{cell}: {table}");
+        }
+        expect(&cluster, &format!("import safe.{format} --bucket {format}")).await?;
+        let copy = contents(&client, format, Kind::Value).await?;
+        ensure!(
+            contents(&client, "cells", Kind::Value).await? == copy,
+            "{copy:?}"
+        );
+    }
+    cluster.finish()
 }

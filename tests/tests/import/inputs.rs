@@ -141,10 +141,38 @@ const READ: &[Read] = &[
     },
     Read {
         name: "space.csv",
-        content: b"id, n\n1, 5\n",
+        content: b"id, n, note\n1, 5, \" a, b\"\n",
         options: VALUES,
-        notes: "\" n\" begins or ends with a space",
-        holds: &[("1", "{\" n\":\" 5\",\"id\":\"1\"}")],
+        notes: "spaces around headings are ignored",
+        holds: &[("1", r#"{"id":"1","n":"5","note":" a, b"}"#)],
+    },
+    Read {
+        name: "aligned.csv",
+        content: b"\"n\" , ID  ,note\n\"5\" , 1   , kept \n",
+        options: VALUES,
+        notes: "the column \"ID\" is read as \"id\"",
+        holds: &[("1", r#"{"id":"1","n":"5","note":" kept "}"#)],
+    },
+    Read {
+        name: "case.csv",
+        content: b"Sku ,Quantity\nA-100,12\n",
+        options: COUNTS,
+        notes: "the column \"Quantity\" is read as \"quantity\"",
+        holds: &[("A-100", "12")],
+    },
+    Read {
+        name: "both-cases.csv",
+        content: b"SKU,sku,quantity\nx,A-100,12\n",
+        options: COUNTS,
+        notes: "",
+        holds: &[("A-100", "12")],
+    },
+    Read {
+        name: "case.jsonl",
+        content: b"{\"Sku\":\"A\",\"quantity\":1}\n",
+        options: COUNTS,
+        notes: "",
+        holds: &[("A", "1")],
     },
 ];
 
@@ -175,18 +203,21 @@ const REFUSED: &[Refused] = &[
     },
     Refused {
         name: "case.csv",
-        content: b"Sku ,Quantity\nA-100,12\n",
+        content: b"Sku,SKU,quantity\nA,B,12\n",
         options: COUNTS,
-        says: &[
-            "there is no field sku; there are \"Sku \", \"Quantity\"",
-            "give \"Sku \"",
-        ],
+        says: &["the field sku can be \"Sku\" or \"SKU\""],
+    },
+    Refused {
+        name: "two-headers.csv",
+        content: b"Id\nego\nid\n",
+        options: VALUES,
+        says: &["the header can be line 1 or line 3"],
     },
     Refused {
         name: "case.jsonl",
-        content: b"{\"Sku\":\"A\",\"quantity\":1}\n{\"Sku\":\"B\",\"quantity\":1}\n",
+        content: b"{\"Sku\":\"A\",\"SKU\":\"B\",\"quantity\":1}\n",
         options: COUNTS,
-        says: &["there is no field sku", "give \"Sku\""],
+        says: &["the field sku can be \"SKU\" or \"Sku\""],
     },
     Refused {
         name: "cp1252.csv",

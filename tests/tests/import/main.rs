@@ -3,11 +3,12 @@
 
 mod exports;
 mod inputs;
+mod other_files;
 mod runs;
 
 use std::path::PathBuf;
 
-use starling_tests::cluster::{Cluster, Engine, Options};
+use starling_tests::cluster::{Cluster, CommandOutput, Engine, Options};
 
 /// Starts a cluster with the memory engine.
 async fn cluster(nodes: usize) -> anyhow::Result<Cluster> {
@@ -17,6 +18,13 @@ async fn cluster(nodes: usize) -> anyhow::Result<Cluster> {
         ..Options::default()
     };
     Cluster::start(options).await
+}
+
+/// Runs a command that must succeed.
+async fn expect(cluster: &Cluster, line: &str) -> anyhow::Result<CommandOutput> {
+    let output = cluster.run_line(line).await?;
+    anyhow::ensure!(output.code == 0, "{line}: {}{}", output.out, output.err);
+    Ok(output)
 }
 
 /// Writes a file into the temporary directory of the cluster.

@@ -1,9 +1,13 @@
 //! Imports that are interrupted, corrected or repeated.
 
+use std::process::Stdio;
+
 use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 
-use super::{cluster, file};
+use super::{cluster, expect, file};
+use starling::Kind;
+use starling_tests::cluster::{starling, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_import_that_wrote_nothing_can_be_corrected_and_repeated() -> anyhow::Result<()> {
@@ -11,7 +15,7 @@ async fn an_import_that_wrote_nothing_can_be_corrected_and_repeated() -> anyhow:
     let path = file(&cluster, "stock.csv", "sku,quantity\nA-100,12\n")?;
     let path = path.display();
     let line = format!("import {path} --bucket stock --kind counter --value-field quantity");
-    for (key, code) in [("SKU", 1), ("sku", 0)] {
+    for (key, code) in [("item", 1), ("sku", 0)] {
         let output = cluster
             .run_line(&format!("{line} --key-field {key}"))
             .await?;
@@ -106,5 +110,60 @@ async fn an_import_into_an_existing_bucket_needs_no_majority_of_nodes() -> anyho
         .run_line(&format!("import {} {options}", path.display()))
         .await?;
     ensure!(output.code == 0, "{}{}", output.out, output.err);
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_new_import_writes_its_records() -> anyhow::Result<()> {
+    let cluster = cluster(1).await?;
+    for name in ["monday.csv", "tuesday.csv"] {
+        file(&cluster, name, "page\n/a\n")?;
+        let line = format!("import {name} --bucket hits --kind counter --key-field page");
+        expect(&cluster, &line).await?;
+    }
+    ensure!(expect(&cluster, "get hits /a").await?.out == "2\n");
+    for flags in ["", "--restart", ""] {
+        let line =
+            format!("import monday.csv --bucket pages --kind value --key-field page {flags}");
+        expect(&cluster, &line).await?;
+        expect(&cluster, "get pages /a").await?;
+        expect(&cluster, "delete pages /a").await?;
+    }
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_import_that_is_killed_again_and_again_counts_once() -> anyhow::Result<()> {
+    let cluster = cluster(1).await?;
+    let client = cluster.client().await?;
+    let rows: String = (0..400).map(|number| format!("{number},1\n")).collect();
+    for kind in [Kind::Value, Kind::Counter] {
+        // The last record is wrong, so no run completes the import, however late it is killed.
+        file(&cluster, &format!("{kind}.csv"), format!("id,n\n{rows}x\n"))?;
+        client.create_bucket(kind.name()).kind(kind).await?;
+        let line = format!("import {kind}.csv --bucket {kind} --key-field id --value-field n");
+        for key in ["0", "100", "399"] {
+            let mut import = tokio::process::Command::new(starling()?)
+                .args(line.split(' '))
+                .args(["--concurrency", "2", "--seed", &cluster.url()])
+                .current_dir(cluster.directory())
+                .stdout(Stdio::null())
+                .stderr(Stdio::null())
+                .kill_on_drop(true)
+                .spawn()?;
+            until("the key is written", || async {
+                let mut contents = client.bucket(kind.name()).contents(key, kind);
+                contents.next_page().await.ok()??.pop()
+            })
+            .await?;
+            import.kill().await?;
+        }
+        ensure!(cluster.run_line(&line).await?.out.contains(" 1 errors"));
+        let table = expect(&cluster, &format!("export {kind} --format csv"))
+            .await?
+            .out;
+        let right = table.lines().filter(|row| row.ends_with(",1,"));
+        ensure!(right.count() == 400, "{table}");
+    }
     cluster.finish()
 }

@@ -21,16 +21,18 @@ use anyhow::bail;
 use clap::Args;
 use serde_json::json;
 
-use super::exit::Exit;
+use super::exit::{Exit, UsageError};
 use super::import::Format;
 use super::output::Output;
+use super::terminal::Content;
 use super::text::{group_digits, seconds};
 pub(crate) use record::{ExportRecord, parse_time};
 use scan::{Export, ExportSummary};
-use sink::Sink;
 pub(crate) use sink::progress_path;
+use sink::{Existing, Sink};
 use starling::Client;
-pub(crate) use table::COLUMNS;
+use table::TableFormat;
+pub(crate) use table::{COLUMNS, ESCAPED, unescape};
 
 /// What to export, and where to.
 #[derive(Debug, Clone, Args)]
@@ -51,9 +53,44 @@ pub(crate) struct ExportOptions {
     /// Keys to read at a time; if omitted, up to 512, depending on their size.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=4096))]
     concurrency: Option<u16>,
-    /// Start from the beginning, and overwrite the file if it exists.
+    /// Make a table safe to open in a spreadsheet: cells that would run as formulas get an
+    /// apostrophe in front. A further column names them, and `import` removes the apostrophes.
+    #[arg(long)]
+    escape_formulas: bool,
+    /// Start from the beginning, and overwrite the file if it is an earlier export.
     #[arg(long)]
     restart: bool,
+    /// Start from the beginning, and overwrite the file whatever it contains.
+    #[arg(long)]
+    overwrite: bool,
+}
+
+impl ExportOptions {
+    /// Returns how to write the table; `None` for JSON lines.
+    fn table(&self, format: Format) -> Result<Option<TableFormat>, UsageError> {
+        let separator = match format {
+            Format::Csv => b',',
+            Format::Tsv => b'\t',
+            Format::Jsonl if self.escape_formulas => {
+                let why = "--escape-formulas is only for tables; nothing was exported: add \
+                           --format csv or tsv";
+                return Err(UsageError(why.to_owned()));
+            }
+            Format::Jsonl => return Ok(None),
+        };
+        Ok(Some(TableFormat {
+            separator,
+            escapes_formulas: self.escape_formulas,
+        }))
+    }
+
+    fn existing(&self) -> Existing {
+        match (self.overwrite, self.restart) {
+            (true, _) => Existing::OverwriteAny,
+            (false, true) => Existing::OverwriteExport,
+            (false, false) => Existing::Continue,
+        }
+    }
 }
 
 /// Exports a bucket, and prints a summary on stderr.
@@ -73,25 +110,27 @@ pub(crate) async fn run(
     };
     let by_name = || Format::from_name(options.output.as_deref()?).ok();
     let format = options.format.or_else(by_name).unwrap_or(Format::Jsonl);
-    let separator = match format {
-        Format::Csv => Some(b','),
-        Format::Tsv => Some(b'\t'),
-        Format::Jsonl => None,
-    };
-    if separator.is_some() {
+    let table = options.table(format)?;
+    if table.is_some() {
         table::check(kind)?;
     }
     let (sink, cursor) = match &options.output {
         Some(path) => {
-            let description = format!("{:?} {name} {format:?}", map.cluster());
-            Sink::file(path, &description, options.restart)?
+            let escaped = if options.escape_formulas {
+                " escaped"
+            } else {
+                ""
+            };
+            let description = format!("{:?} {name} {format:?}{escaped}", map.cluster());
+            Sink::file(path, &description, options.existing())?
         }
-        None => (Sink::stdout(), None),
+        None if table.is_some() => (Sink::stdout(output, Content::Lines), None),
+        None => (Sink::stdout(output, Content::Json), None),
     };
     let export = Export {
         bucket: client.bucket(name),
         kind,
-        separator,
+        table,
         r: options.r,
         concurrency: options.concurrency,
     };
@@ -112,6 +151,7 @@ fn print(summary: &ExportSummary, is_in_file: bool, output: Output) -> anyhow::R
             "keys": summary.keys,
             "lines": summary.lines,
             "errors": summary.errors,
+            "formulas": summary.formulas,
             "complete": summary.is_complete,
             "seconds": summary.elapsed.as_secs_f64(),
         }))?;

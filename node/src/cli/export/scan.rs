@@ -11,7 +11,7 @@ use tokio::task::JoinHandle;
 use super::record::ExportRecord;
 use super::record_builder::RecordBuilder;
 use super::sink::Sink;
-use super::table;
+use super::table::{self, Lines, TableFormat};
 use crate::cli::clock::Stopwatch;
 use crate::cli::concurrency::ConcurrencyLimit;
 use crate::cli::output::Output;
@@ -25,8 +25,8 @@ use starling::{Bucket, Contents, Error, Key, Keys, Kind};
 pub(super) struct Export {
     pub(super) bucket: Bucket,
     pub(super) kind: Kind,
-    /// The separator between the columns of a table; `None` for JSON lines.
-    pub(super) separator: Option<u8>,
+    /// `None` for JSON lines.
+    pub(super) table: Option<TableFormat>,
     pub(super) r: Option<u8>,
     pub(super) concurrency: Option<u16>,
 }
@@ -38,6 +38,8 @@ pub(super) struct ExportSummary {
     pub(super) lines: u64,
     /// Keys that could not be read.
     pub(super) errors: u64,
+    /// Cells that a spreadsheet would run as formulas, with those of earlier runs.
+    pub(super) formulas: u64,
     /// Whether all keys were listed.
     pub(super) is_complete: bool,
     pub(super) elapsed: Duration,
@@ -90,14 +92,23 @@ impl Export {
             bar: progress_bar::draw(Some(keys.progress().1.into()), "{bar:40} {msg}  {eta} left"),
             output,
         };
-        if let (Some(separator), None) = (run.export.separator, &cursor) {
-            run.sink.write(&table::header(separator)?)?;
+        if let (Some(format), None) = (run.export.table, &cursor) {
+            run.sink.write(&table::header(format)?)?;
         }
         let scanned = tokio::select! {
             scanned = run.scan(&mut keys, cursor.is_some()) => scanned,
             _ = tokio::signal::ctrl_c() => Ok(()),
         };
         run.bar.finish_and_clear();
+        run.summary.formulas = run.sink.formulas();
+        // Also after an error, because what was exported stays.
+        if run.summary.formulas > 0 {
+            output.note(format_args!(
+                "a spreadsheet would run {} of the cells as formulas, because they start with =, \
+                 +, - or @: to open the table there, export it with --escape-formulas",
+                group_digits(run.summary.formulas)
+            ));
+        }
         scanned?;
         if run.summary.is_complete {
             run.sink.finish()?;
@@ -199,11 +210,14 @@ impl ExportRun {
 
     fn write(&mut self, record: &ExportRecord) -> anyhow::Result<()> {
         self.summary.lines += 1;
-        let lines = match self.export.separator {
-            Some(separator) => table::record_rows(record, separator)?,
-            None => format!("{}\n", record.to_json()?).into_bytes(),
+        let lines = match self.export.table {
+            Some(format) => table::record_rows(record, format)?,
+            None => Lines {
+                bytes: format!("{}\n", record.to_json()?).into_bytes(),
+                formulas: 0,
+            },
         };
-        self.limit.record_size(lines.len());
+        self.limit.record_size(lines.bytes.len());
         self.sink.write(&lines)
     }
 }

@@ -2,6 +2,9 @@
 //!
 //! The crate `csv` accepts broken quotes as text: one quote that is never closed turns all rows
 //! after it into a single field. Here it is an error, which names the line where the quote opens.
+//!
+//! By the RFC, spaces belong to their field. People write `id, name` all the same, so the reader can
+//! skip spaces outside of quotes. The header shows in which columns to do that.
 
 use std::path::{Path, PathBuf};
 
@@ -14,6 +17,15 @@ pub(super) struct CsvReader {
     path: PathBuf,
     text: TextFile,
     separator: char,
+    /// The spaces to skip in each column; `None` for all spaces.
+    padding: Option<Vec<Padding>>,
+}
+
+/// On which sides a field has spaces outside of its quotes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Padding {
+    pub(super) before: bool,
+    pub(super) after: bool,
 }
 
 /// A row of a table.
@@ -22,13 +34,19 @@ pub(super) struct CsvRow {
     /// The number of its first line.
     pub(super) line: u64,
     pub(super) fields: Vec<String>,
+    /// The spaces that were skipped around each field.
+    pub(super) padding: Vec<Padding>,
 }
 
 /// Parses a row, line by line.
-struct RowParser {
+struct RowParser<'a> {
     separator: char,
-    fields: Vec<String>,
+    /// The spaces to skip in each column; `None` for all spaces.
+    padding: Option<&'a [Padding]>,
+    row: CsvRow,
     field: String,
+    /// The spaces that were skipped around `field`.
+    skipped: Padding,
     state: ParserState,
     /// The line of the last opening quote.
     opened: u64,
@@ -46,15 +64,24 @@ enum ParserState {
     Quoted,
     /// After a quote that closes the field, unless another quote follows.
     Closed,
+    /// In the spaces after a closing quote.
+    Ended,
 }
 
 impl CsvReader {
+    /// Opens a file. All spaces around fields are skipped until [`CsvReader::set_padding`].
     pub(super) fn open(path: &Path, separator: char) -> anyhow::Result<Self> {
         Ok(Self {
             path: path.to_owned(),
             text: TextFile::open(path)?,
             separator,
+            padding: None,
         })
+    }
+
+    /// Sets the spaces to skip in each column. Further columns keep theirs.
+    pub(super) fn set_padding(&mut self, padding: Vec<Padding>) {
+        self.padding = Some(padding);
     }
 
     /// Returns the next row, or `None` at the end. Skips empty rows, also those with separators
@@ -75,8 +102,7 @@ impl CsvReader {
         let Some(mut line) = self.text.next_line()? else {
             return Ok(None);
         };
-        let first = line.number;
-        let mut parser = RowParser::new(self.separator);
+        let mut parser = RowParser::new(self.separator, self.padding.as_deref(), line.number);
         loop {
             if let Err(why) = parser.feed(&line) {
                 bail!(
@@ -97,19 +123,23 @@ impl CsvReader {
                 ),
             };
         }
-        Ok(Some(CsvRow {
-            line: first,
-            fields: parser.finish(),
-        }))
+        parser.end_field();
+        Ok(Some(parser.row))
     }
 }
 
-impl RowParser {
-    fn new(separator: char) -> Self {
+impl<'a> RowParser<'a> {
+    fn new(separator: char, padding: Option<&'a [Padding]>, line: u64) -> Self {
         Self {
             separator,
-            fields: Vec::new(),
+            padding,
+            row: CsvRow {
+                line,
+                fields: Vec::new(),
+                padding: Vec::new(),
+            },
             field: String::new(),
+            skipped: Padding::default(),
             state: ParserState::Start,
             opened: 0,
             size: 0,
@@ -135,11 +165,17 @@ impl RowParser {
 
     fn take(&mut self, letter: char, line: u64) -> Result<(), String> {
         self.state = match (self.state, letter) {
-            (ParserState::Start | ParserState::Plain | ParserState::Closed, _)
-                if letter == self.separator =>
-            {
-                self.fields.push(std::mem::take(&mut self.field));
+            (state, _) if letter == self.separator && state != ParserState::Quoted => {
+                self.end_field();
                 ParserState::Start
+            }
+            (ParserState::Start, ' ') if self.skips().before => {
+                self.skipped.before = true;
+                ParserState::Start
+            }
+            (ParserState::Closed | ParserState::Ended, ' ') if self.skips().after => {
+                self.skipped.after = true;
+                ParserState::Ended
             }
             (ParserState::Start, '"') => {
                 self.opened = line;
@@ -150,7 +186,7 @@ impl RowParser {
                 self.field.push('"');
                 ParserState::Quoted
             }
-            (ParserState::Closed, _) => {
+            (ParserState::Closed | ParserState::Ended, _) => {
                 return Err(format!(
                     "text follows a closing quote, after \"{}\": write a quote within a field \
                      twice",
@@ -173,9 +209,27 @@ impl RowParser {
         Ok(())
     }
 
-    fn finish(mut self) -> Vec<String> {
-        self.fields.push(self.field);
-        self.fields
+    /// Returns the spaces to skip around the current field.
+    fn skips(&self) -> Padding {
+        match self.padding {
+            Some(columns) => columns
+                .get(self.row.fields.len())
+                .copied()
+                .unwrap_or_default(),
+            None => Padding {
+                before: true,
+                after: true,
+            },
+        }
+    }
+
+    fn end_field(&mut self) {
+        if self.state == ParserState::Plain && self.skips().after {
+            self.skipped.after = self.field.ends_with(' ');
+            self.field.truncate(self.field.trim_end_matches(' ').len());
+        }
+        self.row.fields.push(std::mem::take(&mut self.field));
+        self.row.padding.push(std::mem::take(&mut self.skipped));
     }
 }
 
@@ -192,13 +246,14 @@ const NOT_IMPORTED: &str = "nothing was imported, because the rows after it cann
 mod tests {
     use std::fs;
 
-    use super::{CsvReader, CsvRow};
+    use super::{CsvReader, CsvRow, Padding};
 
     fn rows(content: &str) -> anyhow::Result<Vec<CsvRow>> {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("rows.csv");
         fs::write(&path, content).unwrap();
         let mut rows = CsvReader::open(&path, ',')?;
+        rows.set_padding(Vec::new());
         let mut all = Vec::new();
         while let Some(row) = rows.next_row()? {
             all.push(row);
@@ -207,8 +262,13 @@ mod tests {
     }
 
     fn row(line: u64, fields: &[&str]) -> CsvRow {
+        let padding = vec![Padding::default(); fields.len()];
         let fields = fields.iter().map(|field| (*field).to_owned()).collect();
-        CsvRow { line, fields }
+        CsvRow {
+            line,
+            fields,
+            padding,
+        }
     }
 
     #[test]

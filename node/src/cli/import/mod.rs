@@ -1,19 +1,21 @@
 //! `starling import`: imports the records of a file into a bucket.
 //!
-//! Each record becomes one write. Its operation id is made from a digest of the file and the number
-//! of the record. So a record that is sent again, by a retry or by a second run, counts once for as
-//! long as the cluster remembers operation ids. The progress is saved in a file next to the input,
-//! and the same command continues an interrupted import. The progress file is removed when all
-//! records are imported.
+//! Each record becomes one write. Its operation id is made from a random number, which is drawn
+//! when the import starts, and the number of the record. The progress is saved in a file next to the
+//! input, and the same command continues an interrupted import with the same ids. So a record that
+//! is sent again counts once, for as long as the cluster remembers operation ids. The progress file
+//! is removed when all records are imported. After that, the same command is a new import.
 //!
 //! Files: `text_file` encodings and lines · `csv`, `json` splitting a file into records · `header`
-//! the columns of a table · `record` a record · `source` all records of a file · `number` parsing
+//! the columns of a table · `names` matching the names of fields ·
+//! `record` a record · `source` all records of a file · `number` parsing
 //! numbers and flags · `plan` from a record to a write · `precheck` checks before the first write ·
 //! `progress` the progress file · `write` one write · `run` the loop.
 
 mod csv;
 mod header;
 mod json;
+mod names;
 mod number;
 mod plan;
 mod precheck;
@@ -92,7 +94,8 @@ pub(crate) struct ImportOptions {
     /// File for the progress; FILE.starling-progress if omitted.
     #[arg(long, value_name = "FILE")]
     progress_file: Option<PathBuf>,
-    /// Start from the beginning, and ignore the progress file.
+    /// Start a new import, and forget the earlier one. All records are written again, so counters
+    /// count them again.
     #[arg(long)]
     restart: bool,
     /// Continue an old import even if some of its records may count twice.
@@ -127,17 +130,20 @@ pub(crate) async fn run(
         }
     };
     let (bucket, max_errors) = (options.bucket.clone(), options.max_errors);
-    let prepared = options.into_import(source, kind)?.prepare(client).await?;
+    let import = options.into_import(source, kind)?;
+    let progress_file = import.progress.clone();
+    let prepared = import.prepare(client).await?;
     if existing.is_none() {
         client.create_bucket(&bucket).kind(kind).await?;
     }
     let summary = prepared.run(client, max_errors, output).await?;
-    print(&summary, output)?;
-    Ok(if summary.errors == 0 && summary.is_complete {
-        Exit::Done
-    } else {
-        Exit::Failed
-    })
+    let printed = print(&summary, output);
+    if summary.errors > 0 || !summary.is_complete {
+        return printed.map(|()| Exit::Failed);
+    }
+    // Only after the summary: a command that is killed before it must not start over next time.
+    progress_file.as_deref().map(progress::remove).transpose()?;
+    printed.map(|()| Exit::Done)
 }
 
 /// Returns the kind of the bucket, or `None` if it does not exist. A new bucket may not be known to

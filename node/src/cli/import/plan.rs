@@ -1,4 +1,4 @@
-//! Turns a record into a write: its key, its edits, and its operation id.
+//! Turns a record into a write: its key and its edits.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::number::{switch, whole_number, whole_number_of_table};
 use super::record::Record;
 use super::source::ContentDigest;
 use crate::cli::exit::UsageError;
-use crate::cli::export::{COLUMNS, ExportRecord, parse_time};
+use crate::cli::export::{COLUMNS, ESCAPED, ExportRecord, parse_time, unescape};
 use ring::ClusterId;
 use starling::wire::{Edit, Mutation};
 use starling::{Durability, Key, Kind};
@@ -39,8 +39,8 @@ pub(crate) struct ImportPlan {
 
 /// How the key of a record is made: a sequence of texts and fields, and a field for the sort key.
 ///
-/// The debug output of this type and of [`ValueSpec`] is hashed into the operation ids. If it
-/// changes, a repeated import counts twice.
+/// The debug output of this type and of [`ValueSpec`] is hashed into the progress file. If it
+/// changes, an interrupted import cannot be continued.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct KeySpec {
     parts: Vec<TemplatePart>,
@@ -199,9 +199,8 @@ impl ImportPlan {
         }
     }
 
-    /// Returns the client part of all operation ids of this import. It depends on the plan, the
-    /// file and the cluster.
-    pub(super) fn operation_client(&self, digest: ContentDigest, cluster: ClusterId) -> (u64, u64) {
+    /// Identifies plan, file and cluster, so that a progress file continues only its own import.
+    pub(super) fn fingerprint(&self, digest: ContentDigest, cluster: ClusterId) -> (u64, u64) {
         let mut hasher = Xxh3::new();
         hasher.update(&digest.to_be_bytes());
         let bucket = (ID_VERSION, cluster, &self.bucket);
@@ -239,7 +238,9 @@ fn convert_exported(record: &Record, kind: Kind) -> Result<ExportRecord, String>
     let converted = match record.json() {
         Some(line) => ExportRecord::from_json(line)?,
         None => {
-            let [key, sort, own_kind, value, expires] = COLUMNS.map(|name| record.field(name));
+            let escaped = record.field(ESCAPED).unwrap_or_default();
+            let cell = |name| record.field(name).map(|text| unescape(name, text, escaped));
+            let [key, sort, own_kind, value, expires] = COLUMNS.map(cell);
             let own_kind = own_kind?
                 .parse::<Kind>()
                 .map_err(|error| format!("{error}"))?;
@@ -265,8 +266,7 @@ fn convert_exported(record: &Record, kind: Kind) -> Result<ExportRecord, String>
     Ok(converted)
 }
 
-/// Version of the operation ids. Imports of the same file with different versions have different
-/// ids.
+/// Version of the fingerprint.
 const ID_VERSION: u8 = 2;
 
 #[cfg(test)]
@@ -356,12 +356,11 @@ mod tests {
     }
 
     #[test]
-    fn operation_ids_differ_between_plans_files_and_clusters() {
+    fn fingerprints_differ_between_plans_files_and_clusters() {
         let one = plan(Kind::Counter, "{name}", ValueSpec::One);
         let mut other = one.clone();
         other.bucket = "c".to_owned();
-        let ids =
-            |plan: &ImportPlan, digest, cluster| plan.operation_client(digest, ClusterId(cluster));
+        let ids = |plan: &ImportPlan, digest, cluster| plan.fingerprint(digest, ClusterId(cluster));
         assert_eq!(ids(&one, 1, 1), ids(&one.clone(), 1, 1));
         assert_ne!(ids(&one, 1, 1), ids(&one, 2, 1));
         assert_ne!(ids(&one, 1, 1), ids(&one, 1, 2));

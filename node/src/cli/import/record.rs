@@ -4,16 +4,19 @@
 //! could become equal.
 
 use std::collections::BTreeMap;
-use std::fmt::{self, Write};
+use std::fmt;
 
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, Visitor};
 use serde_json::value::RawValue;
-use unicode_normalization::{UnicodeNormalization, is_nfc};
+
+use super::names;
 
 /// The fields of a record by name, and the whole record as text.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Record {
     fields: BTreeMap<String, String>,
+    /// The names of the fields that are null in JSON.
+    nulls: Vec<String>,
     /// The record as the file has it; `None` if the file is not JSON.
     text: Option<String>,
 }
@@ -44,7 +47,11 @@ impl Record {
                 }
             }
         }
-        Ok(Self { fields, text: None })
+        Ok(Self {
+            fields,
+            nulls: Vec::new(),
+            text: None,
+        })
     }
 
     /// Parses the record of a JSON object.
@@ -52,23 +59,26 @@ impl Record {
         if !text.starts_with('{') && serde_json::from_str::<&RawValue>(text).is_ok() {
             return Err("the line is JSON, but not an object".to_owned());
         }
-        let JsonFields(fields) =
+        let JsonFields(fields, nulls) =
             serde_json::from_str(text).map_err(|e| format!("the line is not valid JSON: {e}"))?;
         Ok(Self {
             fields,
+            nulls,
             text: Some(text.to_owned()),
         })
     }
 
     /// Returns a field as text: strings as they are, numbers as the file writes them, and
-    /// everything else as JSON. Names are compared by Unicode equivalence.
+    /// everything else as JSON. The name may be spelled differently (`names`).
     pub(super) fn field(&self, name: &str) -> Result<&str, String> {
-        let same = || self.fields.iter().find(|(own, _)| is_same(own, name));
-        let found = self.fields.get(name).or_else(|| Some(same()?.1));
-        found.map(String::as_str).ok_or_else(|| {
-            let names = self.fields.keys().map(String::as_str);
-            missing_field(name, &names.collect::<Vec<_>>())
-        })
+        if let Some(value) = self.fields.get(name) {
+            return Ok(value);
+        }
+        // With the nulls, so that a field that is null does not get the value of a similar one.
+        let existing = self.fields.keys().chain(&self.nulls);
+        let own = names::find(name, &existing.map(String::as_str).collect::<Vec<_>>())?;
+        let value = self.fields.get(own).map(String::as_str);
+        value.ok_or_else(|| format!("there is no field {name}: it is null"))
     }
 
     /// Returns the approximate size in bytes.
@@ -89,32 +99,8 @@ impl Record {
     }
 }
 
-/// Formats the error for a missing field, with the existing fields and the one that was probably
-/// meant.
-pub(super) fn missing_field(name: &str, existing: &[&str]) -> String {
-    let mut text = format!("there is no field {name}; there are ");
-    for (index, own) in existing.iter().take(MAX_SHOWN).enumerate() {
-        let comma = if index == 0 { "" } else { ", " };
-        // Writing to a string does not fail.
-        write!(text, "{comma}{own:?}").unwrap_or_default();
-    }
-    if existing.len() > MAX_SHOWN {
-        write!(text, " and {} more", existing.len() - MAX_SHOWN).unwrap_or_default();
-    }
-    let plain = |name: &str| name.trim().nfc().collect::<String>().to_lowercase();
-    if let Some(meant) = existing.iter().find(|own| plain(own) == plain(name)) {
-        write!(text, ": give {meant:?}, with the same case and spaces").unwrap_or_default();
-    }
-    text
-}
-
-/// Whether two names are equivalent in Unicode, whichever code points they use.
-pub(super) fn is_same(a: &str, b: &str) -> bool {
-    a == b || ((!is_nfc(a) || !is_nfc(b)) && a.nfc().eq(b.nfc()))
-}
-
-/// The fields of a JSON object as text, without those that are null.
-struct JsonFields(BTreeMap<String, String>);
+/// The fields of a JSON object as text, and the names of those that are null.
+struct JsonFields(BTreeMap<String, String>, Vec<String>);
 
 impl<'de> Deserialize<'de> for JsonFields {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
@@ -128,7 +114,7 @@ impl<'de> Deserialize<'de> for JsonFields {
             }
 
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<JsonFields, A::Error> {
-                let mut fields = BTreeMap::new();
+                let (mut fields, mut nulls) = (BTreeMap::new(), Vec::new());
                 while let Some((name, value)) = map.next_entry::<String, &RawValue>()? {
                     let text = to_text(value.get()).map_err(Error::custom)?;
                     if fields.contains_key(&name) {
@@ -138,9 +124,11 @@ impl<'de> Deserialize<'de> for JsonFields {
                     }
                     if let Some(text) = text {
                         fields.insert(name, text);
+                    } else {
+                        nulls.push(name);
                     }
                 }
-                Ok(JsonFields(fields))
+                Ok(JsonFields(fields, nulls))
             }
         }
 
@@ -198,14 +186,12 @@ fn write_compact(json: &str, depth: usize, into: &mut String) -> serde_json::Res
     Ok(())
 }
 
-/// Names that an error lists at most.
-const MAX_SHOWN: usize = 20;
 /// How deeply the JSON of a field may be nested.
 const MAX_DEPTH: usize = 100;
 
 #[cfg(test)]
 mod tests {
-    use super::{Record, missing_field};
+    use super::Record;
 
     fn json(text: &str) -> Record {
         Record::from_json(text).unwrap()
@@ -263,12 +249,8 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_field_is_reported_with_the_existing_ones() {
-        let error = missing_field("sku", &["Sku ", "Quantity"]);
-        assert!(
-            error.contains("\"Sku \", \"Quantity\": give \"Sku \""),
-            "{error}"
-        );
-        assert!(!missing_field("sku", &["id"]).contains("give"));
+    fn a_null_is_not_replaced_by_a_field_in_another_case() {
+        assert_eq!(json(r#"{"ID": 5}"#).field("id"), Ok("5"));
+        assert!(json(r#"{"ID": 5, "id": null}"#).field("id").is_err());
     }
 }

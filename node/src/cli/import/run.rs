@@ -1,7 +1,7 @@
 //! The loop of an import: reads records, and writes many of them concurrently.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 
 use super::plan::ImportPlan;
 use super::precheck;
-use super::progress::{Progress, RecordStatus};
+use super::progress::{self, Progress, RecordStatus};
 use super::source::{RecordReader, SourceFile};
 use super::write::{RETRY_FOR, RecordWrite, WriteOutcome};
 use crate::cli::clock::{self, Stopwatch};
@@ -68,7 +68,6 @@ struct FinishedWrite {
 struct ImportRun<'a> {
     import: &'a Import,
     client: &'a Client,
-    operation_client: (u64, u64),
     progress: Progress,
     summary: ImportSummary,
     limit: ConcurrencyLimit,
@@ -88,7 +87,6 @@ struct ImportRun<'a> {
 /// An import whose file was checked, before the first write.
 pub(crate) struct PreparedImport {
     import: Import,
-    operation_client: (u64, u64),
     progress: Progress,
     records: RecordReader,
     count: u64,
@@ -99,13 +97,14 @@ impl Import {
     ///
     /// # Errors
     /// If the file cannot be read to its end, or if none of its records can be imported.
-    pub(crate) async fn prepare(self, client: &Client) -> anyhow::Result<PreparedImport> {
+    pub(crate) async fn prepare(mut self, client: &Client) -> anyhow::Result<PreparedImport> {
         let cluster = client.topology().cluster();
         let prepare = move || {
-            let operation_client = self.plan.operation_client(self.source.digest()?, cluster);
+            let id = self.plan.fingerprint(self.source.digest()?, cluster);
+            let progress = self.load_progress(id)?;
+            self.source.is_verbatim = progress.is_verbatim();
             Ok(PreparedImport {
-                operation_client,
-                progress: self.load_progress(operation_client)?,
+                progress,
                 records: self.source.records(&self.plan.required_fields())?,
                 count: precheck::count(&self.source, &self.plan)?,
                 import: self,
@@ -116,13 +115,17 @@ impl Import {
         prepared.context("the task that reads the file has failed")?
     }
 
-    fn load_progress(&self, operation_client: (u64, u64)) -> anyhow::Result<Progress> {
+    fn load_progress(&self, id: (u64, u64)) -> anyhow::Result<Progress> {
+        self.progress
+            .as_deref()
+            .map(progress::check_path)
+            .transpose()?;
         let mut progress = match &self.progress {
-            Some(path) if !self.restarts => Progress::load(path, operation_client)?,
-            _ => Progress::new(operation_client),
+            Some(path) if !self.restarts => Progress::load(path, id)?,
+            _ => Progress::new(id)?,
         };
         if self.is_forced || !self.plan.is_additive() {
-            progress.forget_earlier();
+            progress.ignore_age();
         }
         Ok(progress)
     }
@@ -139,7 +142,6 @@ impl PreparedImport {
     ) -> anyhow::Result<ImportSummary> {
         let Self {
             import,
-            operation_client,
             progress,
             mut records,
             count,
@@ -151,7 +153,6 @@ impl PreparedImport {
         let mut run = ImportRun {
             import: &import,
             client,
-            operation_client,
             progress,
             summary: ImportSummary::default(),
             limit: ConcurrencyLimit::new(import.concurrency),
@@ -229,8 +230,8 @@ impl ImportRun<'_> {
             let why = "not written, because an earlier line with the same key has failed";
             return self.record_error(number, line, why);
         }
-        if self.import.plan.is_additive() && self.progress.is_beyond_saved(number) {
-            self.save(AHEAD)?;
+        if self.progress.announce(number) {
+            self.save(self.ahead())?;
         }
         let key = record.key.clone();
         if self.import.plan.is_ordered() {
@@ -241,7 +242,7 @@ impl ImportRun<'_> {
             plan: self.import.plan.clone(),
             record,
             operation: OperationId {
-                client: self.operation_client,
+                client: self.progress.operation_client(),
                 sequence: number,
             },
             tried_before: match status {
@@ -331,16 +332,15 @@ impl ImportRun<'_> {
     }
 
     /// Waits for the writes in flight, and saves the progress. Removes the progress file if
-    /// everything was imported, or if nothing was written.
+    /// nothing was written.
     async fn finish(&mut self) -> anyhow::Result<()> {
         while !self.writes.is_empty() {
             // The error was already reported, or the outcome is open and the next run clarifies it.
             self.finish_one().await.unwrap_or_default();
         }
         self.save(0)?;
-        let is_done = self.summary.is_complete && self.summary.errors == 0;
         match &self.import.progress {
-            Some(path) if is_done || self.progress.has_written_nothing() => remove_if_exists(path),
+            Some(path) if self.progress.has_written_nothing() => progress::remove(path),
             _ => Ok(()),
         }
     }
@@ -350,11 +350,17 @@ impl ImportRun<'_> {
         if self.watch.elapsed().saturating_sub(self.saved_at) < SAVE_INTERVAL {
             return Ok(());
         }
-        self.save(if self.import.plan.is_additive() {
+        self.save(self.ahead())
+    }
+
+    /// Returns how many unread records to save as possibly sent. If their age does not matter, that
+    /// is all of them, so only the first write waits for the disk.
+    fn ahead(&self) -> u64 {
+        if self.import.plan.is_additive() {
             AHEAD
         } else {
-            0
-        })
+            u64::MAX
+        }
     }
 
     fn save(&mut self, ahead: u64) -> anyhow::Result<()> {
@@ -363,15 +369,6 @@ impl ImportRun<'_> {
             Some(path) => self.progress.save(path, clock::wall(), ahead),
             None => Ok(()),
         }
-    }
-}
-
-fn remove_if_exists(path: &Path) -> anyhow::Result<()> {
-    match std::fs::remove_file(path) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            Err(error).with_context(|| path.display().to_string())
-        }
-        _ => Ok(()),
     }
 }
 

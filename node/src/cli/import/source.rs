@@ -38,6 +38,8 @@ pub(crate) struct SourceFile {
     pub(crate) format: Format,
     /// The separator of the fields; `None` to detect it.
     pub(crate) separator: Option<char>,
+    /// Whether the headings of a table must match exactly, and its cells keep all spaces.
+    pub(crate) is_verbatim: bool,
 }
 
 /// A record, or an error, with its place in the file.
@@ -101,6 +103,7 @@ impl SourceFile {
             file,
             format,
             separator: None,
+            is_verbatim: false,
         })
     }
 
@@ -119,6 +122,15 @@ impl SourceFile {
         }
     }
 
+    /// Opens a table to read up to its header.
+    pub(super) fn rows(&self, separator: char) -> anyhow::Result<CsvReader> {
+        let mut rows = CsvReader::open(&self.file, separator)?;
+        if self.is_verbatim {
+            rows.set_padding(Vec::new());
+        }
+        Ok(rows)
+    }
+
     /// Opens the file, and finds its header if it is a table.
     ///
     /// # Errors
@@ -128,10 +140,11 @@ impl SourceFile {
             Format::Jsonl => (RecordInput::Json(JsonReader::open(&self.file)?), Vec::new()),
             Format::Csv | Format::Tsv => {
                 let table = header::find(self, required)?;
-                let mut rows = CsvReader::open(&self.file, table.separator)?;
+                let mut rows = self.rows(table.separator)?;
                 while let Some(row) = rows.next_row()?
                     && row.line < table.line
                 {}
+                rows.set_padding(table.padding);
                 let header = table.header;
                 (RecordInput::Table { rows, header }, table.notes)
             }

@@ -9,14 +9,20 @@
 //!     ... begun       possibly sent, at `since_ms` or later; done if in `beyond`
 //!     ...             never sent
 //! ```
+//!
+//! The file also has the random part of the operation ids. It is saved before the first write, so
+//! every resumption sends a record with the same id, and no other import does.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io::{ErrorKind, Read};
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use serde::{Deserialize, Serialize};
 
+use crate::cli::text::randomness_error;
 use crate::store::{FileAccess, replace_file};
 
 /// What one plan has imported of one file.
@@ -25,14 +31,20 @@ use crate::store::{FileAccess, replace_file};
 pub(super) struct Progress {
     /// Version of this format.
     v: u8,
-    /// Identifies plan, file and cluster: the client part of the operation ids.
+    /// Identifies plan, file and cluster.
     id: (u64, u64),
+    /// The client part of the operation ids. Version 2 has none, and uses `id`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    run: Option<(u64, u64)>,
     /// All records up to this one are done, except for `failed`.
     through: u64,
     /// Records after `through` that are done.
     beyond: BTreeSet<u64>,
     /// Records that could not be imported.
     failed: BTreeSet<u64>,
+    /// Those of `failed` that may have been sent again, at `since_ms` or later.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    retried: BTreeSet<u64>,
     /// Records after this one were never sent.
     begun: u64,
     /// When the first record was sent that is not done yet, in milliseconds since the Unix epoch.
@@ -55,6 +67,8 @@ struct EarlierRun {
     begun: u64,
     /// The earliest time at which they may have been sent, in milliseconds since the Unix epoch.
     since_ms: u64,
+    /// Whether they are sent again however old they are.
+    ignores_age: bool,
 }
 
 /// Whether a record must be written.
@@ -70,27 +84,31 @@ pub(super) enum RecordStatus {
 
 impl Progress {
     /// Creates the progress of an import that has not started.
-    pub(super) fn new(id: (u64, u64)) -> Self {
-        Self {
+    pub(super) fn new(id: (u64, u64)) -> anyhow::Result<Self> {
+        let random = || getrandom::u64().map_err(randomness_error);
+        Ok(Self {
             v: VERSION,
             id,
+            run: Some((random()?, random()?)),
             through: 0,
             beyond: BTreeSet::new(),
             failed: BTreeSet::new(),
+            retried: BTreeSet::new(),
             begun: 0,
             since_ms: 0,
             in_flight: BTreeMap::new(),
             read: 0,
             earlier: EarlierRun::default(),
-        }
+        })
     }
 
     /// Loads the progress of an earlier run. If there is none, or if that run has written nothing,
     /// the import starts from the beginning.
     pub(super) fn load(path: &Path, id: (u64, u64)) -> anyhow::Result<Self> {
-        let text = match std::fs::read_to_string(path) {
+        let text = match fs::read_to_string(path) {
+            Ok(text) if text.is_empty() => return Self::new(id),
             Ok(text) => text,
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Self::new(id)),
+            Err(error) if error.kind() == ErrorKind::NotFound => return Self::new(id),
             Err(error) => return Err(error).with_context(|| path.display().to_string()),
         };
         let name = path.display();
@@ -108,9 +126,10 @@ impl Progress {
             )
         })?;
         if progress.has_written_nothing() {
-            return Ok(Self::new(id));
+            return Self::new(id);
         }
-        if progress.v != VERSION || progress.id != id {
+        let version = if progress.run.is_some() { VERSION } else { 2 };
+        if progress.v != version || progress.id != id {
             bail!(
                 "{name} belongs to an import of another file, or into another cluster, bucket or \
                  key; nothing was imported. A changed file counts as another file, and all of its \
@@ -121,32 +140,49 @@ impl Progress {
         progress.earlier = EarlierRun {
             begun: progress.begun,
             since_ms: progress.since_ms,
+            ignores_age: false,
         };
         Ok(progress)
+    }
+
+    /// Returns the client part of the operation ids.
+    pub(super) fn operation_client(&self) -> (u64, u64) {
+        self.run.unwrap_or(self.id)
+    }
+
+    /// Whether the import was started by a version that took headings and spaces as they are. The
+    /// rest of the file must be read in the same way, or its keys would differ.
+    pub(super) fn is_verbatim(&self) -> bool {
+        self.run.is_none()
     }
 
     /// Whether it is certain that no record was written.
     pub(super) fn has_written_nothing(&self) -> bool {
         let count = |records: &BTreeSet<u64>| u64::try_from(records.len()).unwrap_or(u64::MAX);
         let finished = self.through.saturating_add(count(&self.beyond));
-        finished == count(&self.failed) && self.begun <= self.through && self.in_flight.is_empty()
+        let is_settled = self.in_flight.is_empty() && self.retried.is_empty();
+        finished == count(&self.failed) && self.begun <= self.through && is_settled
     }
 
-    /// Treats records that an earlier run may have sent as never sent.
-    pub(super) fn forget_earlier(&mut self) {
-        self.earlier = EarlierRun::default();
+    /// Sends records that an earlier run may have sent as first attempts, which are never too old.
+    pub(super) fn ignore_age(&mut self) {
+        self.earlier.ignores_age = true;
     }
 
     /// Returns whether a record must be written. If so, it is in flight from now on.
     pub(super) fn start(&mut self, record: u64, now: Duration) -> RecordStatus {
         self.read = record;
         let is_done = record <= self.through || self.beyond.contains(&record);
-        let has_failed = self.failed.remove(&record);
-        if is_done && !has_failed {
+        if is_done && !self.failed.contains(&record) {
             return RecordStatus::Done;
         }
-        let EarlierRun { begun, since_ms } = self.earlier;
-        let maybe_sent = !is_done && record <= begun;
+        let EarlierRun {
+            begun,
+            since_ms,
+            ignores_age,
+        } = self.earlier;
+        let is_open = self.retried.contains(&record) || (!is_done && record <= begun);
+        let maybe_sent = is_open && !ignores_age;
         let started_ms = if maybe_sent { since_ms } else { millis(now) };
         self.in_flight.insert(record, started_ms);
         if maybe_sent {
@@ -158,15 +194,20 @@ impl Progress {
         }
     }
 
-    /// Whether the progress file does not yet say that this record may have been sent.
-    pub(super) fn is_beyond_saved(&self, record: u64) -> bool {
-        record > self.begun
+    /// Notes that a record is about to be sent. Returns whether the progress must be saved first,
+    /// because the file does not yet say that the record may have been sent.
+    pub(super) fn announce(&mut self, record: u64) -> bool {
+        let is_new_retry = self.failed.contains(&record) && self.retried.insert(record);
+        is_new_retry || record > self.begun
     }
 
     /// Records that the write of a record has finished, or that it could not be imported.
     pub(super) fn finish(&mut self, record: u64, is_written: bool) {
         self.in_flight.remove(&record);
-        if !is_written {
+        self.retried.remove(&record);
+        if is_written {
+            self.failed.remove(&record);
+        } else {
             self.failed.insert(record);
         }
         if record > self.through {
@@ -183,25 +224,71 @@ impl Progress {
     /// Saves the progress. Records in flight count as not done. The next `ahead` records, which are
     /// not read yet, count as possibly sent.
     pub(super) fn save(&mut self, path: &Path, now: Duration, ahead: u64) -> anyhow::Result<()> {
-        let EarlierRun { begun, since_ms } = self.earlier;
+        let EarlierRun {
+            begun,
+            since_ms,
+            ignores_age,
+        } = self.earlier;
         let is_open = self.through < begun;
         self.begun = self
             .read
             .saturating_add(ahead)
             .max(if is_open { begun } else { 0 });
         let started = self.in_flight.values().copied();
-        let started = started.chain(is_open.then_some(since_ms));
+        let has_unread_retry = self.retried.last().is_some_and(|last| *last > self.read);
+        let keeps_age = (is_open || has_unread_retry) && !ignores_age;
+        let started = started.chain(keeps_age.then_some(since_ms));
         self.since_ms = started.min().unwrap_or_else(|| millis(now));
-        // A failed record that is being retried is not in `failed`, but must not count as done.
-        let mut saved = self.clone();
-        let retried = self
-            .in_flight
-            .keys()
-            .filter(|record| **record <= self.through);
-        saved.failed.extend(retried);
-        let bytes = serde_json::to_vec(&saved)?;
-        replace_file(path, &bytes, FileAccess::Everyone)
-            .context("the progress could not be saved; what was imported stays")
+        replace_file(path, &serde_json::to_vec(self)?, FileAccess::Everyone).context(
+            "the progress could not be saved; what was imported stays. --progress-file can name \
+             another place",
+        )
+    }
+}
+
+/// Refuses a path at which saving the progress would destroy another file.
+pub(super) fn check_path(path: &Path) -> anyhow::Result<()> {
+    // This name is reserved, so `--restart` may replace such a file even if it is damaged.
+    if path
+        .extension()
+        .is_some_and(|end| end == "starling-progress")
+    {
+        return Ok(());
+    }
+    // `replace_file` writes to the second name first.
+    for path in [path, &path.with_added_extension("tmp")] {
+        let name = path.display();
+        ensure!(
+            is_replaceable(path).with_context(|| name.to_string())?,
+            "{name} is not a progress file, and would be overwritten; nothing was imported: give \
+             --progress-file another name"
+        );
+    }
+    Ok(())
+}
+
+/// Whether a file is missing, empty, or starts like a progress file of any version.
+fn is_replaceable(path: &Path) -> std::io::Result<bool> {
+    match fs::metadata(path) {
+        Ok(found) if found.is_file() => {}
+        Ok(_) => return Ok(false),
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(true),
+        Err(error) => return Err(error),
+    }
+    let mut start = Vec::new();
+    File::open(path)?.take(256).read_to_end(&mut start)?;
+    let start = String::from_utf8_lossy(&start);
+    let is_progress = |v| start.starts_with(&format!(r#"{{"v":{v},"id":["#));
+    Ok(start.is_empty() || ((1..=VERSION).any(is_progress) && start.contains(r#"],"through":"#)))
+}
+
+/// Removes a progress file, if it exists.
+pub(super) fn remove(path: &Path) -> anyhow::Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != ErrorKind::NotFound => {
+            Err(error).with_context(|| path.display().to_string())
+        }
+        _ => Ok(()),
     }
 }
 
@@ -209,117 +296,9 @@ fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Version of the file format. Version 1 numbered records by line feeds.
-const VERSION: u8 = 2;
+/// Version of the file format. Version 1 numbered records by line feeds. In version 2, the
+/// operation ids depended only on plan, file and cluster.
+const VERSION: u8 = 3;
 
 #[cfg(test)]
-mod tests {
-    use super::{BTreeSet, Duration, Path, Progress, RecordStatus};
-
-    const NOW: Duration = Duration::from_secs(100);
-
-    fn start_all(progress: &mut Progress, records: u64) -> Vec<u64> {
-        let all = 1..=records;
-        all.filter(|record| progress.start(*record, NOW) != RecordStatus::Done)
-            .collect()
-    }
-
-    fn saved(progress: &mut Progress, ahead: u64) -> Progress {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("progress");
-        progress.save(&path, NOW, ahead).unwrap();
-        Progress::load(&path, (1, 2)).unwrap()
-    }
-
-    #[test]
-    fn records_that_finish_out_of_order_are_remembered() {
-        let mut progress = Progress::new((1, 2));
-        assert_eq!(start_all(&mut progress, 4), [1, 2, 3, 4]);
-        progress.finish(2, true);
-        progress.finish(4, true);
-        assert_eq!(
-            (progress.through, &progress.beyond),
-            (0, &BTreeSet::from([2, 4]))
-        );
-        progress.finish(1, true);
-        assert_eq!(
-            (progress.through, &progress.beyond),
-            (2, &BTreeSet::from([4]))
-        );
-        progress.finish(3, true);
-        assert_eq!((progress.through, &progress.beyond), (4, &BTreeSet::new()));
-        assert_eq!(progress.start(3, NOW), RecordStatus::Done);
-        assert_eq!(progress.start(5, NOW), RecordStatus::New);
-    }
-
-    #[test]
-    fn the_next_run_writes_the_rest_and_knows_what_may_have_been_sent() {
-        let mut progress = Progress::new((1, 2));
-        start_all(&mut progress, 5);
-        for (record, is_written) in [(1, true), (2, false), (4, true)] {
-            progress.finish(record, is_written);
-        }
-        let mut next = saved(&mut progress, 1);
-        let later = Duration::from_secs(130);
-        let statuses: Vec<_> = (1..=7).map(|record| next.start(record, later)).collect();
-        let maybe_sent = RecordStatus::MaybeSent(Duration::from_secs(30));
-        let expected = [
-            RecordStatus::Done,
-            RecordStatus::New,
-            maybe_sent,
-            RecordStatus::Done,
-            maybe_sent,
-            maybe_sent,
-            RecordStatus::New,
-        ];
-        assert_eq!(statuses, expected);
-        // The age is kept for as long as one of these records is open.
-        let mut third = saved(&mut next, 0);
-        assert_eq!(third.start(3, later), maybe_sent);
-    }
-
-    #[test]
-    fn records_are_saved_as_possibly_sent_before_they_are() {
-        let mut progress = Progress::new((1, 2));
-        assert!(progress.is_beyond_saved(1));
-        saved(&mut progress, 10);
-        assert!(!progress.is_beyond_saved(10) && progress.is_beyond_saved(11));
-    }
-
-    #[test]
-    fn a_retried_record_is_not_done_before_it_has_finished() {
-        let mut progress = Progress::new((1, 2));
-        start_all(&mut progress, 2);
-        progress.finish(1, false);
-        progress.finish(2, true);
-        assert_eq!(progress.start(1, NOW), RecordStatus::New);
-        let mut next = saved(&mut progress, 0);
-        assert_eq!(start_all(&mut next, 2), [1]);
-    }
-
-    #[test]
-    fn progress_without_writes_is_ignored_and_that_of_another_import_refused() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("progress");
-        let load = |path: &Path, id| Progress::load(path, id);
-        let mut progress = Progress::new((1, 2));
-        start_all(&mut progress, 2);
-        progress.finish(1, false);
-        progress.finish(2, false);
-        progress.save(&path, NOW, 0).unwrap();
-        assert_eq!(load(&path, (1, 3)).unwrap(), Progress::new((1, 3)));
-        progress.start(1, NOW);
-        progress.finish(1, true);
-        progress.save(&path, NOW, 0).unwrap();
-        let error = load(&path, (1, 3)).unwrap_err().to_string();
-        assert!(error.contains("another file"), "{error}");
-        let old = r#"{"v":1,"id":[1,2],"through":3,"beyond":[],"failed":[],"is_settled":true,
-                      "saved_ms":1}"#;
-        std::fs::write(&path, old).unwrap();
-        let error = load(&path, (1, 2)).unwrap_err().to_string();
-        assert!(
-            error.contains("earlier version") && error.contains("--restart"),
-            "{error}"
-        );
-    }
-}
+mod tests;
