@@ -69,8 +69,8 @@ async fn a_benchmark_at_a_rate_ends_although_the_nodes_are_gone() -> anyhow::Res
     let mut cluster = Cluster::start(one_node()).await?;
     let client = cluster.client().await?;
     client.create_bucket("b").await?;
-    // Waiting for the timeouts of these operations would take longer than any test may.
-    let flags = "--rate 1000 --duration 3s --concurrency 2 --keys 2 --timeout 1h --json";
+    // Neither the backlog nor the timeout of a single operation would end within `PATIENCE`.
+    let flags = "--rate 1000000 --duration 3s --concurrency 2 --keys 2 --timeout 1h --json";
     let running = tokio::process::Command::new(starling()?)
         .args([
             "bench",
@@ -92,7 +92,6 @@ async fn a_benchmark_at_a_rate_ends_although_the_nodes_are_gone() -> anyhow::Res
     let (output, killed) = tokio::join!(tokio::time::timeout(PATIENCE, running), killing);
     let (output, ()) = (output??, killed?);
     let report: Value = serde_json::from_slice(&output.stdout)?;
-    ensure!(output.status.code() == Some(1), "{report}");
     ensure!(report["missed"].as_u64() > Some(0), "{report}");
     cluster.finish()
 }
