@@ -1,8 +1,8 @@
 //! Export records as rows of a table, for kinds that fit into columns.
 //!
-//! A spreadsheet runs a cell such as `=1+1` as a formula, also in quotes. On request, such cells get
-//! an apostrophe in front, which makes them text. A further column names them, so that an import
-//! can tell this apostrophe from one in the data.
+//! A spreadsheet runs a cell such as `=1+1` as a formula, also in quotes. On request, such cells
+//! get an apostrophe in front, which makes them text. A further column names them, so that an
+//! import can tell this apostrophe from one in the data.
 
 use anyhow::{Context, bail};
 use csv::QuoteStyle;

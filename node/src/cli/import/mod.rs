@@ -1,16 +1,15 @@
 //! `starling import`: imports the records of a file into a bucket.
 //!
 //! Each record becomes one write. Its operation id is made from a random number, which is drawn
-//! when the import starts, and the number of the record. The progress is saved in a file next to the
-//! input, and the same command continues an interrupted import with the same ids. So a record that
-//! is sent again counts once, for as long as the cluster remembers operation ids. The progress file
-//! is removed when all records are imported. After that, the same command is a new import.
+//! when the import starts, and the number of the record. The progress is saved in a file next to
+//! the input, and the same command continues an interrupted import with the same ids. So a record
+//! that is sent again counts once, for as long as the cluster remembers operation ids. The progress
+//! file is removed when all records are imported. After that, the same command is a new import.
 //!
 //! Files: `text_file` encodings and lines · `csv`, `json` splitting a file into records · `header`
-//! the columns of a table · `names` matching the names of fields ·
-//! `record` a record · `source` all records of a file · `number` parsing
-//! numbers and flags · `plan` from a record to a write · `precheck` checks before the first write ·
-//! `progress` the progress file · `write` one write · `run` the loop.
+//! the columns of a table · `names` finding a field · `record` a record · `source` all records of a
+//! file · `number` parsing numbers and flags · `plan` from a record to a write · `precheck` checks
+//! before the first write · `progress` the progress file · `write` one write · `run` the loop.
 
 mod csv;
 mod header;
