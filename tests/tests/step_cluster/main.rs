@@ -5,6 +5,7 @@ mod catching_up;
 mod damage;
 mod hints;
 mod housekeeping;
+mod restocks;
 mod ring_changes;
 mod wall_clocks;
 

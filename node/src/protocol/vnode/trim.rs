@@ -51,7 +51,9 @@ impl Vnode {
     /// Should housekeeping trim the log now?
     pub(in crate::protocol) fn is_trim_due(&mut self) -> bool {
         let trimmable = self.trimmable().len();
-        self.log.is_trim_due(trimmable)
+        // Trimming releases what was added to a bounded counter. Until then it is not spread among
+        // the owners, and nobody can spend it if this node fails.
+        self.log.is_trim_due(trimmable) || (trimmable > 0 && self.counters.has_reserved())
     }
 
     /// The events that every owner holds durably and that still have an entry.

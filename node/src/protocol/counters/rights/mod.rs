@@ -40,7 +40,7 @@
 //! *Rights of a node that has left are inherited* (`inherited`) by the first owner.
 //!
 //! *Reserved rights are released early when a spend waits for them.* Otherwise they are released
-//! when the entry of the add is trimmed, some seconds later. For a waiting spend the replica has
+//! when the entry of the add is trimmed, within about 3 s. For a waiting spend the replica has
 //! every owner sync the add and tell its clock; then the same rules release it
 //! ([`Vnode::release_added`]).
 //!
@@ -129,6 +129,11 @@ impl BoundedCounters {
     /// rights is tried again when this number has changed.
     pub(in crate::protocol) fn changes(&self) -> u64 {
         self.changes
+    }
+
+    /// Is something reserved that was added to a counter?
+    pub(in crate::protocol) fn has_reserved(&self) -> bool {
+        !self.reserved.is_empty()
     }
 
     /// Notes that a row is written.

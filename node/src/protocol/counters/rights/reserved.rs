@@ -29,6 +29,10 @@ impl Reserved {
         was_reserved
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Returns how much of a row is reserved, but for one event. An add that the vnode has not seen
     /// is not in the row either: its record has come before it, or it is lost.
     pub(super) fn amount(&self, row: &RowKey, except: Option<Dot>, seen: &Clock) -> u64 {
