@@ -17,7 +17,7 @@ use crate::observer::{Observer, OptionalObserver};
 use crate::race::first_success;
 use crate::retry::{Budget, Cause, Throttle};
 use crate::routing::{ClusterMap, Latencies, NodeHealth};
-use crate::transport::{EndpointConfig, Identity, IdentityError, Limits, Pem, TrustRoots};
+use crate::transport::{EndpointConfig, Expiry, Identity, IdentityError, Limits, Pem, TrustRoots};
 use crate::wire::OperationId;
 use ring::NodeId;
 
@@ -100,6 +100,13 @@ impl ClientBuilder {
     pub fn limits(mut self, limits: Limits) -> Self {
         self.limits = limits;
         self
+    }
+
+    /// Returns when the client's certificate expires, and those that it depends on, the earliest
+    /// first. The list is empty without a usable certificate.
+    pub fn certificate_expiries(&self) -> Vec<Expiry> {
+        let read = |tls: &Tls| Some(tls.identity().ok()??.expiries(&tls.roots().ok()?));
+        self.tls.as_ref().and_then(read).unwrap_or_default()
     }
 
     /// Connects to the first seed that answers, and fetches the cluster's map from it. Seeds are

@@ -6,7 +6,8 @@ use std::time::Duration;
 use quinn::VarInt;
 
 use super::congestion::ByRoundTrip;
-use super::identity::{Identity, TrustRoots};
+use super::identity::Identity;
+use super::roots::TrustRoots;
 
 /// The settings of an endpoint.
 #[derive(Debug, Clone)]

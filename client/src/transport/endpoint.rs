@@ -17,6 +17,7 @@ use super::handshake::{AcceptSide, ConnectSide, Expect};
 use super::identity::{Identity, Principal};
 use super::stateless_reset::reset_earlier_connections;
 use super::tls::{Alpn, SERVER_NAME, client_config, server_config, setup};
+use super::trust::{ClientExpiries, Trust};
 use crate::lock::lock;
 
 /// One UDP socket with TLS on it. Dropping it closes all of its connections.
@@ -27,6 +28,7 @@ pub struct Endpoint {
     /// Gets the connections that belong to no other acceptor.
     acceptor: Acceptor,
     acceptors: Arc<Acceptors>,
+    clients: ClientExpiries,
 }
 
 /// The settings for outgoing connections, shared by the sockets of a [`Connector`]. They change
@@ -41,6 +43,7 @@ pub(super) struct ConnectConfig {
     client: quinn::ClientConfig,
     peer: quinn::ClientConfig,
     ours: Option<Principal>,
+    trust: Trust,
     limits: Limits,
 }
 
@@ -97,12 +100,15 @@ impl Endpoint {
         let quinn = socket(settings, server)?;
         let acceptors = Arc::new(Acceptors::default());
         let mut acceptor = Acceptor::closed();
+        let clients = ClientExpiries::default();
         let EndpointConfig { accept, limits, .. } = config;
         if let (Some(accept), Some(ours)) = (accept, outgoing.ours.clone()) {
             acceptor = acceptors.add();
             let accept_side = AcceptSide {
                 client_auth: accept.client_auth,
                 ours,
+                trust: outgoing.trust.clone(),
+                clients: clients.clone(),
                 limits,
             };
             tokio::spawn(accept_all(
@@ -117,10 +123,12 @@ impl Endpoint {
             outgoing: Arc::new(std::sync::Mutex::new(outgoing)),
             acceptor,
             acceptors,
+            clients,
         })
     }
 
-    /// Uses renewed certificates and authorities for new connections. The existing ones go on.
+    /// Uses renewed certificates and authorities for new connections. An open connection is
+    /// closed if these authorities do not accept the certificate of its peer.
     ///
     /// # Errors
     /// If they are unusable, or name another identity. The earlier ones stay in use then.
@@ -135,8 +143,15 @@ impl Endpoint {
             let server = accepting(accept, identity, config)?;
             self.quinn.set_server_config(Some(server));
         }
-        *outgoing = renewed;
+        let trust = outgoing.trust.clone();
+        trust.replace(config.roots.clone());
+        *outgoing = ConnectConfig { trust, ..renewed };
         Ok(())
+    }
+
+    /// Returns when the certificates expire of the clients that are connected to this endpoint.
+    pub fn client_expiries(&self) -> ClientExpiries {
+        self.clients.clone()
     }
 
     /// Opens a socket on a free port that only connects.
@@ -149,6 +164,7 @@ impl Endpoint {
             outgoing,
             acceptor: Acceptor::closed(),
             acceptors: Arc::default(),
+            clients: ClientExpiries::default(),
         })
     }
 
@@ -173,6 +189,7 @@ impl Endpoint {
             client,
             peer,
             ours,
+            trust,
             limits,
         } = lock(&self.outgoing).clone();
         let config = match alpn {
@@ -194,6 +211,7 @@ impl Endpoint {
             alpn,
             expect,
             ours,
+            trust,
             limits,
         };
         let after = limits.connect_timeout;
@@ -255,6 +273,7 @@ impl ConnectConfig {
             client: connecting(Alpn::Client)?,
             peer: connecting(Alpn::Peer)?,
             ours: identity.map(|identity| identity.principal().clone()),
+            trust: Trust::new(config.roots.clone()),
             limits: config.limits,
         })
     }

@@ -224,6 +224,7 @@ impl TransportError {
             Self::CertificateRequired => CloseCode::CERTIFICATE_REQUIRED,
             Self::NotANode { .. } => CloseCode::NOT_A_NODE,
             Self::Unidentified { .. } => CloseCode::UNIDENTIFIED,
+            Self::CertificateRefused { .. } => CloseCode::UNTRUSTED,
             Self::FrameTooLarge { .. } => CloseCode::FRAME_TOO_LARGE,
             Self::BadFrame { .. } => CloseCode::BAD_FRAME,
             Self::Overloaded { .. } => CloseCode::OVERLOADED,
@@ -254,6 +255,8 @@ impl CloseCode {
     pub const TOO_SLOW: Self = Self(0x15);
     /// A limit of the closing side is reached.
     pub const OVERLOADED: Self = Self(0x16);
+    /// The certificate has expired, or its authority is no longer trusted.
+    pub const UNTRUSTED: Self = Self(0x17);
     /// The bytes on a stream are not frames, or the frame is not allowed there.
     pub const BAD_FRAME: Self = Self(0x20);
     /// A frame exceeds the closing side's limit.

@@ -18,6 +18,7 @@
 //! afterwards. A refusal is then an error of connecting, not of the first call.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use quinn::{ConnectionError, TransportErrorCode, VarInt};
 use rustls_pki_types::CertificateDer;
@@ -25,10 +26,12 @@ use rustls_pki_types::CertificateDer;
 use super::config::{ClientAuth, Limits};
 use super::connection::Connection;
 use super::error::{CloseCode, TransportError, printable};
+use super::expiry::Chain;
 use super::frames::{Lane, PREAMBLE};
 use super::identity::Principal;
 use super::link::{Link, Stream, Streams};
-use super::tls::Alpn;
+use super::tls::{Alpn, Usage};
+use super::trust::{ClientExpiries, Trust, TrustedPeer};
 use ring::{ClusterId, NodeId};
 
 /// The node that must answer.
@@ -47,6 +50,7 @@ pub(super) struct ConnectSide {
     pub(super) alpn: Alpn,
     pub(super) expect: Option<Expect>,
     pub(super) ours: Option<Principal>,
+    pub(super) trust: Trust,
     pub(super) limits: Limits,
 }
 
@@ -55,6 +59,8 @@ pub(super) struct ConnectSide {
 pub(super) struct AcceptSide {
     pub(super) client_auth: ClientAuth,
     pub(super) ours: Principal,
+    pub(super) trust: Trust,
+    pub(super) clients: ClientExpiries,
     pub(super) limits: Limits,
 }
 
@@ -68,9 +74,14 @@ impl ConnectSide {
             .await
             .map_err(|error| self.refusal(error, None))?;
         let peer = close_if_refused(&quinn, self.check_peer(&quinn))?;
+        let trusted = self
+            .trust
+            .admit(chain(&quinn, &peer, Usage::Accepting), None);
+        let trusted = close_if_refused(&quinn, trusted)?;
         match exchange_streams(&quinn).await {
             Ok(streams) => {
                 let (link, requests) = Link::start(quinn, streams, self.limits);
+                tokio::spawn(trusted.keep_verifying(Arc::clone(&link)));
                 Ok(Connection::new(link, requests, self.alpn, Some(peer)))
             }
             Err(error) => match quinn.close_reason() {
@@ -204,12 +215,28 @@ impl AcceptSide {
             .await
             .map_err(handshake_error)?;
         let (alpn, peer) = close_if_refused(&quinn, self.check_peer(&quinn))?;
+        let trusted = peer.as_ref().map(|peer| self.admit(&quinn, alpn, peer));
+        let trusted = close_if_refused(&quinn, trusted.transpose())?;
         let streams = match (exchange_streams(&quinn).await, quinn.close_reason()) {
             (Err(_stream_error), Some(reason)) => return Err(handshake_error(reason)),
             (streams, _) => close_if_refused(&quinn, streams)?,
         };
         let (link, requests) = Link::start(quinn, streams, self.limits);
+        if let Some(trusted) = trusted {
+            tokio::spawn(trusted.keep_verifying(Arc::clone(&link)));
+        }
         Ok(Connection::new(link, requests, alpn, peer))
+    }
+
+    fn admit(
+        &self,
+        quinn: &quinn::Connection,
+        alpn: Alpn,
+        peer: &Principal,
+    ) -> Result<TrustedPeer, TransportError> {
+        let listed = (alpn == Alpn::Client).then(|| self.clients.clone());
+        self.trust
+            .admit(chain(quinn, peer, Usage::Connecting), listed)
     }
 
     fn check_peer(
@@ -324,10 +351,8 @@ fn agreed_alpn(quinn: &quinn::Connection) -> Result<Alpn, TransportError> {
 
 /// Returns the identity in the peer's certificate, or `None` if it showed no certificate.
 fn principal(quinn: &quinn::Connection) -> Result<Option<Principal>, TransportError> {
-    let chain = quinn
-        .peer_identity()
-        .and_then(|identity| identity.downcast::<Vec<CertificateDer<'static>>>().ok());
-    let Some(own) = chain.as_ref().and_then(|chain| chain.first()) else {
+    let certificates = certificates(quinn);
+    let Some(own) = certificates.first() else {
         return Ok(None);
     };
     Principal::from_certificate(own)
@@ -335,6 +360,21 @@ fn principal(quinn: &quinn::Connection) -> Result<Option<Principal>, TransportEr
         .map_err(|error| TransportError::Unidentified {
             reason: error.to_string(),
         })
+}
+
+fn chain(quinn: &quinn::Connection, peer: &Principal, usage: Usage) -> Chain {
+    Chain {
+        certificates: certificates(quinn),
+        holder: peer.role.clone(),
+        usage,
+    }
+}
+
+/// Returns the certificates that the peer has shown.
+fn certificates(quinn: &quinn::Connection) -> Vec<CertificateDer<'static>> {
+    let shown = quinn.peer_identity();
+    let shown = shown.and_then(|identity| identity.downcast().ok());
+    shown.map(|certificates| *certificates).unwrap_or_default()
 }
 
 /// Codes from this one on are TLS alerts (RFC 9001, section 4.8).

@@ -15,22 +15,23 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
-use std::sync::Arc;
 use std::time::Duration;
 
-use rustls::RootCertStore;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use thiserror::Error;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::FromDer;
 
+use super::expiry::{Chain, Expiry};
 use super::pem::Pem;
-use super::tls::check_node;
+use super::roots::TrustRoots;
+use super::tls::{Usage, check_node};
 use crate::clock;
 use ring::{ClusterId, NodeId};
 
 /// A certificate chain with its private key, which proves an identity to others.
+#[derive(PartialEq, Eq)]
 pub struct Identity {
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
@@ -87,7 +88,8 @@ impl Identity {
         &self.principal
     }
 
-    /// When the certificate ends, as the time since the Unix epoch.
+    /// When the first certificate of the chain expires, as the time since the Unix epoch. See
+    /// [`Identity::expiries`] for the others.
     pub fn valid_until(&self) -> Duration {
         let own = self.chain.first().map(|own| X509Certificate::from_der(own));
         let end = own
@@ -95,6 +97,17 @@ impl Identity {
             .map(|(_, own)| own.validity().not_after);
         let seconds = end.map_or(0, |end| end.timestamp());
         Duration::from_secs(u64::try_from(seconds).unwrap_or(0))
+    }
+
+    /// Returns when the certificates expire that this identity depends on, the earliest first: its
+    /// own, an intermediate that expires before it, and the authority among `roots`.
+    pub fn expiries(&self, roots: &TrustRoots) -> Vec<Expiry> {
+        let chain = Chain {
+            certificates: self.chain(),
+            holder: self.principal.role.clone(),
+            usage: Usage::Connecting,
+        };
+        chain.expiries(roots, clock::wall())
     }
 
     pub(super) fn chain(&self) -> Vec<CertificateDer<'static>> {
@@ -125,52 +138,6 @@ impl fmt::Debug for Identity {
     }
 }
 
-/// The authorities whose signatures are trusted.
-#[derive(Debug, Clone)]
-pub struct TrustRoots {
-    roots: Arc<RootCertStore>,
-}
-
-impl TrustRoots {
-    /// Reads one or more authorities' certificates from PEM text.
-    ///
-    /// # Errors
-    /// If the text is not PEM, contains no certificate, or one that cannot be an authority.
-    pub fn from_pem(certificates: &[u8]) -> Result<Self, IdentityError> {
-        Self::read(&Pem::Text(certificates.to_vec()))
-    }
-
-    /// Reads one or more authorities' certificates from a PEM file.
-    ///
-    /// # Errors
-    /// If the file cannot be read, and as for [`TrustRoots::from_pem`].
-    pub fn from_file(certificates: &Path) -> Result<Self, IdentityError> {
-        Self::read(&Pem::File(certificates.to_owned()))
-    }
-
-    /// Reads one or more authorities' certificates.
-    ///
-    /// # Errors
-    /// As for [`TrustRoots::from_file`].
-    pub fn read(certificates: &Pem) -> Result<Self, IdentityError> {
-        let mut roots = RootCertStore::empty();
-        for certificate in certificates.certificates()? {
-            roots.add(certificate).map_err(|error| {
-                certificates.in_file(IdentityError::BadCertificate {
-                    reason: error.to_string(),
-                })
-            })?;
-        }
-        Ok(Self {
-            roots: Arc::new(roots),
-        })
-    }
-
-    pub(super) fn store(&self) -> Arc<RootCertStore> {
-        Arc::clone(&self.roots)
-    }
-}
-
 /// An identity in a cluster, proven by a certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Principal {
@@ -181,7 +148,7 @@ pub struct Principal {
 }
 
 /// The role of a [`Principal`] in its cluster.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
     /// A node. Only nodes may use the peer protocol, and only nodes may serve.
     Node(NodeId),

@@ -127,11 +127,16 @@ impl Link {
 
     /// Closes the connection because of an error of the peer, unless it is already closed.
     pub(super) fn close_because(&self, error: TransportError, code: CloseCode) {
+        let reason = error.to_string();
+        self.close_with(error, code, &reason);
+    }
+
+    /// The same with a `reason` for the peer and the log that differs from the error.
+    pub(super) fn close_with(&self, error: TransportError, code: CloseCode, reason: &str) {
         if self.quinn.close_reason().is_none() {
-            let reason = error.to_string();
             tracing::info!(peer = %self.quinn.remote_address(), reason, "closing a connection");
             self.close_error.get_or_init(|| error);
-            self.close(code, &reason);
+            self.close(code, reason);
         }
     }
 

@@ -27,7 +27,8 @@
 //! | `pending_calls`, `serving_limit` | calls without a reply, requests without an answer |
 //! | `endpoint`, `connector`, `resolver` | the socket, connecting by name, name resolution |
 //! | `acceptor` | the accepted connections, divided among runtimes |
-//! | `handshake`, `tls`, `identity`, `pem` | who may connect, and certificates |
+//! | `handshake`, `tls`, `identity`, `roots`, `pem` | who may connect, and certificates |
+//! | `trust`, `expiry` | who may stay connected, and for how long |
 //! | `stateless_reset` | how peers notice a restart |
 //! | `config`, `error` | limits and errors |
 //! | `congestion` | how many bytes may be on their way |
@@ -39,6 +40,7 @@ mod connection;
 mod connector;
 mod endpoint;
 mod error;
+mod expiry;
 mod frame_reader;
 mod frames;
 mod handshake;
@@ -47,11 +49,13 @@ mod link;
 mod pem;
 mod pending_calls;
 mod resolver;
+mod roots;
 mod send_queue;
 mod serve;
 mod serving_limit;
 mod stateless_reset;
 mod tls;
+mod trust;
 
 pub use acceptor::Acceptor;
 pub use config::{AcceptConfig, ClientAuth, EndpointConfig, Limits};
@@ -59,8 +63,11 @@ pub use connection::{CallId, Connection, ConnectionStats};
 pub use connector::{ConnectError, Connector};
 pub use endpoint::Endpoint;
 pub use error::{CloseCode, TransportError};
+pub use expiry::{ChainPart, Expiry};
 pub use handshake::Expect;
-pub use identity::{Identity, IdentityError, Principal, Role, TrustRoots};
+pub use identity::{Identity, IdentityError, Principal, Role};
 pub use pem::Pem;
+pub use roots::TrustRoots;
 pub use serve::{Incoming, ReplyTo};
 pub use tls::{Alpn, SERVER_NAME};
+pub use trust::ClientExpiries;

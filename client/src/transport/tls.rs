@@ -5,6 +5,7 @@
 //! Session tickets are disabled, so both sides prove their certificates for every connection.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use rustls::client::danger::ServerCertVerifier;
@@ -14,11 +15,11 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::sign::CertifiedKey;
 use rustls::{CertificateError, InconsistentKeys};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
-use x509_parser::certificate::Validity;
-use x509_parser::time::ASN1Time;
 
 use super::error::TransportError;
-use super::identity::{Identity, IdentityError, TrustRoots};
+use super::expiry::date;
+use super::identity::{Identity, IdentityError};
+use super::roots::TrustRoots;
 
 /// The DNS name in the certificate of every node.
 pub const SERVER_NAME: &str = "node.starling";
@@ -46,6 +47,13 @@ impl Alpn {
             .into_iter()
             .find(|alpn| alpn.name().as_bytes() == name)
     }
+}
+
+/// What the holder of a certificate does in a connection.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Usage {
+    Accepting,
+    Connecting,
 }
 
 /// Returns the TLS settings for accepting connections of both protocols. A certificate is verified
@@ -110,44 +118,66 @@ pub(super) fn check_node(
         Ok(()) | Err(rustls::Error::InconsistentKeys(InconsistentKeys::Unknown)) => {}
         Err(error) => return Err(bad_key(error)),
     }
-    let Some((own, others)) = certified.cert.split_first() else {
-        return Err(IdentityError::NoCertificate);
+    verify(&certified.cert, Usage::Accepting, roots, now)
+        .and_then(|()| verify(&certified.cert, Usage::Connecting, roots, now))
+        .map_err(|reason| IdentityError::BadCertificate { reason })
+}
+
+/// Verifies a chain as a handshake does. The error is a reason for people.
+pub(super) fn verify(
+    chain: &[CertificateDer<'_>],
+    usage: Usage,
+    roots: &TrustRoots,
+    now: UnixTime,
+) -> Result<(), String> {
+    let (own, others) = chain.split_first().ok_or("there is no certificate")?;
+    let verified = match usage {
+        Usage::Accepting => {
+            let name = ServerName::try_from(SERVER_NAME).map_err(|error| error.to_string())?;
+            let verifier = WebPkiServerVerifier::builder_with_provider(roots.store(), provider());
+            let verifier = verifier.build().map_err(|error| error.to_string())?;
+            let verified = verifier.verify_server_cert(own, others, &name, &[], now);
+            verified.map(drop)
+        }
+        Usage::Connecting => {
+            let verifier = WebPkiClientVerifier::builder_with_provider(roots.store(), provider());
+            let verifier = verifier.build().map_err(|error| error.to_string())?;
+            verifier.verify_client_cert(own, others, now).map(drop)
+        }
     };
-    let bad = |error: &dyn std::fmt::Display| IdentityError::BadCertificate {
-        reason: error.to_string(),
-    };
-    let name = ServerName::try_from(SERVER_NAME).map_err(|error| bad(&error))?;
-    let servers = WebPkiServerVerifier::builder_with_provider(roots.store(), provider()).build();
-    let servers = servers.map_err(|error| bad(&error))?;
-    let clients = WebPkiClientVerifier::builder_with_provider(roots.store(), provider()).build();
-    let clients = clients.map_err(|error| bad(&error))?;
-    servers
-        .verify_server_cert(own, others, &name, &[], now)
-        .and_then(|_| clients.verify_client_cert(own, others, now).map(drop))
-        .map_err(|error| bad(&reason_to_refuse(&error, own)))
+    verified.map_err(|error| reason_to_refuse(&error, own))
 }
 
 /// Explains why a certificate is not valid, for the person who has to replace it.
 fn reason_to_refuse(error: &rustls::Error, own: &CertificateDer<'_>) -> String {
-    let valid = |which: fn(&Validity) -> ASN1Time| {
-        x509_parser::parse_x509_certificate(own).map_or_else(
-            |error| error.to_string(),
-            |(_, own)| which(own.validity()).to_string(),
-        )
+    // The error has the date, and does not tell which certificate of the chain it belongs to.
+    let which_and_when = |limit: &UnixTime| {
+        let is_own = x509_parser::parse_x509_certificate(own).is_ok_and(|(_, own)| {
+            let limits = [own.validity().not_before, own.validity().not_after];
+            let limits = limits.map(|own| u64::try_from(own.timestamp()).ok());
+            limits.contains(&Some(limit.as_secs()))
+        });
+        let which = if is_own {
+            "it"
+        } else {
+            "an intermediate certificate in its chain"
+        };
+        (which, date(Duration::from_secs(limit.as_secs())))
     };
     match error {
-        rustls::Error::InvalidCertificate(
-            CertificateError::Expired | CertificateError::ExpiredContext { .. },
-        ) => format!(
-            "it was valid until {}",
-            valid(|validity| validity.not_after)
-        ),
-        rustls::Error::InvalidCertificate(
-            CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. },
-        ) => format!(
-            "it is not valid before {}: is this machine's clock right?",
-            valid(|validity| validity.not_before)
-        ),
+        rustls::Error::InvalidCertificate(CertificateError::ExpiredContext {
+            not_after, ..
+        }) => {
+            let (which, when) = which_and_when(not_after);
+            format!("{which} was valid until {when}")
+        }
+        rustls::Error::InvalidCertificate(CertificateError::NotValidYetContext {
+            not_before,
+            ..
+        }) => {
+            let (which, when) = which_and_when(not_before);
+            format!("{which} is not valid before {when}: is this machine's clock right?")
+        }
         rustls::Error::InvalidCertificate(
             CertificateError::UnknownIssuer | CertificateError::BadSignature,
         ) => "no authority that this node trusts has signed it".to_owned(),

@@ -11,3 +11,4 @@ mod long_links;
 mod lost_peers;
 mod names;
 mod support;
+mod trust;
