@@ -58,6 +58,16 @@ pub enum AuthorityError {
         /// The error, which contains the path.
         reason: String,
     },
+    /// Renewing the certificate would replace more than a certificate of a node or client.
+    #[error("{path} {reason}; nothing was changed: {next}")]
+    NotRenewable {
+        /// The file.
+        path: PathBuf,
+        /// What it contains.
+        reason: &'static str,
+        /// What to do instead.
+        next: &'static str,
+    },
     /// The file exists already.
     #[error(
         "{path} already exists, and was not changed: choose another directory or name, or remove \

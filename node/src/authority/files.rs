@@ -122,8 +122,9 @@ impl Authority {
         let files = CertificateFiles::of_authority(directory);
         let old = directory.join(OLD_CA_KEY);
         refuse_existing(&old)?;
-        // At no time is the directory without a key.
-        fs::copy(&files.private_key, &old).map_err(unwritable)?;
+        // The copy is on the disk before the key is replaced, so a power failure loses no key.
+        let key = fs::read(&files.private_key).map_err(unwritable)?;
+        replace_file(&old, &key, FileAccess::Owner).map_err(unwritable)?;
         files.replace(renewed.certificate(), &renewed.private_key())?;
         Ok(files)
     }
@@ -132,7 +133,8 @@ impl Authority {
     /// is no `NAME.key`, it creates a new key.
     ///
     /// # Errors
-    /// If a file cannot be read or written, or the certificate is of another cluster.
+    /// If a file cannot be read or written, the certificate is of another cluster, or its file
+    /// holds something that would be lost.
     pub fn renew_certificate(
         &self,
         directory: &Path,
@@ -140,6 +142,7 @@ impl Authority {
         validity: Validity,
     ) -> Result<(Issued, CertificateFiles), AuthorityError> {
         let files = CertificateFiles::named(directory, name);
+        self.refuse_lossy_renewal(&files.certificate)?;
         let earlier = Pem::File(files.certificate.clone()).certificates()?;
         let earlier = earlier.first().ok_or(IdentityError::NoCertificate)?;
         let Principal { cluster, role } = Principal::from_certificate(earlier)?;
@@ -159,6 +162,26 @@ impl Authority {
         let issued = self.issue(role, &new_key()?, validity)?;
         files.replace(&issued.certificate, &issued.private_key)?;
         Ok((issued, files))
+    }
+
+    /// Refuses to replace a file that holds the authority's certificate or a key.
+    fn refuse_lossy_renewal(&self, path: &Path) -> Result<(), AuthorityError> {
+        let file = Pem::File(path.to_owned());
+        let refuse = |reason, next| {
+            let path = path.to_owned();
+            Err(AuthorityError::NotRenewable { path, reason, next })
+        };
+        let authorities = Pem::Text(self.certificate().into()).certificates()?;
+        let found = file.certificates()?;
+        if found.first().is_some_and(|own| authorities.contains(own)) {
+            let next = "`starling cert ca --renew` replaces the authority";
+            return refuse("is the certificate of the authority", next);
+        }
+        if file.text()?.contains("PRIVATE KEY-----") {
+            let next = "move the key to a file of the same name that ends in .key";
+            return refuse("also contains a private key, which would be lost", next);
+        }
+        Ok(())
     }
 }
 

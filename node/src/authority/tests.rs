@@ -106,6 +106,23 @@ fn a_renewed_certificate_keeps_the_identity_and_the_key() {
 }
 
 #[test]
+fn a_renewal_replaces_neither_the_authority_nor_a_key() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (path, authority) = (directory.path(), authority());
+    authority.save(path).expect("written");
+    let shop = authority.issue_client("shop", validity());
+    let shop = shop.expect("a certificate");
+    std::fs::write(path.join("shop.pem"), shop.certificate + &shop.private_key).expect("written");
+    for name in ["ca", "shop"] {
+        let read = || std::fs::read(path.join(format!("{name}.pem"))).expect("a file");
+        let before = read();
+        let renewed = authority.renew_certificate(path, name, validity());
+        let is_refused = matches!(renewed, Err(AuthorityError::NotRenewable { .. }));
+        assert!(is_refused && read() == before, "{name}: {renewed:?}");
+    }
+}
+
+#[test]
 fn a_renewed_authority_is_trusted_together_with_the_old_one() {
     let directory = tempfile::tempdir().expect("a directory");
     let old = authority();

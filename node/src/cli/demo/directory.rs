@@ -70,6 +70,7 @@ impl DemoDirectory {
     /// Returns the nodes of an earlier demo, or prepares `count` new ones.
     pub(super) fn nodes(&self, count: usize) -> anyhow::Result<Vec<PreparedNode>> {
         self.check_free_space()?;
+        self.refuse_foreign_files()?;
         if self.is_new {
             self.prepare(count)
         } else {
@@ -212,6 +213,26 @@ impl DemoDirectory {
         })
     }
 
+    /// Fails if the demo would overwrite a file that no demo has written, or run the job on the
+    /// nodes of a real cluster.
+    fn refuse_foreign_files(&self) -> anyhow::Result<()> {
+        let exists = |file: &PathBuf| fs::symlink_metadata(file).is_ok();
+        if exists(&CertificateFiles::named(&self.certs(), CLIENT).certificate) {
+            return Ok(());
+        }
+        let numbers = self.numbers()?.into_iter();
+        let configs = numbers.map(|number| self.config_file(&format!("n{number}")));
+        let mut files = configs.chain(JOB_FILES.map(|name| self.path.join(name)));
+        match files.find(exists) {
+            Some(file) => bail!(
+                "{} was not written by a demo; nothing was changed or started: name another \
+                 directory with --persist",
+                file.display()
+            ),
+            None => Ok(()),
+        }
+    }
+
     /// Fails if the disk is nearly full. Nodes would start on such a disk, and then refuse the
     /// first write.
     fn check_free_space(&self) -> anyhow::Result<()> {
@@ -287,6 +308,8 @@ fn digit(value: u8) -> char {
 }
 
 const CLIENT: &str = "demo";
+/// The files that the job writes.
+const JOB_FILES: [&str; 2] = ["packages.jsonl", "words.txt"];
 const DAYS: u32 = 90;
 
 #[cfg(feature = "rocksdb")]
@@ -320,6 +343,18 @@ mod tests {
         assert_eq!(same.len(), 2);
         for (old, new) in nodes.iter().zip(&same) {
             assert_eq!((old.node, &old.config), (new.node, &new.config));
+        }
+    }
+
+    #[test]
+    fn a_directory_with_files_that_the_demo_would_use_is_refused() {
+        for name in ["words.txt", "packages.jsonl", "n1.toml"] {
+            let directory = tempfile::tempdir().unwrap();
+            std::fs::write(directory.path().join(name), "mine").unwrap();
+            let demo = DemoDirectory::open(Some(directory.path().to_owned())).unwrap();
+            let error = demo.nodes(1).unwrap_err().to_string();
+            assert!(error.contains("not written by a demo"), "{error}");
+            assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 1);
         }
     }
 
