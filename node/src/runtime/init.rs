@@ -1,4 +1,7 @@
 //! Creates a cluster: sends the plan to its nodes. The nodes that accept it tell the others.
+//!
+//! Every plan has a new secret. A node that accepted one while the cluster exists would form a
+//! second cluster, and take writes that the first one never sees. So all nodes are asked first.
 
 use std::fmt;
 use std::time::Duration;
@@ -10,7 +13,7 @@ use super::node_message::{NodeReply, NodeRequest};
 use super::start_error::StartError;
 use crate::config::Config;
 use crate::protocol::cluster::{
-    ClusterReply, ClusterRequest, ClusterState, InitMember, InitPlan, PlanError,
+    ClusterRefusal, ClusterReply, ClusterRequest, ClusterState, InitMember, InitPlan, PlanError,
 };
 use crate::protocol::messages::codec::MessageError;
 use ring::{ClusterId, NodeId};
@@ -33,6 +36,8 @@ pub enum InitAnswer {
     Begun,
     /// It belongs to the cluster already, and the plan changed nothing.
     Already,
+    /// It belongs to no cluster yet. It got no plan, because other nodes have the cluster already.
+    Skipped,
     /// It could not be reached, and learns the plan from the others.
     Unreachable {
         /// The reason.
@@ -108,14 +113,18 @@ impl fmt::Display for InitAnswer {
         match self {
             Self::Begun => f.write_str("has created the cluster"),
             Self::Already => f.write_str("belongs to the cluster already"),
+            Self::Skipped => f.write_str(
+                "got no plan, because the cluster exists (a member learns it from the others; a \
+                 new node needs `node.seeds` and `starling ring join`)",
+            ),
             Self::Unreachable { reason } => write!(f, "cannot be reached: {reason}"),
             Self::Refused { reason } => write!(f, "refuses: {reason}"),
         }
     }
 }
 
-/// Sends a plan to every node that it names, under the certificate of `config`. Waits a few seconds
-/// for each.
+/// Sends a plan to every node that it names, under the certificate of `config`, unless one of them
+/// belongs to the cluster already. Waits a few seconds for each.
 ///
 /// # Errors
 /// When the certificates or the plan cannot be used, or no node accepts the plan. Then nothing was
@@ -138,18 +147,9 @@ pub async fn send_init(config: &Config, plan: InitPlan) -> Result<InitReport, In
     ClusterState::from_plan(&plan).map_err(InitError::Plan)?;
     let connector = Connector::new(&settings);
     let connector = connector.map_err(|error| InitError::Start(StartError::Transport(error)))?;
-    let (cluster, members) = (plan.cluster, plan.members.clone());
-    let frame = NodeRequest::Cluster(ClusterRequest::Init(plan))
-        .encode()
-        .map_err(InitError::Encoding)?;
-    let mut nodes = Vec::new();
-    for member in &members {
-        let expect = Expect {
-            cluster,
-            node: Some(member.node),
-        };
-        nodes.push((member.node, send(&connector, member, expect, &frame).await));
-    }
+    let cluster = plan.cluster;
+    let nodes = send_to_all(&connector, plan).await;
+    let nodes = nodes.map_err(InitError::Encoding)?;
     let accepted = |(_, answer): &(NodeId, InitAnswer)| {
         matches!(answer, InitAnswer::Begun | InitAnswer::Already)
     };
@@ -160,13 +160,56 @@ pub async fn send_init(config: &Config, plan: InitPlan) -> Result<InitReport, In
     }
 }
 
-async fn send(
+async fn send_to_all(
     connector: &Connector,
+    plan: InitPlan,
+) -> Result<Vec<(NodeId, InitAnswer)>, MessageError> {
+    let encode = |plan| NodeRequest::Cluster(ClusterRequest::Init(plan)).encode();
+    let frame = encode(plan.clone())?;
+    // No node accepts a plan without members, but each tells whether it has a cluster.
+    let question = encode(InitPlan {
+        members: Vec::new(),
+        ..plan
+    })?;
+    let mut asked = Vec::new();
+    for member in &plan.members {
+        let blank = connect_if_blank(connector, plan.cluster, member, &question).await;
+        asked.push((member.node, blank));
+    }
+    let mut answers = asked.iter().map(|(_, blank)| blank);
+    let exists = answers.any(|blank| matches!(blank, Err(InitAnswer::Already)));
+    let mut nodes = Vec::new();
+    for (node, blank) in asked {
+        let answer = match blank {
+            Ok(_) if exists => InitAnswer::Skipped,
+            Ok(connection) => answer(ask(&connection, &frame).await),
+            Err(answer) => answer,
+        };
+        nodes.push((node, answer));
+    }
+    Ok(nodes)
+}
+
+/// Returns a connection to a node that belongs to no cluster yet, or else what it has answered.
+async fn connect_if_blank(
+    connector: &Connector,
+    cluster: ClusterId,
     member: &InitMember,
-    expect: Expect,
-    frame: &Bytes,
-) -> InitAnswer {
-    match call(connector, member, expect, frame).await {
+    question: &Bytes,
+) -> Result<Connection, InitAnswer> {
+    let node = Some(member.node);
+    let expect = Expect { cluster, node };
+    let connecting = connector.connect_any(&member.addresses, Alpn::Peer, Some(expect));
+    let connection = connecting.await;
+    let connection = connection.map_err(|error| answer(Err(error.to_string())))?;
+    match ask(&connection, question).await {
+        Ok(ClusterReply::Refused(ClusterRefusal::NotInPlan { .. })) => Ok(connection),
+        reply => Err(answer(reply)),
+    }
+}
+
+fn answer(reply: Result<ClusterReply, String>) -> InitAnswer {
+    match reply {
         Ok(ClusterReply::Initialised { already: false }) => InitAnswer::Begun,
         Ok(ClusterReply::Initialised { already: true }) => InitAnswer::Already,
         Ok(ClusterReply::Refused(refusal)) => InitAnswer::Refused {
@@ -183,17 +226,6 @@ async fn send(
         },
         Err(reason) => InitAnswer::Unreachable { reason },
     }
-}
-
-async fn call(
-    connector: &Connector,
-    member: &InitMember,
-    expect: Expect,
-    frame: &Bytes,
-) -> Result<ClusterReply, String> {
-    let connecting = connector.connect_any(&member.addresses, Alpn::Peer, Some(expect));
-    let connection = connecting.await.map_err(|error| error.to_string())?;
-    ask(&connection, frame).await
 }
 
 async fn ask(connection: &Connection, frame: &Bytes) -> Result<ClusterReply, String> {

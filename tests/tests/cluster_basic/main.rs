@@ -4,6 +4,7 @@
 
 mod addresses;
 mod certificates;
+mod init;
 mod large_maps;
 mod listing;
 mod many_operations;
