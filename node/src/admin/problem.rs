@@ -12,6 +12,13 @@ pub(crate) enum Problem {
     Stopping,
     /// Another live process has this node's certificate.
     Duplicate,
+    /// A certificate in the node's chain has expired.
+    CertificateExpired {
+        /// Which one, and when.
+        what: String,
+        /// How to replace it.
+        next: &'static str,
+    },
     /// The node belongs to no cluster.
     NoCluster,
     /// The store failed for this reason. Vnodes that could not be recovered are not used.
@@ -37,10 +44,14 @@ pub(crate) enum Problem {
     },
     /// This number of vnodes is damaged and not used.
     Damaged(u64),
-    /// The certificate ends soon.
+    /// The certificate files cannot be loaded, for this reason.
+    RenewalRefused(String),
+    /// A certificate expires soon that the node or one of its clients depends on.
     CertificateEnds {
-        /// In how many days.
-        days: u64,
+        /// Which one, and when.
+        what: String,
+        /// How to replace it.
+        next: &'static str,
     },
 }
 
@@ -55,6 +66,7 @@ impl Problem {
         match self {
             Self::Stopping => "stopping",
             Self::Duplicate => "duplicate",
+            Self::CertificateExpired { .. } => "certificate_expired",
             Self::NoCluster => "no_cluster",
             Self::StoreFailed(_) => "store_failed",
             Self::DiskFull => "disk_full",
@@ -65,7 +77,7 @@ impl Problem {
             Self::NoVnodes => "no_vnodes",
             Self::CatchingUp { .. } => "catching_up",
             Self::Damaged(_) => "damaged",
-            Self::CertificateEnds { .. } => CERTIFICATE_ENDS,
+            Self::RenewalRefused(_) | Self::CertificateEnds { .. } => CERTIFICATE_ENDS,
         }
     }
 
@@ -96,9 +108,12 @@ impl Problem {
                 "{vnodes} of {all} vnodes are catching up with the other owners; they take writes \
                  and do not count for reads yet"
             ),
-            Self::CertificateEnds { days } => format!(
-                "the certificate of this node ends in {days} days; after that, no node and no \
-                 client accepts it"
+            Self::CertificateExpired { what, .. } | Self::CertificateEnds { what, .. } => {
+                what.clone()
+            }
+            Self::RenewalRefused(why) => format!(
+                "the certificate files cannot be used, and the earlier certificates stay in use: \
+                 {why}"
             ),
             Self::Damaged(vnodes) => format!(
                 "{vnodes} vnodes are damaged and not used; they are filled again from the other \
@@ -132,8 +147,9 @@ impl Problem {
             Self::CatchingUp { .. } => {
                 "wait; if the number does not fall, check that it reaches the other owners"
             }
-            Self::CertificateEnds { .. } => {
-                "renew it with `starling cert node NAME --renew`; the node needs no restart"
+            Self::CertificateExpired { next, .. } | Self::CertificateEnds { next, .. } => next,
+            Self::RenewalRefused(_) => {
+                "correct the files before you restart the node; it tries them again every second"
             }
             Self::Damaged(_) => "see its log for what is damaged, and check its disk",
         }
@@ -142,7 +158,8 @@ impl Problem {
     /// Returns whether the node refuses most or all writes because of this problem.
     fn refuses_writes(&self) -> bool {
         match self {
-            Self::StoreFailed(_)
+            Self::CertificateExpired { .. }
+            | Self::StoreFailed(_)
             | Self::DiskFull
             | Self::DiskNearlyFull
             | Self::Guest
@@ -154,6 +171,7 @@ impl Problem {
             | Self::NoCluster
             | Self::CatchingUp { .. }
             | Self::Damaged(_)
+            | Self::RenewalRefused(_)
             | Self::CertificateEnds { .. } => false,
         }
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::bail;
 
+use super::clock;
 use super::exit::UsageError;
 use super::output::{Color, Output};
 use ring::NodeId;
@@ -139,6 +140,12 @@ impl GlobalOptions {
             Some(timeout) => builder.timeout(timeout),
             None => builder,
         };
+        let (expiries, now) = (builder.certificate_expiries(), clock::wall());
+        for expiry in expiries.iter().filter(|expiry| expiry.is_near(now)) {
+            let (what, next) = (expiry.describe(now), expiry.remedy());
+            self.output()
+                .note(format_args!("warning: {what}. Next: {next}"));
+        }
         Ok(builder.connect().await?)
     }
 }

@@ -1,19 +1,21 @@
 //! `starling server`: runs a node until it is told to stop.
 //!
 //! The first SIGTERM or SIGINT shuts the node down in order. The second one ends it at once, which
-//! only makes the next start slower. With `--exit-with-parent`, the node also shuts down when its
-//! standard input is closed; `starling demo` starts its nodes in this way. A service manager such
-//! as systemd is told when the node listens, that it still answers, and when it begins to stop.
+//! only makes the next start slower. SIGHUP reloads the certificates. With `--exit-with-parent`,
+//! the node also shuts down when its standard input is closed; `starling demo` starts its nodes in
+//! this way. A service manager such as systemd is told when the node listens, that it still
+//! answers, and when it begins to stop.
 
 use std::io::Read;
 use std::net::SocketAddr;
-use std::sync::mpsc;
+use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
 use anyhow::Context;
 use clap::Args;
 use sd_notify::NotifyState;
+use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
@@ -35,18 +37,44 @@ pub(crate) struct ServerOptions {
     exit_with_parent: bool,
 }
 
+/// The signals that a node handles.
+struct Signals {
+    terminate: Signal,
+    interrupt: Signal,
+    hangup: Signal,
+    /// Tools that rotate logs send this one and the next.
+    user_1: Signal,
+    user_2: Signal,
+}
+
 /// Runs a node.
 pub(crate) fn run(options: &ServerOptions, output: Output) -> anyhow::Result<Exit> {
     let config = Config::load(&options.file.config)?;
     start_log(&config.log)?;
-    let node = Node::start(config)?;
-    let stopper = node.stopper();
-    let (handlers, handlers_ready) = mpsc::channel();
+    let runtime = Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.context(NO_HANDLERS)?;
+    // A start can take long, and these signals must not end it.
+    let hangup = listen(&runtime, SignalKind::hangup())?;
+    let user_1 = listen(&runtime, SignalKind::user_defined1())?;
+    let user_2 = listen(&runtime, SignalKind::user_defined2())?;
+    let node = Node::start(config.clone())?;
+    let signals = Signals {
+        terminate: listen(&runtime, SignalKind::terminate())?,
+        interrupt: listen(&runtime, SignalKind::interrupt())?,
+        hangup,
+        user_1,
+        user_2,
+    };
+    let (stopper, reloader) = (node.stopper(), node.reloader());
+    let file = options.file.config.clone();
+    let reload = move || {
+        tracing::info!("SIGHUP: reloading the certificates");
+        reloader();
+        warn_of_changes(&file, &config);
+    };
     thread::Builder::new()
         .name("signals".to_owned())
-        .spawn(move || stop_at_signals(&stopper, handlers))?;
-    // Nothing is sent. The sender is dropped when the handlers are installed, or cannot be.
-    handlers_ready.recv().ok();
+        .spawn(move || runtime.block_on(signals.handle(&stopper, reload)))?;
     let listening = format!(
         "node {} listens on {} (QUIC) and {} (HTTP)",
         node.node_id(),
@@ -93,7 +121,9 @@ fn start_log(section: &LogSection) -> anyhow::Result<()> {
         .context("the variable STARLING_LOG is not a log filter; nothing was started")?;
     let log = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_writer(std::io::stderr);
+        .with_writer(std::io::stderr)
+        // Otherwise a failed write is reported on stderr, which panics once the terminal is gone.
+        .log_internal_errors(false);
     let started = match section.format {
         LogFormat::Text => log.with_ansi(false).try_init(),
         LogFormat::Json => log.json().try_init(),
@@ -101,23 +131,44 @@ fn start_log(section: &LogSection) -> anyhow::Result<()> {
     started.map_err(|error| anyhow::anyhow!("the log cannot be started: {error}"))
 }
 
-/// Shuts the node down at the first signal, and ends the process at the second. If the handlers
-/// cannot be installed, the node runs on, and a signal ends it at once.
-fn stop_at_signals(stopper: &Stopper, handlers: mpsc::Sender<()>) {
-    let watched = super::block_on(async {
-        let mut terminate = signal(SignalKind::terminate())?;
-        let mut interrupt = signal(SignalKind::interrupt())?;
-        drop(handlers);
-        next_of(&mut terminate, &mut interrupt).await;
+impl Signals {
+    /// Shuts the node down at the first request to stop, and ends the process at the second.
+    async fn handle(mut self, stopper: &Stopper, reload: impl Fn()) {
+        self.wait_for_stop(&reload).await;
         tracing::info!("shutting down; a second signal ends the node at once");
         stop(stopper);
-        next_of(&mut terminate, &mut interrupt).await;
-        Ok::<(), std::io::Error>(())
-    });
-    match watched {
-        Ok(Ok(())) => std::process::exit(1),
-        Ok(Err(error)) => tracing::warn!(%error, "{NO_HANDLERS}"),
-        Err(error) => tracing::warn!(%error, "{NO_HANDLERS}"),
+        self.wait_for_stop(&reload).await;
+        std::process::exit(1);
+    }
+
+    async fn wait_for_stop(&mut self, reload: &impl Fn()) {
+        loop {
+            tokio::select! {
+                _ = self.terminate.recv() => return,
+                _ = self.interrupt.recv() => return,
+                _ = self.hangup.recv() => reload(),
+                _ = self.user_1.recv() => tracing::info!("SIGUSR1 is ignored"),
+                _ = self.user_2.recv() => tracing::info!("SIGUSR2 is ignored"),
+            }
+        }
+    }
+}
+
+/// Installs the handler of a signal. From now on none is missed.
+fn listen(runtime: &Runtime, kind: SignalKind) -> anyhow::Result<Signal> {
+    let _entered = runtime.enter();
+    signal(kind).context(NO_HANDLERS)
+}
+
+/// Warns an operator who has edited the configuration that a reload does not apply it.
+fn warn_of_changes(file: &Path, running: &Config) {
+    match Config::load(file) {
+        Ok(config) if config == *running => {}
+        Ok(_) => tracing::warn!("the configuration has changed; restart the node to apply it"),
+        Err(error) => tracing::warn!(
+            %error,
+            "the node keeps its configuration; correct the file before the next start"
+        ),
     }
 }
 
@@ -148,13 +199,6 @@ fn feed_watchdog(http: SocketAddr, timeout: Duration) {
     }
 }
 
-async fn next_of(one: &mut Signal, other: &mut Signal) {
-    tokio::select! {
-        _ = one.recv() => {}
-        _ = other.recv() => {}
-    }
-}
-
 /// Blocks until standard input is closed.
 pub(crate) fn wait_until_stdin_closes() {
     let mut buffer = [0; 256];
@@ -163,4 +207,4 @@ pub(crate) fn wait_until_stdin_closes() {
     while input.read(&mut buffer).is_ok_and(|length| length > 0) {}
 }
 
-const NO_HANDLERS: &str = "signals cannot be handled: one of them will end the node at once";
+const NO_HANDLERS: &str = "signal handlers cannot be installed, so the node does not run";

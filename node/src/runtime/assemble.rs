@@ -5,11 +5,11 @@ use std::iter;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinHandle;
 
 use super::accept::{Closing, accept_all};
-use super::certificates;
+use super::certificates::CertificateWatch;
 use super::clock::Clock;
 use super::cluster_file;
 use super::committers::Outlets;
@@ -49,6 +49,8 @@ pub(super) struct Started {
     pub(super) quic: SocketAddr,
     pub(super) http: SocketAddr,
     pub(super) inbox: mpsc::UnboundedSender<Event>,
+    /// Makes the node read its certificates at once.
+    pub(super) reload: Arc<Notify>,
 }
 
 /// Opens the ports, assembles the node, and starts to accept connections.
@@ -70,31 +72,29 @@ pub(super) async fn assemble(opened: Opened) -> Result<(Assembled, Started), Sta
         gossip,
         closed,
     };
-    let started = Started { quic, http, inbox };
+    let started = Started {
+        quic,
+        http,
+        inbox,
+        reload: Arc::default(),
+    };
     let settings = opened.endpoint.clone();
     let (event_loop, directory) = build(opened, &started, &connector, metrics, &accepting)?;
     let (health, metrics) = (&event_loop.health, &event_loop.metrics);
-    tokio::spawn(admin::serve(
-        listener,
-        Arc::clone(health),
-        Arc::clone(metrics),
-    ));
-    let Accepting {
-        endpoint,
-        gossip,
-        closed,
-    } = accepting;
-    let acceptor = endpoint.acceptor();
-    tokio::spawn(certificates::watch(
-        endpoint,
+    let serving = admin::serve(listener, Arc::clone(health), Arc::clone(metrics));
+    tokio::spawn(serving);
+    let acceptor = accepting.endpoint.acceptor();
+    let certificates = CertificateWatch {
+        endpoint: Arc::clone(&accepting.endpoint),
         settings,
-        Arc::clone(&event_loop.config),
-        Arc::clone(health),
-        Arc::clone(metrics),
-        event_loop.clock.clone(),
-    ));
+        config: Arc::clone(&event_loop.config),
+        health: Arc::clone(health),
+        metrics: Arc::clone(metrics),
+        clock: event_loop.clock.clone(),
+    };
+    tokio::spawn(certificates.run(Arc::clone(&started.reload)));
     let (metrics, clock) = (Arc::clone(metrics), event_loop.clock.clone());
-    let inbox = started.inbox.clone();
+    let (inbox, Accepting { gossip, closed, .. }) = (started.inbox.clone(), accepting);
     let accepting = accept_all(acceptor, inbox, gossip, metrics, clock, closed);
     let assembled = Assembled {
         connector,

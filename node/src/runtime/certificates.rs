@@ -1,16 +1,22 @@
 //! A node's certificate and key, and the settings of its connections. A running node takes over
 //! renewed files.
+//!
+//! It reads the files again and again, and compares their contents with what it uses. Whether they
+//! load also depends on their permissions and on the time, so an unchanged file proves nothing.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
+
+use tokio::sync::Notify;
 
 use super::clock::Clock;
 use super::start_error::StartError;
-use crate::admin::{Health, Metrics};
+use crate::admin::{CertificateState, Health, Metrics, Problem};
 use crate::config::{self, Config};
 use crate::store::Identity as Owner;
 use starling::transport::{
-    AcceptConfig, ClientAuth, Endpoint, EndpointConfig, Identity, IdentityError, Limits, TrustRoots,
+    AcceptConfig, ClientAuth, Endpoint, EndpointConfig, Expiry, Identity, IdentityError, Limits,
+    TrustRoots,
 };
 
 /// The node that the certificate names, and the settings of its socket.
@@ -66,74 +72,110 @@ impl Certified {
     }
 }
 
-/// Takes over certificates that were renewed, and warns a month before one ends. Ends with the
-/// runtime.
-pub(super) async fn watch(
-    endpoint: Arc<Endpoint>,
-    mut settings: EndpointConfig,
-    config: Arc<Config>,
-    health: Arc<Health>,
-    metrics: Arc<Metrics>,
-    clock: Clock,
-) {
-    let mut known = read_versions(&config).await;
-    let mut reported = None;
-    loop {
-        let end = settings.identity.as_ref().map(Identity::valid_until);
-        let end = end.unwrap_or_default();
-        let seconds = i64::try_from(end.as_secs()).unwrap_or(i64::MAX);
-        metrics.certificate_end.set(seconds);
-        let left = end.saturating_sub(Duration::from_millis(clock.now().wall_ms));
-        let days = left.as_secs() / DAY.as_secs();
-        let days = (days < WARN_BEFORE).then_some(days);
-        health.set_certificate_days(days);
-        if let Some(days) = days.filter(|days| reported != Some(*days)) {
-            tracing::warn!(
-                days,
-                "the certificate of this node ends soon; after that, no node and no client accepts \
-                 it: renew it with `starling cert node NAME --renew`"
-            );
-        }
-        reported = days;
-        tokio::time::sleep(LOOK_EVERY).await;
-        let versions = read_versions(&config).await;
-        if versions == known {
-            continue;
-        }
-        match renew(&endpoint, &config).await {
-            Ok(renewed) => {
-                tracing::info!("new connections use the renewed certificates");
-                settings = renewed;
+/// Takes over renewed certificates, and reports those that expire or cannot be loaded.
+#[derive(Debug)]
+pub(super) struct CertificateWatch {
+    pub(super) endpoint: Arc<Endpoint>,
+    /// What the endpoint uses.
+    pub(super) settings: EndpointConfig,
+    pub(super) config: Arc<Config>,
+    pub(super) health: Arc<Health>,
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) clock: Clock,
+}
+
+impl CertificateWatch {
+    /// Reads the files regularly, and at once when `reload` is notified. Ends with the runtime.
+    pub(super) async fn run(mut self, reload: Arc<Notify>) {
+        let mut state = CertificateState {
+            own: self.expiries(),
+            clients: self.endpoint.client_expiries(),
+            ..CertificateState::default()
+        };
+        let mut reported = Vec::new();
+        loop {
+            state.now = Duration::from_millis(self.clock.now().wall_ms);
+            reported = self.report(&state, &reported);
+            let is_asked = tokio::select! {
+                () = reload.notified() => true,
+                () = tokio::time::sleep(pause(&state)) => false,
+            };
+            let renewed = self.renew().await;
+            match renewed {
+                Ok(true) => {
+                    tracing::info!("the renewed certificates are in use");
+                    state.own = self.expiries();
+                }
+                Ok(false) if is_asked || state.refusal.is_some() => {
+                    tracing::info!("the certificate files equal those in use");
+                }
+                Ok(false) | Err(_) => {}
             }
-            Err(error) => tracing::error!(
-                error,
-                "the changed certificates cannot be used, and the earlier ones stay in use"
-            ),
+            state.refusal = renewed.err();
+            if is_asked {
+                reported.clear();
+            }
         }
-        known = versions;
+    }
+
+    /// Publishes the state, and logs the problems that were not `reported` yet. Returns all.
+    fn report(&self, state: &CertificateState, reported: &[Problem]) -> Vec<Problem> {
+        let first = |expiries: &[Expiry]| {
+            let seconds = expiries.first().map(|expiry| expiry.at.as_secs());
+            let seconds = seconds.and_then(|seconds| i64::try_from(seconds).ok());
+            seconds.unwrap_or(i64::MAX)
+        };
+        self.health.set_certificates(state.clone());
+        self.metrics.certificate_end.set(first(&state.own));
+        let clients = first(&state.clients.earliest(1));
+        self.metrics.client_certificate_end.set(clients);
+        let problems = state.problems();
+        for problem in problems.iter().filter(|new| !reported.contains(new)) {
+            match problem {
+                Problem::CertificateEnds { .. } => tracing::warn!("{problem}"),
+                _ => tracing::error!("{problem}"),
+            }
+        }
+        problems
+    }
+
+    /// Reads the files, and uses them if they have changed. Returns whether they have.
+    async fn renew(&mut self) -> Result<bool, String> {
+        let config = Arc::clone(&self.config);
+        let read = tokio::task::spawn_blocking(move || Certified::read(&config)).await;
+        let read = read.map_err(|error| cause(&error))?;
+        let read = read.map_err(|error| cause(&error))?.endpoint;
+        if read.identity == self.settings.identity && read.roots == self.settings.roots {
+            return Ok(false);
+        }
+        self.endpoint.renew(&read).map_err(|error| cause(&error))?;
+        self.settings = read;
+        Ok(true)
+    }
+
+    fn expiries(&self) -> Vec<Expiry> {
+        let own = self.settings.identity.as_ref();
+        own.map_or_else(Vec::new, |own| own.expiries(&self.settings.roots))
     }
 }
 
-/// Reads the files again, and uses them for new connections.
-async fn renew(endpoint: &Endpoint, config: &Arc<Config>) -> Result<EndpointConfig, String> {
-    let config = Arc::clone(config);
-    let read = tokio::task::spawn_blocking(move || Certified::read(&config)).await;
-    let read = read.map_err(|error| error.to_string())?;
-    let settings = read.map_err(|error| error.to_string())?.endpoint;
-    let renewed = endpoint.renew(&settings);
-    renewed.map_err(|error| error.to_string())?;
-    Ok(settings)
+/// Returns how long to wait before the files are read again.
+fn pause(state: &CertificateState) -> Duration {
+    let is_imminent = |own: &Expiry| own.ends_connections() && own.at <= state.now + LOOK_EVERY;
+    if state.refusal.is_some() || state.own.iter().any(is_imminent) {
+        RETRY_EVERY
+    } else {
+        LOOK_EVERY
+    }
 }
 
-/// Returns when each file was changed, and its length. `None` for one that cannot be read.
-async fn read_versions(config: &Config) -> Vec<Option<(SystemTime, u64)>> {
-    let tls = &config.tls;
-    let mut versions = Vec::new();
-    for file in [&tls.ca, &tls.cert, &tls.key] {
-        let metadata = tokio::fs::metadata(file).await.ok();
-        versions.push(metadata.and_then(|file| Some((file.modified().ok()?, file.len()))));
+/// Returns an error without its advice, which is meant for a node that could not start.
+fn cause(error: &dyn std::error::Error) -> String {
+    let text = error.to_string();
+    match text.split_once("; nothing was started") {
+        Some((cause, _advice)) => cause.to_owned(),
+        None => text,
     }
-    versions
 }
 
 /// Returns the limits of a node's connections.
@@ -145,11 +187,10 @@ pub(super) fn connection_limits() -> Limits {
     }
 }
 
-const DAY: Duration = Duration::from_secs(24 * 3_600);
-/// How many days before its end a certificate is reported.
-const WARN_BEFORE: u64 = 30;
 /// How often to look for renewed files.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
+/// The same while the files cannot be used, or a certificate is about to expire.
+const RETRY_EVERY: Duration = Duration::from_secs(1);
 /// How long it takes to notice that a node has vanished.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 const KEEP_ALIVE: Duration = Duration::from_millis(1500);

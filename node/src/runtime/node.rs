@@ -13,7 +13,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use tokio::runtime::{Builder, Runtime};
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 
 use super::accept::Closing;
 use super::assemble::{Assembled, Started, assemble};
@@ -34,6 +34,7 @@ pub struct Node {
     quic: SocketAddr,
     http: SocketAddr,
     stopper: Stopper,
+    reload: Arc<Notify>,
     thread: Option<JoinHandle<Result<(), StopError>>>,
 }
 
@@ -69,13 +70,19 @@ impl Node {
             .spawn(move || run(opened, &ready))
             .map_err(StartError::system)?;
         match started.recv() {
-            Ok(Ok(Started { quic, http, inbox })) => {
+            Ok(Ok(Started {
+                quic,
+                http,
+                inbox,
+                reload,
+            })) => {
                 let stopper = Stopper { inbox };
                 Ok(Self {
                     id,
                     quic,
                     http,
                     stopper,
+                    reload,
                     thread: Some(thread),
                 })
             }
@@ -112,6 +119,13 @@ impl Node {
     #[must_use]
     pub fn stopper(&self) -> Stopper {
         self.stopper.clone()
+    }
+
+    /// Returns a function that makes this node read its certificates at once, for a signal handler.
+    /// The node logs the result.
+    pub fn reloader(&self) -> impl Fn() + Send + use<> {
+        let reload = Arc::clone(&self.reload);
+        move || reload.notify_one()
     }
 
     /// Stops the node: it is no longer ready, refuses new connections and requests, finishes the

@@ -22,6 +22,7 @@ mod launch;
 mod node;
 mod ports;
 mod replicas;
+mod signal;
 
 use std::fs;
 use std::future::Future;
@@ -39,9 +40,10 @@ pub use command_line::CommandOutput;
 pub use config::{ConfigFile, Engine};
 pub use http::fetch;
 pub use launch::LaunchOptions;
-pub use node::{Node, Signal};
+pub use node::Node;
 pub use ports::Port;
 pub use replicas::{read_local, read_while_catching_up};
+pub use signal::Signal;
 use starling::{Client, ClientBuilder, Profile, Tls};
 
 /// The processes of one cluster. [`Cluster::finish`] ends them and checks their logs for panics. If

@@ -8,7 +8,9 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use anyhow::{Context, bail, ensure};
 
 use super::config::shards_of;
-use super::{Certificates, ConfigFile, Engine, LaunchOptions, Port, fetch, starling, until};
+use super::{
+    Certificates, ConfigFile, Engine, LaunchOptions, Port, Signal, fetch, starling, until,
+};
 use ring::NodeId;
 
 /// A node of a test cluster. Dropping it kills its process.
@@ -22,17 +24,6 @@ pub struct Node {
     /// `None` for the binary that is being tested.
     binary: Option<PathBuf>,
     child: Option<Child>,
-}
-
-/// A signal for the process of a node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Signal {
-    /// `SIGTERM`: shut down cleanly.
-    Terminate,
-    /// `SIGSTOP`: freeze.
-    Stop,
-    /// `SIGCONT`: resume.
-    Continue,
 }
 
 impl Node {
@@ -185,11 +176,7 @@ impl Node {
     /// If no process runs, or the signal cannot be sent.
     pub fn signal(&self, signal: Signal) -> anyhow::Result<()> {
         let child = self.child.as_ref().context("no process is running")?;
-        let name = match signal {
-            Signal::Terminate => "-TERM",
-            Signal::Stop => "-STOP",
-            Signal::Continue => "-CONT",
-        };
+        let name = signal.option();
         let pid = child.id().to_string();
         let status = Command::new("kill").args([name, &pid]).status()?;
         ensure!(status.success(), "kill {name} {pid} failed");

@@ -102,7 +102,7 @@ async fn complete(root: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Starts the command of the unit with the configuration of a test node, and stops it.
+/// Starts the command of the unit with the configuration of a test node, reloads and stops it.
 async fn serve(directory: &Path, root: &Path) -> anyhow::Result<()> {
     let certificates = Certificates::make(directory)?;
     let node = Node::new(directory, "n1", &certificates, Engine::default())?;
@@ -126,11 +126,20 @@ async fn serve(directory: &Path, root: &Path) -> anyhow::Result<()> {
     let mut command = Command::new(&words[0]);
     command.args(&words[1..]).env("NOTIFY_SOCKET", &manager);
     command.env("WATCHDOG_USEC", "1000000").kill_on_drop(true);
-    let mut child = command.stderr(Stdio::null()).spawn()?;
+    let mut child = command.stderr(Stdio::piped()).spawn()?;
+    // The log cannot be written, as after the end of a terminal.
+    drop(child.stderr.take());
 
     wait_for("READY=1", &socket, &mut child).await?;
     wait_for("WATCHDOG=1", &socket, &mut child).await?;
     let pid = child.id().context("the node has exited")?.to_string();
+    let reload = unit
+        .lines()
+        .find_map(|line| line.strip_prefix("ExecReload=-"));
+    let mut shell = Command::new("sh");
+    shell.args(["-c", reload.context("the unit has no ExecReload")?]);
+    run(shell.env("MAINPID", &pid)).await?;
+    run(Command::new("kill").args(["-USR1", &pid])).await?;
     run(Command::new("kill").args(["-TERM", &pid])).await?;
     wait_for("STOPPING=1", &socket, &mut child).await?;
     let status = tokio::time::timeout(PATIENCE, child.wait()).await??;

@@ -64,8 +64,14 @@ fn clients(metrics: &Metrics, registry: &mut Registry) {
         ),
         (
             "certificate_end_seconds",
-            "When the node's certificate ends, as a Unix time. Renew it a month before",
+            "When the node's certificate, an intermediate or its authority expires, whichever is \
+             first, as a Unix time. Renew it a month before",
             &metrics.certificate_end,
+        ),
+        (
+            "client_certificate_end_seconds",
+            "The same for the clients that are connected now. Without any, the largest integer",
+            &metrics.client_certificate_end,
         ),
     ];
     register(registry, gauges);

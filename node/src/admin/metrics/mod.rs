@@ -74,8 +74,10 @@ pub(crate) struct Metrics {
     pub(crate) sent_bytes: Counter,
     /// The connected clients.
     pub(crate) client_connections: Gauge,
-    /// When the node's certificate ends, in seconds since the Unix epoch.
+    /// When the first certificate that the node depends on expires, as a Unix time.
     pub(crate) certificate_end: Gauge,
+    /// The same for the connected clients.
+    pub(crate) client_certificate_end: Gauge,
     /// The peers that this node's calls reach.
     pub(crate) peers_reachable: Gauge,
     /// The frames that could not be decoded.
@@ -150,6 +152,7 @@ impl Metrics {
             sent_bytes: Counter::default(),
             client_connections: Gauge::default(),
             certificate_end: Gauge::default(),
+            client_certificate_end: Gauge::default(),
             peers_reachable: Gauge::default(),
             malformed_frames: Counter::default(),
             expired: Counter::default(),

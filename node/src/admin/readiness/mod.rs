@@ -1,5 +1,7 @@
 //! Whether a node is ready to serve clients, and its problems: what `/readyz` returns.
 
+mod certificates;
+
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,6 +10,7 @@ use crate::admin::problem::Problem;
 use crate::admin::shared_statistics::SharedStatistics;
 use crate::admin::statistics::Statistics;
 use crate::protocol::disk_space::Room;
+pub(crate) use certificates::CertificateState;
 
 /// Whether a node is ready, and its problems.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,8 +57,7 @@ pub(crate) struct Health {
     duplicate: AtomicBool,
     draining: AtomicBool,
     standing: Mutex<Standing>,
-    /// The days until the certificate ends, if it ends soon.
-    certificate_days: Mutex<Option<u64>>,
+    certificates: Mutex<CertificateState>,
 }
 
 impl Health {
@@ -67,7 +69,7 @@ impl Health {
             duplicate: AtomicBool::new(false),
             draining: AtomicBool::new(false),
             standing: Mutex::default(),
-            certificate_days: Mutex::default(),
+            certificates: Mutex::default(),
         }
     }
 
@@ -81,9 +83,9 @@ impl Health {
         *lock(&self.standing) = standing;
     }
 
-    /// Records in how many days the certificate ends, if that is soon.
-    pub(crate) fn set_certificate_days(&self, days: Option<u64>) {
-        *lock(&self.certificate_days) = days;
+    /// Records the state of the certificates.
+    pub(crate) fn set_certificates(&self, state: CertificateState) {
+        *lock(&self.certificates) = state;
     }
 
     /// Records whether another live process uses this node's certificate.
@@ -111,9 +113,7 @@ impl Health {
             standing: *lock(&self.standing),
         };
         let mut readiness = Readiness::of(state, &self.statistics.latest());
-        let days = *lock(&self.certificate_days);
-        let problem = days.map(|days| Problem::CertificateEnds { days });
-        readiness.problems.extend(problem);
+        readiness.add_certificates(&lock(&self.certificates));
         readiness
     }
 }
@@ -159,12 +159,15 @@ impl Readiness {
         let problems: Vec<Problem> = problems.into_iter().flatten().collect();
         let unusable = catching_up.saturating_add(damaged);
         let is_tolerable = |problem: &Problem| match problem {
-            Problem::DiskNearlyFull | Problem::CertificateEnds { .. } => true,
+            Problem::DiskNearlyFull
+            | Problem::RenewalRefused(_)
+            | Problem::CertificateEnds { .. } => true,
             Problem::CatchingUp { .. } | Problem::Damaged(_) => {
                 unusable.saturating_mul(TOLERATED) <= vnodes
             }
             Problem::Stopping
             | Problem::Duplicate
+            | Problem::CertificateExpired { .. }
             | Problem::NoCluster
             | Problem::StoreFailed(_)
             | Problem::DiskFull
@@ -178,6 +181,17 @@ impl Readiness {
             problems,
             vnodes,
             catching_up,
+        }
+    }
+
+    fn add_certificates(&mut self, certificates: &CertificateState) {
+        for problem in certificates.problems() {
+            if let Problem::CertificateExpired { .. } = problem {
+                self.is_ready = false;
+                self.problems.insert(0, problem);
+            } else {
+                self.problems.push(problem);
+            }
         }
     }
 }
