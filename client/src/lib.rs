@@ -140,10 +140,10 @@
 //! | `Overloaded`, own queue full, throttled | next owner, after a pause, free | the same |
 //! | `Unavailable` | next owner, after a pause, free | next owner, after a pause, free |
 //! | `QuorumNotReached` | next owner, after a pause, free | same node, after a pause, free |
-//! | `NotOwner` | refresh the ring, free | refresh the ring, free |
+//! | `NotOwner` | refresh, next owner, free | refresh, next owner, free |
 //! | `UnknownBucket`, but known to the client | refresh, after a pause | refresh, after a pause |
 //! | `NotInitialised`, `ShuttingDown` | next owner, free | next owner, free |
-//! | `DiskFull`, `Storage` | next owner, once | next owner, once |
+//! | `DiskFull`, `Storage` | next owner, three times | next owner, three times |
 //! | `Insufficient` with a time to wait | | same node once more, after a pause |
 //! | `Insufficient` without a time to wait | | no |
 //! | `SessionBehind` | next owner | next owner |

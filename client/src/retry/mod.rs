@@ -250,7 +250,8 @@ impl RetryState {
         }
         let refresh = policy.next == NextStep::RefreshMap;
         let round_is_over = self.asked.len() >= owners && !asks_same;
-        if round_is_over || refresh {
+        // A refreshed map may name the same owners, so those that were not asked still come first.
+        if round_is_over {
             self.asked.clear();
         }
         let pause = if policy.pause

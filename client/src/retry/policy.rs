@@ -57,7 +57,7 @@ pub(crate) enum NextStep {
     SameNode { times: u32 },
     /// To the next owner.
     NextOwner,
-    /// To the first owner in a refreshed map.
+    /// To the next owner in a refreshed map.
     RefreshMap,
 }
 
@@ -112,7 +112,7 @@ pub(crate) fn policy(cause: Cause, access: Access) -> RetryPolicy {
         // Nothing was sent, so the next owner is the first real attempt.
         (Cause::Unreachable, Access::Read | Access::Write) => NEXT_OWNER.free().avoiding(),
         // Only this node's certificate may be wrong, so a few other nodes are asked.
-        (Cause::Denied, Access::Read | Access::Write) => NEXT_OWNER.free().avoiding().twice(),
+        (Cause::Denied, Access::Read | Access::Write) => NEXT_OWNER.free().avoiding().at_most(2),
         // Any owner can answer a read.
         (Cause::ConnectionLost | Cause::NoAnswer, Access::Read) => NEXT_OWNER.avoiding(),
         // The node may have applied the write. If so, it recognises the operation and creates no
@@ -123,7 +123,7 @@ pub(crate) fn policy(cause: Cause, access: Access) -> RetryPolicy {
         // The request will not become smaller.
         (Cause::TooLarge, Access::Read | Access::Write) => STOP,
         // During an upgrade another node may speak this client's version.
-        (Cause::Unreadable, Access::Read | Access::Write) => NEXT_OWNER.once(),
+        (Cause::Unreadable, Access::Read | Access::Write) => NEXT_OWNER.at_most(1),
         (Cause::Failed(kind), access) => policy_of_failure(kind, access),
     }
 }
@@ -157,9 +157,10 @@ fn policy_of_failure(kind: FailureKind, access: Access) -> RetryPolicy {
         (FailureKind::Timeout, Access::Write) => SAME_NODE,
         // A new bucket becomes known to all nodes within seconds.
         (FailureKind::UnknownBucket, Access::Read | Access::Write) => REFRESH_MAP.pausing(),
-        // Another owner may have free disk space, or an intact disk.
+        // Another owner may have free disk space, or an intact disk. A quorum is possible as long
+        // as only a minority of the owners fails.
         (FailureKind::DiskFull | FailureKind::Storage, Access::Read | Access::Write) => {
-            NEXT_OWNER.once().avoiding()
+            NEXT_OWNER.at_most(LARGEST_MINORITY).avoiding()
         }
         // This node is not part of the cluster yet, or is stopping. The others are not affected.
         (FailureKind::NotInitialised | FailureKind::ShuttingDown, Access::Read | Access::Write) => {
@@ -204,12 +205,8 @@ impl RetryPolicy {
         }
     }
 
-    const fn once(self) -> Self {
-        Self { at_most: 1, ..self }
-    }
-
-    const fn twice(self) -> Self {
-        Self { at_most: 2, ..self }
+    const fn at_most(self, at_most: u32) -> Self {
+        Self { at_most, ..self }
     }
 
     const fn avoiding(self) -> Self {
@@ -230,3 +227,5 @@ const REFRESH_MAP: RetryPolicy = RetryPolicy::new(NextStep::RefreshMap).free();
 /// How often a coordinator is asked again whether enough replicas have a write. With the pauses
 /// this takes about half a second.
 const QUORUM_RETRIES: u32 = 5;
+/// The largest minority of a key's owners, of which there are at most seven.
+const LARGEST_MINORITY: u32 = 3;

@@ -11,7 +11,8 @@ use std::collections::BTreeMap;
 
 use crate::wire::{Bucket as BucketProperties, Key, MemberAddress, Topology, WriteRequest};
 use ring::{
-    BucketId, ClusterId, Layout, LayoutId, NodeId, PartitionId, PreferenceList, ReplicaCount, Ring,
+    BucketId, ClusterId, Layout, LayoutId, NodeId, NodeRole, PartitionId, PreferenceList,
+    ReplicaCount, Ring,
 };
 
 pub(crate) use health::NodeHealth;
@@ -69,8 +70,10 @@ impl ClusterMap {
             self.ring.clone()
         };
         let (mut nodes, mut buckets) = (self.nodes.clone(), self.buckets.clone());
+        // A node may not know every member yet, so an owner stays even if `other` lacks it.
+        let roles = ring.layout().roles();
+        nodes.retain(|node, _| roles.role(*node).is_some_and(NodeRole::may_own));
         nodes.extend(other.nodes);
-        nodes.retain(|node, _| ring.layout().roles().role(*node).is_some());
         buckets.extend(other.buckets);
         Self {
             ring,

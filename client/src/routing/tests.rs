@@ -96,6 +96,14 @@ fn the_newer_ring_wins_in_either_order() {
 }
 
 #[test]
+fn a_member_without_a_share_is_known_for_as_long_as_the_nodes_list_it() {
+    let (without, mut with) = (map(&layout(3), &[]), map(&layout(4), &[]));
+    with.ring = without.ring.clone();
+    assert_eq!(without.joined(with.clone()).nodes().count(), 4);
+    assert_eq!(with.joined(without).nodes().count(), 3);
+}
+
+#[test]
 fn a_bucket_is_not_forgotten_when_a_node_does_not_know_it_yet() {
     let layout = layout(3);
     let (knows, does_not) = (map(&layout, &[bucket("b", 3)]), map(&layout, &[]));

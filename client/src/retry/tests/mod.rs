@@ -1,5 +1,6 @@
 //! Tests of the retry policy and of the state machine.
 
+mod owners;
 mod restarts;
 mod times;
 

@@ -1,0 +1,25 @@
+//! Tests that a call reaches an owner that can serve it.
+
+use super::{A, Access, B, C, Cause, Decision, FailureKind, Outcome, TestCall};
+
+#[test]
+fn an_owner_that_denies_owning_the_key_is_not_asked_again_before_the_others() {
+    assert_eq!(asked_after(FailureKind::NotOwner), [A, B, C]);
+}
+
+#[test]
+fn a_write_goes_past_more_than_one_full_disk() {
+    assert_eq!(asked_after(FailureKind::DiskFull), [A, B, C]);
+}
+
+/// Returns the nodes that a write asks if the first two fail in this way.
+fn asked_after(kind: FailureKind) -> Vec<ring::NodeId> {
+    let mut call = TestCall::new(Access::Write);
+    let mut asked = vec![call.choose()];
+    for at in 0..2 {
+        let decision = call.fail(asked[at], Cause::Failed(kind), Outcome::NotApplied);
+        assert!(matches!(decision, Decision::Retry { .. }), "{decision:?}");
+        asked.push(call.choose());
+    }
+    asked
+}
