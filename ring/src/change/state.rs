@@ -166,7 +166,19 @@ impl RingState {
     /// # Errors
     /// As for [`Layout::next`].
     pub fn next_layout(&self, counts: &[ReplicaCount], most: usize) -> Result<Layout, LayoutError> {
-        self.newest().step(&self.roles, counts, most)
+        // An owner of a changing partition has to fill its vnode. One that leaves may be unable to,
+        // for instance because its disk is full, so it must not stay an owner there.
+        let withdrawn = self.withdrawn();
+        let goes_ahead = |n, partition| {
+            let owners = |layout: &Layout| -> BTreeSet<NodeId> {
+                let list = layout.owners(n, partition);
+                list.iter().flat_map(|list| list.iter()).collect()
+            };
+            let newest = owners(self.newest());
+            !newest.is_disjoint(&withdrawn) && self.older.values().any(|old| owners(old) != newest)
+        };
+        self.newest()
+            .step_ahead(&self.roles, counts, most, goes_ahead)
     }
 
     /// Can this layout follow now? All nodes that own something before or after the step must be
@@ -178,15 +190,30 @@ impl RingState {
     }
 
     /// Returns whether a layout is made although others are still live: the newest one gives
-    /// partitions to a node that was removed, or that must not get any.
+    /// partitions to a node that was removed, that must not get any, or that was told to leave
+    /// since.
     pub fn is_urgent(&self) -> bool {
         let (newest, oldest) = (self.newest(), self.oldest());
         let had: BTreeSet<NodeId> = oldest.owning_nodes().collect();
         let may_own = |node| self.roles.role(node).is_some_and(NodeRole::may_own);
-        newest.owning_nodes().any(|node| {
+        let has_unwanted = newest.owning_nodes().any(|node| {
             let is_unwanted = self.roles.is_removed(node) || !had.contains(&node);
             is_unwanted && !may_own(node)
-        })
+        });
+        has_unwanted || !self.withdrawn().is_empty()
+    }
+
+    /// Returns the nodes that were told to leave after the step that is under way was made.
+    fn withdrawn(&self) -> BTreeSet<NodeId> {
+        if self.is_single() {
+            return BTreeSet::new();
+        }
+        let may_own = |roles: &Roles, node| roles.role(node).is_some_and(NodeRole::may_own);
+        let owners = self.newest().owning_nodes();
+        owners
+            .filter(|node| may_own(self.newest().roles(), *node) && !may_own(&self.roles, *node))
+            .filter(|node| !self.roles.is_removed(*node))
+            .collect()
     }
 }
 

@@ -19,6 +19,7 @@ use crate::count::ReplicaCount;
 use crate::id::NodeId;
 use crate::layout::wire::LayoutRecord;
 use crate::layout::{Layout, LayoutContent, LayoutError, MalformedLayout, WIDEST, widest};
+use crate::partition::PartitionId;
 use crate::role::{NodeRole, NodeState, Roles};
 use crate::zone::Zone;
 
@@ -34,6 +35,18 @@ impl Layout {
         counts: &[ReplicaCount],
         most: usize,
     ) -> Result<Self, LayoutError> {
+        self.step_ahead(roles, counts, most, |_, _| false)
+    }
+
+    /// Does the same as [`Layout::step`], but the partitions that `goes_ahead` chooses for an n get
+    /// their final owners at once.
+    pub(crate) fn step_ahead(
+        &self,
+        roles: &Roles,
+        counts: &[ReplicaCount],
+        most: usize,
+        goes_ahead: impl Fn(ReplicaCount, PartitionId) -> bool,
+    ) -> Result<Self, LayoutError> {
         let target = self.next(roles)?;
         let both: BTreeSet<NodeId> = self.owning_nodes().chain(target.owning_nodes()).collect();
         let widest_now = both.len().min(WIDEST);
@@ -44,10 +57,17 @@ impl Layout {
         };
         let narrow = self.tables.len().min(target.tables.len());
         let mut tables = Vec::new();
-        for width in 1..=narrow {
+        for (width, n) in (1..=narrow).zip(ReplicaCount::all()) {
             let wanted = target.owner_lists(width);
             tables.push(if is_used(width) {
-                Mover::new(&target.roles, most).advance(&self.owner_lists(width), &wanted)
+                let mut owners = self.owner_lists(width);
+                let lists = owners.iter_mut().zip(&wanted);
+                for ((owners, wanted), partition) in lists.zip(self.q_bits.partitions()) {
+                    if goes_ahead(n, partition) {
+                        owners.clone_from(wanted);
+                    }
+                }
+                Mover::new(&target.roles, most).advance(&owners, &wanted)
             } else {
                 wanted
             });
