@@ -1,6 +1,6 @@
 //! The nodes that a write can go to, and what decides which of them count.
 
-use crate::protocol::coordinator::{LiveOwners, OperationError, WriteOperation};
+use crate::protocol::coordinator::{LiveOwners, OperationError, Tally, WriteOperation};
 use crate::protocol::vnode::{Action, Sending};
 use crdt::dots::DotSet;
 use ring::NodeId;
@@ -46,16 +46,17 @@ pub(in crate::protocol) fn changes_bounded_counter(operation: &WriteOperation) -
 /// Returns the error if too few owners, or too few owners and stand-ins, can be reached.
 pub(in crate::protocol) fn unavailable(
     operation: &WriteOperation,
-    owners: u8,
+    tally: &Tally,
     stand_ins: usize,
     stands_in: bool,
 ) -> Option<OperationError> {
-    if owners < operation.pw {
+    if tally.is_impossible() {
         return Some(OperationError::Unavailable {
-            reachable: owners,
+            reachable: tally.possible(),
             required: operation.pw,
         });
     }
+    let owners = tally.possible_towards(operation.w);
     let stand_ins = count(stand_ins + usize::from(stands_in));
     let is_enough = owners.saturating_add(stand_ins) >= operation.w;
     (!is_enough).then_some(OperationError::TooFewStandIns {

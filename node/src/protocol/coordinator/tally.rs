@@ -27,7 +27,7 @@ impl Tally {
         }
     }
 
-    /// Stops to count the owners of layouts that are older than this one.
+    /// Stops counting the owners of layouts that are older than this one.
     pub fn forget_before(&mut self, layout: LayoutId) {
         self.owners.forget_before(layout);
     }
@@ -54,7 +54,14 @@ impl Tally {
     /// Returns the number of acks in the layout that has the fewest.
     #[must_use]
     pub fn acks(&self) -> u8 {
-        self.fewest(|node| self.acked.contains(node))
+        self.acks_towards(self.required)
+    }
+
+    /// Returns the acks that count towards another quorum, such as the w of a sloppy write. That
+    /// differs only while the layouts give a key different numbers of owners.
+    #[must_use]
+    pub fn acks_towards(&self, quorum: u8) -> u8 {
+        self.fewest(quorum, |node| self.acked.contains(node))
     }
 
     /// Returns whether the quorum is reached.
@@ -66,7 +73,13 @@ impl Tally {
     /// Returns the number of acks that are still possible in the layout that has the fewest.
     #[must_use]
     pub fn possible(&self) -> u8 {
-        self.fewest(|node| !self.failed.contains(node))
+        self.possible_towards(self.required)
+    }
+
+    /// Returns the acks that are still possible towards another quorum.
+    #[must_use]
+    pub fn possible_towards(&self, quorum: u8) -> u8 {
+        self.fewest(quorum, |node| !self.failed.contains(node))
     }
 
     /// Returns whether the quorum cannot be reached any more.
@@ -75,8 +88,8 @@ impl Tally {
         self.possible() < self.required
     }
 
-    fn fewest(&self, counts: impl Fn(NodeId) -> bool) -> u8 {
+    fn fewest(&self, quorum: u8, counts: impl Fn(NodeId) -> bool) -> u8 {
         mutant!(QuorumOfUnion => return self.owners.count_in_union(counts));
-        self.owners.fewest(self.required, counts)
+        self.owners.fewest(quorum, counts)
     }
 }

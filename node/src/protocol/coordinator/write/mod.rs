@@ -103,7 +103,7 @@ impl Write {
         for &node in all.iter().filter(is_lost) {
             tally.fail(node);
         }
-        let mut failed = unavailable(&operation, tally.possible(), stand_ins.len(), stands_in);
+        let mut failed = unavailable(&operation, &tally, stand_ins.len(), stands_in);
         let missing = MissingEvents::new(now, operation.session.as_ref(), &owners);
         if stands_in && missing.is_some() {
             failed = failed.or(Some(OperationError::SessionBehind));
@@ -362,9 +362,9 @@ impl Write {
         };
         let WriteOperation { w, pw, .. } = self.operation;
         let (owners, stand_ins) = (self.tally.acks(), self.stand_ins.acks());
-        let acks = owners + stand_ins;
+        let acks = self.tally.acks_towards(w) + stand_ins;
         if owners < pw || acks < w {
-            let possible = self.tally.possible() + self.stand_ins.possible();
+            let possible = self.tally.possible_towards(w) + self.stand_ins.possible();
             let is_impossible = self.tally.is_impossible() || possible < w;
             let (acks, required) = if acks < w { (acks, w) } else { (owners, pw) };
             let below = OperationError::BelowQuorum { acks, required };

@@ -51,9 +51,9 @@ impl Write {
             return;
         };
         let owners = if self.owners_until.is_some() {
-            self.tally.possible()
+            self.tally.possible_towards(self.operation.w)
         } else {
-            self.tally.acks()
+            self.tally.acks_towards(self.operation.w)
         };
         let mut asked = Vec::new();
         while owners + self.stand_ins.expected() < self.operation.w {
