@@ -59,6 +59,11 @@ impl CatchUp {
         }
     }
 
+    /// Ends the catch-up. Returns whether it was under way.
+    pub(super) fn end(&mut self) -> bool {
+        std::mem::take(&mut self.is_under_way)
+    }
+
     /// Writes or deletes the mark in the store if that is due. True if the mark was written.
     fn update_mark(&mut self, id: VnodeId, stage: &mut Stage<'_>) -> bool {
         if self.is_under_way == self.is_marked {

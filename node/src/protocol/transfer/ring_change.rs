@@ -209,10 +209,10 @@ impl Replica {
             return;
         }
         self.note_left();
-        let mut owned = self.vnodes.owned();
-        if owned.any(|id| self.awaited_by(id).is_some()) {
+        if self.vnodes.owned().any(|id| self.awaited_by(id).is_some()) {
             return;
         }
+        self.end_catch_ups(batch);
         let mut owned = self.vnodes.owned();
         let is_filling = owned.any(|id| self.vnodes.topology.is_filling(id));
         if is_filling && self.ring_work.sync != FinalSync::Done {
@@ -224,6 +224,16 @@ impl Replica {
         self.ring_work.is_reported = true;
         let phase = self.ring_work.phase;
         batch.outputs.push(Output::PhaseDone(phase));
+    }
+
+    /// Lets the filled vnodes count for reads, which come to them next. Left alone, one would catch
+    /// up only when it covers the latest clock of each owner, at some later comparison.
+    fn end_catch_ups(&mut self, batch: &mut Batch<'_>) {
+        for vnode in self.vnodes.values_mut().filter(|vnode| vnode.is_filled()) {
+            if vnode.owners.catch_up_mut().end() {
+                batch.touched.push(vnode.id());
+            }
+        }
     }
 
     /// Notes what the vnodes had seen that this node leaves.
