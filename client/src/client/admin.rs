@@ -33,17 +33,22 @@ impl Client {
     /// node. A node older than this request reports a
     /// [bad request](crate::ErrorKind::BadRequest).
     pub fn node_status(&self) -> AdminRequest<NodeStatus> {
-        let request = Request::NodeStatus;
-        AdminRequest::new(self, request, Route::Any, |response| match response {
-            Response::NodeStatus(status) => Some(status),
-            _ => None,
-        })
+        self.ask_for_node_status(Request::NodeStatus)
     }
 
     /// Makes a node refuse to coordinate, so that clients use the others, or ends that. No client
-    /// sees an error. [`AdminRequest::on_node`] chooses the node.
+    /// sees an error: if the node is the last owner that serves some keys, it reports a
+    /// [bad request](crate::ErrorKind::BadRequest). [`AdminRequest::on_node`] chooses the node.
     pub fn drain(&self, drains: bool) -> AdminRequest<NodeStatus> {
-        let request = Request::Drain(drains);
+        self.ask_for_node_status(Request::Drain(drains))
+    }
+
+    /// Drains a node like [`Client::drain`], even if requests for some of its keys fail then.
+    pub fn drain_accepting_outage(&self) -> AdminRequest<NodeStatus> {
+        self.ask_for_node_status(Request::DrainAcceptingOutage)
+    }
+
+    fn ask_for_node_status(&self, request: Request) -> AdminRequest<NodeStatus> {
         AdminRequest::new(self, request, Route::Any, |response| match response {
             Response::NodeStatus(status) => Some(status),
             _ => None,

@@ -270,7 +270,8 @@ pub(super) fn measured_access(request: &Request) -> Option<Access> {
         | Request::Vnodes { .. }
         | Request::Unreachable
         | Request::Ring(_)
-        | Request::Drain(_) => None,
+        | Request::Drain(_)
+        | Request::DrainAcceptingOutage => None,
     }
 }
 
@@ -351,7 +352,8 @@ fn set_times(request: &mut Request, timeout: Duration, age: Option<Duration>) {
         | Request::Vnodes { .. }
         | Request::Unreachable
         | Request::Ring(_)
-        | Request::Drain(_) => {}
+        | Request::Drain(_)
+        | Request::DrainAcceptingOutage => {}
     }
 }
 

@@ -262,7 +262,8 @@ pub(super) fn location(request: &Request) -> Option<(&str, Location<'_>)> {
         | Request::Vnodes { .. }
         | Request::Unreachable
         | Request::Ring(_)
-        | Request::Drain(_) => return None,
+        | Request::Drain(_)
+        | Request::DrainAcceptingOutage => return None,
     };
     Some((bucket, Location::PartitionKey(partition_key)))
 }

@@ -157,7 +157,7 @@ fn name(request: &Request) -> &'static str {
         Request::Unreachable => "unreachable",
         Request::NodeStatus => "node_status",
         Request::Ring(_) => "ring",
-        Request::Drain(_) => "drain",
+        Request::Drain(_) | Request::DrainAcceptingOutage => "drain",
         Request::MemberInfo { .. } => "member_info",
         Request::Vnodes { .. } => "vnodes",
     }

@@ -49,6 +49,6 @@ pub use responses::{
     ReadResponse, ReplicaState, Response, RowState, ScanResponse, ScannedKey, ScrubStatus, State,
     Status, Topology, VersionState, VnodeStatus, WriteResponse,
 };
-pub use ring::{AppliedChange, RingNode, RingReport, RingRequest, RoleChange};
+pub use ring::{AcceptedHarm, AppliedChange, RingNode, RingReport, RingRequest, RoleChange};
 pub use session::{MAX_SEEN, SessionDone, SessionRequest, SessionResponse, SessionWork};
 pub use siblings::{Siblings, UnknownSiblings};

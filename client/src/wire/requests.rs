@@ -80,7 +80,10 @@ pub enum Request {
     Ring(RingRequest),
     /// Sets whether the node refuses to coordinate, so that clients use the others. It continues to
     /// serve the other nodes. Answered by [`Response::NodeStatus`](super::Response::NodeStatus).
+    /// The node refuses to drain if no other owner would be left to serve some keys.
     Drain(bool),
+    /// Drains the node even if requests fail then. Older nodes do not know this request.
+    DrainAcceptingOutage,
 }
 
 /// Reads a key, or a part of it.

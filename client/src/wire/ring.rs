@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
+use super::Bucket;
+
 /// A request about the ring. Each is answered with a [`RingReport`], after it was carried out.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RingRequest {
@@ -12,7 +14,8 @@ pub enum RingRequest {
     Stage(Vec<RoleChange>),
     /// Takes back everything that is staged.
     Revert,
-    /// Applies the plan.
+    /// Applies the plan. The node refuses one that can lose acknowledged writes, or that lowers the
+    /// default w of a bucket.
     Apply,
     /// Sets whether and how fast data moves to new owners.
     Transfers {
@@ -22,6 +25,17 @@ pub enum RingRequest {
         /// to leave it as it is.
         bytes_per_second: Option<u64>,
     },
+    /// Applies the plan even if it does this harm. Older nodes do not know this request.
+    ApplyAccepting(AcceptedHarm),
+}
+
+/// The harm that an operator allows a plan to do.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AcceptedHarm {
+    /// Acknowledged writes may be lost with the nodes that are removed.
+    pub data_loss: bool,
+    /// Keys may be left with so few copies that their default w falls.
+    pub fewer_copies: bool,
 }
 
 /// A change of a node's role.
@@ -41,14 +55,15 @@ pub enum RoleChange {
         /// The node.
         node: u64,
     },
-    /// The node is lost: the others restore its copies. It never returns.
+    /// The node is removed, and never returns. If it still answers, it hands over its data first.
+    /// Otherwise the others restore its copies.
     Remove {
         /// The node.
         node: u64,
     },
-    /// A new node takes the place of a lost one, with its weight and zone.
+    /// A new node takes the place of another, with its weight and zone.
     Replace {
-        /// The lost node. It never returns.
+        /// The node to remove, as by [`RoleChange::Remove`].
         lost: u64,
         /// The new node.
         new: u64,
@@ -88,6 +103,12 @@ pub struct RingReport {
     pub is_paused: bool,
     /// The most bytes that a node receives in a second for new vnodes. 0 for no limit.
     pub bytes_per_second: u64,
+    /// All buckets. `None` from older nodes, which apply a plan without checking it against them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub buckets: Option<Vec<Bucket>>,
+    /// The nodes that hand over their data, and are removed afterwards.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub retiring: Vec<u64>,
 }
 
 /// A node as the answering node sees it.

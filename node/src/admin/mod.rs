@@ -15,7 +15,7 @@ mod statistics;
 pub(crate) use http::serve;
 pub use metrics::metric_groups;
 pub(crate) use metrics::{MemberMetrics, Metrics, RequestKind, outcome};
-pub(crate) use problem::{CERTIFICATE_ENDS, Problem, REMOVED};
+pub(crate) use problem::Problem;
 pub(crate) use readiness::{CertificateState, Health, Standing};
 pub(crate) use shared_statistics::SharedStatistics;
 pub(crate) use statistics::Statistics;

@@ -3,6 +3,7 @@
 
 use std::fmt;
 
+use crate::protocol::health::codes;
 use starling::wire;
 
 /// A problem of this node. The most severe ones come first.
@@ -27,6 +28,8 @@ pub(crate) enum Problem {
     DiskFull,
     /// Writes that grow the store are refused.
     DiskNearlyFull,
+    /// The node does not know by which layout to read.
+    AwaitingLayout,
     /// The node has no role, so it gets no data.
     Guest,
     /// The node has handed over its data.
@@ -55,29 +58,25 @@ pub(crate) enum Problem {
     },
 }
 
-/// The code of a node that was removed for good.
-pub(crate) const REMOVED: &str = "removed";
-/// The code of a problem that does no harm yet.
-pub(crate) const CERTIFICATE_ENDS: &str = "certificate_ends";
-
 impl Problem {
     /// Returns the code for programs.
     fn code(&self) -> &'static str {
         match self {
-            Self::Stopping => "stopping",
-            Self::Duplicate => "duplicate",
+            Self::Stopping => codes::STOPPING,
+            Self::Duplicate => codes::DUPLICATE,
             Self::CertificateExpired { .. } => "certificate_expired",
             Self::NoCluster => "no_cluster",
             Self::StoreFailed(_) => "store_failed",
             Self::DiskFull => "disk_full",
             Self::DiskNearlyFull => "disk_nearly_full",
-            Self::Guest => "guest",
-            Self::Left => "left",
-            Self::Removed => REMOVED,
-            Self::NoVnodes => "no_vnodes",
-            Self::CatchingUp { .. } => "catching_up",
-            Self::Damaged(_) => "damaged",
-            Self::RenewalRefused(_) | Self::CertificateEnds { .. } => CERTIFICATE_ENDS,
+            Self::AwaitingLayout => codes::AWAITING_LAYOUT,
+            Self::Guest => codes::GUEST,
+            Self::Left => codes::LEFT,
+            Self::Removed => codes::REMOVED,
+            Self::NoVnodes => codes::NO_VNODES,
+            Self::CatchingUp { .. } => codes::CATCHING_UP,
+            Self::Damaged(_) => codes::DAMAGED,
+            Self::RenewalRefused(_) | Self::CertificateEnds { .. } => codes::CERTIFICATE_ENDS,
         }
     }
 
@@ -97,6 +96,9 @@ impl Problem {
             Self::DiskFull => "the disk is full: all writes are refused, reads go on".to_owned(),
             Self::DiskNearlyFull => "the disk is nearly full: writes that grow the store are \
                                      refused until there is space, reads and deletes go on"
+                .to_owned(),
+            Self::AwaitingLayout => "this node started with an empty disk during a change of the \
+                                     ring; it stores writes, and clients use the other owners"
                 .to_owned(),
             Self::Guest => "this node has no share of the data yet".to_owned(),
             Self::Left => "this node has handed over its data".to_owned(),
@@ -138,6 +140,7 @@ impl Problem {
                 "free space on its disk, and it accepts writes again by itself"
             }
             Self::NoVnodes => "wait a second; if nothing changes, see `starling ring transfers`",
+            Self::AwaitingLayout => "wait until the current step ends: `starling ring transfers`",
             Self::Guest => "`starling ring join` with its name gives it one",
             Self::Left => "stop it, or `starling ring join` with its name gives it a new share",
             Self::Removed => {
@@ -169,6 +172,7 @@ impl Problem {
             Self::Stopping
             | Self::Duplicate
             | Self::NoCluster
+            | Self::AwaitingLayout
             | Self::CatchingUp { .. }
             | Self::Damaged(_)
             | Self::RenewalRefused(_)

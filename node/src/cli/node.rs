@@ -12,11 +12,12 @@ use super::connect::find_node;
 use super::exit::Exit;
 use super::fan_out::{NodeAnswer, ask_all_nodes, require_one};
 use super::output::{Output, Style, TableCell};
+use super::status::ClusterReport;
 use super::text::format_age;
 use crdt::Hlc;
 use ring::{MemberState, NodeId};
-use starling::Client;
 use starling::wire::{EdgeInfo, MemberInfo, MemberView, RecordInfo};
+use starling::{Client, ErrorKind};
 
 /// Show what the nodes know about one of them.
 #[derive(Debug, Clone, Subcommand)]
@@ -34,6 +35,9 @@ pub(crate) enum NodeCommand {
         /// Let clients use it again. A restart does the same.
         #[arg(long)]
         undo: bool,
+        /// Drain it even if it is the last owner that serves some keys, so that requests fail.
+        #[arg(long, conflicts_with = "undo")]
+        accept_outage: bool,
     },
 }
 
@@ -41,15 +45,22 @@ impl NodeCommand {
     pub(crate) async fn run(self, client: &Client, output: Output) -> anyhow::Result<Exit> {
         let node = match self {
             Self::Info { node } => node,
-            Self::Drain { node, undo } => {
-                let id = find_node(client, &node)?;
-                client.drain(!undo).on_node(id).await?;
-                output.note(if undo {
-                    "clients use the node again"
-                } else {
-                    "clients use the other nodes; the node can be stopped"
-                });
+            Self::Drain {
+                node, undo: true, ..
+            } => {
+                client
+                    .drain(false)
+                    .on_node(find_node(client, &node)?)
+                    .await?;
+                output.note("clients use the node again");
                 return Ok(Exit::Done);
+            }
+            Self::Drain {
+                node,
+                accept_outage,
+                ..
+            } => {
+                return drain(client, find_node(client, &node)?, accept_outage, output).await;
             }
         };
         let id = find_node(client, &node)?;
@@ -69,6 +80,33 @@ impl NodeCommand {
         let is_up = views.all(|info| info.view.state == MemberState::Alive);
         Ok(if is_up { Exit::Done } else { Exit::Degraded })
     }
+}
+
+/// Drains a node, and says whether it can be stopped.
+async fn drain(
+    client: &Client,
+    node: NodeId,
+    accepts_outage: bool,
+    output: Output,
+) -> anyhow::Result<Exit> {
+    match client.drain(true).on_node(node).await {
+        // Only after a refusal, because older nodes refuse no drain and do not know this request.
+        Err(error) if accepts_outage && error.kind() == ErrorKind::BadRequest => {
+            client.drain_accepting_outage().on_node(node).await
+        }
+        answer => answer,
+    }?;
+    let failing = ClusterReport::collect(client).await?.failing_without(node);
+    let failing: Vec<String> = failing.iter().map(ToString::to_string).collect();
+    if failing.is_empty() {
+        output.note("clients use the other nodes; the node can be stopped");
+    } else {
+        output.note(format_args!(
+            "the node is drained, but requests to {} fail if it stops now: see `starling status`",
+            failing.join(" and ")
+        ));
+    }
+    Ok(Exit::Done)
 }
 
 fn print(answers: &[NodeAnswer<MemberInfo>], id: NodeId, output: Output) -> anyhow::Result<()> {

@@ -20,6 +20,7 @@ pub mod coordinator;
 pub mod counters;
 pub mod disk_space;
 pub mod event;
+pub mod health;
 pub mod hints;
 pub mod keys;
 pub mod lifecycle;

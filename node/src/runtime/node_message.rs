@@ -218,6 +218,7 @@ mod tests {
             },
             clock_ahead_ms: -9,
             hints_damaged: 10,
+            condition: Some(crate::protocol::health::Condition::SOUND),
         };
         let bytes = NodeReply::Report(report.clone()).encode().expect("bytes");
         let back = NodeReply::decode(&bytes).expect("a reply");

@@ -59,6 +59,8 @@ pub enum NodeTask {
     Ring(RingRequest),
     /// Begin or stop to refuse operations, and send the status of this node.
     Drain(bool),
+    /// Begin to refuse operations even if no other owner serves some keys.
+    DrainAcceptingOutage,
 }
 
 /// How to answer an operation: what is kept of the request while the operation is in flight.

@@ -5,6 +5,7 @@ use serde_bytes::ByteBuf;
 use super::failure;
 use super::token::TokenKey;
 use crate::protocol::cluster::{Alarm, BucketError, BucketRecord, Buckets, ClusterState};
+use crate::protocol::coordinator;
 use crate::protocol::vnode::Limits;
 use ring::{Layout, LayoutId, MemberMap, MemberState, NodeId, ReplicaCount, Ring, RingState};
 use starling::wire::{Bucket, Durability, Failure, MemberAddress, Response, Topology};
@@ -32,6 +33,8 @@ pub enum ServingState {
     Draining,
     /// It must not coordinate operations.
     Alarmed(Alarm),
+    /// It has lost its disk during a change of the ring, and does not know by which layout to read.
+    AwaitingLayout,
 }
 
 /// What a node knows of its cluster.
@@ -141,12 +144,18 @@ impl ClientApi {
             cluster: ByteBuf::from(cluster.ring.cluster().0.to_be_bytes().to_vec()),
             layout: ByteBuf::from(encoded),
             members: present.map(member).collect(),
-            buckets: cluster
-                .buckets
-                .iter()
-                .map(|record| bucket(record, layout))
-                .collect(),
+            buckets: self.buckets(),
         })
+    }
+
+    /// Returns all buckets as clients see them.
+    #[must_use]
+    pub fn buckets(&self) -> Vec<Bucket> {
+        let records = self.cluster.iter().flat_map(|cluster| {
+            let records = cluster.buckets.iter();
+            records.map(|record| bucket(record, cluster.ring.layout()))
+        });
+        records.collect()
     }
 
     /// Returns what the node knows of its cluster, whether it accepts operations or not.
@@ -164,6 +173,7 @@ impl ClientApi {
             ServingState::Serving => self.cluster(),
             ServingState::Draining => Err(failure::shutting_down()),
             ServingState::Alarmed(alarm) => Err(failure::alarmed(alarm)),
+            ServingState::AwaitingLayout => Err(failure::awaiting_layout()),
         }
     }
 }
@@ -211,7 +221,7 @@ pub(super) fn bucket(record: &BucketRecord, layout: &Layout) -> Bucket {
 /// n.
 pub(super) fn majority(layout: &Layout, n: ReplicaCount) -> u8 {
     // A width is at most 7.
-    u8::try_from(layout.width(n) / 2 + 1).unwrap_or(u8::MAX)
+    u8::try_from(coordinator::majority(layout.width(n))).unwrap_or(u8::MAX)
 }
 
 /// The durability of a write if the client does not ask for one.

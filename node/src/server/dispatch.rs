@@ -64,6 +64,9 @@ impl ClientApi {
             Request::Drain(drains) => self
                 .cluster()
                 .map(|_| Accepted::Task(NodeTask::Drain(drains))),
+            Request::DrainAcceptingOutage => self
+                .cluster()
+                .map(|_| Accepted::Task(NodeTask::DrainAcceptingOutage)),
             Request::Ring(request) => self
                 .cluster()
                 .map(|_| Accepted::Task(NodeTask::Ring(request))),

@@ -61,7 +61,8 @@ impl RequestSummary {
             | Request::Unreachable
             | Request::NodeStatus
             | Request::Ring(_)
-            | Request::Drain(_) => None,
+            | Request::Drain(_)
+            | Request::DrainAcceptingOutage => None,
         }
     }
 

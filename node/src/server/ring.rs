@@ -7,7 +7,7 @@ use serde_bytes::ByteBuf;
 
 use super::api::ClientApi;
 use super::failure;
-use crate::protocol::cluster::{AppliedPlan, ClusterState, RingError, StateError};
+use crate::protocol::cluster::{AppliedPlan, ClusterState, Harms, RingError, StateError};
 use ring::change::{Mark, Stage};
 use ring::{NodeId, NodeRole, ReplicaCount, Roles};
 use starling::wire::{AppliedChange, Failure, Response, RingNode, RingReport};
@@ -40,6 +40,13 @@ impl ClientApi {
     #[must_use]
     pub fn ring_refused(&self, error: &RingError) -> Response {
         Response::Failed(failure::of_ring(error))
+    }
+
+    /// Returns the response to a drain that would let requests fail.
+    #[must_use]
+    pub fn drain_refused(&self, harms: &Harms) -> Response {
+        let message = format_args!("the node was not drained. {harms}");
+        Response::Failed(failure::bad_request(&message))
     }
 
     /// Returns the response to a change that makes the agreed state too large.
@@ -84,6 +91,7 @@ impl ClientApi {
             })
         };
         let applied = state.plan.applied().iter().map(applied);
+        let retiring = state.plan.retiring(ring.roles());
         Ok(RingReport {
             node: self.node.0,
             ring: encode(ring)?,
@@ -93,6 +101,8 @@ impl ClientApi {
             applied: applied.collect::<Result<_, _>>()?,
             is_paused: state.plan.transfers().is_paused,
             bytes_per_second: state.plan.transfers().bytes_per_second,
+            buckets: Some(self.buckets()),
+            retiring: retiring.iter().map(|(node, _)| node.0).collect(),
         })
     }
 }

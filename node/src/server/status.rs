@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use super::api::{ClientApi, ClusterView};
+use crate::protocol::health::Condition;
 use ring::{Member, NodeId, NodeRole};
 use starling::wire::{HintStatus, MemberStatus, MemberView, Response, ScrubStatus, Status};
 
@@ -49,6 +50,22 @@ pub struct NodeReport {
     /// The partitions whose hints are damaged or cannot be read.
     #[serde(default)]
     pub hints_damaged: u32,
+    /// What it can do for clients. Older nodes do not report this.
+    #[serde(default)]
+    pub condition: Option<Condition>,
+}
+
+impl NodeReport {
+    /// Returns what the node can do. For an older node, that follows from its numbers.
+    #[must_use]
+    pub fn into_condition(self) -> Condition {
+        let is_intact = self.catching_up == 0 && self.vnodes_quarantined == 0;
+        self.condition.unwrap_or_else(|| Condition {
+            keeps_hints: !self.hints.is_empty(),
+            impaired: is_intact.then(BTreeMap::new),
+            ..Condition::SOUND
+        })
+    }
 }
 
 /// What a node knows of a peer.
@@ -111,8 +128,9 @@ impl ClusterView {
     /// Returns whether a node owns data or will. Others are forgotten when they are gone.
     fn is_member(&self, node: NodeId) -> bool {
         let newest = self.ring.newest();
+        let counts = [self.buckets.counts(), vec![newest.n()]].concat();
         let may_own = newest.roles().role(node).is_some_and(NodeRole::may_own);
-        may_own || !self.ring.vnodes_of(node, &[newest.n()]).is_empty()
+        may_own || !self.ring.vnodes_of(node, &counts).is_empty()
     }
 
     /// Returns what a member's record and the layout say of it.

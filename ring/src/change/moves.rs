@@ -7,7 +7,7 @@ use crate::count::ReplicaCount;
 use crate::id::NodeId;
 use crate::layout::Layout;
 
-/// What moves between two layouts of one ring, for keys with one n.
+/// What moves between two layouts of one ring.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Moves {
     nodes: BTreeMap<NodeId, Share>,
@@ -34,10 +34,16 @@ pub struct Loss {
 }
 
 impl Moves {
-    /// Compares two layouts.
+    /// Compares two layouts, for keys with one n.
     pub fn between(before: &Layout, after: &Layout, n: ReplicaCount) -> Self {
+        Self::for_counts(before, after, &[n])
+    }
+
+    /// Compares two layouts. A partition has copies of its own for each n in `counts`.
+    pub fn for_counts(before: &Layout, after: &Layout, counts: &[ReplicaCount]) -> Self {
         let mut nodes: BTreeMap<NodeId, Share> = BTreeMap::new();
-        for partition in before.q_bits().partitions() {
+        let of_n = |&n| before.q_bits().partitions().map(move |it| (n, it));
+        for (n, partition) in counts.iter().flat_map(of_n) {
             let owners = |layout: &Layout| -> Vec<NodeId> {
                 let list = layout.owners(n, partition);
                 list.iter().flat_map(|list| list.iter()).collect()

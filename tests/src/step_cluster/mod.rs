@@ -8,11 +8,13 @@
 //! |---|---|
 //! | `messages` | delivery of messages between nodes |
 //! | `operations` | reads and writes |
+//! | `reports` | what the nodes report for the health of the cluster |
 //! | `contents` | stored rows, and damage to them |
 
 mod contents;
 mod messages;
 mod operations;
+mod reports;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,6 +23,7 @@ use crate::rings::of_equal_nodes;
 use ring::change::Phase;
 use ring::{ClusterId, NodeId, QBits, ReplicaCount, Ring, Token, VnodeId};
 use starling_node::protocol::coordinator::{Coordinator, CoordinatorConfig};
+use starling_node::protocol::disk_space::Room;
 use starling_node::protocol::replica::{Input, Output, Past, Replica, ReplicaConfig};
 use starling_node::protocol::time::{Moment, Time};
 use starling_node::store::MemoryEngine;
@@ -37,6 +40,8 @@ const HALF_A_SECOND: u64 = 500;
 #[derive(Debug)]
 pub struct StepCluster {
     n: ReplicaCount,
+    /// Every n that the nodes have vnodes for.
+    counts: Vec<ReplicaCount>,
     bits: QBits,
     ring: Ring,
     config: ReplicaConfig,
@@ -61,6 +66,7 @@ struct StepNode {
     replica: Replica,
     coordinator: Coordinator,
     starts: u64,
+    room: Room,
 }
 
 impl StepCluster {
@@ -83,10 +89,28 @@ impl StepCluster {
         // Stand-ins are taken from the owners of other partitions, so there must be some.
         let partition_bits = if nodes > u64::from(u8::from(n)) { 3 } else { 0 };
         let bits = QBits::new(partition_bits).expect("a valid number of partitions");
+        let ring = of_equal_nodes(ClusterId(1), nodes, bits, n);
+        Self::start_all(nodes, ring, vec![n], config, rows)
+    }
+
+    /// Creates nodes with vnodes for each n in `counts`. Those that `ring` lacks own nothing.
+    #[must_use]
+    pub fn on_ring(nodes: u64, ring: Ring, counts: Vec<ReplicaCount>) -> Self {
+        Self::start_all(nodes, ring, counts, ReplicaConfig::default(), 0)
+    }
+
+    fn start_all(
+        nodes: u64,
+        ring: Ring,
+        counts: Vec<ReplicaCount>,
+        config: ReplicaConfig,
+        rows: u64,
+    ) -> Self {
         let mut cluster = Self {
-            n,
-            bits,
-            ring: of_equal_nodes(ClusterId(1), nodes, bits, n),
+            n: ring.layout().n(),
+            counts,
+            bits: ring.layout().q_bits(),
+            ring,
             config,
             nodes: BTreeMap::new(),
             disconnected: BTreeSet::new(),
@@ -106,6 +130,7 @@ impl StepCluster {
                 replica: Replica::new(id, cluster.config.clone(), false, id.0, Past::default()),
                 coordinator: Coordinator::new(id, CoordinatorConfig::default()),
                 starts: 1,
+                room: Room::Ample,
             };
             cluster.nodes.insert(id, node);
             cluster.set_topology(id);
@@ -184,7 +209,7 @@ impl StepCluster {
         let ring = self.ring.clone();
         let topology = Input::Topology {
             ring: Box::new(ring.clone()),
-            counts: vec![self.n],
+            counts: self.counts.clone(),
         };
         self.node_mut(node).coordinator.set_ring(ring);
         self.handle(node, topology);
@@ -208,12 +233,26 @@ impl StepCluster {
         node.engine.crash_process();
         node.starts += 1;
         node.replica = Replica::new(id, config, false, 100 * node.starts + id.0, past);
+        node.replica.set_room(node.room);
         self.set_topology(id);
+    }
+
+    /// Sets how much free space a node's disk has.
+    pub fn set_room(&mut self, id: NodeId, room: Room) {
+        let node = self.node_mut(id);
+        node.room = room;
+        node.replica.set_room(room);
     }
 
     /// Disconnects a node from all others; all nodes notice.
     pub fn cut(&mut self, node: NodeId) {
         self.disconnected.insert(node);
+        self.update_reachability();
+    }
+
+    /// Undoes [`StepCluster::cut`] for one node.
+    pub fn reconnect(&mut self, node: NodeId) {
+        self.disconnected.remove(&node);
         self.update_reachability();
     }
 

@@ -151,9 +151,25 @@ impl StepCluster {
             session: None,
             deadline: now.time.after(Duration::from_secs(1)),
         });
-        self.node_mut(at)
-            .coordinator
-            .handle_operation(now, sequence, operation);
+        match self.operate(at, sequence, operation) {
+            OperationResult::Written(done) => done,
+            result => panic!("{result:?} answers a write"),
+        }
+    }
+
+    /// Carries out a client's operation through a coordinator.
+    ///
+    /// # Panics
+    /// If the coordinator waits for something although all calls are answered.
+    pub fn operate(
+        &mut self,
+        at: NodeId,
+        ticket: u64,
+        operation: ClientOperation,
+    ) -> OperationResult {
+        let now = self.now();
+        let coordinator = &mut self.node_mut(at).coordinator;
+        coordinator.handle_operation(now, ticket, operation);
         while let Some(effect) = self.node_mut(at).coordinator.poll_effect() {
             match effect {
                 Effect::Submit(input) => {
@@ -168,14 +184,10 @@ impl StepCluster {
                         self.node_mut(at).coordinator.handle_reply(now, call, reply);
                     }
                 }
-                Effect::Finished {
-                    result: OperationResult::Written(done),
-                    ..
-                } => return done,
-                Effect::Finished { result, .. } => panic!("{result:?} answers a write"),
+                Effect::Finished { result, .. } => return result,
             }
         }
-        panic!("the coordinator never answers the write")
+        panic!("the coordinator never answers the operation")
     }
 
     /// Returns the prefix of a key in a bucket of values.

@@ -5,6 +5,7 @@ mod bench;
 mod buckets;
 mod certificates;
 mod package;
+mod ring_changes;
 mod status;
 mod tables;
 mod terminal;

@@ -236,7 +236,8 @@ pub(super) fn queued_access(request: &Request) -> Option<Access> {
         | Request::Unreachable
         | Request::NodeStatus
         | Request::Ring(_)
-        | Request::Drain(_) => None,
+        | Request::Drain(_)
+        | Request::DrainAcceptingOutage => None,
     }
 }
 

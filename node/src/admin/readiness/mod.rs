@@ -46,6 +46,8 @@ struct NodeState {
     duplicate: bool,
     /// The node is stopping.
     draining: bool,
+    /// The node does not know by which layout to read.
+    awaiting_layout: bool,
     standing: Standing,
 }
 
@@ -56,6 +58,7 @@ pub(crate) struct Health {
     initialised: AtomicBool,
     duplicate: AtomicBool,
     draining: AtomicBool,
+    awaiting_layout: AtomicBool,
     standing: Mutex<Standing>,
     certificates: Mutex<CertificateState>,
 }
@@ -68,6 +71,7 @@ impl Health {
             initialised: AtomicBool::new(false),
             duplicate: AtomicBool::new(false),
             draining: AtomicBool::new(false),
+            awaiting_layout: AtomicBool::new(false),
             standing: Mutex::default(),
             certificates: Mutex::default(),
         }
@@ -98,6 +102,12 @@ impl Health {
         self.draining.store(draining, Ordering::Relaxed);
     }
 
+    /// Records whether the node refuses operations because it does not know by which layout to
+    /// read.
+    pub(crate) fn set_awaiting_layout(&self, is_awaiting: bool) {
+        self.awaiting_layout.store(is_awaiting, Ordering::Relaxed);
+    }
+
     /// Returns the latest statistics.
     pub(crate) fn statistics(&self) -> Arc<Statistics> {
         self.statistics.latest()
@@ -110,6 +120,7 @@ impl Health {
             initialised: is(&self.initialised),
             duplicate: is(&self.duplicate),
             draining: is(&self.draining),
+            awaiting_layout: is(&self.awaiting_layout),
             standing: *lock(&self.standing),
         };
         let mut readiness = Readiness::of(state, &self.statistics.latest());
@@ -123,15 +134,10 @@ impl Readiness {
     /// asked in their place. It also stays ready while its disk is nearly full, because reads and
     /// deletes still succeed.
     fn of(state: NodeState, statistics: &Statistics) -> Self {
-        let Statistics {
-            vnodes,
-            catching_up,
-            room,
-            ..
-        } = *statistics;
+        let (vnodes, catching_up) = (statistics.vnodes, statistics.catching_up);
         let damaged = u64::try_from(statistics.quarantined.len()).unwrap_or(u64::MAX);
         let failure = statistics.failure.clone().map(Problem::StoreFailed);
-        let disk = match room {
+        let disk = match statistics.room {
             Room::Ample => None,
             Room::Scarce => Some(Problem::DiskNearlyFull),
             Room::Spent => Some(Problem::DiskFull),
@@ -149,6 +155,7 @@ impl Readiness {
             (!state.initialised).then_some(Problem::NoCluster),
             failure,
             disk,
+            state.awaiting_layout.then_some(Problem::AwaitingLayout),
             standing,
             (damaged > 0).then_some(Problem::Damaged(damaged)),
             (catching_up > 0).then_some(Problem::CatchingUp {
@@ -171,6 +178,7 @@ impl Readiness {
             | Problem::NoCluster
             | Problem::StoreFailed(_)
             | Problem::DiskFull
+            | Problem::AwaitingLayout
             | Problem::Guest
             | Problem::Left
             | Problem::Removed

@@ -9,6 +9,7 @@ const SERVING: NodeState = NodeState {
     initialised: true,
     duplicate: false,
     draining: false,
+    awaiting_layout: false,
     standing: Standing::Member,
 };
 
@@ -88,7 +89,7 @@ fn a_node_that_is_not_ready_says_why_and_what_to_do() {
             initialised,
             duplicate,
             draining,
-            standing: Standing::Member,
+            ..SERVING
         };
         Readiness::of(state, &with_vnodes())
     };

@@ -56,7 +56,7 @@ pub(super) async fn wait(client: &Client) -> anyhow::Result<()> {
     let watch = Stopwatch::start();
     loop {
         let report = ClusterReport::collect(client).await?;
-        let Some(waiting) = under_way(client, report.members()).await else {
+        let Some(waiting) = under_way(&report) else {
             return Ok(());
         };
         if watch.elapsed() > PATIENCE {

@@ -3,6 +3,7 @@
 //! Every change is staged first. `plan` shows what it moves, and `apply` starts it. The nodes then
 //! do the work, whether somebody watches or not.
 
+mod apply;
 mod owners;
 mod plan;
 mod transfers;
@@ -17,9 +18,12 @@ use clap::Subcommand;
 use super::data::KeyArgs;
 use super::exit::{Exit, UsageError};
 use super::output::Output;
+use super::status::ClusterReport;
+use apply::{AcceptOptions, Change};
 use starling::Client;
 use starling::wire::{RingRequest, RoleChange};
 pub(super) use transfers::under_way;
+pub(super) use view::decode;
 use view::{RingView, Wanted};
 
 /// Show and change which nodes own data.
@@ -52,18 +56,18 @@ pub(crate) enum RingCommand {
         #[command(flatten)]
         now: ApplyOption,
     },
-    /// Put a new node into the place of a lost one. Staged until `apply`.
+    /// Put a new node in the place of another, which is removed. Staged until `apply`.
     Replace {
-        /// The lost node. It never returns.
+        /// The old node. If it still answers, it hands over its data first. It never returns.
         lost: String,
         /// The new node, which must be running. It may have the same name.
         new: String,
         #[command(flatten)]
         now: ApplyOption,
     },
-    /// Remove a lost node for good; the others restore its copies. Staged until `apply`.
+    /// Remove a node for good; the others take over its copies. Staged until `apply`.
     Remove {
-        /// The node. It never returns.
+        /// The node. If it still answers, it hands over its data first. It never returns.
         node: String,
         #[command(flatten)]
         now: ApplyOption,
@@ -88,8 +92,11 @@ pub(crate) enum RingCommand {
     },
     /// Show what is staged, what it moves, and what to do next.
     Plan,
-    /// Start everything that is staged.
-    Apply,
+    /// Start everything that is staged. A plan that can lose data is refused.
+    Apply {
+        #[command(flatten)]
+        accept: AcceptOptions,
+    },
     /// Forget everything that is staged.
     Revert,
     /// List the last applied plans.
@@ -100,16 +107,16 @@ pub(crate) enum RingCommand {
         #[arg(long, value_name = "DURATION", value_parser = starling::parse_duration)]
         wait: Option<Duration>,
     },
-    /// Let a change stop after the step that is under way.
+    /// Pause a change after the step that is under way.
     Pause,
-    /// Let a change go on.
+    /// Resume a paused change.
     Resume,
     /// Limit how fast a node receives data that moves.
     ///
     /// Without a limit, a node receives as fast as it can, but slowly while clients use the cluster
     /// and no copy is missing. With one, it receives up to so much, whatever clients do.
     Limit {
-        /// Bytes in a second, such as `20MB`, or `none`.
+        /// Bytes per second, such as `20MB`, or `none`.
         rate: String,
     },
 }
@@ -120,26 +127,27 @@ pub(crate) struct ApplyOption {
     /// Apply it at once, together with everything that is staged.
     #[arg(long)]
     apply: bool,
+    #[command(flatten)]
+    accept: AcceptOptions,
 }
 
 impl RingCommand {
     pub(crate) async fn run(self, client: &Client, output: Output) -> anyhow::Result<Exit> {
-        match self {
-            Self::Owners { target } => owners::show(client, &target, output).await,
-            Self::Plan => plan::show(&RingView::ask(client, RingRequest::Show).await?, output),
-            Self::Apply => apply(client, output).await,
-            Self::Revert => {
-                let view = RingView::ask(client, RingRequest::Revert).await?;
-                plan::show(&view, output)
-            }
-            Self::History => {
-                plan::history(&RingView::ask(client, RingRequest::Show).await?, output)
-            }
-            Self::Transfers { wait } => transfers::show(client, wait, output).await,
-            Self::Pause => set_transfers(client, Some(true), None, output).await,
-            Self::Resume => set_transfers(client, Some(false), None, output).await,
-            Self::Limit { rate } => {
-                set_transfers(client, None, Some(parse_rate(&rate)?), output).await
+        let transfers = |is_paused, bytes_per_second| RingRequest::Transfers {
+            is_paused,
+            bytes_per_second,
+        };
+        let request = match self {
+            Self::Owners { target } => return owners::show(client, &target, output).await,
+            Self::Transfers { wait } => return transfers::show(client, wait, output).await,
+            Self::Plan | Self::History => RingRequest::Show,
+            Self::Revert => RingRequest::Revert,
+            Self::Pause => transfers(Some(true), None),
+            Self::Resume => transfers(Some(false), None),
+            Self::Limit { ref rate } => transfers(None, Some(parse_rate(rate)?)),
+            Self::Apply { accept } => {
+                let cluster = ClusterReport::collect(client).await?;
+                return Change::new(client, &cluster)?.apply(accept, output).await;
             }
             Self::Join { now, .. }
             | Self::Leave { now, .. }
@@ -147,20 +155,24 @@ impl RingCommand {
             | Self::Remove { now, .. }
             | Self::Weight { now, .. }
             | Self::Zone { now, .. } => {
-                let view = RingView::ask(client, RingRequest::Show).await?;
-                let request = RingRequest::Stage(self.changes(&view)?);
-                let view = RingView::ask(client, request).await?;
-                if now.apply {
-                    apply(client, output).await
-                } else {
-                    plan::show(&view, output)
-                }
+                let cluster = ClusterReport::collect(client).await?;
+                let mut change = Change::new(client, &cluster)?;
+                let changes = self.changes(&change.view)?;
+                return change.stage(changes, now, output).await;
             }
+        };
+        let cluster = ClusterReport::collect(client).await?;
+        let mut change = Change::new(client, &cluster)?;
+        let view = change.send(request).await?;
+        match self {
+            Self::History => plan::history(view, output),
+            Self::Plan | Self::Revert => plan::show(view, output),
+            _ => transfers::print(view, output).map(|()| Exit::Done),
         }
     }
 
     /// Returns the changes of roles that this command wants.
-    fn changes(self, view: &RingView) -> anyhow::Result<Vec<RoleChange>> {
+    fn changes(self, view: &RingView<'_>) -> anyhow::Result<Vec<RoleChange>> {
         let owner = |name: &str| view.find(name, Wanted::Member);
         Ok(match self {
             Self::Join {
@@ -203,7 +215,7 @@ impl RingCommand {
             }],
             Self::Owners { .. }
             | Self::Plan
-            | Self::Apply
+            | Self::Apply { .. }
             | Self::Revert
             | Self::History
             | Self::Transfers { .. }
@@ -212,29 +224,6 @@ impl RingCommand {
             | Self::Limit { .. } => Vec::new(),
         })
     }
-}
-
-async fn apply(client: &Client, output: Output) -> anyhow::Result<Exit> {
-    let view = RingView::ask(client, RingRequest::Apply).await?;
-    transfers::print(&view, output)?;
-    output
-        .note("the nodes are changing the ring; `starling ring transfers` shows how far they are");
-    Ok(Exit::Done)
-}
-
-async fn set_transfers(
-    client: &Client,
-    is_paused: Option<bool>,
-    bytes_per_second: Option<u64>,
-    output: Output,
-) -> anyhow::Result<Exit> {
-    let request = RingRequest::Transfers {
-        is_paused,
-        bytes_per_second,
-    };
-    let view = RingView::ask(client, request).await?;
-    transfers::print(&view, output)?;
-    Ok(Exit::Done)
 }
 
 /// Returns the bytes in a second. 0 stands for no limit.

@@ -9,18 +9,21 @@ use serde_json::{Value, json};
 use super::view::{RingView, decode};
 use crate::cli::clock::wall;
 use crate::cli::exit::Exit;
-use crate::cli::output::{Output, TableCell};
+use crate::cli::output::{Output, Style, TableCell};
 use crate::cli::text::format_age;
-use crate::protocol::cluster::StepSize;
+use crate::protocol::cluster::{Harms, StepSize};
+use crate::protocol::health::BucketGroup;
 use ring::change::{Loss, Moves, Share};
-use ring::{NodeId, NodeRole, NodeState, Roles};
+use ring::{Layout, NodeId, NodeRole, NodeState, Roles};
 
 /// Shows the plan: what is staged, or what is still under way.
-pub(super) fn show(view: &RingView, output: Output) -> anyhow::Result<Exit> {
+pub(super) fn show(view: &RingView<'_>, output: Output) -> anyhow::Result<Exit> {
     let target = view.target(true)?;
     let plan = Plan {
         view,
         moves: view.moves_to(&target),
+        target,
+        harms: view.harms(),
     };
     if output.is_json() {
         output.json(&plan.to_json())?;
@@ -31,7 +34,7 @@ pub(super) fn show(view: &RingView, output: Output) -> anyhow::Result<Exit> {
 }
 
 /// Lists the last applied plans.
-pub(super) fn history(view: &RingView, output: Output) -> anyhow::Result<Exit> {
+pub(super) fn history(view: &RingView<'_>, output: Output) -> anyhow::Result<Exit> {
     let mut plans = Vec::new();
     for applied in &view.report.applied {
         let roles: Vec<(NodeId, NodeRole)> = decode(&applied.roles)?;
@@ -65,15 +68,24 @@ pub(super) fn history(view: &RingView, output: Output) -> anyhow::Result<Exit> {
 
 /// A plan, and what it moves.
 struct Plan<'a> {
-    view: &'a RingView,
+    view: &'a RingView<'a>,
+    /// The layout that it leads to.
+    target: Layout,
     moves: Moves,
+    harms: Harms,
 }
 
 impl Plan<'_> {
     fn print(&self, output: Output) -> anyhow::Result<()> {
         let view = self.view;
-        for change in changes(view, &view.staged) {
-            output.line(format_args!("staged: {change}"))?;
+        for (change, (node, _)) in changes(view, &view.staged).iter().zip(view.staged.iter()) {
+            let is_retiring = view.staged.is_removed(node) && view.hands_over(node);
+            let first = if is_retiring {
+                ", after it has handed over its data"
+            } else {
+                ""
+            };
+            output.line(format_args!("staged: {change}{first}"))?;
         }
         let roles = view.pending_roles();
         let row = |(name, zone, share): (String, String, Share)| -> Vec<TableCell> {
@@ -112,7 +124,14 @@ impl Plan<'_> {
                 self.duration_text(),
             ))?;
         }
-        output.line(self.risk())?;
+        output.line(self.risk_now())?;
+        if let Some(risk) = self.risk_afterwards() {
+            output.line(risk)?;
+        }
+        if !self.harms.is_empty() {
+            let refusal = format!("this plan will be refused. {}", self.harms);
+            output.line(output.styled(Style::Error, refusal))?;
+        }
         output.line(format_args!("next: {}", self.next()))?;
         Ok(())
     }
@@ -136,14 +155,16 @@ impl Plan<'_> {
             "least_copies": self.moves.least(),
             "bytes": self.bytes(),
             "seconds": self.duration().as_secs(),
-            "risk": self.risk(),
+            "risk": self.risk_afterwards().unwrap_or_else(|| self.risk_now()),
+            "risk_now": self.risk_now(),
+            "harms": self.harms.iter().map(ToString::to_string).collect::<Vec<_>>(),
             "next": self.next(),
         })
     }
 
     /// Returns the copies in each zone, before and after.
     fn zones(&self) -> BTreeMap<String, (usize, usize)> {
-        let (old, new) = (self.view.ring.newest().roles(), self.view.pending_roles());
+        let (old, new) = (self.view.ring.oldest().roles(), self.view.pending_roles());
         let mut zones: BTreeMap<String, (usize, usize)> = BTreeMap::new();
         for (node, share) in self.moves.shares() {
             let zone = |roles: &Roles| roles.role(node).map(|role| role.zone.to_string());
@@ -178,35 +199,56 @@ impl Plan<'_> {
 
     fn duration_text(&self) -> String {
         let ms = u64::try_from(self.duration().as_millis()).unwrap_or(u64::MAX);
-        format!("in about {}, longer beside clients", format_age(ms))
+        format!("in about {}, longer under client load", format_age(ms))
     }
 
-    /// Says what the cluster loses if one more zone fails now.
-    fn risk(&self) -> String {
-        let (view, layout) = (self.view, self.view.ring.newest());
+    /// Says what a layout loses if one zone fails, beside the nodes that are down already. Of each
+    /// n that does not survive that, it names the worst zone.
+    fn risk(&self, layout: &Layout, when: &str) -> String {
+        let view = self.view;
         let zone_of = |node| layout.roles().role(node).map(|role| &role.zone);
-        let owners: BTreeSet<NodeId> = layout.owning_nodes().collect();
-        let zones: BTreeSet<_> = owners.iter().filter_map(|node| zone_of(*node)).collect();
-        let loss = |zone| {
-            let is_lost = |node| zone_of(node) == Some(zone) || !view.is_up(node);
-            let loss = Loss::without(layout, view.n(), is_lost);
-            (loss.without_owner, loss.below_majority, zone)
-        };
-        match zones.into_iter().map(loss).max() {
-            None | Some((0, 0, _)) => {
-                "if one more zone fails now, every partition keeps a majority of its owners"
-                    .to_owned()
-            }
-            Some((without_owner, below_majority, zone)) => format!(
-                "if zone {zone} fails now, {without_owner} partitions have no owner left, and \
-                 {below_majority} less than a majority"
-            ),
+        let zones: BTreeSet<_> = layout.owning_nodes().filter_map(zone_of).collect();
+        let default = [BucketGroup::empty(layout.n())];
+        let groups = Some(view.buckets).filter(|groups| !groups.is_empty());
+        let risks = groups.unwrap_or(&default).iter().filter_map(|group| {
+            let loss = |&zone| {
+                let is_lost = |node| zone_of(node) == Some(zone) || !view.is_up(node);
+                let loss = Loss::without(layout, group.n, is_lost);
+                (loss.without_owner, loss.below_majority, zone)
+            };
+            let (without_owner, below_majority, zone) = zones.iter().map(loss).max()?;
+            (without_owner + below_majority > 0).then(|| {
+                format!(
+                    "if zone {zone} fails {when}, {without_owner} partitions of {group} have no \
+                     owner left, and {below_majority} less than a majority"
+                )
+            })
+        });
+        let risks: Vec<String> = risks.collect();
+        if risks.is_empty() {
+            format!("if one more zone fails {when}, every partition keeps a majority of its owners")
+        } else {
+            risks.join("; ")
         }
+    }
+
+    /// Returns the risk of the ring as it is.
+    fn risk_now(&self) -> String {
+        self.risk(self.view.ring.oldest(), "now")
+    }
+
+    /// Returns the risk of the ring that the plan leads to, if that is another one.
+    fn risk_afterwards(&self) -> Option<String> {
+        let changes = self.target.roles() != self.view.ring.oldest().roles()
+            || self.view.ring.oldest().is_step();
+        changes.then(|| self.risk(&self.target, "afterwards"))
     }
 
     /// Returns the next command to type.
     fn next(&self) -> &'static str {
-        if !self.view.staged.is_empty() {
+        if !self.harms.is_empty() {
+            "stage further changes, or `starling ring revert`"
+        } else if !self.view.staged.is_empty() {
             "`starling ring apply`, or `starling ring revert`"
         } else if self.moves.copies() > 0 || !self.view.ring.is_single() {
             "`starling ring transfers` shows how far the applied plan is"
@@ -217,7 +259,7 @@ impl Plan<'_> {
 }
 
 /// Describes each role that differs from the one before.
-fn changes(view: &RingView, roles: &Roles) -> Vec<String> {
+fn changes(view: &RingView<'_>, roles: &Roles) -> Vec<String> {
     let describe = |(node, role): (NodeId, &NodeRole)| {
         let (name, zone, weight) = (view.name(node), &role.zone, role.weight);
         match role.state {

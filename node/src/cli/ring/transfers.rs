@@ -10,10 +10,12 @@ use super::view::RingView;
 use crate::cli::clock::Stopwatch;
 use crate::cli::exit::Exit;
 use crate::cli::output::{Output, TableCell};
-use ring::NodeId;
+use crate::cli::status::ClusterReport;
+use crate::protocol::health::codes;
 use ring::change::{Moves, Share};
+use ring::{NodeId, NodeRole};
 use starling::Client;
-use starling::wire::{MemberStatus, RingRequest};
+use starling::wire::Reason;
 
 /// Shows how far a change is, and waits for its end if `wait` says so.
 pub(super) async fn show(
@@ -23,7 +25,8 @@ pub(super) async fn show(
 ) -> anyhow::Result<Exit> {
     let watch = Stopwatch::start();
     loop {
-        let view = RingView::ask(client, RingRequest::Show).await?;
+        let cluster = ClusterReport::collect(client).await?;
+        let view = RingView::of(&cluster)?;
         let is_done = waiting(&view)? == Waiting::Nothing;
         if is_done || wait.is_none_or(|wait| watch.elapsed() >= wait) {
             print(&view, output)?;
@@ -46,22 +49,27 @@ pub(super) enum Waiting {
     Resume,
     /// For a node that cannot be reached.
     Down(NodeId),
+    /// For a node whose disk is full or damaged.
+    Disk(NodeId, Reason),
     /// For a node that receives this many vnodes.
     Filling(NodeId, u32),
     /// For a node that has not answered the newest layout.
     Node(NodeId),
     /// For the next step.
     Step,
+    /// For the removal of a node that has handed over its vnodes.
+    Retiring(NodeId),
 }
 
 /// Returns what the ring waits for, as one node sees it.
-pub(super) fn waiting(view: &RingView) -> anyhow::Result<Waiting> {
+pub(super) fn waiting(view: &RingView<'_>) -> anyhow::Result<Waiting> {
     let ring = &view.ring;
     let stage = |node: NodeId| view.node(node).map_or(0, |node| node.stage);
     let participants = ring.participants();
     let is_settled = ring.is_single() && participants.iter().all(|node| stage(*node) == DONE);
     if is_settled && !ring.wants_change() {
-        return Ok(Waiting::Nothing);
+        let retiring = view.report.retiring.first();
+        return Ok(retiring.map_or(Waiting::Nothing, |node| Waiting::Retiring(NodeId(*node))));
     }
     let target = view.target(false)?;
     let needed: BTreeSet<NodeId> = participants
@@ -77,38 +85,65 @@ pub(super) fn waiting(view: &RingView) -> anyhow::Result<Waiting> {
     }
     let slowest = participants.iter().min_by_key(|node| stage(**node));
     let mut filling = participants.iter().filter_map(|node| {
-        let vnodes = view
-            .members
-            .get(node)
-            .map_or(0, |member| member.catching_up);
+        let vnodes = view.members.get(&node.0)?.own()?.catching_up;
         (vnodes > 0).then_some(Waiting::Filling(*node, vnodes))
     });
     let slowest = slowest.filter(|node| stage(**node) < DONE);
     let slowest = slowest.map(|node| Waiting::Node(*node));
-    Ok(filling.next().or(slowest).unwrap_or(Waiting::Step))
+    let mut disks = participants.iter().filter_map(|node| disk(view, *node));
+    let awaited = disks.next().filter(|_| !is_settled);
+    let awaited = awaited.or_else(|| filling.next()).or(slowest);
+    Ok(awaited.unwrap_or(Waiting::Step))
+}
+
+/// Returns the problem of a node's disk that holds up a change. Others cannot copy from damaged
+/// vnodes. A full disk matters only if the node keeps a share.
+fn disk(view: &RingView<'_>, node: NodeId) -> Option<Waiting> {
+    let report = view.members.get(&node.0)?;
+    let stays = view.ring.roles().role(node).is_some_and(NodeRole::may_own);
+    let damaged = || report.reasons.iter().find(|it| it.code == codes::DAMAGED);
+    let reason = report.disk_problem().filter(|_| stays).or_else(damaged)?;
+    Some(Waiting::Disk(node, reason.clone()))
 }
 
 /// Says what a change of the ring waits for. `None` if nothing moves, or if the nodes are too old
 /// to say so.
-pub(in crate::cli) async fn under_way(client: &Client, members: &[MemberStatus]) -> Option<String> {
-    let report = client.change_ring(RingRequest::Show).await.ok()?;
-    let view = RingView::new(report, members).ok()?;
+pub(in crate::cli) fn under_way(cluster: &ClusterReport) -> Option<String> {
+    let view = RingView::of(cluster).ok()?;
     let waiting = waiting(&view).ok()?;
     (waiting != Waiting::Nothing).then(|| explain(&view, &waiting))
 }
 
 /// Says what the ring waits for, and what to do about it.
-pub(super) fn explain(view: &RingView, waiting: &Waiting) -> String {
+pub(super) fn explain(view: &RingView<'_>, waiting: &Waiting) -> String {
     match waiting {
         Waiting::Nothing => "nothing moves: every node has its share".to_owned(),
-        Waiting::Resume => "paused: `starling ring resume` lets it go on".to_owned(),
+        Waiting::Resume => "paused: `starling ring resume` resumes it".to_owned(),
         Waiting::Down(node) => {
-            let name = view.name(*node);
+            let (name, argument) = (view.name(*node), view.argument(*node));
             format!(
                 "waits for {name}, which cannot be reached: start it, or if it is lost for good, \
-                 `starling ring remove {name} --apply`"
+                 `starling ring remove {argument} --apply`"
             )
         }
+        Waiting::Disk(
+            node,
+            Reason {
+                code, what, next, ..
+            },
+        ) => {
+            let (name, argument) = (view.name(*node), view.argument(*node));
+            let other_way = if code == codes::DAMAGED {
+                format!("stop it and `starling ring remove {argument} --apply`")
+            } else {
+                format!("`starling ring leave {argument} --apply`")
+            };
+            format!("waits for {name}: {what}. Next: {next}; otherwise {other_way}")
+        }
+        Waiting::Retiring(node) => format!(
+            "{} has handed over its share, and is removed when it has delivered its hints",
+            view.name(*node)
+        ),
         Waiting::Filling(node, vnodes) => {
             let name = view.name(*node);
             let pace = match view.report.bytes_per_second {
@@ -126,7 +161,7 @@ pub(super) fn explain(view: &RingView, waiting: &Waiting) -> String {
 }
 
 /// Prints how far a change is.
-pub(super) fn print(view: &RingView, output: Output) -> anyhow::Result<()> {
+pub(super) fn print(view: &RingView<'_>, output: Output) -> anyhow::Result<()> {
     let moves: Moves = view.moves_to(&view.target(false)?);
     let waiting = waiting(view)?;
     let (is_paused, limit) = (view.report.is_paused, view.report.bytes_per_second);

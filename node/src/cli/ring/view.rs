@@ -1,24 +1,24 @@
 //! What the commands for the ring know of it: the answer of one node, decoded.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Context, bail};
 
 use crate::cli::exit::UsageError;
 use crate::cli::status::ClusterReport;
+use crate::protocol::cluster::{Harms, Survey};
+use crate::protocol::health::{BucketGroup, Conditions, MemberReport, MemberReports};
 use ring::change::Moves;
 use ring::{Layout, NodeId, NodeRole, ReplicaCount, RingState, Roles};
-use starling::Client;
-use starling::wire::{MemberStatus, RingNode, RingReport, RingRequest};
+use starling::wire::{RingNode, RingReport};
 
 /// The ring, the plan for it, and the nodes.
 #[derive(Debug)]
-pub(super) struct RingView {
+pub(super) struct RingView<'a> {
     pub(super) ring: RingState,
     pub(super) staged: Roles,
     pub(super) report: RingReport,
+    pub(super) buckets: &'a [BucketGroup],
     /// What the nodes report of their disks and vnodes.
-    pub(super) members: BTreeMap<NodeId, MemberStatus>,
+    pub(super) members: &'a MemberReports,
 }
 
 /// Which of two nodes with the same name a command means.
@@ -30,24 +30,51 @@ pub(super) enum Wanted {
     Guest,
 }
 
-impl RingView {
-    /// Sends a request to one node, and collects what all nodes report.
-    pub(super) async fn ask(client: &Client, request: RingRequest) -> anyhow::Result<Self> {
-        let report = client.change_ring(request).await?;
-        Self::new(report, ClusterReport::collect(client).await?.members())
+impl<'a> RingView<'a> {
+    /// Returns the ring as it was when the nodes reported.
+    pub(super) fn of(cluster: &'a ClusterReport) -> anyhow::Result<Self> {
+        let plan = cluster.plan.clone();
+        let plan = plan.context("these nodes cannot change their ring: upgrade all of them")?;
+        Self::new(plan, cluster)
     }
 
-    /// Combines the answer of one node with what all nodes report.
-    pub(super) fn new(report: RingReport, members: &[MemberStatus]) -> anyhow::Result<Self> {
-        let members = members.iter();
-        let members = members.map(|member| (NodeId(member.node), member.clone()));
+    /// Combines the answer of one node with what all nodes have reported.
+    pub(super) fn new(report: RingReport, cluster: &'a ClusterReport) -> anyhow::Result<Self> {
         let staged: Vec<(NodeId, NodeRole)> = decode(&report.staged)?;
         Ok(Self {
             ring: decode(&report.ring)?,
             staged: staged.into_iter().collect(),
             report,
-            members: members.collect(),
+            buckets: &cluster.buckets,
+            members: &cluster.reports,
         })
+    }
+
+    /// Returns whether the answering node checks plans and lets nodes retire. Older ones do not.
+    pub(super) fn is_guarded(&self) -> bool {
+        self.report.buckets.is_some()
+    }
+
+    /// Returns whether a node hands over its data if it is removed now.
+    pub(super) fn hands_over(&self, node: NodeId) -> bool {
+        self.is_guarded() && self.members.contains_key(&node.0)
+    }
+
+    /// Returns the harm that the staged changes would do now.
+    pub(super) fn harms(&self) -> Harms {
+        let members = self.members.iter();
+        let conditions = members.map(|(&node, report)| (NodeId(node), report.condition()));
+        let mut conditions: Conditions = conditions.collect();
+        conditions.retain(|node, _| !self.staged.is_removed(*node) || self.hands_over(*node));
+        let asked = self.members.get(&self.report.node);
+        let survey = Survey {
+            layout: asked.map_or_else(|| &**self.ring.oldest(), |it| it.reads(&self.ring)),
+            buckets: self.buckets,
+            conditions: &conditions,
+            is_up: &|node| self.is_up(node),
+            name_of: &|node| self.name(node),
+        };
+        survey.harms_of_plan(self.ring.roles(), &self.staged)
     }
 
     /// Returns the roles that count when the plan is applied.
@@ -67,21 +94,28 @@ impl RingView {
         Ok(self.ring.newest().next(&roles)?)
     }
 
-    /// Returns what moves until the ring has come to a layout.
+    /// Returns what moves until the ring has come to a layout, including the step under way.
     pub(super) fn moves_to(&self, target: &Layout) -> Moves {
-        Moves::between(self.ring.newest(), target, self.n())
+        Moves::for_counts(self.ring.oldest(), target, &self.counts())
     }
 
-    /// Returns the cluster's default n.
-    pub(super) fn n(&self) -> ReplicaCount {
-        self.ring.newest().n()
+    /// Returns every n that a bucket has. Without buckets, the cluster's default.
+    pub(super) fn counts(&self) -> Vec<ReplicaCount> {
+        let mut counts: Vec<ReplicaCount> = self.buckets.iter().map(|group| group.n).collect();
+        counts.dedup();
+        if counts.is_empty() {
+            counts.push(self.ring.newest().n());
+        }
+        counts
     }
 
     /// Returns about how many bytes a copy of a partition has.
     pub(super) fn bytes_per_copy(&self) -> u64 {
-        let layout = self.ring.newest();
-        let copies = layout.width(self.n()) * layout.q_bits().partition_count() as usize;
-        let bytes: u64 = self.members.values().map(|member| member.disk_bytes).sum();
+        let layout = self.ring.oldest();
+        let owners: usize = self.counts().into_iter().map(|n| layout.width(n)).sum();
+        let copies = owners * layout.q_bits().partition_count() as usize;
+        let members = self.members.values().filter_map(MemberReport::own);
+        let bytes: u64 = members.map(|member| member.disk_bytes).sum();
         bytes / u64::try_from(copies).unwrap_or(u64::MAX).max(1)
     }
 
@@ -99,6 +133,18 @@ impl RingView {
     pub(super) fn name(&self, node: NodeId) -> String {
         let known = self.node(node);
         known.map_or_else(|| node.to_string(), |node| node.name.clone())
+    }
+
+    /// Returns what to type for a node: its name, or its id if another node has the same name.
+    pub(super) fn argument(&self, node: NodeId) -> String {
+        let name = self.name(node);
+        let namesakes = self.report.nodes.iter().filter(|it| it.name == name);
+        let mut others = namesakes.map(|it| NodeId(it.node)).filter(|id| *id != node);
+        if others.all(|other| self.ring.roles().is_removed(other)) {
+            name
+        } else {
+            node.to_string()
+        }
     }
 
     /// Finds a node by its name or the first digits of its id. Of two nodes with the name, the
@@ -135,7 +181,8 @@ impl RingView {
     }
 }
 
-pub(super) fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> anyhow::Result<T> {
+/// Decodes a part of a node's answer about the ring.
+pub(in crate::cli) fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> anyhow::Result<T> {
     rmp_serde::from_slice(bytes)
         .context("the node answered with a ring that this version cannot read: use its version")
 }

@@ -1,55 +1,63 @@
 //! `starling status`: the state of the cluster, and the next command to type.
 //!
 //! Every node is asked about itself and about its view of the others (`poll`). All answers together
-//! decide the health of the cluster (`coverage`). The screen shows the view of the node that
-//! reaches most of the others, with each member's own numbers (`screen`), and advice on every
-//! problem (`advice`).
+//! decide the [health](crate::protocol::health) of the cluster. The screen shows the view of the
+//! node that reaches most of the others, with each member's own numbers (`screen`), and advice on
+//! every problem (`advice`).
 
 mod advice;
-mod coverage;
 mod poll;
 mod screen;
 #[cfg(test)]
 mod tests;
 
-use std::cmp::Reverse;
+use std::time::Duration;
 
 use anyhow::Context;
 
 use super::exit::Exit;
 use super::output::Output;
 use super::ring::under_way;
-use crate::admin::{CERTIFICATE_ENDS, REMOVED};
-use coverage::{ClusterHealth, Coverage};
-use poll::{NodeReport, NodeReports, ask_all, unreached_members};
-use starling::wire::{MemberStatus, Reason};
+use crate::protocol::health::{
+    Assessment, BucketGroup, MemberReport, MemberReports, Verdict, codes,
+};
+use poll::{KnownRing, ask_all, ask_for_ring, best_connected};
+use ring::{NodeId, RingState};
+use starling::wire::{MemberStatus, Reason, RingReport};
 use starling::{Client, Status};
 
 /// What is known about the cluster.
+#[derive(Debug)]
 pub(crate) struct ClusterReport {
     /// The view of the node that reaches most of the others. Members that answered are shown with
     /// their own numbers.
     status: Status,
     /// The answers of all nodes.
-    reports: NodeReports,
-    /// How many partitions can be used.
-    coverage: Coverage,
-    health: ClusterHealth,
+    pub(super) reports: MemberReports,
+    pub(super) ring: RingState,
+    pub(super) buckets: Vec<BucketGroup>,
+    /// The plan for the ring. `None` if the nodes are too old to change their ring.
+    pub(super) plan: Option<RingReport>,
+    health: Assessment,
 }
 
 /// Prints the state of the cluster. The exit code tells its health.
 pub(crate) async fn run(client: &Client, output: Output) -> anyhow::Result<Exit> {
-    let cluster = ClusterReport::collect(client).await?;
-    let change = under_way(client, cluster.members()).await;
+    let mut cluster = ClusterReport::collect(client).await?;
+    if cluster.may_be_outdated() {
+        tokio::time::sleep(STATISTICS_AGE).await;
+        cluster = ClusterReport::collect(client).await?;
+    }
+    let change = under_way(&cluster);
     if output.is_json() {
         output.json(&cluster.to_json(change.as_deref()))?;
     } else {
         cluster.print(change.as_deref(), output)?;
     }
-    Ok(match cluster.health {
-        ClusterHealth::Healthy => Exit::Done,
-        ClusterHealth::Degraded => Exit::Degraded,
-        ClusterHealth::Unavailable => Exit::Unavailable,
+    Ok(match cluster.health.verdict {
+        Verdict::Healthy => Exit::Done,
+        Verdict::Degraded => Exit::Degraded,
+        Verdict::Unavailable => Exit::Unavailable,
     })
 }
 
@@ -58,21 +66,15 @@ impl ClusterReport {
     pub(crate) async fn collect(client: &Client) -> anyhow::Result<Self> {
         let mut reports = ask_all(client).await?;
         // A removed node hears nobody. What it believes of the others is old.
-        reports.retain(|_, report| !report.reasons.iter().any(|reason| reason.code == REMOVED));
-        let coverage = Coverage::of(client.topology().ring().layout(), &reports);
-        Self::new(reports, coverage).context("no node has answered")
+        reports.retain(|_, report| !report.has(&[codes::REMOVED]));
+        let ring = ask_for_ring(client, &reports).await?;
+        Self::new(reports, ring).context("only nodes that were removed have answered")
     }
 
-    fn new(reports: NodeReports, coverage: Coverage) -> Option<Self> {
-        let reached = |report: &&NodeReport| {
-            let members = report.status.members.iter();
-            let count = members.filter(|member| member.reachable).count();
-            let name = report.own().map(|own| own.name.clone());
-            (count, Reverse(name))
-        };
-        let mut status = reports.values().max_by_key(reached)?.status.clone();
+    fn new(reports: MemberReports, known: KnownRing) -> Option<Self> {
+        let mut status = best_connected(&reports).first()?.status.clone();
         for member in &mut status.members {
-            match reports.get(&member.node).and_then(NodeReport::own) {
+            match reports.get(&member.node).and_then(MemberReport::own) {
                 Some(own) => use_own_numbers(member, own),
                 None if member.reachable => {
                     member.reachable = false;
@@ -81,22 +83,14 @@ impl ClusterReport {
                 None => {}
             }
         }
-        let mut cluster = Self {
+        Some(Self {
             status,
+            health: Assessment::of(&known.ring, &known.buckets, &reports),
             reports,
-            coverage,
-            health: ClusterHealth::Healthy,
-        };
-        let has_problem = |member: &MemberStatus| {
-            let has_reasons = cluster.reasons(member.node).iter().any(is_urgent);
-            // A node without data can come and go.
-            member.vnodes > 0
-                && (!member.reachable || has_reasons || cluster.overdue(member.node) > 0)
-        };
-        let has_problem = !unreached_members(&cluster.reports).is_empty()
-            || cluster.status.members.iter().any(has_problem);
-        cluster.health = coverage.health(has_problem);
-        Some(cluster)
+            ring: known.ring,
+            buckets: known.buckets,
+            plan: known.plan,
+        })
     }
 
     /// Returns the members. The first one is the node whose view this is.
@@ -111,7 +105,22 @@ impl ClusterReport {
             .values()
             .flat_map(|report| &report.status.members);
         let is_equal = members.all(|member| member.missing_here + member.missing_there == 0);
-        self.health == ClusterHealth::Healthy && is_equal
+        self.health.verdict == Verdict::Healthy && is_equal
+    }
+
+    /// Returns the buckets to which requests would fail if a node stopped now.
+    pub(crate) fn failing_without(&self, node: NodeId) -> Vec<BucketGroup> {
+        let health = Assessment::without(node, &self.ring, &self.buckets, &self.reports);
+        let buckets = health.buckets.into_iter();
+        let failing = buckets.filter(|buckets| buckets.partitions.failing().is_some());
+        failing.map(|buckets| buckets.group).collect()
+    }
+
+    /// Returns whether an outage may only be apparent. A step of the ring can end, and its vnodes
+    /// come into use, before the statistics of their nodes show that they have caught up.
+    fn may_be_outdated(&self) -> bool {
+        let is_starting = |it: &MemberReport| it.has(&[codes::CATCHING_UP, codes::NO_VNODES]);
+        self.health.verdict == Verdict::Unavailable && self.reports.values().any(is_starting)
     }
 
     /// Returns the problems that a member reports about itself.
@@ -120,34 +129,6 @@ impl ClusterReport {
             .get(&node)
             .map_or(&[], |report| &report.reasons)
     }
-
-    /// Returns how many writes a member lacks that another has had for long, according to the other
-    /// that reports most. Nodes of older versions do not report how long. If all are older, every
-    /// missing write counts.
-    fn overdue(&self, node: u64) -> u64 {
-        let reported = self
-            .reports
-            .values()
-            .filter_map(|report| report.overdue.as_ref())
-            .map(|overdue| overdue.get(&node).copied().unwrap_or_default());
-        reported.max().unwrap_or_else(|| {
-            let missing = self.reports.values().flat_map(|report| {
-                let is_own = report.status.node == node;
-                let members = report.status.members.iter();
-                members.map(move |member| match (is_own, member.node == node) {
-                    (true, _) => member.missing_here,
-                    (false, true) => member.missing_there,
-                    (false, false) => 0,
-                })
-            });
-            missing.max().unwrap_or_default()
-        })
-    }
-}
-
-/// Returns whether a problem does harm now.
-fn is_urgent(reason: &Reason) -> bool {
-    reason.code != CERTIFICATE_ENDS
 }
 
 /// Replaces the numbers of a member by those that it reports itself. What the viewing node has
@@ -172,3 +153,5 @@ fn use_own_numbers(member: &mut MemberStatus, own: &MemberStatus) {
 }
 
 const SILENT: &str = "it does not answer this command";
+/// Longer than a node keeps its statistics while vnodes catch up.
+const STATISTICS_AGE: Duration = Duration::from_millis(250);

@@ -12,94 +12,88 @@ use anyhow::{Context, anyhow};
 use tokio::task::JoinSet;
 
 use crate::admin;
-use ring::{MemberState, NodeId};
-use starling::wire::{MemberStatus, NodeStatus, Reason, VnodeStatus};
+use crate::cli::ring::decode;
+use crate::protocol::health::{BucketGroup, Impairment, MemberReport, MemberReports};
+use ring::{NodeId, PartitionId, ReplicaCount, RingState, VnodeId};
+use starling::wire::{MemberStatus, NodeStatus, Reason, RingReport, RingRequest, VnodeStatus};
 use starling::{Client, Error, ErrorKind, Status};
 
-/// The reports of the nodes that answered, by node id.
-pub(super) type NodeReports = BTreeMap<u64, NodeReport>;
-
-/// The report of one node.
-#[derive(Debug, Clone)]
-pub(super) struct NodeReport {
-    /// The node's view of the cluster.
-    pub(super) status: Status,
-    /// Whether clients should be sent to the node. Older nodes do not report this.
-    pub(super) ready: Option<bool>,
-    /// The node's own problems, the worst first.
-    pub(super) reasons: Vec<Reason>,
-    /// For each member, how many writes it lacks that this node has had for long. Older nodes do
-    /// not report this.
-    pub(super) overdue: Option<BTreeMap<u64, u64>>,
-    /// Which of the node's vnodes can be used.
-    pub(super) vnodes: UsableVnodes,
+/// The live layouts, and the buckets whose keys they place.
+pub(super) struct KnownRing {
+    pub(super) ring: RingState,
+    pub(super) buckets: Vec<BucketGroup>,
+    /// `None` if the nodes are too old to change their ring.
+    pub(super) plan: Option<RingReport>,
 }
 
-/// The vnodes of a node that can be used.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum UsableVnodes {
-    /// All of them, for reads and writes.
-    All,
-    /// Those of these partitions. The value says whether the vnode counts for reads.
-    Only(BTreeMap<u32, bool>),
-    /// Some are catching up or damaged, but the node has not said which.
-    Unknown,
+/// Asks all nodes, also those that have appeared since the client got its map.
+pub(super) async fn ask_all(client: &Client) -> anyhow::Result<MemberReports> {
+    let reports = ask_known(client).await?;
+    let map = client.topology();
+    let mut members = reports.values().flat_map(|report| &report.status.members);
+    let is_new = |it: &MemberStatus| it.reachable && map.node(NodeId(it.node)).is_none();
+    if members.any(is_new) && client.refresh().await.is_ok() {
+        return ask_known(client).await;
+    }
+    Ok(reports)
 }
 
-impl NodeReport {
-    fn of_node(answer: NodeStatus) -> Self {
-        let overdue = answer.overdue.iter().map(|one| (one.node, one.events));
-        Self {
-            overdue: Some(overdue.collect()),
-            ready: Some(answer.ready),
-            reasons: answer.reasons,
-            status: answer.status,
-            vnodes: UsableVnodes::All,
+/// Asks for the ring: the best connected node that checks plans, or else an older one.
+pub(super) async fn ask_for_ring(
+    client: &Client,
+    reports: &MemberReports,
+) -> anyhow::Result<KnownRing> {
+    let (mut plan, mut failed) = (None, None);
+    for report in best_connected(reports) {
+        let request = client.change_ring(RingRequest::Show);
+        match request.on_node(NodeId(report.status.node)).await {
+            Ok(answer) if answer.buckets.is_some() => {
+                plan = Some(answer);
+                break;
+            }
+            Ok(answer) => plan = plan.or(Some(answer)),
+            // The oldest nodes do not know this request.
+            Err(error) if error.kind() == ErrorKind::BadRequest => {}
+            Err(error) => failed = Some(error),
         }
     }
-
-    /// Creates the report of an older node, which does not know the request for its own status.
-    fn of_cluster(status: Status) -> Self {
-        let own = status
-            .members
-            .iter()
-            .find(|member| member.node == status.node);
-        let reasons = own.map(reasons_of).unwrap_or_default();
-        Self {
-            overdue: None,
-            ready: None,
-            reasons,
-            status,
-            vnodes: UsableVnodes::All,
-        }
-    }
-
-    /// Returns the node's own numbers.
-    pub(super) fn own(&self) -> Option<&MemberStatus> {
-        self.member(self.status.node)
-    }
-
-    /// Returns the node's view of a member.
-    pub(super) fn member(&self, node: u64) -> Option<&MemberStatus> {
-        let mut members = self.status.members.iter();
-        members.find(|member| member.node == node)
-    }
-
-    /// Whether the node does not reach a member, or does not receive its heartbeats.
-    pub(super) fn suspects(&self, node: u64) -> bool {
-        self.member(node)
-            .is_none_or(|member| !member.reachable || member.view.state != MemberState::Alive)
-    }
+    let map = client.topology();
+    let ring = match (&plan, failed) {
+        (Some(plan), _) => decode(&plan.ring)?,
+        (None, None) => RingState::new(map.ring().layout().clone()),
+        (None, Some(error)) => return Err(error.into()),
+    };
+    let buckets = match plan.as_ref().and_then(|plan| plan.buckets.as_ref()) {
+        Some(buckets) => BucketGroup::all(buckets),
+        None => BucketGroup::all(&map.buckets().cloned().collect::<Vec<_>>()),
+    };
+    Ok(KnownRing {
+        ring,
+        buckets,
+        plan,
+    })
 }
 
-/// Asks all nodes. Nodes that do not answer are asked again, until most of the others suspect them.
-pub(super) async fn ask_all(client: &Client) -> anyhow::Result<NodeReports> {
+/// Returns the reports, first that of the node that reaches most others. Equals are sorted by name.
+pub(super) fn best_connected(reports: &MemberReports) -> Vec<&MemberReport> {
+    let mut sorted: Vec<&MemberReport> = reports.values().collect();
+    sorted.sort_by_cached_key(|report| {
+        let reached = report.status.members.iter().filter(|it| it.reachable);
+        let name = report.own().map(|own| own.name.clone());
+        (Reverse(reached.count()), name)
+    });
+    sorted
+}
+
+/// Asks the nodes in the client's map. Those that do not answer are asked again, until most of the
+/// others suspect them.
+async fn ask_known(client: &Client) -> anyhow::Result<MemberReports> {
     let mut silent: BTreeSet<u64> = client.topology().nodes().map(|node| node.node.0).collect();
     let mut requests = JoinSet::new();
     for &node in &silent {
         requests.spawn(ask(client.clone(), node));
     }
-    let mut reports = NodeReports::new();
+    let mut reports = MemberReports::new();
     let mut failed = None;
     loop {
         let are_suspected = are_suspected(&reports, &silent);
@@ -127,13 +121,13 @@ pub(super) async fn ask_all(client: &Client) -> anyhow::Result<NodeReports> {
     }
 }
 
-async fn ask(client: Client, node: u64) -> (u64, Result<NodeReport, Error>) {
+async fn ask(client: Client, node: u64) -> (u64, Result<MemberReport, Error>) {
     let report = match client.node_status().on_node(NodeId(node)).await {
-        Ok(answer) => Ok(NodeReport::of_node(answer)),
+        Ok(answer) => Ok(report_of(answer)),
         // Older nodes do not know this request.
         Err(error) if error.kind() == ErrorKind::BadRequest => {
             let status = client.status().on_node(NodeId(node)).await;
-            status.map(NodeReport::of_cluster)
+            status.map(report_of_older)
         }
         Err(error) => Err(error),
     };
@@ -141,56 +135,54 @@ async fn ask(client: Client, node: u64) -> (u64, Result<NodeReport, Error>) {
         return (node, report);
     };
     let has_problem = |own: &MemberStatus| own.catching_up > 0 || own.vnodes_quarantined > 0;
-    if !report.reasons.is_empty() || report.own().is_some_and(has_problem) {
+    if report.own().is_some_and(has_problem) {
         let vnodes = client.vnodes().on_node(NodeId(node)).timeout(TIMEOUT).await;
-        let n = u8::from(client.topology().ring().layout().n());
-        report.vnodes = vnodes.map_or(UsableVnodes::Unknown, |vnodes| usable(&vnodes, n));
+        report.impaired = vnodes.ok().map(|vnodes| impaired(&vnodes));
     }
     (node, Ok(report))
 }
 
-/// Returns the members that have answered although another node does not reach them, each with one
-/// such node. Of the two ends of a broken link, this is the one that fewer nodes reach.
-pub(super) fn unreached_members(reports: &NodeReports) -> BTreeMap<u64, u64> {
-    let unreached_by = |node: u64| {
-        let others = reports.iter().filter(move |(_, report)| {
-            let member = report.member(node);
-            member.is_some_and(|member| !member.reachable)
-        });
-        others.map(|(&by, _)| by).collect()
-    };
-    let mut unreached: BTreeMap<u64, BTreeSet<u64>> = reports
-        .keys()
-        .map(|&node| (node, unreached_by(node)))
-        .collect();
-    let mut members = BTreeMap::new();
-    while let Some((&node, by)) = unreached
-        .iter()
-        .max_by_key(|&(&node, by)| (by.len(), Reverse(node)))
-        && let Some(&by) = by.first()
-    {
-        members.insert(node, by);
-        unreached.remove(&node);
-        for by in unreached.values_mut() {
-            by.remove(&node);
-        }
+fn report_of(answer: NodeStatus) -> MemberReport {
+    let overdue = answer.overdue.iter().map(|one| (one.node, one.events));
+    MemberReport {
+        overdue: Some(overdue.collect()),
+        ready: Some(answer.ready),
+        reasons: answer.reasons,
+        status: answer.status,
+        impaired: Some(BTreeMap::new()),
     }
-    members
 }
 
-fn usable(vnodes: &[VnodeStatus], n: u8) -> UsableVnodes {
-    let usable = vnodes
-        .iter()
-        .filter(|vnode| vnode.n == n && vnode.damage.is_empty());
-    UsableVnodes::Only(
-        usable
-            .map(|vnode| (vnode.ring_partition, !vnode.catching_up))
-            .collect(),
-    )
+/// Creates the report of an older node, which does not know the request for its own status.
+fn report_of_older(status: Status) -> MemberReport {
+    let mut members = status.members.iter();
+    let own = members.find(|member| member.node == status.node);
+    MemberReport {
+        overdue: None,
+        ready: None,
+        reasons: own.map(reasons_of).unwrap_or_default(),
+        status,
+        impaired: Some(BTreeMap::new()),
+    }
+}
+
+fn impaired(vnodes: &[VnodeStatus]) -> BTreeMap<VnodeId, Impairment> {
+    let impaired = vnodes.iter().filter_map(|vnode| {
+        let id = VnodeId {
+            n: ReplicaCount::new(vnode.n).ok()?,
+            partition: PartitionId(vnode.ring_partition),
+        };
+        if vnode.damage.is_empty() {
+            vnode.catching_up.then_some((id, Impairment::CatchingUp))
+        } else {
+            Some((id, Impairment::Damaged))
+        }
+    });
+    impaired.collect()
 }
 
 /// Whether each silent node is suspected by most of those that answer.
-fn are_suspected(reports: &NodeReports, silent: &BTreeSet<u64>) -> bool {
+fn are_suspected(reports: &MemberReports, silent: &BTreeSet<u64>) -> bool {
     let is_suspected = |&node: &u64| {
         let observers = reports.values().filter(|report| report.suspects(node));
         observers.count() * 2 > reports.len()
@@ -228,8 +220,8 @@ const LAST_TIMEOUT: Duration = Duration::from_millis(250);
 
 #[cfg(test)]
 mod tests {
-    use super::{NodeReport, UsableVnodes, VnodeStatus, are_suspected, unreached_members, usable};
-    use crate::cli::status::tests::{reports, status};
+    use super::{Impairment, VnodeStatus, are_suspected, impaired, report_of_older};
+    use crate::protocol::health::tests::{reports, status};
     use ring::MemberState;
 
     #[test]
@@ -255,42 +247,19 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_link_is_reported_once_for_the_end_that_fewer_nodes_reach() {
-        let mut reports = reports(&[1, 2, 3, 4], 4);
-        let mut cut = |one: u64, other: u64| {
-            for (by, node) in [(one, other), (other, one)] {
-                let members = &mut reports.get_mut(&by).unwrap().status.members;
-                members
-                    .iter_mut()
-                    .find(|member| member.node == node)
-                    .unwrap()
-                    .reachable = false;
-            }
-        };
-        cut(1, 4);
-        cut(2, 4);
-        assert_eq!(unreached_members(&reports), [(4, 1)].into());
-        reports.remove(&4);
-        assert_eq!(unreached_members(&reports), [].into(), "it does not answer");
-    }
-
-    #[test]
     fn the_problems_of_an_older_node_follow_from_its_note_and_numbers() {
         let mut old = status(1, 3);
-        assert!(NodeReport::of_cluster(old.clone()).reasons.is_empty());
+        assert!(report_of_older(old.clone()).reasons.is_empty());
         old.members[0].vnodes_quarantined = 1;
-        assert_eq!(
-            NodeReport::of_cluster(old.clone()).reasons[0].code,
-            "damaged"
-        );
+        assert_eq!(report_of_older(old.clone()).reasons[0].code, "damaged");
         old.members[0].note = "not ready: the disk is full".to_owned();
-        let report = NodeReport::of_cluster(old);
+        let report = report_of_older(old);
         assert!(report.reasons[0].what.contains("the disk is full"));
         assert_eq!((report.ready, report.overdue), (None, None));
     }
 
     #[test]
-    fn damaged_vnodes_are_unusable_and_lagging_ones_do_not_count_for_reads() {
+    fn damaged_and_lagging_vnodes_of_every_n_are_impaired() {
         let vnode = |ring_partition, n, catching_up, damage: &str| VnodeStatus {
             ring_partition,
             n,
@@ -302,11 +271,15 @@ mod tests {
             vnode(0, 3, false, ""),
             vnode(1, 3, true, ""),
             vnode(2, 3, false, "a row"),
-            vnode(3, 5, false, ""),
+            vnode(3, 5, true, ""),
         ];
-        assert_eq!(
-            usable(&vnodes, 3),
-            UsableVnodes::Only([(0, true), (1, false)].into())
-        );
+        let found = impaired(&vnodes).into_iter();
+        let found = found.map(|(id, why)| (id.partition.0, u8::from(id.n), why));
+        let expected = [
+            (1, 3, Impairment::CatchingUp),
+            (2, 3, Impairment::Damaged),
+            (3, 5, Impairment::CatchingUp),
+        ];
+        assert_eq!(found.collect::<Vec<_>>(), expected);
     }
 }

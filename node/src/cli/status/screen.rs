@@ -3,12 +3,12 @@
 use bytesize::ByteSize;
 use serde_json::{Value, json};
 
-use super::advice::advice;
-use super::coverage::ClusterHealth;
-use super::{ClusterReport, Output, is_urgent};
+use super::advice::{advice, bucket_notes};
+use super::{ClusterReport, Output};
 use crate::cli::node::{phi, state_name, suspecting_json};
 use crate::cli::output::{Style, TableCell};
 use crate::cli::text::{group_digits, hex};
+use crate::protocol::health::{BucketHealth, Coverage, Fraction, Verdict, is_urgent, overdue};
 use ring::MemberState;
 use starling::wire::{MemberStatus, MemberView, Reason};
 
@@ -36,6 +36,9 @@ impl ClusterReport {
         if let Some(change) = change {
             output.line(format_args!("the ring changes: {change}"))?;
         }
+        for note in bucket_notes(&self.health) {
+            output.line(note)?;
+        }
         for advice in advice(self) {
             output.line(output.styled(Style::Warning, advice))?;
         }
@@ -43,27 +46,26 @@ impl ClusterReport {
     }
 
     fn print_partitions(&self, output: Output) -> anyhow::Result<()> {
-        let share = |part: u32| {
-            format!(
-                "{:.1} %",
-                100.0 * f64::from(part) / f64::from(self.coverage.partitions.max(1))
-            )
+        let coverage = self.health.partitions;
+        let share = |part| Fraction {
+            part,
+            whole: coverage.all,
         };
         output.line(format_args!(
             "partitions   complete {}   below n {}   below quorum {}   unavailable {}",
-            share(self.coverage.complete),
-            share(self.coverage.below_n),
-            share(self.coverage.below_quorum),
-            share(self.coverage.unavailable)
+            share(coverage.complete),
+            share(coverage.below_n),
+            share(coverage.below_quorum),
+            share(coverage.unavailable)
         ))?;
         Ok(())
     }
 
     fn health_word(&self) -> (Style, &'static str) {
-        match self.health {
-            ClusterHealth::Healthy => (Style::Good, "OK"),
-            ClusterHealth::Degraded => (Style::Warning, "DEGRADED"),
-            ClusterHealth::Unavailable => (Style::Error, "UNAVAILABLE"),
+        match self.health.verdict {
+            Verdict::Healthy => (Style::Good, "OK"),
+            Verdict::Degraded => (Style::Warning, "DEGRADED"),
+            Verdict::Unavailable => (Style::Error, "UNAVAILABLE"),
         }
     }
 
@@ -94,7 +96,7 @@ impl ClusterReport {
                 "missing_there": member.missing_there,
                 "hints": hint_count(member),
                 "hints_damaged": member.hints_damaged,
-                "overdue": self.overdue(member.node),
+                "overdue": overdue(&self.reports, member.node),
                 "ready": self.reports.get(&member.node).and_then(|report| report.ready),
                 "reasons": self.reasons(member.node).iter().map(reason).collect::<Vec<_>>(),
             })
@@ -105,17 +107,33 @@ impl ClusterReport {
             "node": format!("{:016x}", self.status.node),
             "layout": self.status.layout,
             "verdict": self.health_word().1.to_lowercase(),
-            "partitions": {
-                "all": self.coverage.partitions,
-                "complete": self.coverage.complete,
-                "below_n": self.coverage.below_n,
-                "below_quorum": self.coverage.below_quorum,
-                "unavailable": self.coverage.unavailable,
-            },
+            "partitions": coverage(self.health.partitions),
+            "buckets": self.health.buckets.iter().flat_map(buckets).collect::<Vec<_>>(),
             "ring_change": change,
             "members": self.status.members.iter().map(member).collect::<Vec<_>>(),
         })
     }
+}
+
+fn coverage(coverage: Coverage) -> Value {
+    json!({
+        "all": coverage.all,
+        "complete": coverage.complete,
+        "below_n": coverage.below_n,
+        "below_quorum": coverage.below_quorum,
+        "unavailable": coverage.unavailable,
+    })
+}
+
+fn buckets(buckets: &BucketHealth) -> impl Iterator<Item = Value> {
+    buckets.group.names.iter().map(|name| {
+        json!({
+            "name": name,
+            "n": u8::from(buckets.group.n),
+            "copies": buckets.copies,
+            "partitions": coverage(buckets.partitions),
+        })
+    })
 }
 
 fn reason(reason: &Reason) -> Value {

@@ -1,60 +1,23 @@
-//! Helpers for the tests of this command, and tests of the report as a whole.
+//! Tests of the report as a whole.
 
-use super::coverage::{ClusterHealth, Coverage};
-use super::poll::{NodeReport, NodeReports, UsableVnodes};
+use super::poll::KnownRing;
 use super::{ClusterReport, Reason};
-use starling::Status;
-use starling::wire::MemberStatus;
+use crate::protocol::health::tests::{buckets, reports, ring_of};
+use crate::protocol::health::{MemberReports, Verdict, overdue};
 
-/// Creates a member without problems, reachable or not.
-pub(super) fn member(node: u64, reachable: bool) -> MemberStatus {
-    MemberStatus {
-        node,
-        name: format!("n{node}"),
-        zone: "z".to_owned(),
-        address: format!("h{node}:7401"),
-        reachable,
-        vnodes: 16,
-        ..MemberStatus::default()
-    }
-}
-
-/// Creates the view of a node in a cluster without problems.
-pub(super) fn status(node: u64, nodes: u64) -> Status {
-    Status {
-        cluster: serde_bytes::ByteBuf::from([7; 16]),
-        node,
-        layout: "1:00000000".to_owned(),
-        partitions: 16,
-        members: (1..=nodes).map(|node| member(node, true)).collect(),
-    }
-}
-
-/// Creates the reports of some nodes of a cluster without problems.
-pub(super) fn reports(of: &[u64], nodes: u64) -> NodeReports {
-    let report = |&node: &u64| {
-        let report = NodeReport {
-            status: status(node, nodes),
-            ready: Some(true),
-            reasons: Vec::new(),
-            overdue: Some([].into()),
-            vnodes: UsableVnodes::All,
-        };
-        (node, report)
+/// Creates the report of a cluster of three nodes with a bucket for each n.
+pub(super) fn cluster_with(reports: MemberReports, counts: &[u8]) -> ClusterReport {
+    let known = KnownRing {
+        ring: ring_of(3),
+        buckets: buckets(counts),
+        plan: None,
     };
-    of.iter().map(report).collect()
+    ClusterReport::new(reports, known).expect("a report")
 }
 
-/// Creates the report of a cluster in which every partition has all of its owners.
-pub(super) fn cluster(reports: NodeReports) -> ClusterReport {
-    let coverage = Coverage {
-        partitions: 16,
-        complete: 16,
-        below_n: 0,
-        below_quorum: 0,
-        unavailable: 0,
-    };
-    ClusterReport::new(reports, coverage).expect("a report")
+/// Creates the report of a cluster of three nodes with one bucket.
+pub(super) fn cluster(reports: MemberReports) -> ClusterReport {
+    cluster_with(reports, &[3])
 }
 
 #[test]
@@ -62,9 +25,9 @@ fn only_writes_that_are_missing_for_long_are_a_problem() {
     let mut all = reports(&[1, 2, 3], 3);
     all.get_mut(&1).unwrap().status.members[1].missing_there = 9;
     let lagging = cluster(all.clone());
-    assert!(lagging.health == ClusterHealth::Healthy && !lagging.is_equal());
+    assert!(lagging.health.verdict == Verdict::Healthy && !lagging.is_equal());
     all.get_mut(&3).unwrap().overdue = Some([(2, 1)].into());
-    assert_eq!(cluster(all).health, ClusterHealth::Degraded);
+    assert_eq!(cluster(all).health.verdict, Verdict::Degraded);
     assert!(cluster(reports(&[1, 2, 3], 3)).is_equal());
 }
 
@@ -76,12 +39,15 @@ fn if_no_node_reports_for_how_long_every_missing_write_counts() {
     for node in [1, 2] {
         all.get_mut(&node).unwrap().overdue = None;
     }
-    let health = cluster(all.clone()).health;
-    assert_eq!(health, ClusterHealth::Healthy, "one node reports it");
+    let health = cluster(all.clone()).health.verdict;
+    assert_eq!(health, Verdict::Healthy, "one node reports it");
     all.get_mut(&3).unwrap().overdue = None;
     let cluster = cluster(all);
-    assert_eq!([1, 2, 3].map(|node| cluster.overdue(node)), [0, 9, 7]);
-    assert_eq!(cluster.health, ClusterHealth::Degraded);
+    assert_eq!(
+        [1, 2, 3].map(|node| overdue(&cluster.reports, node)),
+        [0, 9, 7]
+    );
+    assert_eq!(cluster.health.verdict, Verdict::Degraded);
 }
 
 #[test]
@@ -95,7 +61,7 @@ fn problems_of_a_member_degrade_the_cluster_and_are_in_the_json() {
         refuses_writes: false,
     }];
     let cluster = cluster(all);
-    assert_eq!(cluster.health, ClusterHealth::Degraded);
+    assert_eq!(cluster.health.verdict, Verdict::Degraded);
     let shown = cluster.to_json(None);
     let member = &shown["members"][1];
     assert_eq!(member["ready"], false);

@@ -15,6 +15,7 @@
 
 mod buckets;
 mod exchange;
+mod harm;
 mod holders;
 mod instances;
 mod messages;
@@ -33,13 +34,14 @@ pub use buckets::{
     BucketError, BucketProperties, BucketRecord, BucketStamp, Buckets, Creation, MAX_BUCKETS,
 };
 pub use exchange::{Event, Exchange, ExchangeConfig, Transmit};
+pub use harm::{Harm, Harms, Survey};
 pub use holders::Holders;
 pub use instances::Alarm;
 pub use messages::{ClusterRefusal, ClusterReply, ClusterRequest, Hello, Offer};
 pub use plan::{InitMember, InitPlan, PlanError};
 pub use ring_follower::{RingEffect, RingFollower, RingView};
 pub use ring_plan::{AppliedPlan, RingPlan, TransferSettings};
-pub use role_changes::{Asked, RingError, change};
+pub use role_changes::{Asked, RingError, apply, ready_to_retire, retire, stage};
 pub use secret::Secret;
 pub use state::{Changed, ClusterState, MAX_STATE, StateError};
 pub use step_size::StepSize;

@@ -104,6 +104,13 @@ impl RingFollower {
         self.storing.is_some()
     }
 
+    /// Returns whether this node has followed every layout to the end. A node that is restored from
+    /// an old copy has not, although the other nodes are at rest.
+    #[must_use]
+    pub fn is_at_rest(&self) -> bool {
+        self.storing.is_none() && self.waiting.is_none()
+    }
+
     /// Returns what this node waits for.
     #[must_use]
     pub fn waiting(&self) -> Option<&Waiting> {
@@ -163,8 +170,13 @@ impl RingFollower {
         if !state.wants_change() || !(state.is_at_rest(mark_of) || state.is_urgent()) {
             return false;
         }
-        let participants = state.participants();
-        participants.iter().find(|node| is_up(**node)) == Some(&self.node)
+        let mut makers = state.participants();
+        if makers.is_empty() {
+            // All owners were lost and removed, so one of their successors has to begin.
+            let successors = state.roles().iter().filter(|(_, role)| role.may_own());
+            makers.extend(successors.map(|(node, _)| node));
+        }
+        makers.iter().find(|node| is_up(**node)) == Some(&self.node)
     }
 
     /// Returns the ring to use if it is another one than before.

@@ -4,6 +4,10 @@
 //! staged roles the wanted ones, and the nodes then change the ring step by step
 //! ([`ring::change`]). Operators can use different nodes, even at the same time: everything here is
 //! joined, so no change is lost.
+//!
+//! A node that is removed while it still answers **retires**: it leaves first, and is removed when
+//! it has handed over everything. Its wanted role is `Draining` meanwhile, with the stamp of the
+//! staged removal. So the plan needs no further field, and older nodes see an ordinary leave.
 
 use std::collections::BTreeMap;
 
@@ -103,9 +107,7 @@ impl RingPlan {
     /// Returns the staged roles that differ from the wanted ones.
     #[must_use]
     pub fn staged(&self, roles: &Roles) -> Roles {
-        let staged = self.staged.iter();
-        let staged = staged.filter_map(|(&node, staged)| Some((node, staged.role.clone()?)));
-        let pending = staged.filter(|(node, role)| {
+        let pending = self.last_staged().filter(|(node, role)| {
             roles.role(*node).is_none_or(|known| {
                 let is_newer = role.stamp > known.stamp && known.state != NodeState::Removed;
                 let stamp = known.stamp;
@@ -117,6 +119,24 @@ impl RingPlan {
             })
         });
         pending.collect()
+    }
+
+    /// Returns the nodes that retire, each with the role that it gets in the end.
+    #[must_use]
+    pub fn retiring(&self, roles: &Roles) -> Roles {
+        let is_retiring = |(node, role): &(NodeId, NodeRole)| {
+            let is_leaving = |wanted: &NodeRole| {
+                wanted.state == NodeState::Draining && wanted.stamp == role.stamp
+            };
+            role.state == NodeState::Removed && roles.role(*node).is_some_and(is_leaving)
+        };
+        self.last_staged().filter(is_retiring).collect()
+    }
+
+    /// Returns the role that was staged last for each node, whether it was applied or not.
+    fn last_staged(&self) -> impl Iterator<Item = (NodeId, NodeRole)> {
+        let staged = self.staged.iter();
+        staged.filter_map(|(&node, staged)| Some((node, staged.role.clone()?)))
     }
 
     /// Records that the staged roles become the wanted ones.

@@ -2,11 +2,11 @@
 
 use thiserror::Error;
 
-use super::RingPlan;
+use super::{Harm, Harms, RingPlan, Survey};
 use ring::{
     InvalidZone, MemberMap, NodeId, NodeRole, NodeState, RingState, RoleStamp, Roles, Zone,
 };
-use starling::wire::{RingRequest, RoleChange};
+use starling::wire::{AcceptedHarm, RoleChange};
 
 /// Whom an operator has asked, and when.
 #[derive(Debug, Clone, Copy)]
@@ -40,12 +40,6 @@ pub enum RingError {
         /// The node.
         node: NodeId,
     },
-    /// The node was asked to remove itself.
-    #[error("node {node} cannot remove itself; nothing was changed: ask another node, with --seed")]
-    Itself {
-        /// The node.
-        node: NodeId,
-    },
     /// The node has no share of the data.
     #[error(
         "node {node} has no share of the data; nothing was changed: `starling ring join` gives it \
@@ -73,40 +67,17 @@ pub enum RingError {
     /// There is no plan to apply.
     #[error("nothing is staged, so nothing was changed: `starling ring --help` lists the changes")]
     NothingStaged,
+    /// The plan does harm that the operator has not accepted.
+    #[error("the plan was not applied. {0}")]
+    Harmful(Harms),
 }
 
-/// Carries out what an operator wants of the ring.
+/// Adds changes to the plan: all of them or none. Harm is judged when the plan is applied, because
+/// a later change can avert it.
 ///
 /// # Errors
-/// When it is not possible. Nothing is changed then.
-pub fn change(
-    ring: &mut RingState,
-    plan: &mut RingPlan,
-    asked: Asked<'_>,
-    request: &RingRequest,
-) -> Result<(), RingError> {
-    match request {
-        RingRequest::Show => {}
-        RingRequest::Stage(changes) => stage(ring.roles(), plan, asked, changes)?,
-        RingRequest::Revert => plan.revert(ring.roles(), asked.here),
-        RingRequest::Apply => apply(ring, plan, asked)?,
-        RingRequest::Transfers {
-            is_paused,
-            bytes_per_second,
-        } => {
-            let known = plan.transfers();
-            plan.set_transfers(
-                asked.here,
-                is_paused.unwrap_or(known.is_paused),
-                bytes_per_second.unwrap_or(known.bytes_per_second),
-            );
-        }
-    }
-    Ok(())
-}
-
-/// Adds changes to the plan: all of them or none.
-fn stage(
+/// When a change is not possible.
+pub fn stage(
     wanted: &Roles,
     plan: &mut RingPlan,
     asked: Asked<'_>,
@@ -120,28 +91,86 @@ fn stage(
     for change in changes {
         staging.change(change)?;
     }
-    let mut roles = wanted.clone();
-    roles.join(&staging.plan.staged(wanted));
-    if !roles.iter().any(|(_, role)| role.may_own()) {
-        return Err(RingError::NoOwner);
-    }
+    check_owners(wanted, &staging.plan.staged(wanted))?;
     *plan = staging.plan;
     Ok(())
 }
 
-/// Makes the staged roles the wanted ones.
-fn apply(ring: &mut RingState, plan: &mut RingPlan, asked: Asked<'_>) -> Result<(), RingError> {
-    let Asked { here, wall_ms, .. } = asked;
+/// Makes the staged roles the wanted ones. A node that is removed while it may still answer
+/// retires.
+///
+/// # Errors
+/// When nothing is staged, or the plan does harm that is not accepted.
+pub fn apply(
+    ring: &mut RingState,
+    plan: &mut RingPlan,
+    asked: Asked<'_>,
+    survey: &Survey<'_>,
+    accepted: AcceptedHarm,
+) -> Result<(), RingError> {
     let staged = plan.staged(ring.roles());
     if staged.is_empty() {
         return Err(RingError::NothingStaged);
     }
-    if staged.is_removed(here) {
-        return Err(RingError::Itself { node: here });
+    // Two operators can each have staged a part of such a plan.
+    check_owners(ring.roles(), &staged)?;
+    let harms = survey.harms_of_plan(ring.roles(), &staged);
+    let loses_data = harms.iter().any(Harm::is_loss);
+    if let Some(refused) = harms.beyond(accepted) {
+        return Err(RingError::Harmful(refused));
     }
-    ring.set_roles(&staged);
-    plan.record_applied(wall_ms, here, &staged);
+    // A node that sends heartbeats may only have answered late. If it is gone after all, `retire`
+    // removes it, but never at a loss.
+    let hands_over = |node| survey.answers(node) || ((survey.is_up)(node) && !loses_data);
+    let wanted = staged.iter().map(|(node, role)| {
+        let mut role = role.clone();
+        if role.state == NodeState::Removed && hands_over(node) {
+            role.state = NodeState::Draining;
+        }
+        (node, role)
+    });
+    ring.set_roles(&wanted.collect());
+    plan.record_applied(asked.wall_ms, asked.here, &staged);
     Ok(())
+}
+
+/// Returns the retiring nodes that own nothing any more or are gone, each with its final role.
+pub fn ready_to_retire(
+    ring: &RingState,
+    plan: &RingPlan,
+    is_gone: impl Fn(NodeId) -> bool,
+) -> Roles {
+    let retiring = plan.retiring(ring.roles());
+    let is_ready = |node| is_gone(node) || !ring.participants().contains(&node);
+    let ready = retiring.iter().filter(|(node, _)| is_ready(*node));
+    ready.map(|(node, role)| (node, role.clone())).collect()
+}
+
+/// Removes the retiring nodes that have handed over everything, their hints too. Also removes those
+/// that are gone, if that loses nothing: the change would wait for them forever.
+pub fn retire(
+    ring: &mut RingState,
+    plan: &RingPlan,
+    survey: &Survey<'_>,
+    is_gone: impl Fn(NodeId) -> bool,
+) {
+    let is_gone = |node| is_gone(node) && !survey.answers(node);
+    for (node, role) in ready_to_retire(ring, plan, is_gone).iter() {
+        let condition = survey.conditions.get(&node);
+        let is_done = is_gone(node) || condition.is_some_and(|it| !it.keeps_hints);
+        let removal = [(node, role.clone())].into_iter().collect();
+        if is_done && survey.harms_of_plan(ring.roles(), &removal).is_empty() {
+            ring.set_roles(&removal);
+        }
+    }
+}
+
+/// Checks that some node owns data when the staged roles are applied.
+fn check_owners(wanted: &Roles, staged: &Roles) -> Result<(), RingError> {
+    let mut roles = wanted.clone();
+    roles.join(staged);
+    let has_owner = roles.iter().any(|(_, role)| role.may_own());
+    has_owner.then_some(()).ok_or(RingError::NoOwner)
 }
 
 /// A plan that gets changes.
@@ -247,9 +276,6 @@ impl Staging<'_> {
     }
 
     fn removed(&self, node: NodeId) -> Result<NodeRole, RingError> {
-        if node == self.asked.here {
-            return Err(RingError::Itself { node });
-        }
         let state = NodeState::Removed;
         self.new_role(node).map(|role| NodeRole { state, ..role })
     }

@@ -76,8 +76,8 @@ impl LiveOwners {
     ///
     /// If `required` is a majority of the owners that reads ask, a majority counts in each layout.
     /// The lists have different lengths if the bucket has more replicas than the cluster has nodes.
-    pub(super) fn fewest(&self, required: u8, counts: impl Fn(NodeId) -> bool) -> u8 {
-        let majority = |list: &PreferenceList| list.len() / 2 + 1;
+    pub(in crate::protocol) fn fewest(&self, required: u8, counts: impl Fn(NodeId) -> bool) -> u8 {
+        let majority = |list: &PreferenceList| majority(list.len());
         let required = usize::from(required);
         let is_majority = required == majority(self.read());
         let in_list = |list: &PreferenceList| {
@@ -110,6 +110,12 @@ impl LiveOwners {
         let counted = self.read().iter().filter(|node| counts(*node)).count();
         u8::try_from(counted).unwrap_or(u8::MAX)
     }
+}
+
+/// Returns the default r and w of a key with so many owners.
+#[must_use]
+pub fn majority(owners: usize) -> usize {
+    owners / 2 + 1
 }
 
 #[cfg(test)]

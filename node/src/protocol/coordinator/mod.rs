@@ -46,13 +46,14 @@ pub use config::CoordinatorConfig;
 use in_flight::InFlight;
 use inspect::Inspect;
 pub use join::context_of_reader;
-pub use live_owners::LiveOwners;
+pub use live_owners::{LiveOwners, majority};
 pub use operation::{
     ClientOperation, OperationError, OperationResult, OwnerReplies, ReadDone, ReadOperation,
     WriteDone, WriteOperation,
 };
 pub use outbox::Effect;
 use outbox::Outbox;
+pub(in crate::protocol) use reachability::MOST_STAND_INS;
 pub use reachability::PeerHealth;
 use reachability::Reachability;
 use read::{ConfirmedBy, Read, ReadParts, ReadTimeouts};

@@ -120,7 +120,7 @@ impl Reachability {
 }
 
 /// The most nodes that may be asked to stand in for the owners of one key.
-const MOST_STAND_INS: usize = 8;
+pub(in crate::protocol) const MOST_STAND_INS: usize = 8;
 
 #[cfg(test)]
 mod tests {

@@ -28,6 +28,7 @@ mod ring;
 mod ring_requests;
 mod state;
 mod status;
+mod surveys;
 mod tasks;
 mod vnodes;
 
@@ -160,7 +161,7 @@ impl EventLoop {
         }
         self.handle_members_timeout(now.time);
         self.handle_ring_timeout(now.time);
-        self.finish_statuses(now.time);
+        self.finish_surveys(now.time);
         self.finish_buckets(now.time);
     }
 
@@ -170,14 +171,15 @@ impl EventLoop {
             self.exchange.poll_timeout(),
             self.members_timeout(),
             self.state.follow_at,
+            self.state.retire_at,
         ];
-        let statuses = self.state.statuses.values().map(|status| status.deadline);
+        let surveys = self.state.surveys.values().map(|survey| survey.deadline);
         let buckets = self.state.buckets.values();
         let buckets = buckets.map(|bucket| bucket.holders.deadline());
         machines
             .into_iter()
             .flatten()
-            .chain(statuses)
+            .chain(surveys)
             .chain(buckets)
             .min()
     }

@@ -44,8 +44,10 @@ impl EventLoop {
         if !is_busy {
             self.state.step_size = StepSize::default();
         }
-        let next = self.clock.time().after(look_after);
-        self.state.follow_at = (is_busy || self.ring.is_storing()).then_some(next);
+        let now = self.clock.time();
+        let has_work = is_busy || !self.ring.is_at_rest();
+        self.state.follow_at = has_work.then(|| now.after(look_after));
+        self.watch_retiring(now);
     }
 
     /// Tells the replica how fast it may receive data, if that has changed.
@@ -86,7 +88,8 @@ impl EventLoop {
 
     /// Looks whether a change can go on, if it is time for that.
     pub(super) fn handle_ring_timeout(&mut self, now: Time) {
-        if self.state.follow_at.is_some_and(|at| at <= now) {
+        let times = [self.state.follow_at, self.state.retire_at];
+        if times.into_iter().flatten().any(|at| at <= now) {
             self.make_layout();
             self.follow_ring();
         }
@@ -149,7 +152,7 @@ impl EventLoop {
     }
 
     /// Changes the agreed ring, and tells the peers.
-    fn change_ring(&mut self, change: impl FnOnce(&mut ring::RingState)) {
+    pub(super) fn change_ring(&mut self, change: impl FnOnce(&mut ring::RingState)) {
         let now = self.clock.now();
         let changed = self.exchange.change_ring(now, |ring, _| change(ring));
         if let Err(error) = changed {
@@ -174,6 +177,9 @@ impl EventLoop {
         for &node in ring.removed().iter() {
             self.gossip.remove(now.since_start(), node);
         }
+        self.state.awaits_layout = !coordinates && !is_removed;
+        self.health.set_awaiting_layout(self.state.awaits_layout);
+        self.tell_serving();
         let coordinates = coordinates && !is_removed;
         self.others.set_ring(&ring, coordinates);
         self.handler.set_ring(ring, coordinates);

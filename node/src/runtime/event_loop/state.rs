@@ -1,11 +1,12 @@
 //! The state of the event loop: the machines that it drives, and what is in progress.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::next_layout::NextLayout;
 use super::other_shards::OtherShards;
 use super::persistence::Persistence;
+use super::surveys::PendingSurvey;
 use crate::admin::{Health, Metrics};
 use crate::config::Config;
 use crate::protocol::cluster::{BucketRecord, Exchange, Hello, Holders, RingFollower, StepSize};
@@ -14,8 +15,7 @@ use crate::runtime::clock::Clock;
 use crate::runtime::request_handler::RequestHandler;
 use crate::runtime::seeds::Seeds;
 use crate::runtime::state_writer::StateWriter;
-use crate::server::{NodeReport, ServingState};
-use ring::NodeId;
+use crate::server::ServingState;
 use ring::gossip::Gossip;
 use starling::transport::ReplyTo;
 
@@ -42,14 +42,16 @@ pub(crate) struct EventLoop {
 pub(crate) struct LoopState {
     /// The new buckets that wait for a majority of the members.
     pub(super) buckets: BTreeMap<u64, PendingBucket>,
-    /// The status requests that wait for the reports of peers.
-    pub(super) statuses: BTreeMap<u64, PendingStatus>,
+    /// What waits for the reports of peers.
+    pub(super) surveys: BTreeMap<u64, PendingSurvey>,
     next_number: u64,
     pub(super) persistence: Persistence,
     /// The limit that the replica knows for receiving data, in bytes a second. 0 for none.
     pub(super) transfer_limit: u64,
     /// When to look whether a change of the ring can go on. `None` if there is none.
     pub(super) follow_at: Option<Time>,
+    /// When to ask whether a retiring node can be removed. `None` while none may be ready.
+    pub(super) retire_at: Option<Time>,
     /// The next layout, if this node makes it.
     pub(super) next_layout: Option<NextLayout>,
     pub(super) step_size: StepSize,
@@ -63,6 +65,8 @@ pub(crate) struct LoopState {
     pub(super) draining: bool,
     /// An operator wants clients to use the other nodes.
     pub(super) is_out_of_service: bool,
+    /// This node does not know by which layout to read.
+    pub(super) awaits_layout: bool,
     /// What the shards were told last about whether this node accepts operations.
     pub(super) serving: Option<ServingState>,
 }
@@ -78,19 +82,8 @@ pub(super) struct PendingBucket {
     pub(super) state: u64,
 }
 
-/// A client that waits for the status of the cluster.
-#[derive(Debug)]
-pub(super) struct PendingStatus {
-    pub(super) reply: ReplyTo,
-    pub(super) since: Time,
-    pub(super) deadline: Time,
-    /// The peers that have not reported.
-    pub(super) missing: BTreeSet<NodeId>,
-    pub(super) reports: BTreeMap<NodeId, NodeReport>,
-}
-
 impl LoopState {
-    /// Returns a number that no other bucket or status has.
+    /// Returns a number that no other bucket or survey has.
     pub(super) fn next_number(&mut self) -> u64 {
         self.next_number += 1;
         self.next_number
@@ -98,6 +91,6 @@ impl LoopState {
 
     /// Returns whether no client waits for an answer of this loop.
     pub(super) fn is_idle(&self) -> bool {
-        self.statuses.is_empty() && self.buckets.is_empty()
+        self.surveys.is_empty() && self.buckets.is_empty()
     }
 }

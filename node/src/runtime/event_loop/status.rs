@@ -1,77 +1,21 @@
 //! The status of the cluster as this node sees it: what it knows by itself, and what its peers
 //! report.
 //!
-//! Nodes send these reports only on request. A client's question about this node is answered at
-//! once. For a question about the cluster this node asks its peers, and answers with the reports
-//! that arrive in time.
+//! A client's question about this node is answered at once. For a question about the cluster this
+//! node asks its peers first (`surveys`).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
-use super::state::{EventLoop, PendingStatus};
-use crate::admin::{RequestKind, Statistics};
+use super::state::EventLoop;
+use crate::admin::Statistics;
+use crate::protocol::health::{Condition, Impairment};
 use crate::protocol::time::Time;
-use crate::runtime::event::Caller;
-use crate::runtime::node_message::NodeRequest;
-use crate::server::{NodeReport, PeerStatus, StatusInput};
+use crate::server::{NodeReport, PeerStatus, ServingState, StatusInput};
 use ring::{MemberState, NodeId};
-use starling::transport::ReplyTo;
 use starling::wire::{HintStatus, NodeStatus, Overdue, Response, ScrubStatus};
 
 impl EventLoop {
-    /// Asks all reachable peers for their reports, for a client that wants the cluster's status.
-    pub(super) fn gather_status(&mut self, reply: ReplyTo) {
-        let since = self.clock.time();
-        let missing: BTreeSet<NodeId> = self
-            .other_members()
-            .filter(|&peer| self.handler.peers.connection(peer).is_some())
-            .collect();
-        let number = self.state.next_number();
-        let calls = missing.iter().map(|&peer| (peer, Caller::Status(number)));
-        self.handler.peers.call(&NodeRequest::Report, calls);
-        let pending = PendingStatus {
-            reply,
-            since,
-            deadline: since.after(REPORTS_WITHIN),
-            missing,
-            reports: BTreeMap::new(),
-        };
-        self.state.statuses.insert(number, pending);
-        self.finish_statuses(since);
-    }
-
-    /// Handles a peer's report. `None` if it did not answer.
-    pub(super) fn handle_report(&mut self, number: u64, from: NodeId, report: Option<NodeReport>) {
-        if let Some(pending) = self.state.statuses.get_mut(&number) {
-            pending.missing.remove(&from);
-            pending.reports.extend(report.map(|report| (from, report)));
-        }
-    }
-
-    /// Answers the clients whose reports are complete or have reached their deadline.
-    pub(super) fn finish_statuses(&mut self, now: Time) {
-        let is_done =
-            |pending: &PendingStatus| pending.missing.is_empty() || pending.deadline <= now;
-        let pending = self.state.statuses.iter();
-        let finished: Vec<u64> = pending
-            .filter(|(_, pending)| is_done(pending))
-            .map(|(&number, _)| number)
-            .collect();
-        for number in finished {
-            let Some(pending) = self.state.statuses.remove(&number) else {
-                continue;
-            };
-            let response = self.status(Some(&pending.reports));
-            self.handler.answer_client(
-                pending.reply,
-                RequestKind::Cluster,
-                pending.since,
-                &response,
-            );
-        }
-    }
-
     /// Returns what this node reports to a peer.
     pub(super) fn report(&self) -> NodeReport {
         let statistics = self.health.statistics();
@@ -99,6 +43,24 @@ impl EventLoop {
             },
             clock_ahead_ms: statistics.clock_ahead_ms,
             hints_damaged: u32::try_from(statistics.hints_damaged.len()).unwrap_or(u32::MAX),
+            condition: Some(self.condition(&statistics)),
+        }
+    }
+
+    fn condition(&self, statistics: &Statistics) -> Condition {
+        let catching_up = statistics.each.iter().filter(|it| it.is_catching_up);
+        let catching_up = catching_up.map(|vnode| (vnode.id, Impairment::CatchingUp));
+        let damaged = statistics.quarantined.keys();
+        let damaged = damaged.map(|&id| (id, Impairment::Damaged));
+        // A node that has just started knows nothing about its vnodes yet.
+        let is_known = statistics.vnodes > 0;
+        // Otherwise two nodes that are drained at the same time would each count on the other.
+        let may_drain = self.state.surveys.values().any(|it| it.is_for_drain());
+        Condition {
+            coordinates: self.state.serving == Some(ServingState::Serving) && !may_drain,
+            takes_writes: statistics.room.takes_growth() && statistics.failure.is_none(),
+            keeps_hints: !statistics.hints.is_empty(),
+            impaired: is_known.then(|| catching_up.chain(damaged).collect()),
         }
     }
 
@@ -126,7 +88,7 @@ impl EventLoop {
     }
 
     /// Returns the status of the cluster. `reports` is `None` if the peers were not asked.
-    fn status(&self, reports: Option<&BTreeMap<NodeId, NodeReport>>) -> Response {
+    pub(super) fn status(&self, reports: Option<&BTreeMap<NodeId, NodeReport>>) -> Response {
         let lags = &self.health.statistics().lags;
         let peers = self.other_members().map(|peer| {
             let connection = self.handler.peers.connection(peer);
@@ -183,10 +145,6 @@ fn unagreed_ms(statistics: &Statistics, now: Time) -> u64 {
     let passed = u64::try_from(now.since(since).as_millis()).unwrap_or(u64::MAX);
     statistics.unagreed_ms.saturating_add(passed)
 }
-
-/// How long a status waits for the reports of peers. Older commands give up on a node after a third
-/// of a second.
-const REPORTS_WITHIN: Duration = Duration::from_millis(250);
 
 #[cfg(test)]
 mod tests {

@@ -260,6 +260,15 @@ pub(super) fn alarmed(alarm: Alarm) -> Failure {
     )
 }
 
+/// The node does not know by which layout to read.
+pub(super) fn awaiting_layout() -> Failure {
+    refused(
+        FailureKind::Unavailable,
+        "the node started with an empty disk during a change of the ring, and serves clients again \
+         after the current step; nothing was done: ask another owner",
+    )
+}
+
 /// A replica's rows cannot be shown.
 pub(super) fn unshowable(reason: &str) -> Failure {
     refused(

@@ -285,6 +285,7 @@ fn a_node_that_cannot_serve_says_why() {
     for (state, kind) in [
         (ServingState::Starting, FailureKind::Overloaded),
         (ServingState::Draining, FailureKind::ShuttingDown),
+        (ServingState::AwaitingLayout, FailureKind::Unavailable),
         (ServingState::Alarmed(duplicate), FailureKind::Unavailable),
     ] {
         api.set_state(state);

@@ -1,9 +1,14 @@
 //! Advice on everything that is wrong with the cluster: what happened, what still works, and the
 //! next command.
 
-use super::{ClusterReport, SILENT, unreached_members};
+mod buckets;
+
+use super::{ClusterReport, SILENT};
 use crate::cli::node::phi_text;
 use crate::cli::text::{format_age, group_digits};
+use crate::protocol::health::{Verdict, overdue, unreached_members};
+use buckets::bucket_advice;
+pub(super) use buckets::bucket_notes;
 use ring::MemberState;
 use starling::wire::{MemberStatus, Reason};
 
@@ -22,14 +27,19 @@ pub(super) fn advice(cluster: &ClusterReport) -> Vec<String> {
     let known: Vec<&MemberStatus> = members.iter().filter(is_known).collect();
     let split = split_advice(viewer, &known);
     let is_split = split.is_some();
-    let mut advice: Vec<String> = split.into_iter().collect();
+    let mut advice = bucket_advice(&cluster.health);
+    advice.extend(split);
+    let served = match cluster.health.verdict {
+        Verdict::Healthy | Verdict::Degraded => " Other nodes serve its keys.",
+        Verdict::Unavailable => "",
+    };
     for member in members {
         let reasons = cluster.reasons(member.node);
         let has_answered = cluster.reports.contains_key(&member.node);
         if let Some(&by) = unreached.get(&member.node) {
             advice.push(link_advice(name_of(by), member));
         } else if member.reachable || !(is_split || has_answered) {
-            advice.extend(state_advice(viewer, member));
+            advice.extend(state_advice(viewer, member, served));
         }
         let reason_advice = reasons.iter().map(|reason| {
             let Reason { what, next, .. } = reason;
@@ -37,8 +47,12 @@ pub(super) fn advice(cluster: &ClusterReport) -> Vec<String> {
         });
         advice.extend(reason_advice);
         // A node that refuses writes does not fetch missed ones either. Its reason says what to do.
-        if has_answered && !reasons.iter().any(|reason| reason.refuses_writes) {
-            advice.extend(lag_advice(&member.name, cluster.overdue(member.node)));
+        // One that receives vnodes lacks their writes until the transfer is done.
+        let report = cluster.reports.get(&member.node);
+        let fetches = report.is_some_and(|report| !report.only_receives(&cluster.ring));
+        if fetches && !reasons.iter().any(|reason| reason.refuses_writes) {
+            let overdue = overdue(&cluster.reports, member.node);
+            advice.extend(lag_advice(&member.name, overdue));
         }
         advice.extend(clock_advice(member));
         advice.extend(hint_advice(&member.name, member.hints_damaged));
@@ -87,8 +101,9 @@ fn join_names(names: &[String]) -> String {
     }
 }
 
-/// Advice on a member that is down, unreachable, suspect or flapping.
-fn state_advice(viewer: &str, member: &MemberStatus) -> Option<String> {
+/// Advice on a member that is down, unreachable, suspect or flapping. `served` says that other
+/// nodes serve its keys, if they do.
+fn state_advice(viewer: &str, member: &MemberStatus, served: &str) -> Option<String> {
     let MemberStatus {
         name,
         address,
@@ -97,7 +112,7 @@ fn state_advice(viewer: &str, member: &MemberStatus) -> Option<String> {
     } = member;
     if member.view.state == MemberState::Down {
         Some(format!(
-            "→ {name} has been down for {}: {}. {REPLACED} {name} fetches the writes that it \
+            "→ {name} has been down for {}: {}.{served} {name} fetches the writes that it \
              missed when it is back.\n  Next: start the node if its process has ended, otherwise: \
              starling node info {name}",
             format_age(member.view.for_ms),
@@ -112,7 +127,7 @@ fn state_advice(viewer: &str, member: &MemberStatus) -> Option<String> {
     } else if member.note == SILENT {
         Some(format!(
             "→ {name} does not answer, and {}. Within seconds the cluster decides whether it is \
-             down. {REPLACED} {name} fetches the writes that it missed when it is back.\n  Next: \
+             down.{served} {name} fetches the writes that it missed when it is back.\n  Next: \
              start the node if its process has ended; its address is {address}",
             silence(member)
         ))
@@ -203,8 +218,6 @@ fn silence(member: &MemberStatus) -> String {
         _ => format!("{} receive no heartbeats", join_names(&observers)),
     }
 }
-
-const REPLACED: &str = "Other nodes serve its keys.";
 
 #[cfg(test)]
 mod tests;

@@ -2,8 +2,9 @@
 
 use super::{ClusterReport, MemberState, MemberStatus, Reason, SILENT};
 use super::{advice, hint_advice, split_advice};
-use crate::cli::status::poll::NodeReports;
-use crate::cli::status::tests::{cluster, member, reports};
+use crate::cli::status::tests::{cluster, cluster_with};
+use crate::protocol::health::MemberReports;
+use crate::protocol::health::tests::{member, reports, without};
 
 /// Returns the only paragraph of advice, if there is any.
 fn only_advice(cluster: &ClusterReport) -> Option<String> {
@@ -12,7 +13,7 @@ fn only_advice(cluster: &ClusterReport) -> Option<String> {
     advice.pop()
 }
 
-fn assert_advice(reports: NodeReports, parts: &[&str]) {
+fn assert_advice(reports: MemberReports, parts: &[&str]) {
     let advice = only_advice(&cluster(reports)).expect("there is advice");
     for part in parts {
         assert!(advice.contains(part), "{part:?} is not in {advice:?}");
@@ -125,4 +126,17 @@ fn a_side_without_a_majority_may_be_the_one_that_is_cut_off() {
     let shown = advice_of("n5", &[5]).expect("four are unreachable");
     assert!(shown.contains("or n5 is cut off"), "{shown}");
     assert!(shown.contains("(-w 1); all owners"), "{shown}");
+}
+
+#[test]
+fn an_outage_names_its_buckets_and_does_not_claim_that_others_serve_the_keys() {
+    let mut reports = without(&[3], 3);
+    for report in reports.values_mut() {
+        report.status.members[2].view.state = MemberState::Down;
+    }
+    let shown = advice(&cluster_with(reports.clone(), &[1, 3])).join("\n");
+    let outage = "% of the keys of bucket b1 (n = 1): none of their owners serves clients";
+    assert!(shown.contains(outage) && !shown.contains("b3"), "{shown}");
+    assert!(!shown.contains("Other nodes serve its keys"), "{shown}");
+    assert_advice(reports, &["Other nodes serve its keys"]);
 }

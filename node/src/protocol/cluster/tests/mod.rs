@@ -1,6 +1,7 @@
 //! Laws of the cluster's state, and transcripts of its exchange.
 
 mod exchange;
+mod harm;
 mod role_changes;
 mod state;
 

@@ -1,11 +1,12 @@
 //! What operators may do with the ring, and what is refused.
 
 use crate::protocol::cluster::tests::{node, plan};
-use crate::protocol::cluster::{Asked, ClusterState, RingError, RingPlan, change};
+use crate::protocol::cluster::{Asked, ClusterState, RingError, RingPlan, Survey, apply, stage};
+use crate::protocol::health::Condition;
 use ring::{NodeState, RingState};
-use starling::wire::{RingRequest, RoleChange};
+use starling::wire::{AcceptedHarm, RingRequest, RoleChange};
 
-/// Asks node 1 of a cluster of three.
+/// Asks node 1 of a cluster of three without buckets, of which no other node answers.
 fn ask(
     ring: &mut RingState,
     plan_of_ring: &mut RingPlan,
@@ -17,7 +18,17 @@ fn ask(
         members: &state.members,
         wall_ms: 5,
     };
-    change(ring, plan_of_ring, asked, request)
+    if let RingRequest::Stage(changes) = request {
+        return stage(ring.roles(), plan_of_ring, asked, changes);
+    }
+    let survey = Survey {
+        layout: &ring.oldest().clone(),
+        buckets: &[],
+        conditions: &[(node(1), Condition::SOUND)].into(),
+        is_up: &|_| false,
+        name_of: &|node| node.to_string(),
+    };
+    apply(ring, plan_of_ring, asked, &survey, AcceptedHarm::default())
 }
 
 fn first() -> RingState {
@@ -78,8 +89,6 @@ fn impossible_changes_are_refused() {
     };
     assert_eq!(refusal(join), unknown);
     assert_eq!(refusal(RoleChange::Leave { node: 9 }), unknown);
-    let itself = RingError::Itself { node: node(1) };
-    assert_eq!(refusal(RoleChange::Remove { node: 1 }), itself);
     let has_role = RingError::HasRole { node: node(2) };
     assert_eq!(refusal(RoleChange::Replace { lost: 3, new: 2 }), has_role);
     let zone = "A B".to_owned();
