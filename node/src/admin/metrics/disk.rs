@@ -46,7 +46,7 @@ impl DiskMetrics {
             (
                 "store_pressure",
                 "Thousandths of its clients' writes that the node refuses because its store lags. \
-                 If it stays above 0, the disk is too slow",
+                 If it stays above 0, the processor is too busy or the disk too slow",
                 &self.pressure,
             ),
             (

@@ -55,8 +55,9 @@ impl Worker {
             tracing::warn!(
                 files,
                 bytes,
-                "the store cannot keep up: writes of clients are refused until its files are \
-                 compacted; is the disk slow?"
+                "the store cannot keep up: writes of clients are refused until flushes and \
+                 compactions have caught up; they lack processor time or disk bandwidth, so check \
+                 the load of both"
             );
         } else if pressure == 0 && watch.is_told {
             watch.is_told = false;
