@@ -72,8 +72,14 @@ pub(super) fn keys(
             sort: ByteBuf::from(sort),
         }
     });
+    // A step may end among the rows of a key. If that key is listed, the next step must not list it
+    // again.
+    let next = done.until.map(|until| match prefixes.last() {
+        Some(listed) if until.starts_with(listed.as_bytes()) => listed.end(),
+        _ => successor(&until),
+    });
     Ok(Response::Keys(KeysResponse {
         keys: keys.collect(),
-        next: done.until.map(|until| ByteBuf::from(successor(&until))),
+        next: next.map(ByteBuf::from),
     }))
 }

@@ -7,7 +7,7 @@ use crate::protocol::keys::{checkpoint_range, damaged_key, successor, vnode_of_c
 use crate::protocol::lifecycle::vnodes::Vnodes;
 use crate::protocol::replica::Batch;
 use crate::protocol::scrub::verify::{Position, everything_of};
-use crate::protocol::storage::{Source, SourceError, Stage, Table};
+use crate::protocol::storage::{Budget, Source, SourceError, Stage, Table};
 use ring::{QBits, VnodeId};
 
 impl Vnodes {
@@ -81,7 +81,7 @@ impl Inspection {
         &mut self,
         id: VnodeId,
         bits: QBits,
-        left: &mut usize,
+        left: &mut Budget,
         source: &dyn Source,
     ) -> Result<bool, SourceError> {
         let mut next = self.next.clone();
@@ -89,21 +89,14 @@ impl Inspection {
         for (range, (table, (start, to))) in ranges.skip(next.range) {
             let from = std::mem::take(&mut next.key).max(start);
             next.range = range;
-            source.scan(table, &from, &to, &mut |key, _| {
-                *left = left.saturating_sub(1);
-                if *left > 0 {
-                    ControlFlow::Continue(())
-                } else {
-                    next.key = successor(key);
-                    ControlFlow::Break(())
-                }
-            })?;
-            if *left == 0 {
+            let mut read = |_: &[u8], _: &[u8]| Ok(ControlFlow::Continue(()));
+            if let Some(last) = source.pass(table, &from, &to, left, &mut read)? {
+                next.key = successor(&last);
                 break;
             }
         }
         self.next = next;
-        Ok(*left == 0)
+        Ok(left.is_spent())
     }
 }
 
@@ -111,13 +104,14 @@ impl Inspection {
 mod tests {
     use std::cell::RefCell;
 
-    use super::{Inspection, QBits, Source, SourceError, Table, VnodeId, everything_of};
+    use super::{Budget, Inspection, QBits, Source, SourceError, Table, VnodeId, everything_of};
     use crate::protocol::storage::{KeyRange, Visit};
     use ring::{PartitionId, ReplicaCount};
 
     /// Rows, and the keys from which they were read.
     struct Rows {
         keys: Vec<Vec<u8>>,
+        value: Vec<u8>,
         read_from: RefCell<Vec<Vec<u8>>>,
     }
 
@@ -136,7 +130,7 @@ mod tests {
                 self.read_from.borrow_mut().push(range.from.to_vec());
                 let keys = self.keys.iter();
                 let mut found = keys.filter(|key| (range.from..range.to).contains(&&key[..]));
-                found.any(|key| visit(key, b"").is_break());
+                found.any(|key| visit(key, &self.value).is_break());
             }
             Ok(())
         }
@@ -144,6 +138,15 @@ mod tests {
 
     #[test]
     fn each_step_begins_behind_the_last_one() {
+        takes_two_rows_in_each_step(Vec::new(), 2);
+    }
+
+    #[test]
+    fn a_step_reads_few_large_rows() {
+        takes_two_rows_in_each_step(vec![0; 600 << 10], 2_048);
+    }
+
+    fn takes_two_rows_in_each_step(value: Vec<u8>, entries: usize) {
         let id = VnodeId {
             n: ReplicaCount::DEFAULT,
             partition: PartitionId(0),
@@ -152,10 +155,11 @@ mod tests {
         let keys: Vec<Vec<u8>> = (0..5).map(|i| [&start[..], &[i]].concat()).collect();
         let rows = Rows {
             keys: keys.clone(),
+            value,
             read_from: RefCell::default(),
         };
         let mut inspection = Inspection::default();
-        let has_more = [2, 2, 2].map(|mut left| {
+        let has_more = [entries; 3].map(Budget::step).map(|mut left| {
             let step = inspection.step(id, QBits::DEFAULT, &mut left, &rows);
             step.unwrap()
         });

@@ -22,7 +22,7 @@ use crate::protocol::lifecycle::deletion::{Inspection, delete_all};
 use crate::protocol::lifecycle::vnodes::Vnodes;
 use crate::protocol::messages::Fingerprint;
 use crate::protocol::replica::Batch;
-use crate::protocol::storage::{Source, SourceError, Table};
+use crate::protocol::storage::{Budget, Source, SourceError, Table};
 use crate::protocol::vnode::{Remains, fingerprint_of_nothing};
 use crdt::Clock;
 use ring::{NodeId, VnodeId};
@@ -234,7 +234,7 @@ impl Vnodes {
         batch: &mut Batch<'_>,
     ) -> bool {
         let mut has_more = false;
-        let mut left = most;
+        let mut left = Budget::step(most);
         for id in self.damaged_ids() {
             let others = self.topology.other_owners(id);
             let damaged = self.slots.damaged_mut(id);
@@ -254,7 +254,7 @@ impl Vnodes {
                 batch.stage.put(Table::Meta, damaged_key(id), mark);
                 has_more |= damaged.is_emptying;
             } else if damaged.is_emptying && backoff.next_read() <= batch.now.time {
-                has_more |= left == 0 || self.empty(id, &mut left, batch);
+                has_more |= left.is_spent() || self.empty(id, &mut left, batch);
             }
         }
         has_more
@@ -262,7 +262,7 @@ impl Vnodes {
 
     /// Deletes a damaged vnode and restarts it. Returns whether it has to read more of it before
     /// that.
-    fn empty(&mut self, id: VnodeId, left: &mut usize, batch: &mut Batch<'_>) -> bool {
+    fn empty(&mut self, id: VnodeId, left: &mut Budget, batch: &mut Batch<'_>) -> bool {
         let bits = self.topology.bits();
         let Some((damaged, _)) = self.slots.damaged_mut(id) else {
             return false;

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use crate::protocol::keys::{data_range, successor};
 use crate::protocol::messages::{Cursor, PeerRequest, Sync};
 use crate::protocol::replica::Input;
-use crate::protocol::storage::{Keys, Overwrites, Source, SourceError, Table};
+use crate::protocol::storage::{Budget, Keys, Overwrites, Source, SourceError, Table};
 use crdt::kinds::Leaf;
 use ring::QBits;
 
@@ -15,7 +15,7 @@ use ring::QBits;
 pub struct ReadAhead {
     pub(in crate::protocol) table: Table,
     pub(in crate::protocol) keys: Keys,
-    /// So many of them, or about 2 MiB.
+    /// So many of them, or as many bytes as one step reads.
     pub(in crate::protocol) entries: usize,
 }
 
@@ -25,17 +25,11 @@ impl ReadAhead {
     /// # Errors
     /// When the store cannot be read. The replica will find that, too.
     pub fn run(&self, source: &dyn Source) -> Result<(), SourceError> {
-        let (mut entries, mut bytes) = (0, 0);
-        let Keys { start, end } = &self.keys;
-        source.scan(self.table, start, end, &mut |key, value| {
-            entries += 1;
-            bytes += key.len() + value.len();
-            if entries < self.entries && bytes < MAX_BYTES {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
-        })
+        let (Keys { start, end }, mut budget) = (&self.keys, Budget::step(self.entries));
+        let mut read = |_: &[u8], _: &[u8]| Ok(ControlFlow::Continue(()));
+        source
+            .pass(self.table, start, end, &mut budget, &mut read)
+            .map(drop)
     }
 }
 
@@ -94,8 +88,6 @@ fn next_rows(sync: &Sync, bits: QBits) -> Option<Keys> {
     }
 }
 
-/// Bytes that are read ahead, exceeded by one entry at most.
-const MAX_BYTES: usize = 2 << 20;
 /// Rows that another owner copies at one time, mostly less while clients use this node.
 const ROWS_OF_PAGE: usize = 64;
 
@@ -106,7 +98,7 @@ mod tests {
     use bytes::Bytes;
     use serde_bytes::ByteBuf;
 
-    use super::{Input, MAX_BYTES, PeerRequest, QBits, ReadAhead, Sync, Table, data_range};
+    use super::{Input, PeerRequest, QBits, ReadAhead, Sync, Table, data_range};
     use crate::protocol::keys::{KeyPrefix, RowKey};
     use crate::protocol::messages::{Cursor, Examine};
     use crate::protocol::storage::{KeyRange, Source, SourceError, Visit};
@@ -207,7 +199,7 @@ mod tests {
 
     #[test]
     fn what_is_read_ahead_is_bounded() {
-        for (entries, read) in [(64, 64), (usize::MAX, MAX_BYTES / 1_024)] {
+        for (entries, read) in [(64, 64), (usize::MAX, 1_024)] {
             let source = Endless(Cell::new(1));
             let ahead = ReadAhead {
                 table: Table::Data,

@@ -10,10 +10,10 @@ use serde_bytes::ByteBuf;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::protocol::anti_entropy::comparison;
-use crate::protocol::keys::RowKey;
+use crate::protocol::keys::{RowKey, successor};
 use crate::protocol::messages::{Examined, KeyedRow};
 use crate::protocol::replica::ReadAhead;
-use crate::protocol::storage::{Source, SourceError, Stage, Table, decode_keyed};
+use crate::protocol::storage::{Budget, Source, SourceError, Stage, Table, decode_keyed};
 use crate::protocol::vnode::Vnode;
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
@@ -48,16 +48,15 @@ impl Vnode {
     ) -> Result<NextRows, SourceError> {
         let (start, end) = self.rows.range();
         let from = from.unwrap_or(start);
-        let (mut count, mut bytes, mut next) = (0, 0, None);
-        source.scan(Table::Data, &from, &end, &mut |key, stored| {
-            if count >= limit || bytes >= MAX_BYTES {
-                next = Some(key.to_vec());
-                return ControlFlow::Break(());
-            }
-            count += 1;
-            bytes += stored.len();
-            ControlFlow::Continue(())
-        })?;
+        let mut read = |_: &[u8], _: &[u8]| Ok(ControlFlow::Continue(()));
+        let last = source.pass(
+            Table::Data,
+            &from,
+            &end,
+            &mut Budget::step(limit),
+            &mut read,
+        )?;
+        let next = last.as_deref().map(successor);
         Ok(NextRows {
             from,
             is_last: next.is_none(),
@@ -85,7 +84,7 @@ impl Vnode {
         source: &dyn Source,
     ) -> Result<Examined, SourceError> {
         let (start, end) = self.rows.range();
-        let mut budget = MAX_COST;
+        let mut budget = Budget::whole(MAX_ROWS);
         let mut digests = Vec::new();
         for pair in bounds.windows(2) {
             let [from, to] = pair else { continue };
@@ -102,25 +101,25 @@ impl Vnode {
         &self,
         from: &[u8],
         to: &[u8],
-        budget: &mut usize,
+        budget: &mut Budget,
         source: &dyn Source,
     ) -> Result<Option<u64>, SourceError> {
+        if budget.is_spent() {
+            return Ok(None);
+        }
         let mut sum = 0_u64;
-        source.try_scan(Table::Data, from, to, &mut |key, stored| {
-            if *budget == 0 {
-                return Ok(ControlFlow::Break(()));
-            }
-            *budget = budget.saturating_sub(1 + stored.len() / BYTES_PER_COST);
+        let last = source.pass(Table::Data, from, to, budget, &mut |key, stored| {
             if let Some(shown) = self.decode_comparable(key, stored)? {
                 let row = xxh3_64_with_seed(&shown.row.encode(), xxh3_64(key));
                 sum = sum.wrapping_add(row);
             }
             Ok(ControlFlow::Continue(()))
         })?;
-        Ok((*budget > 0).then_some(sum))
+        Ok(last.is_none().then_some(sum))
     }
 
-    /// Returns up to `limit` rows of a range that show something, as they are compared.
+    /// Returns up to `limit` rows of a range that show something, as they are compared. `None` if
+    /// the range has grown too large for that.
     ///
     /// # Errors
     /// The store cannot be read, or a row is damaged.
@@ -130,9 +129,9 @@ impl Vnode {
         to: &[u8],
         limit: usize,
         source: &dyn Source,
-    ) -> Result<Vec<KeyedRow>, SourceError> {
-        let mut rows = Vec::new();
-        source.try_scan(Table::Data, from, to, &mut |key, stored| {
+    ) -> Result<Option<Vec<KeyedRow>>, SourceError> {
+        let (mut rows, mut budget) = (Vec::new(), Budget::whole(MAX_ROWS));
+        let last = source.pass(Table::Data, from, to, &mut budget, &mut |key, stored| {
             rows.extend(self.decode_comparable(key, stored)?);
             Ok(if rows.len() >= limit {
                 ControlFlow::Break(())
@@ -140,7 +139,7 @@ impl Vnode {
                 ControlFlow::Continue(())
             })
         })?;
-        Ok(rows)
+        Ok(last.is_none().then_some(rows))
     }
 
     /// Joins a version into its row that only this owner had lost. The vnode has seen its event.
@@ -200,14 +199,10 @@ pub(super) fn split(
     fewest: usize,
     source: &dyn Source,
 ) -> Result<Option<Vec<ByteBuf>>, SourceError> {
-    let mut keys = Vec::new();
-    source.scan(Table::Data, from, to, &mut |key, _| {
+    let (mut keys, mut budget) = (Vec::new(), Budget::whole(MAX_ROWS));
+    source.pass(Table::Data, from, to, &mut budget, &mut |key, _| {
         keys.push(key.to_vec());
-        if keys.len() < MAX_ROWS {
-            ControlFlow::Continue(())
-        } else {
-            ControlFlow::Break(())
-        }
+        Ok(ControlFlow::Continue(()))
     })?;
     if keys.len() <= fewest {
         return Ok(None);
@@ -220,11 +215,6 @@ pub(super) fn split(
     Ok(Some(bounds))
 }
 
-/// Bytes of rows that are compared at one time, exceeded by one row at most.
-const MAX_BYTES: usize = 1 << 20;
-/// What one answer may cost: each row costs 1, and 1 more for every [`BYTES_PER_COST`] bytes. That
-/// is enough for the rows that the asker compares at one time, and for those that it may have lost.
-const MAX_COST: usize = 65_536;
-const BYTES_PER_COST: usize = 1_024;
-/// Rows of a range that are looked at when it is cut.
+/// The most rows that one answer or one cut reads. That is enough for the rows that the asker
+/// compares at one time, and for those that it may have lost.
 const MAX_ROWS: usize = 65_536;

@@ -79,7 +79,7 @@ impl Outcome {
         let rest = until.min().map(|until| successor(until));
         let end = rest.as_deref().unwrap_or(to);
         let mine = vnode.comparable_rows(from, end, MAX_ROWS, source);
-        let Some(mine) = SourceError::unless_unreadable(mine)? else {
+        let Some(mine) = SourceError::unless_unreadable(mine)?.flatten() else {
             return Ok(None);
         };
         let knows = |dot| vnode.clock().contains(dot);

@@ -10,7 +10,7 @@ use crate::protocol::keys::{
 use crate::protocol::replica::ReadAhead;
 use crate::protocol::retries::{Record, operation_of_key};
 use crate::protocol::samples::{self, fields};
-use crate::protocol::storage::{Source, SourceError, Table, decode_keyed};
+use crate::protocol::storage::{Budget, Source, SourceError, Table, decode_keyed};
 use crate::protocol::vnode::Vnode;
 use crate::protocol::vnode::event_log::LogEntry;
 use crdt::kinds::Leaf;
@@ -51,23 +51,16 @@ impl Vnode {
             mut key,
         } = position.unwrap_or_default();
         let mut rights = Vec::new();
-        let (mut count, mut bytes) = (0, 0);
+        let mut budget = Budget::step(limit);
         for (range, (table, (start, end))) in self.verified_ranges().enumerate().skip(first) {
-            let mut next = None;
             let from = std::mem::take(&mut key).max(start);
-            source.try_scan(table, &from, &end, &mut |key, value| {
+            let last = source.pass(table, &from, &end, &mut budget, &mut |key, value| {
                 let row = check(table, key, value)?;
                 rights.extend(row.filter(|row| row.leaf() == Leaf::Rights));
-                count += 1;
-                bytes += value.len();
-                if count < limit && bytes < MAX_BYTES {
-                    return Ok(ControlFlow::Continue(()));
-                }
-                let key = successor(key);
-                next = Some(Position { range, key });
-                Ok(ControlFlow::Break(()))
+                Ok(ControlFlow::Continue(()))
             })?;
-            if next.is_some() {
+            if let Some(key) = last.as_deref().map(successor) {
+                let next = Some(Position { range, key });
                 return Ok(Verified { next, rights });
             }
         }
@@ -134,6 +127,3 @@ fn check(table: Table, key: &[u8], value: &[u8]) -> Result<Option<RowKey>, Sourc
     }
     Ok(None)
 }
-
-/// Bytes that are checked at one time, exceeded by one entry at most.
-const MAX_BYTES: usize = 1 << 20;

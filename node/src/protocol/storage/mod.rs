@@ -4,6 +4,7 @@
 //! so far, then the store. When all inputs of the batch are handled, the committer writes the
 //! resulting [`WriteBatch`] atomically, and only then sends the answers.
 
+mod budget;
 #[cfg(test)]
 pub(super) mod empty;
 mod error;
@@ -16,6 +17,7 @@ mod write_batch;
 
 use std::ops::ControlFlow;
 
+pub use budget::Budget;
 use crdt::{Dot, Row};
 pub use error::SourceError;
 pub use outline::Outline;
@@ -103,7 +105,34 @@ pub trait Source {
         self.scan_range(table, KeyRange { from, to, reverse }, visit)
     }
 
-    /// Visits keys as [`Source::scan`] does, with a visitor that may fail.
+    /// Visits keys until the visitor breaks or the budget is spent, and at least one. Returns the
+    /// last key if the budget has ended the pass.
+    ///
+    /// # Errors
+    /// As [`Source::try_scan`].
+    fn pass(
+        &self,
+        table: Table,
+        from: &[u8],
+        to: &[u8],
+        budget: &mut Budget,
+        visit: &mut TryVisit<'_>,
+    ) -> Result<Option<Vec<u8>>, SourceError> {
+        let mut last = None;
+        self.try_scan(table, from, to, &mut |key, value| {
+            budget.spend(key, value);
+            let flow = visit(key, value)?;
+            if flow.is_continue() && budget.is_spent() {
+                last = Some(key.to_vec());
+                return Ok(ControlFlow::Break(()));
+            }
+            Ok(flow)
+        })?;
+        Ok(last)
+    }
+
+    /// Visits keys as [`Source::scan`] does, with a visitor that may fail. Nothing bounds it: where
+    /// users decide how much the range holds, use [`Source::pass`].
     ///
     /// # Errors
     /// As [`Source::scan`], and the first error of the visitor, which ends the scan.

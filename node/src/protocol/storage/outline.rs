@@ -9,6 +9,8 @@ pub struct Outline {
     pub row: Row,
     /// The length of the shortest body that was left out.
     pub shortest_body: usize,
+    /// The length of the whole row in its stored form.
+    pub length: usize,
 }
 
 impl Outline {
@@ -17,7 +19,11 @@ impl Outline {
     pub fn of(stored: &[u8]) -> Option<Self> {
         let (bytes, _) = stored.split_last_chunk::<8>()?;
         let (row, shortest_body) = Row::decode_outline(bytes).ok()?;
-        Some(Self { row, shortest_body })
+        Some(Self {
+            row,
+            shortest_body,
+            length: stored.len(),
+        })
     }
 
     /// Encodes it for a cache in this process.
@@ -25,16 +31,19 @@ impl Outline {
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = self.row.encode();
         bytes.extend_from_slice(&self.shortest_body.to_ne_bytes());
+        bytes.extend_from_slice(&self.length.to_ne_bytes());
         bytes
     }
 
     /// Reads what [`Outline::encode`] has made.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
+        let (bytes, length) = bytes.split_last_chunk()?;
         let (row, shortest_body) = bytes.split_last_chunk()?;
         Some(Self {
             row: Row::decode(row).ok()?,
             shortest_body: usize::from_ne_bytes(*shortest_body),
+            length: usize::from_ne_bytes(*length),
         })
     }
 }

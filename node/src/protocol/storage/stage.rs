@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use super::table_changes::Staged;
 use super::{
-    KeyRange, Keys, Outline, Source, SourceError, Table, Visit, WriteBatch, decode_row, encode_row,
-    is_in,
+    Budget, KeyRange, Keys, Outline, Source, SourceError, Table, Visit, WriteBatch, decode_row,
+    encode_row, is_in,
 };
 use crate::protocol::counters::in_maps;
 use crate::protocol::keys::{RowKey, successor};
@@ -40,9 +40,6 @@ pub(crate) struct Step {
     pub(crate) next: Option<Vec<u8>>,
 }
 
-/// A step reads fewer entries if they are larger than this on average.
-const BYTES_PER_ENTRY: usize = 2 << 10;
-
 impl<'a> Stage<'a> {
     /// Begins an empty batch over `source`.
     #[must_use]
@@ -58,6 +55,11 @@ impl<'a> Stage<'a> {
     #[must_use]
     pub fn source(&self) -> &'a dyn Source {
         self.source
+    }
+
+    /// The bytes of all keys and values in the batch so far.
+    pub(crate) fn bytes(&self) -> usize {
+        self.changes.bytes()
     }
 
     /// Ends the batch: what is to be written.
@@ -86,7 +88,8 @@ impl<'a> Stage<'a> {
         self.changes.delete_range(table, keys);
     }
 
-    /// Reads the first `limit` entries `from <= key < to`, in order.
+    /// Reads the first `limit` entries `from <= key < to`, in order. Only for entries that are
+    /// always small: for others there is [`Source::pass`].
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -123,18 +126,12 @@ impl<'a> Stage<'a> {
         to: &[u8],
         limit: usize,
     ) -> Result<Step, SourceError> {
-        let (mut entries, mut next) = (Vec::new(), None);
-        let mut room = limit.saturating_mul(BYTES_PER_ENTRY);
-        self.scan(table, from, to, &mut |key, value| {
+        let (mut entries, mut budget) = (Vec::new(), Budget::batch(limit));
+        let last = self.pass(table, from, to, &mut budget, &mut |key, value| {
             entries.push((key.to_vec(), value.to_vec()));
-            room = room.saturating_sub(key.len() + value.len());
-            if entries.len() < limit && room > 0 {
-                return ControlFlow::Continue(());
-            }
-            next = Some(successor(key));
-            ControlFlow::Break(())
+            Ok(ControlFlow::Continue(()))
         })?;
-        let entries = entries.into();
+        let (entries, next) = (entries.into(), last.as_deref().map(successor));
         Ok(Step { entries, next })
     }
 

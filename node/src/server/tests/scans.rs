@@ -141,13 +141,19 @@ fn a_listing_names_each_visible_key_once_and_has_a_cursor() {
     rows.insert(value("a"), row(dot(1, 2), "x"));
     rows.insert(value("ended"), ended);
     rows.insert(value("gone"), Row::default());
-    let until = element("b", "x");
-    match answer(&listing(None), rows, Some(until.clone())) {
+    let unlisted = element("c", "x");
+    match answer(&listing(None), rows.clone(), Some(unlisted.clone())) {
+        Response::Keys(KeysResponse { next, .. }) => {
+            assert_eq!(next.unwrap()[..], [unlisted.as_bytes(), &[0]].concat());
+        }
+        other => panic!("{other:?}"),
+    }
+    match answer(&listing(None), rows, Some(element("b", "x"))) {
         Response::Keys(KeysResponse { keys, next }) => {
             let sorts: Vec<_> = keys.into_iter().map(|key| key.sort).collect();
             assert_eq!(sorts, ["a", "b"].map(ByteBuf::from));
             let next = next.expect("there is more");
-            assert_eq!(next[..], [until.as_bytes(), &[0]].concat());
+            assert_eq!(next[..], key("b").end(), "its other rows are passed over");
             // The cursor is accepted.
             accepted(&api_of_all_kinds(), &listing(Some(next)));
         }

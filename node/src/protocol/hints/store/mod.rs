@@ -114,19 +114,10 @@ impl HintStore {
         })
     }
 
-    /// Deletes all entries.
-    pub(super) fn delete(&self, stage: &mut Stage<'_>) -> Result<(), SourceError> {
+    /// Deletes all entries, without reading them: they may be large.
+    pub(super) fn delete(&self, stage: &mut Stage<'_>) {
         let id = self.vnode.id();
-        let mut keys = Vec::new();
-        let (from, to) = (vnode_prefix(id), vnode_end(id));
-        stage.scan(Table::Hints, &from, &to, &mut |key, _| {
-            keys.push(key.to_vec());
-            ControlFlow::Continue(())
-        })?;
-        for key in keys {
-            stage.delete(Table::Hints, key);
-        }
-        Ok(())
+        stage.delete_range(Table::Hints, vnode_prefix(id).to_vec()..vnode_end(id));
     }
 
     /// Lets the vnode change what is stored. If that fails, nothing is staged.

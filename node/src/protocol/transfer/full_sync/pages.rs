@@ -7,7 +7,7 @@ use serde_bytes::ByteBuf;
 use crate::protocol::anti_entropy::bundle::BundleBuilder;
 use crate::protocol::keys::{RowKey, successor, vnode_end, vnode_prefix};
 use crate::protocol::messages::{Bundle, Cursor, KeyedRecord, Page, Sync};
-use crate::protocol::storage::{Source, SourceError, Stage, Table, decode_keyed};
+use crate::protocol::storage::{Budget, Source, SourceError, Stage, Table, decode_keyed};
 use crate::protocol::vnode::{Limits, Vnode};
 
 /// Is this page much smaller than its source may send, although more rows follow? Then the source
@@ -16,11 +16,12 @@ pub(in crate::protocol) fn is_short(page: &Page, limits: &Limits) -> bool {
     let (rows, bytes) = (page.bundle.rows.len(), page.bundle.size());
     matches!(page.next, Some(Cursor::RowsAfter(_)))
         && rows < limits.rows_per_page / 2
-        && bytes < bytes_per_page(limits) / 2
+        && bytes < rows_budget(limits).bytes() / 2
 }
 
-fn bytes_per_page(limits: &Limits) -> usize {
-    limits.message_bytes.min(limits.rows_per_page << 11)
+/// Returns what fits into a page of rows.
+fn rows_budget(limits: &Limits) -> Budget {
+    Budget::batch(limits.rows_per_page).within(limits.message_bytes)
 }
 
 /// What a page holds, and where the next one begins.
@@ -60,34 +61,6 @@ impl Vnode {
     }
 }
 
-/// What still fits into a page. Nothing is read that does not fit: the next entry may be large.
-struct Room {
-    entries: usize,
-    bytes: usize,
-}
-
-impl Room {
-    fn new(entries: usize, limits: &Limits) -> Self {
-        let bytes = bytes_per_page(limits);
-        Self { entries, bytes }
-    }
-
-    /// Takes an entry in. Breaks if no further one fits.
-    fn take(&mut self, key: &[u8], value: &[u8]) -> ControlFlow<()> {
-        self.entries = self.entries.saturating_sub(1);
-        self.bytes = self.bytes.saturating_sub(key.len() + value.len());
-        if self.is_used_up() {
-            ControlFlow::Break(())
-        } else {
-            ControlFlow::Continue(())
-        }
-    }
-
-    fn is_used_up(&self) -> bool {
-        self.entries == 0 || self.bytes == 0
-    }
-}
-
 /// Returns the rows after a key.
 fn rows(
     vnode: &Vnode,
@@ -99,14 +72,12 @@ fn rows(
     let (start, end) = vnode.rows.range();
     let from = after.map_or_else(|| start.clone(), successor).max(start);
     let mut rows = Vec::new();
-    let mut room = Room::new(limits.rows_per_page, limits);
-    stage.try_scan(Table::Data, &from, &end, &mut |key, stored| {
+    let mut budget = rows_budget(limits);
+    let last = stage.pass(Table::Data, &from, &end, &mut budget, &mut |key, stored| {
         rows.push(decode_keyed(key, stored)?);
-        Ok(room.take(key, stored))
+        Ok(ControlFlow::Continue(()))
     })?;
-    let last = rows.last().filter(|_| room.is_used_up());
-    let last = last.map(|keyed| keyed.key.clone());
-    let to = last.as_ref().map_or(end, |last| successor(last.as_bytes()));
+    let to = last.as_deref().map_or(end, successor);
     let missing = vnode.clock.missing_from(&sync.have);
     let lacked = vnode.lacked(missing, limits, stage)?;
     // A row that is gone here is not among the keys, but the events that removed it are logged.
@@ -123,7 +94,7 @@ fn rows(
         builder.add_row(key)?;
     }
     let next = last.map_or(Cursor::Records, |last| {
-        Cursor::RowsAfter(ByteBuf::from(last.as_bytes()))
+        Cursor::RowsAfter(ByteBuf::from(last))
     });
     Ok(Content {
         bundle: builder.finish(),
@@ -144,16 +115,21 @@ fn records(
     let end = vnode_end(vnode.id);
     let mut records = Vec::new();
     // Records are small, and a busy cluster has many more of them than rows.
-    let mut room = Room::new(8 * limits.rows_per_page, limits);
-    stage.scan(Table::Records, &from, &end, &mut |key, value| {
-        records.push(KeyedRecord {
-            key: ByteBuf::from(key),
-            value: ByteBuf::from(value),
-        });
-        room.take(key, value)
-    })?;
-    let last = records.last().filter(|_| room.is_used_up());
-    let next = last.map(|record| Cursor::RecordsAfter(record.key.clone()));
+    let mut budget = Budget::batch(8 * limits.rows_per_page).within(rows_budget(limits).bytes());
+    let last = stage.pass(
+        Table::Records,
+        &from,
+        &end,
+        &mut budget,
+        &mut |key, value| {
+            records.push(KeyedRecord {
+                key: ByteBuf::from(key),
+                value: ByteBuf::from(value),
+            });
+            Ok(ControlFlow::Continue(()))
+        },
+    )?;
+    let next = last.map(|last| Cursor::RecordsAfter(ByteBuf::from(last)));
     Ok(Content {
         bundle: Bundle::default(),
         records,

@@ -6,7 +6,7 @@ use serde_bytes::ByteBuf;
 
 use crate::protocol::keys::KeyPrefix;
 use crate::protocol::messages::{KeyedRow, Range};
-use crate::protocol::storage::{Source, SourceError, Table, decode_keyed};
+use crate::protocol::storage::{Budget, Source, SourceError, Table, decode_keyed};
 use crate::protocol::vnode::Limits;
 use crate::protocol::vnode::clears::Clears;
 use crate::protocol::vnode::read::{Selected, without_bodies};
@@ -16,8 +16,8 @@ use ring::BucketId;
 
 /// Reads for each key of a bucket the first row that shows a version, and further rows that expire
 /// later. The reader's clock may be ahead: then the first row has expired for it, and the key is
-/// still there. Rows of other buckets lie in between and are read, too, so the number of rows read
-/// is what is limited.
+/// still there. Rows of other buckets lie in between and are read, too, so a step is limited by
+/// what it reads, and may find no key.
 pub(super) fn read(
     source: &dyn Source,
     bucket: BucketId,
@@ -26,11 +26,11 @@ pub(super) fn read(
     limits: &Limits,
 ) -> Result<Selected, SourceError> {
     let mut selected = Selected::default();
-    let (mut bytes, mut rows_read) = (0, 0);
     let limit = range.limit.unwrap_or(ROWS_PER_STEP).min(ROWS_PER_STEP);
+    let mut budget = Budget::step(limit as usize).within(limits.message_bytes);
     let mut last: Option<(KeyPrefix, u64)> = None;
-    source.try_scan(Table::Data, &range.from, &range.to, &mut |key, stored| {
-        rows_read += 1;
+    let (from, to) = (&range.from, &range.to);
+    let until = source.pass(Table::Data, from, to, &mut budget, &mut |key, stored| {
         let mut row = decode_keyed(key, stored)?;
         clears.hide(&row.key, &mut row.row);
         let latest = last.as_ref().filter(|(prefix, _)| row.key.is_of(prefix));
@@ -39,16 +39,12 @@ pub(super) fn read(
             && row.key.bucket() == Some(bucket)
             && row.key.leaf() != Leaf::Cleared
         {
-            bytes += key.len() + BYTES_PER_ROW;
             last = Some((row.key.prefix(), expiry));
             selected.rows.push(without_bodies(&row));
         }
-        if rows_read >= limit || bytes > limits.message_bytes {
-            selected.until = Some(ByteBuf::from(key));
-            return Ok(ControlFlow::Break(()));
-        }
         Ok(ControlFlow::Continue(()))
     })?;
+    selected.until = until.map(ByteBuf::from);
     Ok(selected)
 }
 
@@ -66,5 +62,3 @@ pub(super) fn expiry_of(KeyedRow { key, row }: &KeyedRow) -> Result<Option<u64>,
 
 /// Rows that one step reads.
 const ROWS_PER_STEP: u32 = 4_096;
-/// About how many bytes a row takes beside its key.
-const BYTES_PER_ROW: usize = 96;

@@ -13,7 +13,7 @@ use std::ops::ControlFlow;
 use crate::protocol::keys::{Bounds, RowKey};
 use crate::protocol::messages::{KeyedRow, Range};
 use crate::protocol::samples::{self, fields};
-use crate::protocol::storage::{Source, SourceError, Table, decode_row};
+use crate::protocol::storage::{Budget, Source, SourceError, Table, decode_row};
 use crate::protocol::vnode::Limits;
 use crate::protocol::vnode::clears::Clears;
 use crate::protocol::vnode::read::keys::expiry_of;
@@ -40,7 +40,7 @@ pub(super) fn read(
         rows: Vec::new(),
         name: None,
         names: 0,
-        rows_read: 0,
+        budget: Budget::whole(MAX_ROWS),
         bytes: 0,
         beyond: None,
     };
@@ -105,7 +105,7 @@ struct NameScan<'a> {
     /// The name at hand.
     name: Option<Name>,
     names: usize,
-    rows_read: usize,
+    budget: Budget,
     bytes: usize,
     /// The hash of the first name that was one too many.
     beyond: Option<u64>,
@@ -115,8 +115,8 @@ struct NameScan<'a> {
 struct Name {
     /// What the keys of its rows begin with.
     key: Vec<u8>,
-    rows_read: usize,
-    rows_skipped: usize,
+    read: Budget,
+    skipped: Budget,
     /// When the last of its returned rows expires.
     expiry: Option<u64>,
 }
@@ -170,13 +170,13 @@ impl NameScan<'_> {
         }
         let below = bytes.len() - name.len();
         match &mut self.name {
-            Some(name) if name.is_settled() => Ok(name.skip(entry, below)),
+            Some(name) if name.is_settled() => Ok(name.skip(entry, stored, below)),
             _ => self.read_row(key, stored).map(|()| Next::Here),
         }
     }
 
     fn is_full(&self) -> bool {
-        self.names == self.max_names || self.bytes > self.max_bytes || self.rows_read > MAX_ROWS
+        self.names == self.max_names || self.bytes > self.max_bytes || self.budget.is_spent()
     }
 
     fn read_row(&mut self, key: RowKey, stored: &[u8]) -> Result<(), SourceError> {
@@ -190,13 +190,13 @@ impl NameScan<'_> {
         let Some(stored) = stored else {
             return Ok(());
         };
+        self.budget.spend(key.as_bytes(), &stored);
         let mut row = decode_row(key.as_bytes(), &stored)?;
         self.clears.hide(&key, &mut row);
         let keyed = KeyedRow { key, row };
         let expiry = expiry_if_there(&keyed)?;
-        self.rows_read += 1;
         if let Some(name) = &mut self.name {
-            name.rows_read += 1;
+            name.read.spend(keyed.key.as_bytes(), &stored);
             if expiry > name.expiry {
                 name.expiry = expiry;
                 let keyed = shortened(keyed);
@@ -212,22 +212,22 @@ impl Name {
     fn new(key: &[u8]) -> Self {
         Self {
             key: key.to_vec(),
-            rows_read: 0,
-            rows_skipped: 0,
+            read: Budget::whole(MAX_ROWS_OF_NAME),
+            skipped: Budget::batch(SKIPPED_SINGLY),
             expiry: None,
         }
     }
 
     /// Can no further row change whether a reader sees the name?
     fn is_settled(&self) -> bool {
-        self.expiry == Some(u64::MAX) || self.rows_read >= MAX_ROWS_OF_NAME
+        self.expiry == Some(u64::MAX) || self.read.is_spent()
     }
 
-    /// Skips one more row. A few are skipped one by one, which costs less than a new scan behind
-    /// all rows of the name. The last `below` bytes of the entry come after the name.
-    fn skip(&mut self, entry: &[u8], below: usize) -> Next {
-        self.rows_skipped += 1;
-        if self.rows_skipped < SKIPPED_SINGLY {
+    /// Skips one more row. A few small ones are skipped one by one, which costs less than a new
+    /// scan behind all rows of the name. The last `below` bytes of the entry come after the name.
+    fn skip(&mut self, entry: &[u8], stored: &[u8], below: usize) -> Next {
+        self.skipped.spend(entry, stored);
+        if !self.skipped.is_spent() {
             return Next::Here;
         }
         let end = entry.len().saturating_sub(below);

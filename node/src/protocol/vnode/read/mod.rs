@@ -13,7 +13,7 @@ use crate::mutants::mutant;
 use crate::protocol::keys::{RowKey, successor};
 use crate::protocol::messages::{KeyedRow, Range, ReadRows, Refusal, RowsRead, Selection};
 use crate::protocol::storage::{
-    KeyRange, Source, SourceError, Stage, Table, decode_keyed, decode_row,
+    Budget, KeyRange, Source, SourceError, Stage, Table, decode_keyed, decode_row,
 };
 use crate::protocol::vnode::clears::Clears;
 use crate::protocol::vnode::{Limits, Vnode};
@@ -229,24 +229,27 @@ fn read_range(
     limits: &Limits,
 ) -> Result<Result<Selected, Refusal>, SourceError> {
     let mut selected = Selected::default();
-    let (mut bytes, mut hidden) = (0, 0);
     let limit = range.limit.map_or(usize::MAX, |limit| {
         usize::try_from(limit).unwrap_or(usize::MAX)
     });
+    // One byte more than fits into a message tells that the rows are too large.
+    let mut shown = Budget::whole(limit).within(limits.message_bytes.saturating_add(1));
+    let mut hidden = Budget::whole(MAX_HIDDEN_ROWS).within(limits.message_bytes);
     let (mut last, mut is_cut) = (Vec::new(), false);
     let mut failed = None;
     let mut visit = |key: &[u8], stored: &[u8]| {
-        let is_full = selected.rows.len() >= limit || bytes > limits.message_bytes;
-        if is_full || (range.limit.is_some() && hidden >= MAX_HIDDEN_ROWS) {
+        // Only a further row shows that a page is not the last. A read that is not paged has to
+        // pass all hidden rows, until they are purged.
+        if shown.is_spent() || (range.limit.is_some() && hidden.is_spent()) {
             is_cut = true;
             return ControlFlow::Break(());
         }
         match decode_keyed(key, stored) {
             Ok(mut keyed) => {
                 if clears.hide(&keyed.key, &mut keyed.row) && keyed.row.is_empty() {
-                    hidden += 1;
+                    hidden.spend(key, stored);
                 } else {
-                    bytes += key.len() + stored.len();
+                    shown.spend(key, stored);
                     selected.rows.push(keyed);
                 }
             }
@@ -270,7 +273,7 @@ fn read_range(
     if let Some(error) = failed {
         return Err(error);
     }
-    if range.limit.is_none() && bytes > limits.message_bytes {
+    if range.limit.is_none() && shown.is_spent() {
         return Ok(Err(Refusal::TooLarge));
     }
     selected.until = is_cut.then(|| ByteBuf::from(last));

@@ -160,6 +160,34 @@ fn a_listing_returns_each_key_of_its_bucket_once_and_no_bodies() {
 }
 
 #[test]
+fn a_listing_reads_few_large_values_of_other_buckets_in_each_step() {
+    let mut owner = Owner::new(NodeId(1));
+    let large = vec![edit(&[], Action::Put(Bytes::from(vec![7; 600 << 10])))];
+    let others = (0..6).map(|sort| (other_bucket(&[sort]), large.clone()));
+    owner.run(&batch(1, others.collect())).unwrap();
+    let mut from = None;
+    for sort in [1, 3, 5] {
+        let until = owner.select(&listing(None, from)).until.unwrap();
+        assert!(until.starts_with(other_bucket(&[sort]).as_bytes()));
+        from = Some([&until[..], &[0]].concat());
+    }
+    assert_eq!(owner.select(&listing(None, from)).until, None);
+}
+
+#[test]
+fn a_page_passes_over_few_large_rows_that_a_clear_has_removed() {
+    let mut owner = Owner::new(NodeId(1));
+    owner.limits.message_bytes = 1 << 20;
+    let large = Action::Put(Bytes::from(vec![7; 600 << 10]));
+    let fields = ["a", "b", "c", "d"].map(|name| edit(&[name], large.clone()));
+    owner.run(&command(1, fields.into())).unwrap();
+    let clear = edit(&[], Action::Clear(None));
+    owner.run(&command(2, vec![clear])).unwrap();
+    let all = range(key().as_bytes().to_vec(), key().end(), Some(100));
+    assert!(owner.select(&Selection::Range(all)).until.is_some());
+}
+
+#[test]
 fn a_deleted_counter_is_not_listed_until_it_is_incremented() {
     let mut owner = Owner::new(NodeId(1));
     let none = Context::default();
