@@ -12,6 +12,8 @@
 //! The thresholds differ by direction (hysteresis), so that a disk near a threshold does not switch
 //! the node back and forth.
 
+use crate::protocol::storage::Budget;
+
 /// How much free space there is.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Room {
@@ -30,6 +32,34 @@ pub enum Room {
 pub struct RoomGauge {
     reserve: u64,
     room: Room,
+}
+
+/// What housekeeping may write until the disk is measured again.
+///
+/// To remove a small row, the store first writes about as much as the row takes. So the purge of a
+/// large collection could fill the disk before any of its space returns.
+#[derive(Debug, Clone, Copy, Default)]
+pub(in crate::protocol) struct Allowance {
+    /// `None` without a disk.
+    bytes: Option<usize>,
+}
+
+impl Allowance {
+    /// The allowance of one of so many shards, if `free` bytes are free.
+    pub(in crate::protocol) fn of(free: u64, shards: usize) -> Self {
+        let bytes = usize::try_from(free / 16).unwrap_or(usize::MAX) / shards.max(1);
+        Self { bytes: Some(bytes) }
+    }
+
+    /// How many of these rows a step may read; 0 if it has to wait.
+    pub(in crate::protocol) fn rows(self, rows: usize) -> usize {
+        self.bytes
+            .map_or(rows, |bytes| rows.min(Budget::entries_in(bytes)))
+    }
+
+    pub(in crate::protocol) fn spend(&mut self, bytes: usize) {
+        self.bytes = self.bytes.map(|left| left.saturating_sub(bytes));
+    }
 }
 
 impl Room {
@@ -88,6 +118,14 @@ impl RoomGauge {
         self.room
     }
 
+    /// Whether a store that has met a full disk may be opened again with `free` bytes, for which it
+    /// copies its logs to files. It must not wait for ample space: that may take the deletes and
+    /// compactions that it does only once it is open.
+    #[must_use]
+    pub fn allows_reopening(&self, free: u64, log_bytes: u64) -> bool {
+        self.room.takes_writes() && free >= log_bytes.saturating_add(Self::LEAST / 4)
+    }
+
     /// The result of the last measurement.
     #[must_use]
     pub fn room(&self) -> Room {
@@ -97,7 +135,7 @@ impl RoomGauge {
 
 #[cfg(test)]
 mod tests {
-    use super::{Room, RoomGauge};
+    use super::{Allowance, Room, RoomGauge};
 
     const RESERVE: u64 = 100 << 20;
 
@@ -131,6 +169,28 @@ mod tests {
             [Spent, Spent, Spent, Scarce, Scarce]
         );
         assert_eq!(said(&[0, 200]), [Spent, Ample]);
+    }
+
+    #[test]
+    fn a_store_is_opened_again_as_soon_as_it_can_take_deletes() {
+        let allows = |free: u64, logs: u64| {
+            let mut gauge = RoomGauge::new(RESERVE);
+            gauge.handle_free(free << 20);
+            gauge.allows_reopening(free << 20, logs << 20)
+        };
+        assert!(allows(30, 20));
+        assert!(!allows(30, 30), "its logs do not fit");
+        assert!(!allows(20, 0), "it would refuse all writes");
+    }
+
+    #[test]
+    fn housekeeping_writes_only_a_small_part_of_the_free_space_at_a_time() {
+        assert_eq!(Allowance::default().rows(4_096), 4_096);
+        assert_eq!(Allowance::of(1 << 30, 2).rows(4_096), 4_096);
+        let mut allowance = Allowance::of(16 << 20, 1);
+        assert_eq!(allowance.rows(4_096), 512);
+        allowance.spend(1 << 20);
+        assert_eq!(allowance.rows(4_096), 0);
     }
 
     #[test]

@@ -13,7 +13,7 @@ use crate::config::{Config, EngineKind};
 use crate::protocol::cluster::{ClusterState, Hello};
 use crate::protocol::replica::Past;
 use crate::protocol::vnode::mark_all_catching_up;
-use crate::store::{DataDirectory, Engine, LastShutdown, MemoryEngine};
+use crate::store::{DataDirectory, Engine, LastShutdown, MemoryEngine, StoreError};
 use ring::NodeId;
 use ring::change::Progress;
 use starling::transport::EndpointConfig;
@@ -55,7 +55,7 @@ impl Opened {
         // The recovery of the vnodes takes everything in the store for durable.
         engine
             .barrier(Durability::Synced)
-            .map_err(StartError::Store)?;
+            .map_err(|error| failed(&directory, error))?;
         let past = committer::past(&*engine).map_err(StartError::Read)?;
         let stored = cluster_file::read(directory.path(), here.cluster)?;
         let progress = stored.as_ref().map(|stored| stored.progress);
@@ -112,15 +112,17 @@ fn open_rocksdb(
     directory: &DataDirectory,
     last: LastShutdown,
 ) -> Result<Store, StartError> {
-    use crate::store::{LogRecovery, RocksConfig, RocksEngine, StoreError, memory_limit};
+    use crate::store::{LogRecovery, RocksConfig, RocksEngine, memory_limit};
 
     let database = directory.database();
     let storage = config.storage.within(memory_limit());
     let (cache_bytes, write_buffer_bytes) = (storage.cache.bytes(), storage.write_buffer.bytes());
+    let reserve_bytes = u64::try_from(storage.reserve.bytes()).unwrap_or(u64::MAX);
     let open = move |recovery| -> Result<Arc<dyn Engine>, StoreError> {
         let rocks = RocksConfig {
             cache_bytes,
             write_buffer_bytes,
+            reserve_bytes,
             recovery,
         };
         Ok(Arc::new(RocksEngine::open(&database, rocks)?))
@@ -130,7 +132,7 @@ fn open_rocksdb(
         LastShutdown::ProcessCrash => LogRecovery::Interrupted,
         LastShutdown::MachineCrash => LogRecovery::Beginning,
     });
-    let engine = engine.map_err(StartError::Store)?;
+    let engine = engine.map_err(|error| failed(directory, error))?;
     // After a full disk the log ends with an incomplete record.
     let reopen = Arc::new(move || open(LogRecovery::Interrupted));
     Ok(Store::new(engine, reopen))
@@ -139,6 +141,16 @@ fn open_rocksdb(
 #[cfg(not(feature = "rocksdb"))]
 fn open_rocksdb(_: &Config, _: &DataDirectory, _: LastShutdown) -> Result<Store, StartError> {
     Err(StartError::NoSuchEngine { engine: "rocksdb" })
+}
+
+/// Notes a failed sync, so that the next start does not trust the page cache.
+fn failed(directory: &DataDirectory, error: StoreError) -> StartError {
+    if error.must_abort()
+        && let Err(error) = directory.failed_sync_note().write()
+    {
+        tracing::error!(%error, "the failed sync could not be noted: mount the file system again");
+    }
+    StartError::Store(error)
 }
 
 /// Marks all vnodes in the store as catching up.

@@ -146,6 +146,10 @@ impl Engine for Closed {
         true
     }
 
+    fn read_snapshot(&self, read: &mut Reader<'_>) {
+        read(self);
+    }
+
     fn has_in_memory(&self, _row: &[u8]) -> bool {
         false
     }

@@ -8,6 +8,7 @@ use std::fmt::Debug;
 
 use super::backlog::Backlog;
 use super::error::StoreError;
+use crate::protocol::disk_space::Room;
 use crate::protocol::storage::{Source, Table, WriteBatch};
 use starling::wire::Durability;
 
@@ -20,6 +21,9 @@ pub trait Engine: Source + Debug + Send + Sync + 'static {
     /// Calls `read` with a source that never waits for a disk. Returns false if a file would have
     /// been needed: what `read` has found is worthless then.
     fn read_memory(&self, read: &mut Reader<'_>) -> bool;
+
+    /// Calls `read` with a source that shows the store as it is now, whatever is written meanwhile.
+    fn read_snapshot(&self, read: &mut Reader<'_>);
 
     /// Is the row with this key in memory? A quick look, which may miss that it is.
     fn has_in_memory(&self, row: &[u8]) -> bool;
@@ -41,8 +45,14 @@ pub trait Engine: Source + Debug + Send + Sync + 'static {
     /// may have dropped the pages it could not write, and a second try would report success.
     fn barrier(&self, durability: Durability) -> Result<(), StoreError>;
 
-    /// Adapts background work to what the store holds. One thread calls it about once a second.
-    fn maintain(&self) {}
+    /// Frees the space of deleted data in the background, and sooner if there is little `room`. One
+    /// thread calls it about once a second.
+    ///
+    /// # Errors
+    /// Background work has failed since the last call. The next write would fail in the same way.
+    fn maintain(&self, _room: Room) -> Result<(), StoreError> {
+        Ok(())
+    }
 
     /// Sizes, for people and metrics. Cheap, not exact.
     fn statistics(&self) -> EngineStatistics;
@@ -60,6 +70,8 @@ pub type Reader<'a> = dyn FnMut(&dyn Source) + 'a;
 pub struct EngineStatistics {
     /// Bytes of all its files; for the memory engine, of all keys and values.
     pub disk_bytes: u64,
+    /// The part of them that is in logs.
+    pub log_bytes: u64,
     /// How often writers were slowed down or stopped since the store was opened.
     pub stalls: u64,
     /// About how many rows each table has, by [`Table::index`].

@@ -1,5 +1,6 @@
 //! Data on disk: it survives `kill -9`, and a node without it gets it back from the others.
 
+use std::fs;
 use std::time::Duration;
 
 use anyhow::ensure;
@@ -8,6 +9,36 @@ use tokio::task::JoinSet;
 use starling::{Client, Durability, Kind};
 use starling_tests::cluster::{Cluster, Options, read_local, read_while_catching_up, until};
 use starling_tests::history::{Observed, Subject};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn values_deleted_just_before_kill_9_free_their_space() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(Options {
+        nodes: 1,
+        ..Options::default()
+    })
+    .await?;
+    let client = cluster.client().await?;
+    client.create_bucket("files").n(1).await?;
+    let files = client.bucket("files");
+    let mut file = vec![0; 1_000_000];
+    fastrand::Rng::with_seed(1).fill(&mut file);
+    for name in 0..20 {
+        files.put(name.to_string(), file.clone()).await?;
+    }
+    for name in 0..20 {
+        files.delete(name.to_string()).await?;
+    }
+    cluster.node(0).kill()?;
+    cluster.node(0).start()?;
+    let database = cluster.node(0).data_directory().join("db");
+    until("the space is free", || async {
+        let files = fs::read_dir(&database).ok()?.flatten();
+        let lengths = files.filter_map(|file| Some(file.metadata().ok()?.len()));
+        (lengths.sum::<u64>() < 2_000_000).then_some(())
+    })
+    .await?;
+    cluster.finish()
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_acknowledged_at_wal_by_a_single_node_survive_kill_9() -> anyhow::Result<()> {

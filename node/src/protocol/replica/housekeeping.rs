@@ -3,7 +3,7 @@
 //! ```text
 //!   a round     every 500 ms; every 20 ms while some vnode has more to do than one round takes
 //!   a step      2 ms after the last one; it ends after 64 entries, so that no write waits long
-//!   the end     damaged vnodes and unreadable hints
+//!   the end     damaged vnodes, unreadable hints; more expired versions, if there were some
 //!
 //!   a sweep     every 500 ms: reads the next rows, removes expired versions, and finds damage
 //! ```
@@ -16,6 +16,7 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use crate::protocol::counters::log_rights;
+use crate::protocol::disk_space::Allowance;
 use crate::protocol::messages::Change;
 use crate::protocol::replica::{Batch, Replica, ReplicaConfig};
 use crate::protocol::retries::RECORDS_PER_SWEEP;
@@ -41,6 +42,9 @@ pub(super) struct Housekeeping {
     is_in_parts: bool,
     /// The vnode that was searched last for expired versions.
     expired_in: Option<VnodeId>,
+    /// That search has removed some, so the next one does not wait for the next sweep.
+    is_expiring: bool,
+    allowance: Allowance,
 }
 
 impl Housekeeping {
@@ -87,14 +91,33 @@ impl Housekeeping {
 }
 
 impl Replica {
-    /// Takes the next step of housekeeping, if it is due.
+    /// The disk was measured: so many bytes are free.
+    pub fn handle_free(&mut self, bytes: u64) {
+        self.housekeeping.allowance = Allowance::of(bytes, self.shard().count());
+    }
+
+    /// Takes the next step of housekeeping, if it is due and the disk has room for it.
     pub(super) fn keep_house(&mut self, batch: &mut Batch<'_>) -> Result<(), SourceError> {
-        let now = batch.now.time;
-        if !self.config.limits.room.takes_writes() {
-            self.housekeeping.wait(now);
+        let mut config = self.background_config(batch.now.time);
+        let limits = &mut config.limits;
+        limits.rows_at_once = self.housekeeping.allowance.rows(limits.rows_at_once);
+        if !limits.room.takes_writes() || limits.rows_at_once == 0 {
+            self.housekeeping.wait(batch.now.time);
             return Ok(());
         }
-        let config = self.background_config(now);
+        let before = batch.stage.bytes();
+        self.take_step(&config, batch)?;
+        let written = batch.stage.bytes().saturating_sub(before);
+        self.housekeeping.allowance.spend(written);
+        Ok(())
+    }
+
+    fn take_step(
+        &mut self,
+        config: &ReplicaConfig,
+        batch: &mut Batch<'_>,
+    ) -> Result<(), SourceError> {
+        let now = batch.now.time;
         if self.housekeeping.next_sweep <= now {
             self.housekeeping
                 .end_sweep(now, self.pace.parts_per_round(now));
@@ -109,6 +132,10 @@ impl Replica {
         if let Some(last) = self.clean_vnodes(&config.limits, batch)? {
             self.housekeeping.end_step(now, last);
             return Ok(());
+        }
+        if self.housekeeping.is_expiring {
+            self.remove_expired(&config.limits, batch)?;
+            self.housekeeping.has_more |= self.housekeeping.is_expiring;
         }
         let most = config.limits.rows_at_once / 2;
         self.housekeeping.has_more |= self.vnodes.repair_damaged(most, batch);
@@ -181,6 +208,7 @@ impl Replica {
         limits: &Limits,
         batch: &mut Batch<'_>,
     ) -> Result<(), SourceError> {
+        self.housekeeping.is_expiring = false;
         let last = self.housekeeping.expired_in;
         let vnodes = self.vnodes.values().filter(|vnode| vnode.may_expire());
         // The first one behind the last one, or the first one of all.
@@ -195,6 +223,7 @@ impl Replica {
             vnode.sweep_expired(now_ms, limits, &mut batch.stage)
         });
         if self.looked(id, removed)?.is_ok_and(|removed| removed > 0) {
+            self.housekeeping.is_expiring = true;
             batch.touched.push(id);
         }
         Ok(())
@@ -253,7 +282,7 @@ fn clean(
     let changed = trimmed.entries + expired + settled + made.len();
     let is_changed = has_no_op || purged.is_changed || changed > 0;
     Ok(Cleaned {
-        entries: trimmed.entries + swept + settled + made.len(),
+        entries: purged.rows + trimmed.entries + swept + settled + made.len(),
         is_changed,
         has_more: purged.has_more || trimmed.has_more || vnode.lacks_contexts(),
         is_marked,

@@ -8,8 +8,8 @@
 //!
 //! A node sweeps one vnode after the other, a bounded number of rows and bytes at a time. So
 //! expired data may stay on the disk for a while: about twenty minutes with ten million rows, or
-//! with 20 GB of large ones. A vnode in which a whole sweep found nothing that expires is left
-//! alone until such a version is written.
+//! with 20 GB of large ones. While it finds some, it goes on without a pause. A vnode in which a
+//! whole sweep found nothing that expires is left alone until such a version is written.
 
 use crate::mutants::mutant;
 use crate::protocol::keys::{Bounds, RowKey};

@@ -206,6 +206,12 @@ impl Engine for MemoryEngine {
         true
     }
 
+    fn read_snapshot(&self, read: &mut Reader<'_>) {
+        let snapshot = Self::new();
+        snapshot.lock().tables.clone_from(&self.lock().tables);
+        read(&snapshot);
+    }
+
     fn has_in_memory(&self, _row: &[u8]) -> bool {
         true
     }

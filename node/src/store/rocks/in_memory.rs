@@ -30,15 +30,15 @@ impl<'a> InMemory<'a> {
         if error.kind() == ErrorKind::Incomplete {
             self.needs_file.set(true);
         }
-        self.engine.failure(error).to("read from").into()
+        self.engine.unreadable(error)
     }
 }
 
 impl Source for InMemory<'_> {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, SourceError> {
-        let family = self.engine.family(table)?;
+        let family = self.engine.database.family(table)?;
         self.engine.rows.get_from(table, key, || {
-            let value = self.engine.db.get_cf_opt(family, key, &options());
+            let value = self.engine.database.db.get_cf_opt(family, key, &options());
             value.map_err(|error| self.failed(&error))
         })
     }
@@ -53,7 +53,7 @@ impl Source for InMemory<'_> {
         range: KeyRange<'_>,
         visit: &mut Visit<'_>,
     ) -> Result<(), SourceError> {
-        let family = self.engine.family(table)?;
+        let family = self.engine.database.family(table)?;
         self.engine
             .scan(family, options(), range, visit)
             .map_err(|error| self.failed(&error))

@@ -13,31 +13,41 @@
 
 use std::fs;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use rocksdb::properties::{
-    ACTUAL_DELAYED_WRITE_RATE, ESTIMATE_NUM_KEYS, ESTIMATE_PENDING_COMPACTION_BYTES,
-    IS_WRITE_STOPPED, num_files_at_level,
+    ACTUAL_DELAYED_WRITE_RATE, BACKGROUND_ERRORS, ESTIMATE_NUM_KEYS,
+    ESTIMATE_PENDING_COMPACTION_BYTES, IS_WRITE_STOPPED, num_files_at_level,
 };
-use rocksdb::{ColumnFamily, ColumnFamilyDescriptor, DB, DBRawIterator, ReadOptions};
+use rocksdb::{
+    ColumnFamily, ColumnFamilyDescriptor, DB, DBRawIterator, DEFAULT_COLUMN_FAMILY_NAME,
+    ReadOptions,
+};
 
-use self::blob_collection::BlobCollection;
-use self::errors::{Failure, LogFailure};
+use self::database::Database;
+use self::errors::Failure;
 use self::in_memory::InMemory;
 pub use self::options::{LogRecovery, RocksConfig};
+use self::reclaim::{Garbage, Reclaimer};
 use self::row_cache::RowCache;
+use self::snapshot::Snapshot;
 use super::backlog::Backlog;
 use super::engine::{Engine, EngineStatistics, Reader};
 use super::error::StoreError;
+use crate::protocol::disk_space::Room;
 use crate::protocol::storage::{KeyRange, Outline, Source, SourceError, Table, Visit, WriteBatch};
 use starling::wire::Durability;
 
 mod background_priority;
-mod blob_collection;
+mod database;
 mod errors;
 mod in_memory;
 mod options;
+mod reclaim;
 mod row_cache;
+mod snapshot;
 #[cfg(test)]
 mod tests;
 
@@ -47,11 +57,12 @@ mod tests;
 /// covers may be lost then.
 #[derive(Debug)]
 pub struct RocksEngine {
-    database: PathBuf,
-    db: DB,
+    database: Arc<Database>,
     rows: RowCache,
-    blobs: BlobCollection,
-    log_failure: LogFailure,
+    garbage: Arc<Garbage>,
+    reclaimer: Reclaimer,
+    /// How many flushes and compactions had failed at the last look.
+    background_errors: AtomicU64,
 }
 
 impl RocksEngine {
@@ -62,38 +73,38 @@ impl RocksEngine {
     pub fn open(database: &Path, config: RocksConfig) -> Result<Self, StoreError> {
         refuse_headless(database)?;
         let cache = config.cache();
-        let families = Table::ALL.into_iter().map(|table| {
+        let tables = Table::ALL.map(|table| (table.name(), table)).into_iter();
+        // The default family holds one small entry, so it gets the options of the smallest table.
+        let families = tables.chain([(DEFAULT_COLUMN_FAMILY_NAME, Table::Meta)]);
+        let families = families.map(|(name, table)| {
             let options = config.family(table, &cache)?;
-            Ok(ColumnFamilyDescriptor::new(table.name(), options))
+            Ok(ColumnFamilyDescriptor::new(name, options))
         });
         let db = families
             .collect::<Result<Vec<_>, _>>()
-            .and_then(|families| DB::open_cf_descriptors(&config.database(), database, families))
+            .and_then(|families| DB::open_cf_descriptors(&config.database()?, database, families))
             .map_err(|error| Failure::new(database, &error).to_open())?;
         if let Err(error) = background_priority::lower() {
-            tracing::warn!(%error, "flushes and compactions have the same priority as requests");
+            tracing::warn!(%error, "compactions have the same priority as requests");
         }
+        let database = Arc::new(Database::new(database.to_path_buf(), db));
+        let garbage = Arc::new(Garbage::load(&database));
+        let reclaimer = Reclaimer::start(&database, &garbage).map_err(|error| StoreError::Io {
+            action: "start a thread for",
+            path: database.path.clone(),
+            detail: error.to_string(),
+        })?;
         Ok(Self {
-            database: database.to_path_buf(),
-            db,
+            database,
             rows: RowCache::new(config.row_cache_bytes()),
-            blobs: BlobCollection::default(),
-            log_failure: LogFailure::default(),
+            garbage,
+            reclaimer,
+            background_errors: AtomicU64::new(0),
         })
     }
 
-    /// The column family of a table. `open` opens one for each.
-    fn family(&self, table: Table) -> Result<&ColumnFamily, StoreError> {
-        let family = self.db.cf_handle(table.name());
-        family.ok_or_else(|| StoreError::Corruption {
-            database: self.database.clone(),
-            file: self.database.clone(),
-            detail: format!("the engine has no column family {}", table.name()),
-        })
-    }
-
-    fn failure<'a>(&'a self, error: &'a rocksdb::Error) -> Failure<'a> {
-        Failure::new(&self.database, error)
+    fn unreadable(&self, error: &rocksdb::Error) -> SourceError {
+        self.database.failure(error).to("read from").into()
     }
 
     fn scan(
@@ -108,7 +119,7 @@ impl RocksEngine {
         }
         options.set_iterate_lower_bound(range.from);
         options.set_iterate_upper_bound(range.to);
-        let iterator = self.db.raw_iterator_cf_opt(family, options);
+        let iterator = self.database.db.raw_iterator_cf_opt(family, options);
         visit_all(iterator, range.reverse, visit)
     }
 
@@ -116,21 +127,27 @@ impl RocksEngine {
     /// that is open.
     #[cfg(test)]
     pub(in crate::store) fn stop_background_work(&self) {
-        self.db.cancel_all_background_work(true);
+        self.database.db.cancel_all_background_work(true);
     }
 }
 
 impl Source for RocksEngine {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, SourceError> {
-        let family = self.family(table)?;
-        self.rows.get_from(table, key, || {
-            let value = self.db.get_cf(family, key);
-            value.map_err(|error| self.failure(&error).to("read from").into())
-        })
+        let family = self.database.family(table)?;
+        let value = self.rows.get_from(table, key, || {
+            let value = self.database.db.get_cf(family, key);
+            value.map_err(|error| self.unreadable(&error))
+        })?;
+        if let Some(value) = &value {
+            self.garbage.handle_read(table, key, value.len());
+        }
+        Ok(value)
     }
 
     fn outline(&self, key: &[u8]) -> Option<Outline> {
-        self.rows.outline(key)
+        let outline = self.rows.outline(key)?;
+        self.garbage.handle_read(Table::Data, key, outline.length);
+        Some(outline)
     }
 
     fn scan_range(
@@ -139,8 +156,17 @@ impl Source for RocksEngine {
         range: KeyRange<'_>,
         visit: &mut Visit<'_>,
     ) -> Result<(), SourceError> {
-        self.scan(self.family(table)?, ReadOptions::default(), range, visit)
-            .map_err(|error| self.failure(&error).to("read from").into())
+        let mut visit = |key: &[u8], value: &[u8]| {
+            self.garbage.handle_read(table, key, value.len());
+            visit(key, value)
+        };
+        self.scan(
+            self.database.family(table)?,
+            ReadOptions::default(),
+            range,
+            &mut visit,
+        )
+        .map_err(|error| self.unreadable(&error))
     }
 }
 
@@ -149,6 +175,10 @@ impl Engine for RocksEngine {
         let source = InMemory::new(self);
         read(&source);
         !source.needs_file()
+    }
+
+    fn read_snapshot(&self, read: &mut Reader<'_>) {
+        read(&Snapshot::new(self));
     }
 
     fn has_in_memory(&self, row: &[u8]) -> bool {
@@ -162,10 +192,10 @@ impl Engine for RocksEngine {
         let mut writes =
             rocksdb::WriteBatch::with_capacity_bytes(batch.bytes() + batch.len() * CHANGE_OVERHEAD);
         for (table, keys) in batch.removed() {
-            writes.delete_range_cf(self.family(table)?, &keys.start, &keys.end);
+            writes.delete_range_cf(self.database.family(table)?, &keys.start, &keys.end);
         }
         for table in Table::ALL {
-            let family = self.family(table)?;
+            let family = self.database.family(table)?;
             for (key, value) in batch.changes_of(table) {
                 match value {
                     Some(value) => writes.put_cf(family, key, value),
@@ -173,9 +203,9 @@ impl Engine for RocksEngine {
                 }
             }
         }
-        self.db
-            .write(writes)
-            .map_err(|error| self.log_failure.of(self.failure(&error).to("write to")))?;
+        self.garbage
+            .handle_write(&self.database, batch, &mut writes);
+        self.database.write(writes)?;
         self.rows.handle_write(batch);
         Ok(())
     }
@@ -183,45 +213,39 @@ impl Engine for RocksEngine {
     fn barrier(&self, durability: Durability) -> Result<(), StoreError> {
         match durability {
             Durability::Memory => Ok(()),
-            Durability::Wal => self.db.flush_wal(false).map_err(|error| {
-                self.log_failure
-                    .of(self.failure(&error).to("write the log of"))
-            }),
-            Durability::Synced => self
-                .db
-                .flush_wal(true)
-                .map_err(|error| self.log_failure.of(self.failure(&error).to_sync())),
+            Durability::Wal => self.database.write_log(),
+            Durability::Synced => self.database.sync_log(),
         }
     }
 
-    fn maintain(&self) {
-        if let Ok(family) = self.family(Table::Data)
-            && let Err(error) = self.blobs.adjust(&self.db, family)
-        {
-            tracing::warn!(%error, "overwritten large values may use disk space for longer");
+    fn maintain(&self, room: Room) -> Result<(), StoreError> {
+        self.reclaimer.tick(room);
+        let errors = self.database.db.property_int_value(BACKGROUND_ERRORS);
+        let errors = errors.ok().flatten().unwrap_or(0);
+        if self.background_errors.swap(errors, Ordering::Relaxed) == errors {
+            return Ok(());
         }
+        self.database.background_error().map_or(Ok(()), Err)
     }
 
     fn statistics(&self) -> EngineStatistics {
-        let rows = Table::ALL.map(|table| {
-            let family = self.family(table).ok();
-            let estimate =
-                family.map(|family| self.db.property_int_value_cf(family, ESTIMATE_NUM_KEYS));
-            estimate.and_then(Result::ok).flatten().unwrap_or(0)
-        });
+        let rows = Table::ALL.map(|table| self.database.number(table, ESTIMATE_NUM_KEYS));
         let families = Table::ALL
             .iter()
-            .filter_map(|&table| self.family(table).ok());
+            .filter_map(|&table| self.database.family(table).ok());
         let stalls = families.map(|family| {
             let text = self
+                .database
                 .db
                 .property_value_cf(family, WRITE_STALLS)
                 .ok()
                 .flatten();
             text.map_or(0, |text| count_stalls(&text))
         });
+        let (disk_bytes, log_bytes) = bytes_of_files(&self.database.path);
         EngineStatistics {
-            disk_bytes: bytes_of_files(&self.database),
+            disk_bytes,
+            log_bytes,
             stalls: stalls.sum(),
             rows,
         }
@@ -231,19 +255,22 @@ impl Engine for RocksEngine {
         let mut backlog = Backlog::default();
         for family in Table::ALL
             .iter()
-            .filter_map(|&table| self.family(table).ok())
+            .filter_map(|&table| self.database.family(table).ok())
         {
-            let files = self.db.property_value_cf(family, num_files_at_level(0));
+            let files = self
+                .database
+                .db
+                .property_value_cf(family, num_files_at_level(0));
             let files = files.ok().flatten().and_then(|files| files.parse().ok());
             backlog.files = backlog.files.max(files.unwrap_or(0));
             let bytes = ESTIMATE_PENDING_COMPACTION_BYTES;
-            let bytes = self.db.property_int_value_cf(family, bytes);
+            let bytes = self.database.db.property_int_value_cf(family, bytes);
             backlog.bytes = backlog.bytes.max(bytes.ok().flatten().unwrap_or(0));
         }
         // These two are of the whole database.
         backlog.delays = [ACTUAL_DELAYED_WRITE_RATE, IS_WRITE_STOPPED]
             .iter()
-            .any(|&name| matches!(self.db.property_int_value(name), Ok(Some(1..))));
+            .any(|&name| matches!(self.database.db.property_int_value(name), Ok(Some(1..))));
         backlog
     }
 }
@@ -326,13 +353,17 @@ fn unreadable(database: &Path, error: &io::Error) -> StoreError {
     }
 }
 
-/// The size of all files. A file that disappears meanwhile counts as 0.
-fn bytes_of_files(database: &Path) -> u64 {
-    let entries = fs::read_dir(database).into_iter().flatten().flatten();
-    entries
-        .filter_map(|entry| entry.metadata().ok())
-        .map(|metadata| metadata.len())
-        .sum()
+/// The size of all files, and that of the logs. A file that disappears meanwhile counts as 0.
+fn bytes_of_files(database: &Path) -> (u64, u64) {
+    let (mut all, mut logs) = (0, 0);
+    for entry in fs::read_dir(database).into_iter().flatten().flatten() {
+        let length = entry.metadata().map_or(0, |metadata| metadata.len());
+        all += length;
+        if entry.file_name().as_encoded_bytes().ends_with(b".log") {
+            logs += length;
+        }
+    }
+    (all, logs)
 }
 
 const CURRENT: &str = "CURRENT";

@@ -10,6 +10,7 @@ use rocksdb::{
     LogLevel, LruCacheOptions, Options,
 };
 
+use crate::protocol::disk_space::RoomGauge;
 use crate::protocol::storage::Table;
 use crate::store::backlog::{NONE_FROM_BYTES, NONE_FROM_FILES};
 
@@ -23,6 +24,9 @@ pub struct RocksConfig {
     /// default. All tables together hold four times as much, and up to eight times in a burst of
     /// writes. More means fewer, larger files, and a longer start after a crash.
     pub write_buffer_bytes: usize,
+    /// Bytes of the disk that stay free; 256 MiB by default. One compaction has to fit into them,
+    /// so less means more and smaller files.
+    pub reserve_bytes: u64,
     /// Which damage of the log is accepted; by default, all that a crash of the machine can cause.
     pub recovery: LogRecovery,
 }
@@ -56,6 +60,7 @@ impl Default for RocksConfig {
         Self {
             cache_bytes: 128 << 20,
             write_buffer_bytes: 8 << 20,
+            reserve_bytes: 256 << 20,
             recovery: LogRecovery::default(),
         }
     }
@@ -81,13 +86,17 @@ impl RocksConfig {
     }
 
     /// The options of the whole database.
-    pub(super) fn database(self) -> Options {
-        let mut options = Options::default();
+    ///
+    /// # Errors
+    /// When RocksDB does not know one of the options by its name.
+    pub(super) fn database(self) -> Result<Options, Error> {
+        // Each open log would take the space of a full one, of which a full disk has too little.
+        let mut options = Options::default().get_options_from_string("allow_fallocate=false")?;
         options.create_if_missing(true);
         options.create_missing_column_families(true);
         self.set_durability(&mut options);
         self.set_limits(&mut options);
-        options
+        Ok(options)
     }
 
     /// The options of one table.
@@ -109,7 +118,7 @@ impl RocksConfig {
         // The first row of a table allocates one such block. Five of the default size would be a
         // large part of the memory of an idle node.
         options.set_arena_block_size(128 << 10);
-        options.set_target_file_size_base(32 << 20);
+        self.set_file_sizes(&mut options);
         // The node accepts fewer writes before this limit, so the limit must be known.
         options.set_level_zero_slowdown_writes_trigger(SLOWED_DOWN_FILES);
         options.set_level_zero_stop_writes_trigger(STOPPED_FILES);
@@ -136,12 +145,24 @@ impl RocksConfig {
         }
         if table == Table::Data {
             // Each compaction copies the rows in its files. Large ones are in files of their own,
-            // and are copied only to free space (`blob_collection`).
+            // and are copied only to free space (`reclaim`).
             options.set_enable_blob_files(true);
             options.set_min_blob_size(size(LARGE_ROW));
             options.set_blob_compression_type(DBCompressionType::Lz4);
         }
         Ok(options)
+    }
+
+    /// Lets a compaction read about half of the reserve at most. It needs as much for its output,
+    /// and only a compaction can free a full disk.
+    fn set_file_sizes(self, options: &mut Options) {
+        let half = self.reserve_bytes.max(RoomGauge::LEAST) / 2;
+        let file = (half / 4).min(32 << 20);
+        options.set_target_file_size_base(file);
+        options.set_blob_file_size(file);
+        options.set_max_compaction_bytes(half.min(25 * file));
+        // Each new file overlaps the whole of this level.
+        options.set_max_bytes_for_level_base(half.min(256 << 20));
     }
 
     fn write_buffer(self) -> usize {
@@ -234,7 +255,7 @@ fn is_scanned_by_users(table: Table) -> bool {
 }
 
 /// Sizes in memory always fit the 64 bits that sizes on disk have.
-fn size(bytes: usize) -> u64 {
+pub(super) fn size(bytes: usize) -> u64 {
     u64::try_from(bytes).unwrap_or(u64::MAX)
 }
 

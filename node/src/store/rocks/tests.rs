@@ -40,8 +40,8 @@ fn filled() -> TempDir {
         put(&engine, key);
     }
     for table in Table::ALL {
-        let family = engine.family(table).expect("a family");
-        engine.db.flush_cf(family).expect("a flush");
+        let family = engine.database.family(table).expect("a family");
+        engine.database.db.flush_cf(family).expect("a flush");
     }
     directory
 }
@@ -181,10 +181,14 @@ fn databases_say_that_they_are_behind_before_they_slow_writers_down() {
     let directory = directory();
     let engine = open(directory.path()).expect("a new database");
     assert_eq!(engine.backlog(), Backlog::default());
-    let family = engine.family(Table::Data).expect("a family");
+    let family = engine.database.family(Table::Data).expect("a family");
     // Files are written and never sorted, as on a disk that is far too slow.
     let never = [("level0_file_num_compaction_trigger", "1000")];
-    engine.db.set_options_cf(family, &never).expect("an option");
+    engine
+        .database
+        .db
+        .set_options_cf(family, &never)
+        .expect("an option");
     let mut seen = Vec::new();
     for key in 0..2_000_u16 {
         let mut batch = WriteBatch::default();
@@ -295,10 +299,10 @@ fn work_off(engine: &RocksEngine, count: u16) {
 fn a_scan_over_many_deleted_rows_has_them_removed() {
     let directory = directory();
     let engine = RocksEngine::open(directory.path(), RocksConfig::default()).expect("a database");
-    let family = engine.family(Table::Data).expect("a family");
+    let family = engine.database.family(Table::Data).expect("a family");
     let deleted = || {
         let property = "rocksdb.num-deletes-active-mem-table";
-        let deleted = engine.db.property_int_value_cf(family, property);
+        let deleted = engine.database.db.property_int_value_cf(family, property);
         deleted.expect("a property")
     };
     work_off(&engine, 3_000);
@@ -326,8 +330,9 @@ fn large_rows_have_files_of_their_own() {
     batch.put(Table::Data, *b"small", [7; 100]);
     engine.write(&batch).expect("a write");
     engine
+        .database
         .db
-        .flush_cf(engine.family(Table::Data).expect("a family"))
+        .flush_cf(engine.database.family(Table::Data).expect("a family"))
         .expect("a flush");
     assert_eq!(
         files_that(directory.path(), |name| name.ends_with(".blob")).len(),

@@ -155,6 +155,24 @@ pub(super) fn scans_see_one_state<S: Subject>() {
     );
 }
 
+pub(super) fn snapshots_show_no_later_write<S: Subject>() {
+    let subject = S::new();
+    put(subject.engine(), Table::Data, b"a", b"old");
+    let mut seen = Vec::new();
+    subject.engine().read_snapshot(&mut |snapshot| {
+        put(subject.engine(), Table::Data, b"a", b"new");
+        put(subject.engine(), Table::Data, b"b", b"new");
+        seen.extend(snapshot.get(Table::Data, b"a").expect("a read"));
+        let mut visit = |_: &[u8], value: &[u8]| {
+            seen.push(value.to_vec());
+            ControlFlow::Continue(())
+        };
+        let scanned = snapshot.scan_range(Table::Data, KeyRange::ALL, &mut visit);
+        scanned.expect("a scan");
+    });
+    assert_eq!(seen, [b"old", b"old"]);
+}
+
 pub(super) fn tables_are_apart<S: Subject>() {
     let subject = S::new();
     let mut batch = WriteBatch::default();

@@ -111,6 +111,7 @@ macro_rules! suite {
             cases: values_put_are_read, deleted_keys_are_gone, the_last_change_of_a_key_wins,
                 ranges_are_removed_before_keys_are_written, scans_go_in_the_order_of_bytes,
                 scans_keep_to_their_bounds, scans_stop_when_told, scans_see_one_state,
+                snapshots_show_no_later_write,
                 tables_are_apart, empty_and_binary_keys_are_keys, large_values_come_back_whole,
                 empty_batches_change_nothing, statistics_count_rows_and_bytes;
             crashes: wal_barriers_survive_the_process, synced_barriers_survive_the_machine,

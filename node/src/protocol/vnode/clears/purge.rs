@@ -26,6 +26,8 @@ use crdt::{Clock, Context, Hlc, Row};
 pub(in crate::protocol) struct Purged {
     /// Rows have changed.
     pub(in crate::protocol) is_changed: bool,
+    /// How many of them.
+    pub(in crate::protocol) rows: usize,
     /// There are more rows to go through.
     pub(in crate::protocol) has_more: bool,
     /// The events that the vnode made itself: removals of aliases.
@@ -59,12 +61,13 @@ impl Vnode {
                 ..Purged::default()
             });
         };
-        let mut own_changes = Vec::new();
+        let (rows, mut own_changes) = (purged.len(), Vec::new());
         for KeyedRow { key, row: before } in purged {
             own_changes.extend(self.remove_aliases(hlc, &key, &before, &[], stage)?);
         }
         Ok(Purged {
             is_changed: true,
+            rows,
             has_more: true,
             own_changes,
         })

@@ -50,6 +50,8 @@ pub(super) struct Disk {
     gauge: RoomGauge,
     checked: Option<Time>,
     free: Option<u64>,
+    /// The bytes of the batches since that check.
+    written: u64,
     /// Why the store takes no writes until it is opened again.
     stall: Option<Stall>,
     /// Until when it is left alone. A reached quota does not show in the free space.
@@ -70,6 +72,7 @@ impl Disk {
             gauge: RoomGauge::new(parts.reserve),
             checked: None,
             free: None,
+            written: 0,
             stall: None,
             retry_at: Time::default(),
             failures: 0,
@@ -127,9 +130,20 @@ impl Disk {
         }
     }
 
-    /// When to check the disk next.
+    /// A batch of so many bytes was written.
+    pub(super) fn handle_written(&mut self, bytes: usize) {
+        self.written += u64::try_from(bytes).unwrap_or(0);
+    }
+
+    /// When to check the disk next. Fast writes could use up a small reserve within a second.
     pub(super) fn next_check(&self) -> Option<Time> {
-        self.checked.map(|checked| checked.after(CHECK_EVERY))
+        let is_outdated = self.free.is_some_and(|free| self.written > free / 8);
+        let pause = if is_outdated {
+            Duration::ZERO
+        } else {
+            CHECK_EVERY
+        };
+        self.checked.map(|checked| checked.after(pause))
     }
 }
 
@@ -145,13 +159,16 @@ impl Worker {
         if disk.next_check().is_some_and(|next| now < next) {
             return Vec::new();
         }
-        disk.checked = Some(now);
+        (disk.checked, disk.written) = (Some(now), 0);
         let before = disk.gauge.room();
         let mut has_room = false;
         match (disk.probe)() {
             Ok(free) => {
                 disk.free = Some(free);
-                has_room = disk.gauge.handle_free(free) == Room::Ample;
+                disk.gauge.handle_free(free);
+                self.parts.replica.handle_free(free);
+                let log_bytes = || self.parts.store.borrow().statistics().log_bytes;
+                has_room = disk.stall.is_some() && disk.gauge.allows_reopening(free, log_bytes());
             }
             // The last measurement stays valid: an unknown size is no reason to refuse writes.
             Err(error) => tracing::warn!(%error, "the free space of the disk is not known"),
@@ -163,12 +180,14 @@ impl Worker {
             }
             self.published = None;
         }
-        if is_first && disk.room().takes_writes() {
-            self.parts.store.borrow().maintain();
-        }
-        let may_reopen = disk.may_reopen(now, has_room);
-        let outputs = if may_reopen {
+        let outputs = if disk.may_reopen(now, has_room) {
             self.resume()
+        } else if is_first && disk.stall.is_none() {
+            let maintained = self.parts.store.borrow().maintain(room);
+            maintained.map_or_else(
+                |error| self.handle_failed_write(&error, false),
+                |()| Vec::new(),
+            )
         } else {
             Vec::new()
         };

@@ -263,9 +263,11 @@ impl Worker {
         self.release_topology();
         self.refresh_views();
         if !commit.changes.is_empty() {
-            self.parts
-                .metrics
-                .count_commit(inputs, commit.changes.bytes());
+            let bytes = commit.changes.bytes();
+            self.parts.metrics.count_commit(inputs, bytes);
+            if let Some(disk) = &mut self.disk {
+                disk.handle_written(bytes);
+            }
             self.count_trimmed(commit);
             if !self.damaged {
                 self.failure = None;
