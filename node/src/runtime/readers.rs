@@ -126,7 +126,7 @@ impl ReaderParts {
             range.iter().for_each(|range| drop(range.run(source)));
             return None;
         };
-        self.views.read(read, &self.limits, &*store)
+        self.views.read_waiting(read, &self.limits, &*store)
     }
 }
 

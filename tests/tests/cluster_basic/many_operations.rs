@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 
 use super::in_memory;
 use starling::{Error, Profile};
-use starling_tests::cluster::Cluster;
+use starling_tests::cluster::{Cluster, Options};
 use starling_tests::environment::number;
 
 /// `STARLING_CROWD` sets the number of operations. The default is ten times what a node that has
@@ -51,6 +51,28 @@ async fn thousands_of_concurrent_operations_all_succeed() -> anyhow::Result<()> 
         errors(&crowd.await?).is_empty(),
         "some of the many requests were refused"
     );
+    cluster.finish()
+}
+
+/// Together the values are several times what a connection may queue.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn hundreds_of_large_gets_wait_for_memory_and_need_no_retry() -> anyhow::Result<()> {
+    let cluster = Cluster::start(Options {
+        nodes: 1,
+        ..in_memory()
+    })
+    .await?;
+    let client = cluster.client().await?;
+    client.create_bucket("files").n(1).await?;
+    let file = vec![7; 1_000_000];
+    client.bucket("files").put("large", file).await?;
+    let once = Profile::new()
+        .timeout(Duration::from_secs(60))
+        .max_retries(0);
+    let client = cluster.client_builder().default_profile(once);
+    let files = client.connect().await?.bucket("files");
+    let read = join_all((0..256).map(|_| async { files.get("large").await.map(drop) })).await;
+    ensure!(errors(&read).is_empty(), "gets: {:?}", errors(&read));
     cluster.finish()
 }
 

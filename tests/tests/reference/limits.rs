@@ -146,6 +146,11 @@ fn nodes() -> Vec<Row> {
              `limits.requests`",
         ),
         (
+            "bytes that the reads of clients take at a node",
+            "32 MiB".to_owned(),
+            "Further reads wait; beyond 4,096 of them, `Overloaded`",
+        ),
+        (
             "connections of a node",
             count(config.limits.connections.get() as usize),
             "Refused. `limits.connections`",

@@ -177,11 +177,7 @@ impl Bundle {
     /// Returns about how many bytes its rows and records have.
     #[must_use]
     pub fn size(&self) -> usize {
-        let rows = self.rows.iter().map(|keyed| {
-            let versions = keyed.row.versions().values();
-            let bodies: usize = versions.map(|version| version.body.len() + VERSION).sum();
-            keyed.key.as_bytes().len() + bodies
-        });
+        let rows = self.rows.iter().map(KeyedRow::size);
         rows.chain(self.records.iter().map(KeyedRecord::size)).sum()
     }
 }
@@ -195,6 +191,16 @@ pub struct KeyedRow {
     /// The stored row.
     #[serde(with = "encoded")]
     pub row: Row,
+}
+
+impl KeyedRow {
+    /// Returns about how many bytes it takes.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        let versions = self.row.versions().values();
+        let bodies: usize = versions.map(|version| version.body.len() + VERSION).sum();
+        self.key.as_bytes().len() + bodies
+    }
 }
 
 /// The fingerprint of a vnode, which one owner sends to another.

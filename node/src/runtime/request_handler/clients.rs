@@ -1,11 +1,16 @@
 //! The requests of clients: their bytes become operations, and the results go back as responses.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
+
+use super::read_memory::{Client, SMALL_RESPONSE};
 use super::trace::RequestTrace;
 use super::{PendingOperation, RequestHandler};
 use crate::admin::RequestKind;
-use crate::protocol::coordinator::{ClientOperation, OperationResult};
+use crate::protocol::coordinator::{ClientOperation, OperationError, OperationResult};
+use crate::protocol::messages::Selection;
 use crate::protocol::time::{Moment, Time};
 use crate::runtime::event::Event;
 use crate::server::{Accepted, RequestSummary, ResponseFormat, encode_response};
@@ -16,10 +21,12 @@ impl RequestHandler {
     /// Handles a client's request. Returns it if it concerns the whole node.
     pub(super) fn handle_client(
         &mut self,
-        principal: Option<&Principal>,
+        principal: &Arc<Option<Principal>>,
         arrived: Moment,
         incoming: Incoming,
     ) -> Option<Event> {
+        // The requests of one connection share their principal.
+        let (client, principal) = (Arc::as_ptr(principal).addr(), principal.as_ref().as_ref());
         let Incoming { body, reply } = incoming;
         let bytes = u64::try_from(body.len()).unwrap_or(u64::MAX);
         self.metrics.received_bytes.inc_by(bytes);
@@ -33,7 +40,7 @@ impl RequestHandler {
         });
         match accepted {
             Accepted::Operation { operation, format } => {
-                self.begin_operation(operation, format, reply, since, summary);
+                self.begin_operation(client, operation, format, reply, since, summary);
             }
             Accepted::Reply(response) => self.reply_at_once(principal, reply, since, &response),
             Accepted::Task(task) => return Some(Event::Task { task, since, reply }),
@@ -61,9 +68,10 @@ impl RequestHandler {
         self.answer_client(reply, kind, since, response);
     }
 
-    /// Hands an operation to the coordinator, and keeps what is needed to answer its client.
+    /// Begins an operation or lets it wait, and keeps what is needed to answer its client.
     fn begin_operation(
         &mut self,
+        client: Client,
         operation: ClientOperation,
         format: ResponseFormat,
         reply: ReplyTo,
@@ -74,6 +82,7 @@ impl RequestHandler {
         let ticket = self.state.next_number();
         let now = self.clock.now();
         let pending = PendingOperation {
+            client,
             reply,
             format,
             kind,
@@ -81,6 +90,42 @@ impl RequestHandler {
             trace: summary.map(|summary| RequestTrace::new(summary, since, now.time)),
         };
         self.state.operations.insert(ticket, pending);
+        if !self.must_wait(ticket, &operation) {
+            return self.coordinate(now, ticket, operation);
+        }
+        let deadline = operation.deadline();
+        if !self
+            .state
+            .read_memory
+            .wait(client, ticket, deadline, operation)
+        {
+            self.finish(
+                ticket,
+                OperationResult::Read(Err(OperationError::Overloaded)),
+            );
+        }
+    }
+
+    /// Whether an operation is a read for which there is no memory now.
+    fn must_wait(&mut self, ticket: u64, operation: &ClientOperation) -> bool {
+        let ClientOperation::Read(read) = operation else {
+            return false;
+        };
+        if self.state.read_memory.try_begin(ticket) {
+            return false;
+        }
+        // Small rows that are in use do not queue behind large ones.
+        let (Selection::Row(key), Some(engine)) = (&read.selection, self.store.try_borrow()) else {
+            return true;
+        };
+        !engine.has_in_memory(key.as_bytes())
+            || engine
+                .outline(key.as_bytes())
+                .is_some_and(|row| row.length > SMALL_RESPONSE)
+    }
+
+    /// Hands an operation to the coordinator.
+    pub(super) fn coordinate(&mut self, now: Moment, ticket: u64, operation: ClientOperation) {
         let is_expired = operation.deadline() <= now.time;
         self.metrics.expired.inc_by(is_expired.into());
         self.coordinator.handle_operation(now, ticket, operation);
@@ -91,11 +136,17 @@ impl RequestHandler {
         let Some(pending) = self.state.operations.remove(&ticket) else {
             return;
         };
+        self.state.read_memory.handle_end(ticket);
         let response = self.api.respond(&pending.format, result);
         if let Some(trace) = &pending.trace {
             self.log_if_slow(trace, &response);
         }
-        self.answer_client(pending.reply, pending.kind, pending.since, &response);
+        let bytes = self.encode(pending.kind, pending.since, &response);
+        let bytes = self
+            .state
+            .read_memory
+            .count_response(self.clock.time(), pending.client, bytes);
+        pending.reply.send(bytes);
     }
 
     /// Queues a response to a client.
@@ -106,13 +157,18 @@ impl RequestHandler {
         since: Time,
         response: &Response,
     ) {
+        to.send(self.encode(kind, since, response));
+    }
+
+    /// Encodes a response, and counts it in the metrics.
+    fn encode(&self, kind: RequestKind, since: Time, response: &Response) -> Bytes {
         let took = self.clock.time().since(since);
         self.metrics.count_response(kind, response, took);
         let bytes = encode_response(response);
         self.metrics
             .sent_bytes
             .inc_by(u64::try_from(bytes.len()).unwrap_or(u64::MAX));
-        to.send(bytes);
+        bytes
     }
 
     fn count(&self, operation: &ClientOperation) -> RequestKind {

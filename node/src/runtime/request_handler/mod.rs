@@ -9,6 +9,7 @@
 //! ```
 
 mod clients;
+mod read_memory;
 mod reads;
 mod replicas;
 mod slow_requests;
@@ -31,11 +32,12 @@ use super::store::Store;
 use super::view::Views;
 use crate::admin::{Metrics, RequestKind};
 use crate::config::Config;
-use crate::protocol::coordinator::{Coordinator, Effect};
+use crate::protocol::coordinator::{ClientOperation, Coordinator, Effect};
 use crate::protocol::shards::{Dispatcher, Shard};
 use crate::protocol::time::Time;
 use crate::protocol::vnode::Limits;
 use crate::server::{ClientApi, ResponseFormat};
+use read_memory::{Client, ReadMemory};
 use ring::Ring;
 use ring::change::Phase;
 use starling::transport::ReplyTo;
@@ -69,8 +71,9 @@ pub(crate) struct Traffic {
 /// What is in progress, and what a handler has to remember between two events.
 #[derive(Debug)]
 pub(crate) struct HandlerState {
-    /// The clients' operations, by ticket. At most as many as the coordinator accepts.
+    /// The clients' operations, by ticket. Those that the coordinator accepts, and waiting reads.
     operations: FxHashMap<u64, PendingOperation>,
+    read_memory: ReadMemory<ClientOperation>,
     /// The peers' requests that the committers handle, by call.
     requests: FxHashMap<u64, ReplyTo>,
     dispatcher: Dispatcher,
@@ -91,6 +94,7 @@ pub(crate) struct HandlerState {
 /// A client that waits for the result of its operation.
 #[derive(Debug)]
 struct PendingOperation {
+    client: Client,
     reply: ReplyTo,
     format: ResponseFormat,
     kind: RequestKind,
@@ -104,6 +108,7 @@ impl HandlerState {
     pub(crate) fn new(shard: Shard) -> Self {
         Self {
             operations: FxHashMap::default(),
+            read_memory: ReadMemory::new(shard.count()),
             requests: FxHashMap::default(),
             dispatcher: Dispatcher::new(shard.count()),
             inputs: Shard::all(shard.count()).map(|_| Vec::new()).collect(),
@@ -132,7 +137,7 @@ impl RequestHandler {
                 principal,
                 arrived,
                 incoming,
-            } => return self.handle_client(principal.as_ref().as_ref(), arrived, incoming),
+            } => return self.handle_client(&principal, arrived, incoming),
             Event::Peer {
                 from,
                 arrived,
@@ -156,7 +161,7 @@ impl RequestHandler {
     /// of this turn to the committers.
     pub(crate) fn drain(&mut self) {
         loop {
-            while let Some(effect) = self.coordinator.poll_effect() {
+            while let Some(effect) = self.poll_effect() {
                 match effect {
                     Effect::Submit(input) => self.submit(input),
                     Effect::Call {
@@ -191,13 +196,19 @@ impl RequestHandler {
 
     /// Returns when to call [`RequestHandler::handle_timeout`].
     pub(crate) fn poll_timeout(&self) -> Option<Time> {
-        self.coordinator.poll_timeout()
+        let reads = self.state.read_memory.poll_timeout(self.clock.time());
+        self.coordinator
+            .poll_timeout()
+            .into_iter()
+            .chain(reads)
+            .min()
     }
 
     /// Handles what is due.
     pub(crate) fn handle_timeout(&mut self) {
         let now = self.clock.now();
         if self
+            .coordinator
             .poll_timeout()
             .is_some_and(|timeout| timeout <= now.time)
         {
@@ -226,6 +237,17 @@ impl RequestHandler {
     /// Returns whether no client and no peer waits for an answer.
     pub(crate) fn is_idle(&self) -> bool {
         self.state.operations.is_empty() && self.state.requests.is_empty()
+    }
+
+    /// Returns the next effect of the coordinator. When it has none, waiting reads may begin.
+    fn poll_effect(&mut self) -> Option<Effect> {
+        loop {
+            if let Some(effect) = self.coordinator.poll_effect() {
+                return Some(effect);
+            }
+            let (ticket, read) = self.state.read_memory.poll_read(self.clock.time())?;
+            self.coordinate(self.clock.now(), ticket, read);
+        }
     }
 
     /// Queues an input for the replicas that it concerns.

@@ -3,7 +3,8 @@
 //! ```text
 //!   a read    in memory                            ──> answered at once
 //!             a file is needed                     ──> reader threads
-//!             the view and the rows do not match   ──> committer
+//!             a write came between, many bytes     ──> reader threads
+//!             a write came between, a small row    ──> committer
 //!   a write   in memory                            ──> committer
 //!             a file is needed                     ──> reader threads ──> committer
 //! ```
@@ -105,16 +106,19 @@ impl RequestHandler {
         }
     }
 
-    /// Reads without a file. The outer `None` means that a file is needed or that the store is
-    /// being reopened, the inner one that the committer has to read.
+    /// Reads without a file. The outer `None` means that a reader thread has to read, the inner one
+    /// that the committer has to.
     #[expect(clippy::option_option, reason = "two places can take over")]
     fn read_memory(&self, input: &Input) -> Option<Option<RowsWithClock>> {
+        let Some(read) = input.as_read() else {
+            return Some(None);
+        };
         let mut rows = None;
         let engine = self.store.try_borrow()?;
         let is_complete = engine.read_memory(&mut |source| {
-            let read = input.as_read();
-            rows = read.and_then(|read| self.views.read(read, &self.limits, source));
+            rows = self.views.read(read, &self.limits, source);
         });
-        is_complete.then_some(rows)
+        let is_for_readers = rows.is_none() && self.views.is_worth_waiting(read, &*engine);
+        (is_complete && !is_for_readers).then_some(rows)
     }
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::RequestHandler;
-use crate::protocol::messages::{PeerReply, PeerRequest, Refusal};
+use crate::protocol::messages::{KeyedRow, PeerReply, PeerRequest, Refusal, RowsRead};
 use crate::protocol::replica::{Input, Output};
 use crate::protocol::time::Time;
 use crate::protocol::vnode::{Command, Target};
@@ -48,6 +48,13 @@ impl RequestHandler {
 
     /// Handles what this node's replicas say together.
     pub(super) fn handle_output(&mut self, output: Output) {
+        if let Output::RowsRead {
+            ticket,
+            result: Ok(rows),
+        } = &output
+        {
+            self.count_memory(*ticket, rows);
+        }
         match output {
             Output::Written { ticket, .. }
             | Output::RowsRead { ticket, .. }
@@ -108,15 +115,17 @@ impl RequestHandler {
         let reply = self.decode_reply(from, frame);
         match caller {
             Caller::Coordinator(call) => {
-                if reply.is_some()
-                    && let Some(ticket) = self.coordinator.operation_of(call)
-                {
+                let ticket = self.coordinator.operation_of(call);
+                if let Some(ticket) = ticket.filter(|_| reply.is_some()) {
                     self.trace_end(ticket, Some(from));
                 }
                 let reply = reply.and_then(NodeReply::into_replica);
                 if let Some(PeerReply::Rows(rows)) = &reply {
                     let versions = rows.left_out.len();
                     self.metrics.large_values.left_out.inc_by(versions);
+                    if let Some(ticket) = ticket {
+                        self.count_memory(ticket, rows);
+                    }
                 }
                 let now = self.clock.now();
                 self.coordinator.handle_reply(now, call, reply);
@@ -188,6 +197,13 @@ impl RequestHandler {
             }
         }
         self.queue_with_rows(Queued { input, bytes });
+    }
+
+    /// Counts the rows that the coordinator keeps until a read ends.
+    fn count_memory(&mut self, ticket: u64, read: &RowsRead) {
+        let bytes = read.rows.iter().map(KeyedRow::size).sum();
+        let is_whole = read.left_out.is_empty() && !read.catching_up;
+        self.state.read_memory.handle_rows(ticket, bytes, is_whole);
     }
 
     fn count_rows(&self, reply: Option<&PeerReply>) {

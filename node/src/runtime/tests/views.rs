@@ -1,22 +1,26 @@
 //! Rows and clocks that are read beside the committer always belong together.
 
+use std::iter;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
+use serde_bytes::ByteBuf;
 
-use super::committer::{committer, one_node_ring};
+use super::committer::{VNODE, committer, one_node_ring};
+use super::harness::eventually;
 use crate::protocol::keys::KeyPrefix;
-use crate::protocol::messages::{ReadRows, Selection};
+use crate::protocol::messages::{Range, ReadRows, Selection};
 use crate::protocol::replica::{Input, Output};
+use crate::protocol::storage::{KeyRange, Source, SourceError, Table, Visit, WriteBatch};
 use crate::protocol::time::Time;
 use crate::protocol::vnode::{Action, Command, Limits};
 use crate::runtime::committer::Queued;
 use crate::runtime::view::Views;
-use crate::store::MemoryEngine;
+use crate::store::{Backlog, Engine, EngineStatistics, MemoryEngine, Reader, StoreError};
 use crdt::kinds::Leaf;
 use crdt::{Context, OpId};
 use ring::{BucketId, PartitionId, ReplicaCount, Token, VnodeId};
@@ -75,11 +79,17 @@ fn pairs_of_row_and_clock_are_never_torn() {
 
 /// Reads until told to stop; gives the last dot's counter.
 fn read_until(stop: &AtomicBool, read: &ReadRows, views: &Views, engine: &MemoryEngine) -> u64 {
-    let mut seen = 0;
-    while !stop.load(Ordering::Relaxed) {
-        let Some(pair) = views.read(read, &Limits::default(), engine) else {
-            continue;
-        };
+    let (mut seen, limits) = (0, Limits::default());
+    let mut of_key = read.clone();
+    if let Selection::Row(key) = &read.selection {
+        of_key.selection = Selection::Key(key.prefix());
+    }
+    let at_once = iter::repeat_with(|| views.read(read, &limits, engine));
+    let pairs = at_once.flat_map(|pair| [pair, views.read_waiting(&of_key, &limits, engine)]);
+    for pair in pairs
+        .take_while(|_| !stop.load(Ordering::Relaxed))
+        .flatten()
+    {
         let pair = pair.expect("a store that reads").expect("a small row");
         for dot in pair.rows.iter().flat_map(|row| row.row.versions().keys()) {
             // Every write goes to this row and covers the one before, so the clock that belongs to
@@ -89,6 +99,85 @@ fn read_until(stop: &AtomicBool, read: &ReadRows, views: &Views, engine: &Memory
         }
     }
     seen
+}
+
+/// An empty store in whose vnode a commit begins during each scan.
+#[derive(Debug)]
+struct Disturbed {
+    views: Arc<Views>,
+    scans: AtomicUsize,
+}
+
+impl Source for Disturbed {
+    fn get(&self, _: Table, _: &[u8]) -> Result<Option<Vec<u8>>, SourceError> {
+        Ok(None)
+    }
+
+    fn scan_range(&self, _: Table, _: KeyRange<'_>, _: &mut Visit<'_>) -> Result<(), SourceError> {
+        self.scans.fetch_add(1, Ordering::Relaxed);
+        self.views.begin(&[VNODE]);
+        Ok(())
+    }
+}
+
+impl Engine for Disturbed {
+    fn read_memory(&self, _: &mut Reader<'_>) -> bool {
+        false
+    }
+
+    fn read_snapshot(&self, read: &mut Reader<'_>) {
+        read(self);
+    }
+
+    fn has_in_memory(&self, _: &[u8]) -> bool {
+        false
+    }
+
+    fn write(&self, _: &WriteBatch) -> Result<(), StoreError> {
+        Ok(())
+    }
+
+    fn barrier(&self, _: Durability) -> Result<(), StoreError> {
+        Ok(())
+    }
+
+    fn statistics(&self) -> EngineStatistics {
+        EngineStatistics::default()
+    }
+
+    fn backlog(&self) -> Backlog {
+        Backlog::default()
+    }
+}
+
+#[test]
+fn a_listing_that_meets_a_write_is_neither_repeated_nor_left_to_the_committer() {
+    let (sender, _outputs) = mpsc::channel();
+    let (committer, views) = committer(Arc::new(MemoryEngine::new()), sender);
+    committer.submit(vec![Queued::small(one_node_ring())]);
+    let range = Range {
+        from: ByteBuf::new(),
+        to: ByteBuf::from([u8::MAX]),
+        reverse: false,
+        limit: None,
+    };
+    let bucket = BucketId(1);
+    let read = ReadRows {
+        vnode: VNODE,
+        selection: Selection::Keys { bucket, range },
+        whole_clock: false,
+        durable: None,
+        bodies_up_to: None,
+    };
+    let scans = AtomicUsize::new(0);
+    let store = Disturbed { views, scans };
+    eventually("the vnode has a view", || {
+        store.views.is_worth_waiting(&read, &store)
+    });
+    committer.stop().expect("an orderly end");
+    let rows = store.views.read_waiting(&read, &Limits::default(), &store);
+    assert!(matches!(rows, Some(Ok(Ok(_)))), "{rows:?}");
+    assert_eq!(store.scans.into_inner(), 1);
 }
 
 fn written(outputs: &mpsc::Receiver<Vec<Output>>) -> Context {
