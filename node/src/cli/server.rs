@@ -24,6 +24,7 @@ use super::config::ConfigPath;
 use super::exit::Exit;
 use super::http;
 use super::output::Output;
+use super::terminal::{Content, EscapingWriter};
 use crate::config::{Config, LogFormat, LogLevel, LogSection};
 use crate::runtime::{Node, Stopper};
 
@@ -51,6 +52,9 @@ struct Signals {
 pub(crate) fn run(options: &ServerOptions, output: Output) -> anyhow::Result<Exit> {
     let config = Config::load(&options.file.config)?;
     start_log(&config.log)?;
+    for warning in config.storage.warnings() {
+        tracing::warn!("{warning}");
+    }
     let runtime = Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context(NO_HANDLERS)?;
     // A start can take long, and these signals must not end it.
@@ -119,9 +123,14 @@ fn start_log(section: &LogSection) -> anyhow::Result<()> {
         .with_env_var("STARLING_LOG")
         .from_env()
         .context("the variable STARLING_LOG is not a log filter; nothing was started")?;
+    let content = match section.format {
+        LogFormat::Text => Content::Lines,
+        LogFormat::Json => Content::Json,
+    };
+    // Errors can quote text that a client has sent.
     let log = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_writer(std::io::stderr)
+        .with_writer(move || EscapingWriter(std::io::stderr(), content))
         // Otherwise a failed write is reported on stderr, which panics once the terminal is gone.
         .log_internal_errors(false);
     let started = match section.format {

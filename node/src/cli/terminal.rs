@@ -5,7 +5,8 @@
 //! prints to a terminal passes through [`escape_controls`]. No command has to remember which of its
 //! texts came from a user.
 
-use std::fmt::Write;
+use std::fmt::Write as _;
+use std::io::{self, Write};
 
 /// What is printed, which decides how control characters are shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,6 +17,22 @@ pub(crate) enum Content {
     Entry,
     /// Lines of JSON. The escapes are those of JSON, so that the value stays the same.
     Json,
+}
+
+/// Escapes what is written to it. Each write must consist of whole characters.
+#[derive(Debug)]
+pub(crate) struct EscapingWriter<W>(pub(crate) W, pub(crate) Content);
+
+impl<W: Write> Write for EscapingWriter<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0
+            .write_all(escape_controls(bytes, self.1).as_bytes())?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
 }
 
 /// Returns the bytes as text, with control characters and invalid UTF-8 as visible escapes.
@@ -47,7 +64,7 @@ fn is_control(c: char) -> bool {
 mod tests {
     use proptest::prelude::{any, prop_assert, prop_assert_eq, proptest};
 
-    use super::{Content, escape_controls, is_control};
+    use super::{Content, EscapingWriter, Write, escape_controls, is_control};
 
     #[test]
     fn controls_become_visible_and_other_text_stays() {
@@ -60,6 +77,13 @@ mod tests {
             assert_eq!(escape_controls(bytes, Content::Lines), shown);
         }
         assert_eq!(escape_controls(b"a\tb\nc", Content::Entry), "a\tb\\nc");
+    }
+
+    #[test]
+    fn a_line_of_the_log_is_escaped() {
+        let mut log = EscapingWriter(Vec::new(), Content::Lines);
+        log.write_all(b"reason=\x1b[2J\n").unwrap();
+        assert_eq!(log.0, b"reason=\\u{1b}[2J\n");
     }
 
     proptest! {
