@@ -195,10 +195,10 @@ impl Hints {
         let delivered = stores.filter(|store| store.is_delivered());
         let delivered = delivered.map(|store| store.vnode.id());
         for id in delivered.collect::<Vec<_>>() {
-            if let Some(store) = self.stores.get(&id) {
-                store.delete(stage);
+            match self.stores.get(&id).map(|store| store.delete(stage)) {
+                Some(Err(error)) => self.handle_read_error(id, &error),
+                Some(Ok(())) | None => self.stores.remove(id),
             }
-            self.stores.remove(id);
         }
     }
 }

@@ -114,10 +114,21 @@ impl HintStore {
         })
     }
 
-    /// Deletes all entries, without reading them: they may be large.
-    pub(super) fn delete(&self, stage: &mut Stage<'_>) {
+    /// Deletes all entries. The rows may be large, so they are not read.
+    pub(super) fn delete(&self, stage: &mut Stage<'_>) -> Result<(), SourceError> {
         let id = self.vnode.id();
-        stage.delete_range(Table::Hints, vnode_prefix(id).to_vec()..vnode_end(id));
+        // The head comes before the rows, and all other entries after them.
+        let mut keys = vec![key_of(id, None, &[])];
+        let rows = key_of(id, Some(Table::Data), &[])..key_of(id, Some(Table::Dotlog), &[]);
+        stage.scan(Table::Hints, &rows.end, &vnode_end(id), &mut |key, _| {
+            keys.push(key.to_vec());
+            ControlFlow::Continue(())
+        })?;
+        stage.delete_range(Table::Hints, rows);
+        for key in keys {
+            stage.delete(Table::Hints, key);
+        }
+        Ok(())
     }
 
     /// Lets the vnode change what is stored. If that fails, nothing is staged.
