@@ -99,7 +99,7 @@ async fn drain(
     let failing = ClusterReport::collect(client).await?.failing_without(node);
     let failing: Vec<String> = failing.iter().map(ToString::to_string).collect();
     if failing.is_empty() {
-        output.note("clients use the other nodes; the node can be stopped");
+        output.note("clients use the other nodes; the node can be stopped while all others run");
     } else {
         output.note(format_args!(
             "the node is drained, but requests to {} fail if it stops now: see `starling status`",

@@ -55,6 +55,13 @@ pub enum Harm {
         /// Its name.
         node: String,
     },
+    /// So many owners are drained that some keys may move to them alone.
+    DrainedOwners {
+        /// The buckets.
+        buckets: BucketGroup,
+        /// The names of the drained nodes.
+        nodes: Vec<String>,
+    },
     /// No owner is left to serve clients.
     Outage {
         /// The buckets.
@@ -97,7 +104,13 @@ impl Survey<'_> {
             .map(|(node, _)| Harm::FullDisk {
                 node: (self.name_of)(node),
             });
-        Harms(of_buckets.chain(full).collect())
+        let may_own = |roles: &Roles, node| roles.role(node).is_some_and(NodeRole::may_own);
+        let moves_data = staged
+            .iter()
+            .any(|(node, role)| role.may_own() || may_own(wanted, node));
+        let moved = self.buckets.iter().filter(|_| moves_data);
+        let drained = moved.filter_map(|group| self.drained_owners(group, &after));
+        Harms(of_buckets.chain(full).chain(drained).collect())
     }
 
     /// Returns the harm if a node stops serving clients.
@@ -163,6 +176,22 @@ impl Survey<'_> {
         })
     }
 
+    /// Counts nodes instead of making the layout: that can take seconds, and the steps on the way
+    /// to it have other owners again.
+    fn drained_owners(&self, group: &BucketGroup, after: &Roles) -> Option<Harm> {
+        let owners = after.iter().filter(|(_, role)| role.may_own());
+        let owners: Vec<NodeId> = owners.map(|(node, _)| node).collect();
+        let is_drained = |node: &NodeId| self.conditions.get(node).is_some_and(|it| it.is_drained);
+        let drained = owners.iter().copied().filter(is_drained);
+        let mut nodes: Vec<String> = drained.map(self.name_of).collect();
+        nodes.sort();
+        let copies = owners.len().min(group.n.into());
+        (nodes.len() >= copies.max(1)).then(|| Harm::DrainedOwners {
+            buckets: group.clone(),
+            nodes,
+        })
+    }
+
     fn vnodes(&self, group: &BucketGroup) -> impl Iterator<Item = (VnodeId, PreferenceList)> {
         let n = group.n;
         self.layout
@@ -196,6 +225,7 @@ impl Harm {
                 "Let other nodes join in the same plan, or add --accept-fewer-copies"
             }
             Self::FullDisk { .. } => "Free space on that disk, or repair it, first",
+            Self::DrainedOwners { .. } => "End the drain first, with `starling node drain --undo`",
             Self::Outage { .. } => "Bring another owner back first, or add --accept-outage",
         }
     }
@@ -235,6 +265,12 @@ impl fmt::Display for Harm {
             Self::FullDisk { node } => {
                 write!(f, "It would give data to {node}, whose disk refuses writes")
             }
+            Self::DrainedOwners { buckets, nodes } => write!(
+                f,
+                "It could leave keys of {buckets} with no owner that serves clients, because of \
+                 the drain of {}",
+                nodes.join(", ")
+            ),
             Self::Outage { buckets, keys } => {
                 write!(f, "No other owner serves {keys} of the keys of {buckets}")
             }
@@ -260,7 +296,7 @@ impl Harms {
         self.0.retain(|harm| match harm {
             Harm::Loss { .. } => !accepted.data_loss,
             Harm::FewerCopies { .. } => !accepted.fewer_copies,
-            Harm::FullDisk { .. } | Harm::Outage { .. } => true,
+            Harm::FullDisk { .. } | Harm::DrainedOwners { .. } | Harm::Outage { .. } => true,
         });
         (!self.is_empty()).then_some(self)
     }

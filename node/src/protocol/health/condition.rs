@@ -14,6 +14,8 @@ pub type Conditions = BTreeMap<NodeId, Condition>;
 pub struct Condition {
     /// It accepts the requests of clients.
     pub coordinates: bool,
+    /// It refuses them because it was drained, or is stopping.
+    pub is_drained: bool,
     /// Its disk has room and works.
     pub takes_writes: bool,
     /// It keeps writes for other nodes.
@@ -35,6 +37,7 @@ impl Condition {
     /// The condition of a node without a problem.
     pub const SOUND: Self = Self {
         coordinates: true,
+        is_drained: false,
         takes_writes: true,
         keeps_hints: false,
         impaired: Some(BTreeMap::new()),

@@ -93,6 +93,7 @@ impl MemberReport {
         let is_starting = self.has(&[codes::NO_VNODES]);
         Condition {
             coordinates: !self.has(&[codes::STOPPING, codes::DUPLICATE, codes::AWAITING_LAYOUT]),
+            is_drained: self.has(&[codes::STOPPING]),
             takes_writes: self.disk_problem().is_none(),
             keeps_hints: self.own().is_some_and(|own| !own.hints.is_empty()),
             impaired: self.impaired.clone().filter(|_| !is_starting),

@@ -58,6 +58,7 @@ impl EventLoop {
         let may_drain = self.state.surveys.values().any(|it| it.is_for_drain());
         Condition {
             coordinates: self.state.serving == Some(ServingState::Serving) && !may_drain,
+            is_drained: self.state.serving == Some(ServingState::Draining),
             takes_writes: statistics.room.takes_growth() && statistics.failure.is_none(),
             keeps_hints: !statistics.hints.is_empty(),
             impaired: is_known.then(|| catching_up.chain(damaged).collect()),

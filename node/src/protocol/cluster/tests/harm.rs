@@ -220,6 +220,21 @@ fn a_node_with_a_full_disk_gets_no_share() {
 }
 
 #[test]
+fn keys_are_not_left_to_drained_nodes_alone() {
+    let leave = [RoleChange::Leave { node: 3 }];
+    let mut cluster = Cluster::new(3, &[3]);
+    cluster.condition(1).is_drained = true;
+    cluster.condition(2).is_drained = true;
+    let refusal = cluster.change(&leave, NOTHING).unwrap();
+    assert!(refusal.contains("the drain of n1, n2"), "{refusal}");
+    cluster.condition(2).is_drained = false;
+    assert_eq!(cluster.change(&leave, NOTHING), None);
+    let mut cluster = Cluster::new(3, &[1]);
+    cluster.condition(4).is_drained = true;
+    assert!(cluster.change(&[join(4)], NOTHING).is_some());
+}
+
+#[test]
 fn a_join_that_is_stuck_in_a_later_step_can_be_taken_back() {
     let mut cluster = Cluster::new(3, &[3]);
     assert_eq!(cluster.change(&[join(4)], NOTHING), None);
