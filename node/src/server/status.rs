@@ -138,10 +138,13 @@ impl ClusterView {
         let layout = self.ring.layout();
         let vnodes = layout.vnodes_of(member.id, &[layout.n()]).count();
         let address = member.addresses.first();
+        // The zone in a node's configuration counts only until it has a role.
+        let role = self.ring.newest().roles().role(member.id);
+        let zone = role.map_or(&member.zone, |role| &role.zone);
         MemberStatus {
             node: member.id.0,
             name: member.name.as_str().to_owned(),
-            zone: member.zone.as_str().to_owned(),
+            zone: zone.as_str().to_owned(),
             address: address.map(ToString::to_string).unwrap_or_default(),
             vnodes: u32::try_from(vnodes).unwrap_or(u32::MAX),
             rows: member.load.rows,

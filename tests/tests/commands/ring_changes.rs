@@ -29,6 +29,7 @@ async fn running_nodes_hand_over_their_data_before_they_are_removed() -> anyhow:
     wait_for_status(&cluster, 0).await?;
     let status = run(&cluster, "status", 0).await?;
     ensure!(status.contains("3 nodes, 3 reachable"), "{status}");
+    ensure!(status.contains("zone-n1"), "n4 has its zone: {status}");
     let again = run(&cluster, "ring join n1", 64).await?;
     ensure!(again.contains("there is no node n1"), "{again}");
     expect_keys(&cluster, &[1, 3]).await?;
