@@ -171,7 +171,8 @@ impl RingFollower {
             return false;
         }
         let mut makers = state.participants();
-        if makers.is_empty() {
+        let mut owners = state.layouts().flat_map(|layout| layout.owning_nodes());
+        if owners.all(|node| state.roles().is_removed(node)) {
             // All owners were lost and removed, so one of their successors has to begin.
             let successors = state.roles().iter().filter(|(_, role)| role.may_own());
             makers.extend(successors.map(|(node, _)| node));
