@@ -47,7 +47,7 @@ step = @printf '\n== %s\n' '$(1)'; began=$$(date +%s); { $(2); } \
 	&& printf '== %s: %s s\n' '$(1)' "$$(($$(date +%s) - began))" \
 	|| { printf '== %s: FAILED\n' '$(1)' >&2; exit 1; }
 
-.PHONY: help demo install package test setup check format tidy lint lean doc items crates build units \
+.PHONY: help demo install package test setup test-programs check format tidy lint lean doc items crates build units \
 	simulated processes mutants sim chaos newest upgrade fix reference bench-help clean $(RELEASED)
 
 help: ## Lists the targets.
@@ -71,7 +71,7 @@ $(RELEASED): setup
 	$(call step,release build,cargo build --release --locked --package starling-node)
 
 # Tests of real processes mostly wait for them, and leave time for the rest.
-test: setup format lint build tidy ## Everything that must pass, cheapest first; what CI runs.
+test: setup test-programs format lint build tidy ## Everything that must pass, cheapest first; what CI runs.
 	@printf '\n== the rest side by side; each step is shown when it has ended\n'
 	@$(MAKE) --no-print-directory --jobs=5 --output-sync=target SIDE_BY_SIDE=yes \
 		processes simulated lean doc mutants crates newest
@@ -79,6 +79,9 @@ test: setup format lint build tidy ## Everything that must pass, cheapest first;
 
 setup: ## Finds or installs libclang; builds RocksDB, once per user.
 	$(call step,setup,deploy/setup.sh)
+
+test-programs: ## Installs the outside programs that some tests need, if they are missing.
+	$(call step,test programs,deploy/setup.sh tests)
 
 check: format tidy lint lean doc ## Formatting, house rules, licences, lints, documentation.
 
@@ -129,7 +132,7 @@ sim: ## The simulator alone, optimised, on SEEDS=n fresh seeds.
 	$(call step,simulation,STARLING_SEEDS=$(SEEDS) cargo test --package starling-tests --locked --no-default-features \
 		--release --test simulation -- --nocapture)
 
-chaos: setup ## Five real nodes under cuts, kills, full disks, wrong clocks, for MINUTES=n.
+chaos: setup test-programs ## Five real nodes under cuts, kills, full disks, wrong clocks, for MINUTES=n.
 	$(call step,chaos,STARLING_CHAOS_SECONDS=$$(($(MINUTES) * 60)) cargo test \
 		--package starling-tests --locked --test chaos -- --nocapture)
 

@@ -12,6 +12,9 @@
 # `deploy/setup.sh toolchain` changes nothing. It prints the toolchain to use instead of the pinned
 # one, or nothing if the pinned one is installed. The Makefile exports the answer.
 #
+# `deploy/setup.sh tests` installs the programs that some tests need, if they are missing. Where it
+# cannot, those tests say that they are skipped.
+#
 # Environment variables: LIBCLANG_PATH, ROCKSDB_LIB_DIR (your own RocksDB, which is not rebuilt),
 # ROCKSDB_STATIC, XDG_CACHE_HOME, CXX, CXXFLAGS, CARGO_BUILD_JOBS, RUSTUP_TOOLCHAIN.
 set -euo pipefail
@@ -24,7 +27,11 @@ main() {
             equivalent_toolchain
             return
             ;;
-        *) fail "Usage: deploy/setup.sh [toolchain]. Without an argument it sets everything up." ;;
+        tests)
+            install_test_programs
+            return
+            ;;
+        *) fail "Usage: deploy/setup.sh [toolchain|tests]. Without one it sets up a build." ;;
     esac
     check_compilers
     find_libclang || install_libclang
@@ -116,18 +123,9 @@ has_headers() {
 }
 
 install_libclang() {
-    local as_root=() log="$cache/apt.log"
-    if [ "$(id -u)" != 0 ]; then as_root=(sudo); fi
-    # Without a terminal nobody can type a password, so sudo must not wait for one.
-    if [ "$(id -u)" != 0 ] && ! [ -t 0 ]; then as_root=(sudo -n); fi
-    mkdir -p "$cache"
+    local log="$cache/apt.log" began=$SECONDS
     say "installing libclang-dev with apt-get (bindgen reads RocksDB's header with it)"
-    local began=$SECONDS
-    if ! {
-        command -v apt-get &&
-            { apt_install "${as_root[@]}" ||
-                { "${as_root[@]}" apt-get update && apt_install "${as_root[@]}"; }; }
-    } >"$log" 2>&1 || ! find_libclang; then
+    if ! apt_install libclang-dev || ! find_libclang; then
         fail "libclang is missing and could not be installed from here (see $log). On Debian or" \
             "Ubuntu run 'apt-get install libclang-dev' as root; elsewhere install clang with its" \
             "headers, or set LIBCLANG_PATH to the directory of libclang.so. Then run this again."
@@ -135,9 +133,30 @@ install_libclang() {
     say "libclang-dev installed in $((SECONDS - began)) s"
 }
 
+install_test_programs() {
+    local missing=() pair PATH="$PATH:/usr/sbin:/sbin"
+    for pair in ip:iproute2 nft:nftables dpkg-shlibdeps:dpkg-dev systemd-analyze:systemd; do
+        command -v "${pair%:*}" >/dev/null || missing+=("${pair#*:}")
+    done
+    compgen -G '/usr/lib/*/faketime/libfaketime*' >/dev/null || missing+=(libfaketime)
+    if [ "${#missing[@]}" = 0 ]; then return 0; fi
+    say "installing ${missing[*]} with apt-get, for the tests"
+    apt_install "${missing[@]}" || say "note: that failed (see $cache/apt.log), so some tests" \
+        "will not run. Install these packages as root to run them."
+}
+
+# Installs Debian packages, and writes what apt-get prints to $cache/apt.log.
 apt_install() {
-    "$@" env DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends \
-        libclang-dev
+    local as_root=()
+    if [ "$(id -u)" != 0 ]; then as_root=(sudo); fi
+    # Without a terminal nobody can type a password, so sudo must not wait for one.
+    if [ "$(id -u)" != 0 ] && ! [ -t 0 ]; then as_root=(sudo -n); fi
+    local apt=("${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get)
+    local install=("${apt[@]}" install -y --no-install-recommends "$@")
+    mkdir -p "$cache"
+    {
+        command -v apt-get && { "${install[@]}" || { "${apt[@]}" update && "${install[@]}"; }; }
+    } >"$cache/apt.log" 2>&1
 }
 
 # Fetches the crates for all platforms, because the licence test reads all of their manifests.
