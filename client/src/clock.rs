@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use rustls_pki_types::UnixTime;
 use tokio::time::Instant;
 
 /// A monotonic clock that starts at zero.
@@ -30,11 +29,6 @@ impl Clock {
             None => std::future::pending().await,
         }
     }
-}
-
-/// Returns the wall clock time, by which certificates are valid.
-pub(crate) fn wall() -> UnixTime {
-    UnixTime::now()
 }
 
 /// Returns a number in `0.0..1.0`, for jitter.

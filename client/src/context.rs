@@ -20,8 +20,8 @@ use thiserror::Error;
 
 use crate::error::{Error, ErrorKind};
 use crate::hex;
-use crate::wire::{Key, MAX_CONTEXT};
 use ring::{BucketId, ClusterId, Token};
+use wire::{Key, MAX_CONTEXT};
 
 /// The context of one key. Pass it to the next write of that key: the write replaces exactly what
 /// was seen, and becomes a sibling of everything else.

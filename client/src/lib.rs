@@ -194,21 +194,19 @@ mod bucket;
 mod client;
 mod clock;
 mod context;
-mod duration;
 mod error;
 mod hex;
-mod key;
 mod lock;
 mod observer;
 mod operation;
 pub mod prelude;
-mod race;
 mod retry;
 mod routing;
 mod session;
-pub mod transport;
 mod typed;
-pub mod wire;
+
+#[doc(inline)]
+pub use {transport, wire};
 
 pub use bucket::{
     Adding, Batch, BatchEdits, BatchItem, Batched, BoundedCounter, Bucket, Bulk, BulkReport,
@@ -220,18 +218,16 @@ pub use bucket::{
 };
 pub use client::{AdminRequest, Client, ClientBuilder, NewBucket, Profile, Tls};
 pub use context::{BadContextToken, Context};
-pub use duration::{BadDuration, parse_duration};
 pub use error::{Error, ErrorKind, FailedAttempt};
 pub use observer::{Observation, Observer, OperationEnd};
-pub use operation::BadOperationId;
 pub use routing::{ClusterMap, NodeInfo};
 pub use session::{MAX_SESSION_BYTES, Session};
 #[cfg(feature = "json")]
 pub use typed::Json;
 pub use typed::{Codec, MessagePack, ModifyTyped, Typed};
 pub use wire::{
-    Bucket as BucketProperties, Durability, Inspection, Key, Kind, MemberInfo, NodeStatus,
-    OperationId, Outcome, Siblings, State, Status,
+    BadDuration, BadOperationId, Bucket as BucketProperties, Durability, Inspection, Key, Kind,
+    MemberInfo, NodeStatus, OperationId, Outcome, Siblings, State, Status, parse_duration,
 };
 
 /// Earlier names, which existing programs use.

@@ -11,7 +11,7 @@ use crate::client::{CallOptions, CallReply, Client};
 use crate::error::{Error, ErrorKind};
 use crate::hex;
 use crate::lock::lock;
-use crate::wire::{Outcome, Request, Response, SessionRequest, SessionWork};
+use wire::{Outcome, Request, Response, SessionRequest, SessionWork};
 
 /// Operations that build on each other, in one or several processes. [`Session::token`] converts a
 /// session to text, with which [`Client::resume`] continues it elsewhere.

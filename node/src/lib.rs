@@ -1,13 +1,10 @@
-//! A Starling node: the pure protocol, the store, and the runtime that drives them.
+//! A Starling node: the command `starling`, and the crates that it is made of under one name.
 
 #![deny(clippy::expect_used)]
 
-pub mod admin;
 pub mod authority;
 pub mod cli;
-pub mod config;
-pub mod mutants;
-pub mod protocol;
-pub mod runtime;
-pub mod server;
-pub mod store;
+
+pub use protocol::{api as server, mutants};
+pub use runtime::{admin, config};
+pub use {protocol, runtime, store};

@@ -11,13 +11,11 @@ use crdt::kinds::map::Path;
 use crdt::kinds::rules::Update;
 use crdt::kinds::{Leaf, hll, value};
 use crdt::{Context, Hlc, OpId};
+use protocol::keys::KeyPrefix;
+use protocol::messages::Change;
+use protocol::storage::Table;
+use protocol::vnode::{Action, Command, FieldEdit, Limits, Rejected, Sending, Written};
 use ring::{BucketId, NodeId, Token};
-use starling_node::protocol::keys::KeyPrefix;
-use starling_node::protocol::messages::Change;
-use starling_node::protocol::storage::Table;
-use starling_node::protocol::vnode::{
-    Action, Command, FieldEdit, Limits, Rejected, Sending, Written,
-};
 use starling_tests::environment::number;
 use starling_tests::exactly_once::VnodeOnDisk;
 

@@ -6,7 +6,7 @@
 //! prints which seed caught each mutant, and how. The mutants of gossip have their own simulation
 //! in `ring/tests/gossip/mutants.rs`.
 
-use starling_node::mutants::{self, Mutant};
+use protocol::mutants::{self, Mutant};
 use starling_tests::exactly_once::{self, RetryOptions};
 use starling_tests::sim;
 

@@ -6,18 +6,16 @@ use bytes::Bytes;
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::{Context, Dot, Hlc, OpId};
+use protocol::keys::KeyPrefix;
+use protocol::messages::{Change, Difference, Pull};
+use protocol::replica::{Input, Past, Replica, ReplicaConfig};
+use protocol::storage::{Stage, Table};
+use protocol::time::{Moment, Time};
+use protocol::vnode::{Action, Command, Limits, Sending, Vnode, VnodeSetup, mark_all_catching_up};
 use ring::{BucketId, ClusterId, NodeId, PartitionId, QBits, ReplicaCount, Ring, Token, VnodeId};
 use starling::wire::Durability;
-use starling_node::protocol::keys::KeyPrefix;
-use starling_node::protocol::messages::{Change, Difference, Pull};
-use starling_node::protocol::replica::{Input, Past, Replica, ReplicaConfig};
-use starling_node::protocol::storage::{Stage, Table};
-use starling_node::protocol::time::{Moment, Time};
-use starling_node::protocol::vnode::{
-    Action, Command, Limits, Sending, Vnode, VnodeSetup, mark_all_catching_up,
-};
-use starling_node::store::{Engine, MemoryEngine};
 use starling_tests::rings::of_equal_nodes;
+use store::{Engine, MemoryEngine};
 
 /// A vnode that started without reachable peers waited for nobody, and counted for reads at once.
 #[test]

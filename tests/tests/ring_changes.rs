@@ -8,8 +8,8 @@
 //! | `STARLING_RING_SEEDS=n` | runs n new seeds; without it none |
 //! | `STARLING_RING_SEED=n` | the seed for [`replay`], which prints a log if it fails |
 
+use protocol::mutants::Mutant;
 use ring::mutants::Mutant as RingMutant;
-use starling_node::mutants::Mutant;
 use starling_tests::sim::{self, SeedRunner};
 
 const RUNNER: SeedRunner = SeedRunner {
@@ -66,13 +66,13 @@ impl Bug {
     fn activate(self) {
         match self {
             Self::Ring(mutant) => ring::mutants::activate(Some(mutant)),
-            Self::Node(mutant) => starling_node::mutants::activate(Some(mutant)),
+            Self::Node(mutant) => protocol::mutants::activate(Some(mutant)),
         }
     }
 
     fn deactivate() {
         ring::mutants::activate(None);
-        starling_node::mutants::activate(None);
+        protocol::mutants::activate(None);
     }
 }
 

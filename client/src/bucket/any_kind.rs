@@ -6,7 +6,7 @@ use super::multi_get::MultiGet;
 use super::read::Query;
 use super::scan::{Entry, Scan};
 use super::write::{Plain, Write};
-use crate::wire::{Key, Kind, Mutation, State};
+use wire::{Key, Kind, Mutation, State};
 
 impl Bucket {
     /// Reads a key of a bucket of any kind.

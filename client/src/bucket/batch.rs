@@ -16,7 +16,7 @@ use super::send::{Draft, WriteOptions, send};
 use super::{KeyTarget, OperationFuture};
 use crate::context::Context;
 use crate::error::Error;
-use crate::wire::{Kind, Mutation};
+use wire::{Kind, Mutation};
 
 /// An atomic write of several keys with the same partition key. Await it to send it.
 #[derive(Debug)]

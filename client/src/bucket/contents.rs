@@ -12,7 +12,7 @@ use super::write::{Plain, Write};
 use super::{Bucket, KeyTarget};
 use crate::client::{CallOptions, Route};
 use crate::error::{Error, ErrorKind};
-use crate::wire::{Content, ContentsRequest, Edit, Key, Kind, Outcome, Request, Response};
+use wire::{Content, ContentsRequest, Edit, Key, Kind, Outcome, Request, Response};
 
 /// The contents of a key, by pages. Call [`next_page`](Contents::next_page) until it returns
 /// `None`.

@@ -5,7 +5,7 @@ use serde_bytes::ByteBuf;
 use super::IntoBytes;
 use super::answers::{Gap, Position};
 use super::write::{buffer, buffers};
-use crate::wire::{Edit, Kind, Mutation};
+use wire::{Edit, Kind, Mutation};
 
 /// The field or key that an editor changes.
 #[derive(Debug)]

@@ -15,7 +15,7 @@ use super::options::read_options;
 use crate::client::{CallOptions, Route};
 use crate::context::hash;
 use crate::error::{Error, ErrorKind};
-use crate::wire::{Key, KeysRequest, Outcome, Request, Response, validate_bucket_name};
+use wire::{Key, KeysRequest, Outcome, Request, Response, validate_bucket_name};
 
 /// The keys of a bucket, by pages, in no particular order. Call [`try_next`](Keys::try_next) until
 /// it returns `None`.

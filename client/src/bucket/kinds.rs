@@ -8,7 +8,7 @@ use super::answers::{Count, Found, Read, ReadAnswer};
 use super::write::{Adding, Plain, Write, buffer, buffers};
 use super::{IntoBytes, KeyTarget, Query};
 use crate::typed::{MessagePack, Typed};
-use crate::wire::{Kind, Mutation};
+use wire::{Kind, Mutation};
 
 /// A value: opaque bytes. Concurrent writes create siblings.
 #[derive(Debug, Clone)]

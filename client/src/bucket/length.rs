@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::answers::{Found, ReadAnswer};
 use super::{KeyTarget, OperationFuture, Scan};
-use crate::wire::{Kind, MAX_PAGE};
+use wire::{Kind, MAX_PAGE};
 
 /// Counts elements, items or field names. Await it for the result.
 ///
@@ -56,7 +56,7 @@ impl Length {
     }
 }
 
-/// Reads the answer to [`Part::Estimate`](crate::wire::Part::Estimate).
+/// Reads the answer to [`Part::Estimate`](wire::Part::Estimate).
 pub(super) fn estimated_length(answer: ReadAnswer) -> Result<u64, crate::Error> {
     answer.estimate().map(Found::into_value)
 }

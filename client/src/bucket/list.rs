@@ -12,7 +12,7 @@ use super::write::{Plain, Write};
 use super::{IntoBytes, KeyTarget, Length, Query, Scan};
 use crate::error::Error;
 use crate::typed::{MessagePack, Typed};
-use crate::wire::{Kind, Mutation, Page, Part};
+use wire::{Kind, Mutation, Page, Part};
 
 /// Items in an order. Items that several writers insert at the same place concurrently stay
 /// together, grouped by writer.

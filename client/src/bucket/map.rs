@@ -9,7 +9,7 @@ use super::kinds::{Counter, Extreme, Flag, Register, Sketch, Value};
 use super::length::estimated_length;
 use super::write::{Plain, Write};
 use super::{Draft, GrowSet, KeyTarget, Length, List, Query, Scan, Set};
-use crate::wire::{Kind, Mutation, Part, State};
+use wire::{Kind, Mutation, Part, State};
 
 /// A map with named fields of any kind. A field exists once something was written to it. Its name
 /// and its kind together identify it.

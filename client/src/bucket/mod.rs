@@ -36,7 +36,7 @@ use crate::client::{CallOptions, CallReply, Client};
 use crate::error::{Error, ErrorKind};
 use crate::session::Session;
 use crate::typed::{MessagePack, Typed};
-use crate::wire::{Edit, Key, Kind, Mutation, Part, Request, SessionWork};
+use wire::{Edit, Key, Kind, Mutation, Part, Request, SessionWork};
 
 pub use answers::{
     Batched, Conflict, Count, FieldState, Found, Gap, Items, ListItem, MapEntry, MapState, Members,

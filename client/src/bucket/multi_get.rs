@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::options::read_options;
 use super::{OperationFuture, Query};
 use crate::error::Error;
-use crate::wire::Key;
+use wire::Key;
 
 /// Reads of many keys. [`next`](MultiGet::next) returns them as they arrive, each with its own
 /// result. Keys are taken from the iterator only as needed, so there can be any number of them.

@@ -41,7 +41,7 @@ macro_rules! write_options {
         }
 
         /// Sets how durable the write must be at each of these replicas.
-        pub fn durability(mut self, durability: crate::wire::Durability) -> Self {
+        pub fn durability(mut self, durability: wire::Durability) -> Self {
             self.$($options).+.durability = Some(durability);
             self
         }
@@ -54,7 +54,7 @@ macro_rules! write_options {
 
         /// Sets the operation id, to send the same operation again after an error or a restart. The
         /// cluster recognises an id for 15 minutes, and applies the operation once.
-        pub fn operation_id(mut self, operation: crate::wire::OperationId) -> Self {
+        pub fn operation_id(mut self, operation: wire::OperationId) -> Self {
             self.$($options).+.operation = Some(operation);
             self
         }
@@ -64,7 +64,7 @@ macro_rules! write_options {
         pub fn idempotency_key(self, name: &str) -> Self {
             let target = &self.$($target).+;
             let operation =
-                crate::wire::OperationId::of_idempotency_key(&target.bucket, &target.key, name);
+                crate::operation::of_idempotency_key(&target.bucket, &target.key, name);
             self.operation_id(operation)
         }
     };

@@ -8,8 +8,8 @@ use super::answers::ReadAnswer;
 use super::{KeyTarget, OperationFuture};
 use crate::client::{CallOptions, CallReply, Route};
 use crate::error::Error;
-use crate::wire::{self, Kind, Outcome, Part, ReadRequest, Request, Response};
 use ring::NodeId;
+use wire::{Kind, Outcome, Part, ReadRequest, Request, Response};
 
 /// A read. Await it to send it.
 #[must_use = "a read does nothing until it is awaited"]

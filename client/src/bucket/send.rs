@@ -11,11 +11,11 @@ use crate::client::{CallOptions, Client, Profile, Route};
 use crate::context::Context;
 use crate::error::{Error, ErrorKind};
 use crate::retry::Access;
-use crate::wire::{
+use ring::NodeId;
+use wire::{
     Durability, Edit, Key, Kind, Mutation, OperationId, Outcome, Request, Response, WriteItem,
     WriteRequest,
 };
-use ring::NodeId;
 
 /// The changes of one key, before they are sent.
 #[derive(Debug)]

@@ -9,7 +9,7 @@ use super::length::estimated_length;
 use super::write::{Adding, Elements, Plain, Write, buffer, buffers};
 use super::{IntoBytes, KeyTarget, Length, Query, Scan};
 use crate::typed::{MessagePack, Typed};
-use crate::wire::{Kind, Mutation, Part};
+use wire::{Kind, Mutation, Part};
 
 /// A set of byte strings. If an element is added and removed concurrently, the add wins; in a
 /// [`remove_set`](super::Bucket::remove_set) the removal wins.

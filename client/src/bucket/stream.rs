@@ -4,7 +4,7 @@ use futures_util::stream::{self, BoxStream};
 
 use super::{Keys, MultiGet, MultiGetItem, Scan};
 use crate::error::Error;
-use crate::wire::Key;
+use wire::Key;
 
 impl Keys {
     /// Returns the keys as a [`Stream`](futures_util::Stream), which ends after an error. Use

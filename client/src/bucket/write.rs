@@ -13,7 +13,7 @@ use super::send::{Draft, WriteOptions, send};
 use super::{IntoBytes, KeyTarget, OperationFuture};
 use crate::context::Context;
 use crate::error::Error;
-use crate::wire::{Edit, Kind, Mutation, Outcome};
+use wire::{Edit, Kind, Mutation, Outcome};
 
 /// A write. Await it to send it. It has an operation id, so automatic retries count once. Several
 /// changes in one write are one atomic batch: a reader sees either all of them or none.

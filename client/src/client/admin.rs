@@ -7,12 +7,11 @@ use super::{CallOptions, Client, Route};
 use crate::bucket::OperationFuture;
 use crate::error::Error;
 use crate::retry::Access;
-use crate::wire::{
-    self, Bucket as BucketProperties, CreateBucket, InspectRequest, Inspection, Key, Kind,
-    MemberInfo, NodeStatus, Outcome, Request, Response, RingReport, RingRequest, Siblings, Status,
-    VnodeStatus,
-};
 use ring::NodeId;
+use wire::{
+    Bucket as BucketProperties, CreateBucket, InspectRequest, Inspection, Key, Kind, MemberInfo,
+    NodeStatus, Outcome, Request, Response, RingReport, RingRequest, Siblings, Status, VnodeStatus,
+};
 
 impl Client {
     /// Asks a node for the state of the cluster as that node sees it.

@@ -11,12 +11,10 @@ use super::call_limit::{CallPermit, is_large, queued_access};
 use super::progress::AttemptError;
 use crate::clock;
 use crate::retry::{self, Access, AttemptReport, AttemptTiming, Cause, NextStep};
-use crate::transport::Connection;
-use crate::wire::{
-    self, FailureKind, Outcome, Part, ReadRequest, Request, Response, SessionWork, WriteRequest,
-};
 use ring::NodeId;
 use ring::latency::SentRequest;
+use transport::Connection;
+use wire::{FailureKind, Outcome, Part, ReadRequest, Request, Response, SessionWork, WriteRequest};
 
 impl ClientInner {
     /// Sends a request to a node, and records the node's health, latency and load. The first

@@ -14,12 +14,12 @@ use crate::clock::{self, Clock};
 use crate::error::{Error, ErrorKind};
 use crate::lock::lock;
 use crate::observer::{Observer, OptionalObserver};
-use crate::race::first_success;
+use crate::operation::FIRST_SEQUENCE;
 use crate::retry::{Budget, Cause, Throttle};
 use crate::routing::{ClusterMap, Latencies, NodeHealth};
-use crate::transport::{EndpointConfig, Expiry, Identity, IdentityError, Limits, Pem, TrustRoots};
-use crate::wire::OperationId;
 use ring::NodeId;
+use transport::race::first_success;
+use transport::{EndpointConfig, Expiry, Identity, IdentityError, Limits, Pem, TrustRoots};
 
 /// The settings of a client that is not connected yet.
 #[derive(Debug, Clone)]
@@ -171,7 +171,7 @@ impl ClientBuilder {
             seeds: self.seeds,
             refreshed: Mutex::new(None),
             id,
-            sequence: AtomicU64::new(OperationId::FIRST),
+            sequence: AtomicU64::new(FIRST_SEQUENCE),
             refresh_task: Mutex::new(None),
         });
         let task = tokio::spawn(refresh_regularly(Arc::downgrade(&inner)));

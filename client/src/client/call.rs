@@ -10,10 +10,11 @@ use super::call_limit::{AdmittedCall, is_large};
 use super::progress::{AttemptError, CallProgress};
 use crate::clock;
 use crate::error::{Error, ErrorKind};
+use crate::operation::is_of_idempotency_key;
 use crate::retry::{Access, Cause, Decision, RetryState, StopReason};
 use crate::routing::has_write_affinity;
-use crate::wire::{FailureKind, OperationId, Request, Response, SessionWork, WriteRequest};
 use ring::{NodeId, PreferenceList};
+use wire::{FailureKind, OperationId, Request, Response, SessionWork, WriteRequest};
 
 /// How to run a call, besides the request itself.
 #[derive(Debug)]
@@ -194,7 +195,7 @@ impl ClientInner {
         match (measured_access(request), as_write(request)) {
             (_, Some(write)) => {
                 let has_affinity =
-                    has_write_affinity(&write.items) || write.operation.is_of_idempotency_key();
+                    has_write_affinity(&write.items) || is_of_idempotency_key(write.operation);
                 self.latencies()
                     .order_for_write(now, has_affinity, &mut nodes);
             }

@@ -12,10 +12,10 @@ use tokio::sync::watch;
 
 use crate::lock::lock;
 use crate::retry::Cause;
-use crate::transport::{
+use ring::{ClusterId, NodeId};
+use transport::{
     Alpn, CloseCode, ConnectError, Connection, Connector, EndpointConfig, Expect, TransportError,
 };
-use ring::{ClusterId, NodeId};
 
 /// The connections of one client.
 #[derive(Debug)]

@@ -21,8 +21,8 @@ use super::call::{CallOptions, Route};
 use super::call_limit::CallPermit;
 use super::progress::{AttemptError, CallProgress};
 use crate::retry::{Access, AttemptTiming, RetryState};
-use crate::wire::{Request, Response};
 use ring::NodeId;
+use wire::{Request, Response};
 
 type AttemptResult = Result<Response, AttemptError>;
 

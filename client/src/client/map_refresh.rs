@@ -14,12 +14,12 @@ use super::ClientInner;
 use super::connections::NodeError;
 use crate::error::{Error, ErrorKind};
 use crate::lock::lock;
-use crate::race::first_success;
 use crate::retry::Cause;
 use crate::routing::ClusterMap;
-use crate::transport::Connection;
-use crate::wire::{self, Request, Response};
 use ring::{ClusterId, NodeId};
+use transport::Connection;
+use transport::race::first_success;
+use wire::{Request, Response};
 
 type MapFuture = Pin<Box<dyn Future<Output = Result<ClusterMap, NodeError>> + Send>>;
 

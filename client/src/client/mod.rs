@@ -32,7 +32,7 @@ use crate::retry::{Budget, Throttle};
 use crate::routing::{ClusterMap, Latencies, NodeHealth, NodeInfo};
 use crate::session::Session;
 use crate::typed::Typed;
-use crate::wire::{Durability, Key, OperationId};
+use wire::{Durability, Key, OperationId};
 
 pub use admin::{AdminRequest, NewBucket};
 pub use builder::{ClientBuilder, Tls};

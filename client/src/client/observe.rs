@@ -11,8 +11,8 @@ use super::ClientInner;
 use super::call::{CallOptions, CallReply, Location, OutgoingCall, location};
 use crate::error::Error;
 use crate::observer::{Observation, OperationEnd};
-use crate::wire::{Part, ReadRequest, Request, SessionWork};
 use ring::{BucketId, Token};
+use wire::{Part, ReadRequest, Request, SessionWork};
 
 /// A call in flight. If it is dropped before it ends, it is reported as cancelled.
 struct ReportedCall<'a> {

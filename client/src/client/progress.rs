@@ -6,8 +6,8 @@ use std::time::Duration;
 use super::call::CallOptions;
 use crate::error::{Details, Error, ErrorKind, FailedAttempt};
 use crate::retry::{Access, AttemptReport, Cause, RetryState, StopReason};
-use crate::wire::Outcome;
 use ring::NodeId;
+use wire::Outcome;
 
 /// A failed attempt with its message.
 #[derive(Clone)]

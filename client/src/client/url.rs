@@ -9,8 +9,8 @@
 use std::time::Duration;
 
 use super::builder::{ClientBuilder, Tls};
-use crate::duration::parse_duration;
 use crate::error::{Error, ErrorKind};
+use wire::parse_duration;
 
 /// Reads the settings from a URL.
 pub(super) fn parse(url: &str) -> Result<ClientBuilder, Error> {

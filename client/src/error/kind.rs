@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::wire::FailureKind;
+use wire::FailureKind;
 
 /// What went wrong, grouped by what the caller can do about it.
 ///

@@ -7,9 +7,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::wire::{LimitError, OperationId, Outcome};
 pub use kind::ErrorKind;
 use ring::NodeId;
+use wire::{LimitError, OperationId, Outcome};
 
 /// A failed operation. Three questions matter: what went wrong ([`kind`](Error::kind)), whether it
 /// was applied ([`outcome`](Error::outcome)), and whether the same operation can succeed later

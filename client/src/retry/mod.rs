@@ -22,9 +22,9 @@ mod throttle;
 
 use std::time::Duration;
 
-use crate::race::HEAD_START;
-use crate::wire::{FailureKind, Outcome};
 use ring::NodeId;
+use transport::race::HEAD_START;
+use wire::{FailureKind, Outcome};
 
 pub(crate) use budget::Budget;
 pub(crate) use call_window::CallWindow;

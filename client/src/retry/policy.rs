@@ -1,7 +1,7 @@
 //! The retry policy as one table, with the reason for each row.
 
-use crate::transport::TransportError;
-use crate::wire::FailureKind;
+use transport::TransportError;
+use wire::FailureKind;
 
 /// How an attempt failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

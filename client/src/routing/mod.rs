@@ -9,11 +9,11 @@ mod write_affinity;
 
 use std::collections::BTreeMap;
 
-use crate::wire::{Bucket as BucketProperties, Key, MemberAddress, Topology, WriteRequest};
 use ring::{
     BucketId, ClusterId, Layout, LayoutId, NodeId, NodeRole, PartitionId, PreferenceList,
     ReplicaCount, Ring,
 };
+use wire::{Bucket as BucketProperties, Key, MemberAddress, Topology, WriteRequest};
 
 pub(crate) use health::NodeHealth;
 pub(crate) use latencies::Latencies;

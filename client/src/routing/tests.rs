@@ -3,10 +3,10 @@
 use serde_bytes::ByteBuf;
 
 use super::ClusterMap;
-use crate::wire::{Bucket, Durability, Key, Kind, MemberAddress, Siblings, Topology};
 use ring::{
     ClusterId, Layout, NodeId, NodeRole, NodeState, QBits, ReplicaCount, RoleStamp, Roles, Zone,
 };
+use wire::{Bucket, Durability, Key, Kind, MemberAddress, Siblings, Topology};
 
 const CLUSTER: ClusterId = ClusterId(7);
 

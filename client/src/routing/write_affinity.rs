@@ -13,7 +13,7 @@
 //!   only what the coordinator has seen;
 //! - conditional writes, since concurrent writers are detected only at a common coordinator.
 
-use crate::wire::{Kind, WriteItem};
+use wire::{Kind, WriteItem};
 
 /// Returns whether a write of these items stays with its first owner for as long as that answers.
 pub(crate) fn has_write_affinity(items: &[WriteItem]) -> bool {
@@ -44,7 +44,7 @@ mod tests {
     use serde_bytes::ByteBuf;
 
     use super::{Kind, WriteItem, has_write_affinity};
-    use crate::wire::{Edit, Mutation};
+    use wire::{Edit, Mutation};
 
     fn item(only_if_current: bool, edits: &[(Kind, Mutation)]) -> WriteItem {
         let edit = |(kind, mutation): &(Kind, Mutation)| Edit::of_key(*kind, mutation.clone());

@@ -11,7 +11,7 @@ use crate::bucket::{
     Written,
 };
 use crate::error::Error;
-use crate::wire::{Kind, Mutation};
+use wire::{Kind, Mutation};
 
 impl<T: Serialize + DeserializeOwned + 'static, C: Codec> Typed<T, C, List> {
     /// Reads all items at once.

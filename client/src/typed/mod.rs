@@ -20,7 +20,7 @@ use serde_bytes::ByteBuf;
 
 use crate::bucket::{Bucket, Draft, KeyTarget, Plain, Write};
 use crate::error::{Error, ErrorKind};
-use crate::wire::{Edit, Kind, Mutation};
+use wire::{Edit, Kind, Mutation};
 
 #[cfg(feature = "json")]
 pub use codec::Json;

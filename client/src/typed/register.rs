@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use super::{Codec, Typed, decode, put, write};
 use crate::bucket::{Bucket, Entry, Found, Plain, Query, ReadAnswer, Register, Scan, Write};
 use crate::error::Error;
-use crate::wire::Kind;
+use wire::Kind;
 
 impl<T: Serialize + DeserializeOwned + 'static, C: Codec> Typed<T, C, Register> {
     /// Assigns a value. A value that cannot be encoded is an error when the write is awaited.

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use super::{Codec, Typed, decode, encode, write};
 use crate::bucket::{Bucket, Entry, GrowSet, Members, Plain, Query, ReadAnswer, Scan, Set, Write};
 use crate::error::Error;
-use crate::wire::{Kind, Mutation};
+use wire::{Kind, Mutation};
 
 impl<T: Serialize + DeserializeOwned + 'static, C: Codec> Typed<T, C, Set> {
     /// Adds an element. An element that cannot be encoded is an error when the write is awaited.

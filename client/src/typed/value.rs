@@ -9,7 +9,7 @@ use crate::bucket::{
     Bucket, Entry, MultiGet, Plain, Query, Read, ReadAnswer, Scan, Update, Value, Write,
 };
 use crate::error::Error;
-use crate::wire::{Key, Kind};
+use wire::{Key, Kind};
 
 impl<T: Serialize + DeserializeOwned + 'static, C: Codec> Typed<T, C, Value> {
     /// Reads the value, with its siblings and the context for the next write.

@@ -235,11 +235,11 @@ async fn a_request_above_a_limit_is_refused_before_it_is_sent() {
     let client = fake.client().await;
     let users = client.bucket("values");
     let large = users
-        .put("ada", vec![0; starling::wire::MAX_VALUE + 1])
+        .put("ada", vec![0; wire::MAX_VALUE + 1])
         .await
         .unwrap_err();
     let key = users
-        .put(vec![0; starling::wire::MAX_KEY + 1], "x")
+        .put(vec![0; wire::MAX_KEY + 1], "x")
         .await
         .unwrap_err();
     let many = client

@@ -238,10 +238,7 @@ impl FakeNode {
 
     pub(crate) async fn stop(&self) {
         self.endpoint
-            .close(
-                starling::transport::CloseCode::SHUTDOWN,
-                "stopped by the test",
-            )
+            .close(transport::CloseCode::SHUTDOWN, "stopped by the test")
             .await;
     }
 
@@ -284,10 +281,7 @@ fn answer(connection: &Connection, state: &Mutex<FakeState>, incoming: Incoming)
         Action::Reply(response) => incoming.reply.send(body(&response)),
         Action::Silence => std::mem::forget(incoming.reply),
         Action::Hangup => {
-            connection.close(
-                starling::transport::CloseCode::SHUTDOWN,
-                "closed by the test",
-            );
+            connection.close(transport::CloseCode::SHUTDOWN, "closed by the test");
         }
     }
 }

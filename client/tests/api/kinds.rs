@@ -39,7 +39,7 @@ fn last_edit(fake: &FakeCluster) -> Edit {
     edits(write).pop().expect("the write has a change")
 }
 
-fn last_read(fake: &FakeCluster) -> starling::wire::ReadRequest {
+fn last_read(fake: &FakeCluster) -> wire::ReadRequest {
     let last = fake.nodes[0].requests().pop();
     let read = match last {
         Some(Request::Read(read)) => Some(read),

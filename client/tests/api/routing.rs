@@ -144,8 +144,8 @@ async fn the_client_waits_until_the_nodes_know_a_new_bucket() {
     for node in &fake.nodes {
         let mut refusals = 2;
         node.respond(move |request| match (request, refusals) {
-            (Request::CreateBucket(bucket), _) => Action::Reply(starling::wire::Response::Bucket(
-                starling::BucketProperties {
+            (Request::CreateBucket(bucket), _) => {
+                Action::Reply(wire::Response::Bucket(starling::BucketProperties {
                     name: bucket.name.clone(),
                     kind: bucket.kind,
                     n: bucket.n,
@@ -154,8 +154,8 @@ async fn the_client_waits_until_the_nodes_know_a_new_bucket() {
                     w: 2,
                     durability: starling::Durability::Wal,
                     sloppy: false,
-                },
-            )),
+                }))
+            }
             (_, 1..) => {
                 refusals -= 1;
                 failed(FailureKind::UnknownBucket, Outcome::NotApplied)

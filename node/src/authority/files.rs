@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use rcgen::KeyPair;
 
 use super::{Authority, AuthorityError, Issued, Validity, new_key};
-use crate::store::{FileAccess, replace_file};
 use starling::transport::{Identity, IdentityError, Pem, Principal};
+use store::{FileAccess, replace_file};
 
 /// File name of an authority's certificate.
 pub const CA_CERTIFICATE: &str = "ca.pem";

@@ -6,14 +6,14 @@ use anyhow::ensure;
 use clap::Subcommand;
 use serde_json::json;
 
-use super::clock;
-use super::exit::Exit;
-use super::output::Output;
 use crate::authority::{
     Authority, AuthorityError, CA_CERTIFICATE, CertificateFiles, Issued, Validity,
 };
 use ring::NodeId;
 use starling::transport::{IdentityError, Pem, Principal};
+use starling_cli::clock;
+use starling_cli::exit::Exit;
+use starling_cli::output::Output;
 
 /// Create and show certificates.
 #[derive(Debug, Clone, Subcommand)]

@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::exit::Exit;
-use super::output::Output;
-use crate::config::Config;
-use crate::runtime::check;
+use runtime::check;
+use runtime::config::Config;
+use starling_cli::exit::Exit;
+use starling_cli::output::Output;
 
 /// The option that names a node's configuration file.
 #[derive(Debug, Clone, Args)]

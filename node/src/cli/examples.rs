@@ -7,7 +7,7 @@ use std::str::Split;
 
 use clap::Command;
 
-use super::output::{Output, Style};
+use starling_cli::output::{Output, Style};
 
 /// A group of related commands.
 #[derive(Debug)]

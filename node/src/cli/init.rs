@@ -11,13 +11,13 @@ use std::str::FromStr;
 use clap::Args;
 
 use super::cert::principal_of;
-use super::exit::{Exit, UsageError};
-use super::output::Output;
-use super::text::randomness_error;
-use crate::config::Config;
-use crate::protocol::cluster::{InitMember, InitPlan, Secret};
-use crate::runtime::send_init;
+use protocol::cluster::{InitMember, InitPlan, Secret};
 use ring::{Address, MemberName, NodeId, QBits, ReplicaCount, Zone};
+use runtime::config::Config;
+use runtime::send_init;
+use starling_cli::exit::{Exit, UsageError};
+use starling_cli::output::Output;
+use starling_cli::text::randomness_error;
 
 /// How to form the cluster.
 #[derive(Debug, Clone, Args)]

@@ -9,8 +9,8 @@ use clap::{Args, Command};
 use clap_complete::Shell;
 use clap_mangen::Man;
 
-use super::exit::Exit;
-use super::output::Output;
+use starling_cli::exit::Exit;
+use starling_cli::output::Output;
 
 /// Which completions to print.
 #[derive(Debug, Clone, Args)]

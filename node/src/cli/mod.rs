@@ -1,50 +1,32 @@
 //! The `starling` command: runs nodes, operates clusters, and reads and writes data.
 //!
-//! Data goes to stdout, notes go to stderr, and exit codes tell the result (`exit`). Each command
-//! has a file or folder. `connect` has the options that all commands share, `output` prints.
+//! This module has the command line, and the commands that need the code of a node. Those that only
+//! talk to a cluster are in [`starling_cli`].
 
-mod bench;
-mod bucket;
 mod cert;
-mod clock;
-mod concurrency;
 mod config;
-mod connect;
-mod data;
 mod demo;
 mod examples;
-mod exit;
-mod export;
-mod fan_out;
-mod hints;
-mod http;
-mod import;
 mod init;
-mod inspect;
 mod manual;
-mod node;
-mod output;
-mod progress_bar;
-mod repair;
-mod ring;
 mod server;
-mod status;
-mod terminal;
-mod text;
 mod version;
 
 use std::ffi::OsString;
 use std::future::Future;
+use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use connect::GlobalOptions;
-use data::{DataCommand, KeyArgs};
-use exit::Exit;
-use output::{Color, Output, Style};
+use runtime::config::Config;
 use starling::Client;
+use starling_cli::connect::GlobalOptions;
+use starling_cli::data::{DataCommand, KeyArgs};
+use starling_cli::exit::{self, Exit};
+use starling_cli::output::{Color, Output, Style};
+use starling_cli::{bench, bucket, export, hints, import, inspect, node, repair, ring, status};
 
 /// A leaderless key-value store.
 #[derive(Debug, Parser)]
@@ -234,12 +216,17 @@ fn execute(cli: Cli, output: Output) -> anyhow::Result<Exit> {
             export::run(&client, options, output).await
         }),
         Command::Bench(options) => with_client(&global, async |client| {
-            bench::run(&client, options, output).await
+            bench::run(&client, options, configured_port, output).await
         }),
         Command::Completions(options) => manual::complete(&options, definition(), output),
         Command::Man(options) => manual::run(&options, definition(), output),
         Command::Version => version::run(output).map(|()| Exit::Done),
     }
+}
+
+/// Returns the port in the configuration file of a node.
+fn configured_port(file: &Path) -> Option<u16> {
+    Some(Config::load(file).ok()?.listen.quic.port())
 }
 
 /// Connects to the cluster, runs `work`, and closes the connections.

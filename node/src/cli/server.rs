@@ -21,12 +21,12 @@ use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 
 use super::config::ConfigPath;
-use super::exit::Exit;
-use super::http;
-use super::output::Output;
-use super::terminal::{Content, EscapingWriter};
-use crate::config::{Config, LogFormat, LogLevel, LogSection};
-use crate::runtime::{Node, Stopper};
+use runtime::config::{Config, LogFormat, LogLevel, LogSection};
+use runtime::{Node, Stopper};
+use starling_cli::exit::Exit;
+use starling_cli::http;
+use starling_cli::output::Output;
+use starling_cli::terminal::{Content, EscapingWriter};
 
 /// How to run a node.
 #[derive(Debug, Clone, Args)]
@@ -118,10 +118,10 @@ fn start_log(section: &LogSection) -> anyhow::Result<()> {
         LogLevel::Debug => LevelFilter::DEBUG,
         LogLevel::Trace => LevelFilter::TRACE,
     };
+    let directives = std::env::var("STARLING_LOG").unwrap_or_default();
     let filter = EnvFilter::builder()
         .with_default_directive(level.into())
-        .with_env_var("STARLING_LOG")
-        .from_env()
+        .parse(with_all_crates(&directives))
         .context("the variable STARLING_LOG is not a log filter; nothing was started")?;
     let content = match section.format {
         LogFormat::Text => Content::Lines,
@@ -186,6 +186,26 @@ fn stop(stopper: &Stopper) {
     stopper.stop();
 }
 
+/// Rewrites the directives of a log filter so that `starling_node` means all crates of a node, and
+/// `starling_node::store` means `starling_store`.
+fn with_all_crates(directives: &str) -> String {
+    let mut all = Vec::new();
+    for directive in directives.split(',') {
+        all.push(directive.to_owned());
+        let Some(rest) = directive.strip_prefix("starling_node") else {
+            continue;
+        };
+        for name in ["protocol", "store", "runtime"] {
+            let rest = match rest.strip_prefix("::") {
+                Some(path) => path.strip_prefix(name),
+                None => Some(rest),
+            };
+            all.extend(rest.map(|rest| format!("starling_{name}{rest}")));
+        }
+    }
+    all.join(",")
+}
+
 /// Reports the state of the node to the service manager, if `NOTIFY_SOCKET` names one.
 fn notify(states: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(states) {
@@ -217,3 +237,22 @@ pub(crate) fn wait_until_stdin_closes() {
 }
 
 const NO_HANDLERS: &str = "signal handlers cannot be installed, so the node does not run";
+
+#[cfg(test)]
+mod tests {
+    use super::with_all_crates;
+
+    #[test]
+    fn a_log_filter_for_the_node_covers_its_crates() {
+        assert_eq!(
+            with_all_crates("warn,starling_node=debug"),
+            "warn,starling_node=debug,starling_protocol=debug,starling_store=debug,\
+             starling_runtime=debug"
+        );
+        assert_eq!(
+            with_all_crates("starling_node::store::rocks=trace"),
+            "starling_node::store::rocks=trace,starling_store::rocks=trace"
+        );
+        assert_eq!(with_all_crates(""), "");
+    }
+}

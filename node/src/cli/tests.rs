@@ -3,8 +3,8 @@
 use clap::{Command as Definition, CommandFactory};
 
 use super::examples::{GROUPS, OTHERS};
-use super::text::split_line;
 use super::{Cli, Command, definition};
+use starling_cli::text::split_line;
 
 fn parse(line: &str) -> Result<Cli, clap::Error> {
     let words = split_line(line).expect("quotes are closed");

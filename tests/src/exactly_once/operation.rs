@@ -8,8 +8,8 @@ use crdt::kinds::Leaf;
 use crdt::kinds::map::Path;
 use crdt::kinds::rules::Update;
 use crdt::{Context, OpId};
+use protocol::vnode::{Action, Command, FieldEdit, Target};
 use starling::wire::Siblings;
-use starling_node::protocol::vnode::{Action, Command, FieldEdit, Target};
 
 /// An operation of the run, and what is known of its attempts.
 #[derive(Debug, Clone)]

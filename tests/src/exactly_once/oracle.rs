@@ -10,9 +10,9 @@ use crdt::dots::DotSet;
 use crdt::kinds::map::Path;
 use crdt::kinds::{Leaf, counter, counter::Share};
 use crdt::{Actor, Clock, Context, Dot, OpId};
-use starling_node::protocol::event::Effect;
-use starling_node::protocol::keys::RowKey;
-use starling_node::protocol::messages::Change;
+use protocol::event::Effect;
+use protocol::keys::RowKey;
+use protocol::messages::Change;
 
 /// An event, as the oracle records it.
 #[derive(Debug)]

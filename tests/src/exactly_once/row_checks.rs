@@ -13,8 +13,8 @@ use super::vnode_on_disk::VnodeOnDisk;
 use crdt::dots::DotSet;
 use crdt::kinds::{Leaf, value};
 use crdt::{Dot, OpId};
-use starling_node::protocol::event::Effect;
-use starling_node::protocol::keys::RowKey;
+use protocol::event::Effect;
+use protocol::keys::RowKey;
 
 /// The events of one row that an owner has seen.
 struct RowEvents<'a> {

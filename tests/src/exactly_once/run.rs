@@ -9,9 +9,9 @@ use super::oracle::RetryOracle;
 use super::vnode_on_disk::{VnodeOnDisk, after_grace_period, prefix};
 use crdt::kinds::Leaf;
 use crdt::{Context, Hlc};
+use protocol::messages::{Change, Pulled};
+use protocol::vnode::{Rejected, Sending};
 use ring::NodeId;
-use starling_node::protocol::messages::{Change, Pulled};
-use starling_node::protocol::vnode::{Rejected, Sending};
 
 /// The parameters of a run.
 #[derive(Debug, Clone, Copy)]

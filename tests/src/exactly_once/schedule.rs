@@ -9,7 +9,7 @@ use super::vnode_on_disk::prefix;
 use crdt::Context;
 use crdt::kinds::Leaf;
 use crdt::kinds::rules::Update;
-use starling_node::protocol::vnode::Action;
+use protocol::vnode::Action;
 
 /// One step of a schedule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,16 +5,14 @@ use std::time::Duration;
 
 use super::TTL_GRACE_MS;
 use crdt::{Context, Hlc, Row};
+use protocol::keys::{KeyPrefix, RowKey};
+use protocol::messages::{Bundle, Change, KeyedRow, Page, Pulled, Range, Selection};
+use protocol::storage::{Source, Stage, Table};
+use protocol::time::Time;
+use protocol::vnode::clears::Clears;
+use protocol::vnode::{Command, Limits, Rejected, Vnode, VnodeSetup, Written, read_rows};
 use ring::{BucketId, NodeId, PartitionId, QBits, ReplicaCount, Token, VnodeId};
-use starling_node::protocol::keys::{KeyPrefix, RowKey};
-use starling_node::protocol::messages::{Bundle, Change, KeyedRow, Page, Pulled, Range, Selection};
-use starling_node::protocol::storage::{Source, Stage, Table};
-use starling_node::protocol::time::Time;
-use starling_node::protocol::vnode::clears::Clears;
-use starling_node::protocol::vnode::{
-    Command, Limits, Rejected, Vnode, VnodeSetup, Written, read_rows,
-};
-use starling_node::store::{Engine, MemoryEngine};
+use store::{Engine, MemoryEngine};
 
 /// A vnode with its own disk.
 #[derive(Debug)]
@@ -137,7 +135,7 @@ impl VnodeOnDisk {
             let mut answers = vnode.cancel_duplicates(hlc, &limits, stage)?;
             answers.extend(vnode.trim(hlc, &limits, stage)?.own_changes);
             vnode.settle_rows(&limits, stage)?;
-            Ok::<_, starling_node::protocol::storage::SourceError>(answers)
+            Ok::<_, protocol::storage::SourceError>(answers)
         });
         answers.expect("the disk has no errors")
     }

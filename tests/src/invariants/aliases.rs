@@ -12,8 +12,8 @@ use super::Observation;
 use super::causality::row_of;
 use crate::sim::ledger::{Ledger, LedgerEntry};
 use crdt::kinds::Leaf;
-use starling_node::protocol::event::Event;
-use starling_node::protocol::keys::RowKey;
+use protocol::event::Event;
+use protocol::keys::RowKey;
 
 pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<(), String> {
     let Observation::Converged(nodes) = observation else {

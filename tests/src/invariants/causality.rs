@@ -30,9 +30,9 @@ use super::Observation;
 use crate::sim::ledger::{Ledger, LedgerEntry};
 use crdt::kinds::Leaf;
 use crdt::{Clock, Dot, Row};
-use starling_node::protocol::keys::RowKey;
-use starling_node::protocol::storage::{Source, SourceError, Table, decode_row};
-use starling_node::protocol::vnode::Vnode;
+use protocol::keys::RowKey;
+use protocol::storage::{Source, SourceError, Table, decode_row};
+use protocol::vnode::Vnode;
 
 pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<(), String> {
     match observation {

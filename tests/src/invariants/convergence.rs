@@ -22,11 +22,11 @@ use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::kinds::counter::Share;
 use crdt::{Context, Row};
+use protocol::event::Event;
+use protocol::keys::{RowKey, data_range, vnode_end, vnode_prefix};
+use protocol::storage::{Table, decode_row};
+use protocol::vnode::Vnode;
 use ring::VnodeId;
-use starling_node::protocol::event::Event;
-use starling_node::protocol::keys::{RowKey, data_range, vnode_end, vnode_prefix};
-use starling_node::protocol::storage::{Table, decode_row};
-use starling_node::protocol::vnode::Vnode;
 
 pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<(), String> {
     let Observation::Converged(nodes) = observation else {

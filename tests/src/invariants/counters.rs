@@ -21,12 +21,12 @@ use crdt::kinds::Leaf;
 use crdt::kinds::counter::{self, Share};
 use crdt::kinds::map::Path;
 use crdt::{Actor, Clock, Dot, Row};
-use starling_node::protocol::event::Effect;
-use starling_node::protocol::keys::KeyPrefix;
-use starling_node::protocol::messages::{Range, Selection};
-use starling_node::protocol::storage::Source;
-use starling_node::protocol::vnode::clears::Clears;
-use starling_node::protocol::vnode::{Limits, read_rows};
+use protocol::event::Effect;
+use protocol::keys::KeyPrefix;
+use protocol::messages::{Range, Selection};
+use protocol::storage::Source;
+use protocol::vnode::clears::Clears;
+use protocol::vnode::{Limits, read_rows};
 
 pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<(), String> {
     let Observation::Converged(nodes) = observation else {

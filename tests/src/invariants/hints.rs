@@ -7,7 +7,7 @@
 
 use super::Observation;
 use crate::sim::ledger::Ledger;
-use starling_node::protocol::hints::Hints;
+use protocol::hints::Hints;
 
 pub(super) fn check(observation: &Observation<'_>, _: &Ledger) -> Result<(), String> {
     match observation {

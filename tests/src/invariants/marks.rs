@@ -7,10 +7,10 @@ use std::ops::ControlFlow;
 
 use super::Observation;
 use crate::sim::ledger::Ledger;
-use starling_node::protocol::counters::in_maps;
-use starling_node::protocol::keys::RowKey;
-use starling_node::protocol::samples::{self, fields};
-use starling_node::protocol::storage::{Source, SourceError, Table, decode_row};
+use protocol::counters::in_maps;
+use protocol::keys::RowKey;
+use protocol::samples::{self, fields};
+use protocol::storage::{Source, SourceError, Table, decode_row};
 
 pub(super) fn check(observation: &Observation<'_>, _ledger: &Ledger) -> Result<(), String> {
     let Observation::Converged(resting) = observation else {

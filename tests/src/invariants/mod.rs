@@ -45,11 +45,11 @@ use crate::sim::queue::Instant;
 use crate::sim::replicas::Replicas;
 use crate::sim::sessions::SeenKey;
 use crdt::Dot;
-use starling_node::protocol::coordinator::ReadDone;
-use starling_node::protocol::event::Event;
-use starling_node::protocol::keys::RowKey;
-use starling_node::protocol::storage::Source;
-use starling_node::protocol::vnode::Vnode;
+use protocol::coordinator::ReadDone;
+use protocol::event::Event;
+use protocol::keys::RowKey;
+use protocol::storage::Source;
+use protocol::vnode::Vnode;
 
 /// An event of a run, which the invariants compare with the ledger.
 pub(crate) enum Observation<'a> {

@@ -18,10 +18,10 @@ use crate::sim::ledger::{Acked, Ledger};
 use crdt::Dot;
 use crdt::kinds::Leaf;
 use crdt::kinds::counter::Share;
+use protocol::coordinator::ReadDone;
+use protocol::event::{Effect, Operation};
+use protocol::keys::RowKey;
 use starling::wire::Durability;
-use starling_node::protocol::coordinator::ReadDone;
-use starling_node::protocol::event::{Effect, Operation};
-use starling_node::protocol::keys::RowKey;
 
 pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<(), String> {
     let Observation::Read(answered) = observation else {

@@ -5,10 +5,10 @@ use std::time::Duration;
 use super::queue::{Instant, MS};
 use super::simulation::Simulation;
 use crdt::Dot;
+use protocol::coordinator::{ClientOperation, ReadOperation, WriteOperation};
+use protocol::messages::Selection;
+use protocol::vnode::{Command, Target};
 use starling::wire::Siblings;
-use starling_node::protocol::coordinator::{ClientOperation, ReadOperation, WriteOperation};
-use starling_node::protocol::messages::Selection;
-use starling_node::protocol::vnode::{Command, Target};
 
 /// One attempt of an operation, at one coordinator.
 #[derive(Debug, Clone)]

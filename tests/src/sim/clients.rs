@@ -11,11 +11,11 @@ use super::queue::MS;
 use super::sessions::ClientSession;
 use super::simulation::{SimEvent, Simulation};
 use crdt::{Context, Dot};
-use ring::NodeId;
-use starling_node::protocol::coordinator::{
+use protocol::coordinator::{
     ClientOperation, OperationError, OperationResult, ReadDone, WriteDone,
 };
-use starling_node::protocol::messages::Refusal;
+use protocol::messages::Refusal;
+use ring::NodeId;
 
 /// A client.
 #[derive(Debug)]

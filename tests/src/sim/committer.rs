@@ -7,12 +7,12 @@ use super::ledger::Crash;
 use super::node::InFlight;
 use super::queue::{Instant, MS};
 use super::simulation::{InvariantViolation, SimEvent, Simulation, Step};
+use protocol::messages::Refusal;
+use protocol::replica::{Commit, Input, Output};
+use protocol::storage::Stage;
+use protocol::vnode::Limits;
 use starling::wire::Durability;
-use starling_node::protocol::messages::Refusal;
-use starling_node::protocol::replica::{Commit, Input, Output};
-use starling_node::protocol::storage::Stage;
-use starling_node::protocol::vnode::Limits;
-use starling_node::store::{Engine, StoreError};
+use store::{Engine, StoreError};
 
 impl Simulation {
     /// Schedules a step of a node's process.

@@ -5,8 +5,8 @@ use super::simulation::{InvariantViolation, Simulation};
 use super::trace::Trace;
 use crate::invariants::convergence::{is_converged, is_settled, no_expired_versions};
 use crate::invariants::{Observation, RestingNode};
-use starling_node::protocol::hints::Hints;
-use starling_node::store::Engine;
+use protocol::hints::Hints;
+use store::Engine;
 
 impl Simulation {
     /// Heals all links, disks and clocks, and ends the clients. A paused node still continues only

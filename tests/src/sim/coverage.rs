@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use starling_node::protocol::messages::{Cursor, Page};
+use protocol::messages::{Cursor, Page};
 
 /// The number of times that each path was taken.
 #[derive(Debug, Clone, Default)]

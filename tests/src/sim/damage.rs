@@ -6,14 +6,12 @@ use super::bits;
 use super::simulation::{InvariantViolation, Simulation};
 use crdt::Clock;
 use crdt::kinds::Leaf;
+use protocol::keys::{RowKey, checkpoint_key, damaged_key, data_range, vnode_end, vnode_prefix};
+use protocol::replica::ScrubCounts;
+use protocol::storage::{Source, Table, WriteBatch, decode_row};
+use protocol::vnode::Vnode;
 use ring::VnodeId;
-use starling_node::protocol::keys::{
-    RowKey, checkpoint_key, damaged_key, data_range, vnode_end, vnode_prefix,
-};
-use starling_node::protocol::replica::ScrubCounts;
-use starling_node::protocol::storage::{Source, Table, WriteBatch, decode_row};
-use starling_node::protocol::vnode::Vnode;
-use starling_node::store::Engine;
+use store::Engine;
 
 /// A stored key and its value.
 type StoredRow = (Vec<u8>, Vec<u8>);

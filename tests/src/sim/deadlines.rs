@@ -6,8 +6,8 @@
 use super::queue::Instant;
 use super::simulation::{InvariantViolation, Simulation};
 use crate::invariants::Observation;
-use starling_node::protocol::messages::PeerReply;
-use starling_node::protocol::replica::Output;
+use protocol::messages::PeerReply;
+use protocol::replica::Output;
 
 impl Simulation {
     /// Records how long the caller of a request will wait.

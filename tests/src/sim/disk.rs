@@ -2,9 +2,9 @@
 
 use std::ops::ControlFlow;
 
+use protocol::storage::{KeyRange, Source, SourceError, Table, WriteBatch};
 use starling::wire::Durability;
-use starling_node::protocol::storage::{KeyRange, Source, SourceError, Table, WriteBatch};
-use starling_node::store::{Engine, MemoryEngine, StoreError};
+use store::{Engine, MemoryEngine, StoreError};
 
 /// A copy of a whole disk, as a backup.
 #[derive(Debug, Clone)]

@@ -9,8 +9,8 @@ use crdt::kinds::map::Path;
 use crdt::kinds::rules::Update;
 use crdt::kinds::{Leaf, hll};
 use crdt::{Context, OpId};
+use protocol::vnode::{Action, FieldEdit};
 use starling::wire::{Durability, Kind};
-use starling_node::protocol::vnode::{Action, FieldEdit};
 
 impl Simulation {
     /// Returns a random operation for a client.

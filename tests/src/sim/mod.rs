@@ -1,7 +1,7 @@
 //! The simulator: runs whole clusters in virtual time, driven by one seed.
 //!
-//! It drives the node's own [`Replica`](starling_node::protocol::replica::Replica) and
-//! [`Coordinator`](starling_node::protocol::coordinator::Coordinator) over the memory engine, which
+//! It drives the node's own [`Replica`](protocol::replica::Replica) and
+//! [`Coordinator`](protocol::coordinator::Coordinator) over the memory engine, which
 //! separates what is in memory from what is synced. Everything that the shell of a node does is an
 //! event in one queue: a message arrives, a batch is taken, written, synced, its outputs are
 //! released, a timer expires. A crash can happen between any two events. All randomness comes from

@@ -8,10 +8,10 @@ use super::queue::Instant;
 use super::simulation::Simulation;
 use crate::invariants::monotonic_reads;
 use crdt::Dot;
+use protocol::coordinator::ReadDone;
+use protocol::keys::KeyPrefix;
+use protocol::messages::{RowsRead, Selection};
 use starling::wire::Durability;
-use starling_node::protocol::coordinator::ReadDone;
-use starling_node::protocol::keys::KeyPrefix;
-use starling_node::protocol::messages::{RowsRead, Selection};
 
 /// The result of a monotonic read of a key.
 #[derive(Debug)]

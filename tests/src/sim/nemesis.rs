@@ -7,10 +7,10 @@ use super::node::Backup;
 use super::plan::FaultKind;
 use super::queue::{Instant, MS, SECOND};
 use super::simulation::{SimEvent, Simulation, Step};
+use protocol::replica::Past;
+use protocol::vnode::mark_all_catching_up;
 use starling::wire::Durability;
-use starling_node::protocol::replica::Past;
-use starling_node::protocol::vnode::mark_all_catching_up;
-use starling_node::store::{Engine, Fault, MemoryEngine};
+use store::{Engine, Fault, MemoryEngine};
 
 impl Simulation {
     /// Injects a fault, and schedules the next one of its kind.

@@ -8,15 +8,15 @@ use super::monotonic::DurableRead;
 use super::queue::Instant;
 use super::replicas::Replicas;
 use crdt::Dot;
+use protocol::coordinator::{Coordinator, CoordinatorConfig};
+use protocol::event::Event;
+use protocol::keys::RowKey;
+use protocol::replica::{Input, Output, Past, ReplicaConfig};
+use protocol::storage::WriteBatch;
+use protocol::time::{Moment, Time};
 use ring::{NodeId, Ring, VnodeId};
 use starling::wire::Durability;
-use starling_node::protocol::coordinator::{Coordinator, CoordinatorConfig};
-use starling_node::protocol::event::Event;
-use starling_node::protocol::keys::RowKey;
-use starling_node::protocol::replica::{Input, Output, Past, ReplicaConfig};
-use starling_node::protocol::storage::WriteBatch;
-use starling_node::protocol::time::{Moment, Time};
-use starling_node::store::{MemoryEngine, StoreError};
+use store::{MemoryEngine, StoreError};
 
 /// A simulated node.
 #[derive(Debug)]

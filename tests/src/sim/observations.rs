@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::attempts::Attempt;
 use super::simulation::{InvariantViolation, Simulation};
 use crate::invariants::{AnsweredRead, Committed, Observation, quorum_reads};
+use protocol::coordinator::ReadDone;
+use protocol::event::Event;
+use protocol::keys::RowKey;
+use protocol::replica::Output;
 use ring::VnodeId;
-use starling_node::protocol::coordinator::ReadDone;
-use starling_node::protocol::event::Event;
-use starling_node::protocol::keys::RowKey;
-use starling_node::protocol::replica::Output;
 
 impl Simulation {
     /// Checks how the vnodes of a node have handled the writes of clients. `known` are the tickets

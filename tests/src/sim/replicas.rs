@@ -1,17 +1,17 @@
 //! The replicas of a simulated node: one, or one for each of its shards. They are used like a
 //! single one, and write their batches together.
 
-use ring::{NodeId, VnodeId};
-use starling::wire::Durability;
-use starling_node::protocol::hints::Hints;
-use starling_node::protocol::messages::Refusal;
-use starling_node::protocol::replica::{
+use protocol::hints::Hints;
+use protocol::messages::Refusal;
+use protocol::replica::{
     Commit, Input, Output, Past, Quarantine, Replica, ReplicaConfig, ScrubCounts, Unreadable,
 };
-use starling_node::protocol::shards::{Dispatcher, Shard};
-use starling_node::protocol::storage::{Source, SourceError, WriteBatch};
-use starling_node::protocol::time::{Moment, Time};
-use starling_node::protocol::vnode::Vnode;
+use protocol::shards::{Dispatcher, Shard};
+use protocol::storage::{Source, SourceError, WriteBatch};
+use protocol::time::{Moment, Time};
+use protocol::vnode::Vnode;
+use ring::{NodeId, VnodeId};
+use starling::wire::Durability;
 
 /// All replicas of one process.
 #[derive(Debug)]

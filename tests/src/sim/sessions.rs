@@ -7,8 +7,8 @@ use super::ledger::Ledger;
 use super::simulation::Simulation;
 use crdt::Dot;
 use crdt::dots::DotSet;
+use protocol::coordinator::{OperationError, ReadDone};
 use ring::VnodeId;
-use starling_node::protocol::coordinator::{OperationError, ReadDone};
 
 /// The session of a client.
 #[derive(Debug, Default)]

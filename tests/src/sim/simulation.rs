@@ -19,11 +19,11 @@ use super::wire::Wire;
 use super::{N, Report, RunFailure, RunResult, bits};
 use crate::invariants::{Observation, TABLE};
 use crate::rings::of_equal_nodes;
+use protocol::coordinator::CoordinatorConfig;
+use protocol::keys::KeyPrefix;
+use protocol::replica::ReplicaConfig;
 use ring::{BucketId, NodeId, ReplicaCount, Ring, VnodeId};
 use starling::wire::Kind;
-use starling_node::protocol::coordinator::CoordinatorConfig;
-use starling_node::protocol::keys::KeyPrefix;
-use starling_node::protocol::replica::ReplicaConfig;
 
 /// A simulated cluster and its clients.
 #[derive(Debug)]

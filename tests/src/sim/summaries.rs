@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use starling_node::protocol::event::Event;
-use starling_node::protocol::messages::{Bundle, Cursor, Kept, PeerReply, PeerRequest};
+use protocol::event::Event;
+use protocol::messages::{Bundle, Cursor, Kept, PeerReply, PeerRequest};
 
 /// A summary of a request.
 pub(crate) struct RequestSummary<'a>(pub(crate) &'a PeerRequest);

@@ -2,9 +2,9 @@
 
 use super::simulation::Simulation;
 use crdt::Dot;
+use protocol::keys::dots_of_event_keys;
+use protocol::storage::{Table, WriteBatch};
 use ring::VnodeId;
-use starling_node::protocol::keys::dots_of_event_keys;
-use starling_node::protocol::storage::{Table, WriteBatch};
 
 impl Simulation {
     /// Records that a node has trimmed an event. Entries that are deleted because a damaged vnode

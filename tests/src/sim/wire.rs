@@ -12,7 +12,7 @@ use std::time::Duration;
 use super::network::SimMessage;
 use super::queue::Instant;
 use super::simulation::{SimEvent, Simulation, Step};
-use starling_node::protocol::messages::{PeerReply, PeerRequest};
+use protocol::messages::{PeerReply, PeerRequest};
 
 /// A transport for the messages between nodes. Nodes are numbered from 0, and times are
 /// microseconds of virtual time.

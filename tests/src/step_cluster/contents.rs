@@ -7,11 +7,11 @@ use bytes::Bytes;
 use super::StepCluster;
 use crdt::kinds::Leaf;
 use crdt::{Actor, Clock, Context, Dot, Hlc, Row, Version};
+use protocol::keys::{checkpoint_key, data_range};
+use protocol::storage::{Source, Table, WriteBatch, encode_row};
 use ring::NodeId;
 use starling::wire::Durability;
-use starling_node::protocol::keys::{checkpoint_key, data_range};
-use starling_node::protocol::storage::{Source, Table, WriteBatch, encode_row};
-use starling_node::store::{Engine, MemoryEngine};
+use store::{Engine, MemoryEngine};
 
 /// A stored key and its value.
 pub type StoredEntry = (Vec<u8>, Vec<u8>);

@@ -3,12 +3,12 @@
 use std::collections::VecDeque;
 
 use super::{StepCluster, StepNode};
+use protocol::messages::{PeerReply, PeerRequest, Refusal, codec};
+use protocol::replica::{Input, Output};
+use protocol::time::Time;
 use ring::NodeId;
 use starling::wire::Durability;
-use starling_node::protocol::messages::{PeerReply, PeerRequest, Refusal, codec};
-use starling_node::protocol::replica::{Input, Output};
-use starling_node::protocol::time::Time;
-use starling_node::store::Engine;
+use store::Engine;
 
 impl StepCluster {
     /// Hands an input to a node and delivers all messages that follow from it. Returns the outputs

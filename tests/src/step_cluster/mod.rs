@@ -20,13 +20,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::rings::of_equal_nodes;
+use protocol::coordinator::{Coordinator, CoordinatorConfig};
+use protocol::disk_space::Room;
+use protocol::replica::{Input, Output, Past, Replica, ReplicaConfig};
+use protocol::time::{Moment, Time};
 use ring::change::Phase;
 use ring::{ClusterId, NodeId, QBits, ReplicaCount, Ring, Token, VnodeId};
-use starling_node::protocol::coordinator::{Coordinator, CoordinatorConfig};
-use starling_node::protocol::disk_space::Room;
-use starling_node::protocol::replica::{Input, Output, Past, Replica, ReplicaConfig};
-use starling_node::protocol::time::{Moment, Time};
-use starling_node::store::MemoryEngine;
+use store::MemoryEngine;
 
 pub use contents::StoredEntry;
 pub use operations::{command, dots_of, increment, put};

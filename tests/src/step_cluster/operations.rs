@@ -7,16 +7,16 @@ use bytes::Bytes;
 use super::{StepCluster, TOKEN};
 use crdt::kinds::Leaf;
 use crdt::{Context, Dot, OpId};
-use ring::{BucketId, NodeId, ReplicaCount, VnodeId};
-use starling::wire::Durability;
-use starling_node::protocol::coordinator::{
+use protocol::coordinator::{
     ClientOperation, Effect, OperationError, OperationResult, WriteDone, WriteOperation,
 };
-use starling_node::protocol::keys::KeyPrefix;
-use starling_node::protocol::messages::{ReadRows, Refusal, Replicate, RowsRead, Selection};
-use starling_node::protocol::replica::{Input, Output, WriteError};
-use starling_node::protocol::time::Time;
-use starling_node::protocol::vnode::{Action, Command, Sending, Written};
+use protocol::keys::KeyPrefix;
+use protocol::messages::{ReadRows, Refusal, Replicate, RowsRead, Selection};
+use protocol::replica::{Input, Output, WriteError};
+use protocol::time::Time;
+use protocol::vnode::{Action, Command, Sending, Written};
+use ring::{BucketId, NodeId, ReplicaCount, VnodeId};
+use starling::wire::Durability;
 
 impl StepCluster {
     /// Writes at the replica of an owner or a stand-in.

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::StepCluster;
+use protocol::health::{Impairment, MemberReport, codes};
 use ring::{NodeId, VnodeId};
 use starling::wire::{MemberStatus, Reason, Status};
-use starling_node::protocol::health::{Impairment, MemberReport, codes};
 
 impl StepCluster {
     /// Returns the report of a node.

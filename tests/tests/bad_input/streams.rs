@@ -211,7 +211,7 @@ async fn closed(connection: &quinn::Connection) -> anyhow::Result<(CloseCode, St
     }
 }
 
-/// Builds a frame (see `client/src/transport/frames.rs`). The length may differ from that of the
+/// Builds a frame (see `client/transport/src/frames.rs`). The length may differ from that of the
 /// body.
 fn frame(length: u32, kind: u8, body: &[u8]) -> Vec<u8> {
     let id = 1_u64.to_le_bytes();

@@ -3,7 +3,7 @@
 use crate::convergence::ROUNDS;
 use crate::options::CounterFaults;
 use crate::run::CounterRun;
-use starling_node::protocol::vnode::Rejected;
+use protocol::vnode::Rejected;
 
 const NO_FAULTS: CounterFaults = CounterFaults {
     restarts: false,

@@ -68,7 +68,7 @@ fn no_more_is_spent_than_was_added_when_records_expire_while_owners_are_down() {
 /// Each mutant removes one rule of the protocol; the model must notice.
 #[test]
 fn every_mutant_is_caught() {
-    use starling_node::mutants::{Mutant, activate};
+    use protocol::mutants::{Mutant, activate};
 
     let faults = CounterFaults {
         restarts: true,

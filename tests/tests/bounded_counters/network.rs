@@ -1,9 +1,9 @@
 //! The network of the model. It loses, duplicates, reorders and cuts.
 
 use crate::run::CounterRun;
-use starling_node::protocol::messages::{PeerReply, PeerRequest};
-use starling_node::protocol::replica::Input;
-use starling_node::protocol::time::Time;
+use protocol::messages::{PeerReply, PeerRequest};
+use protocol::replica::Input;
+use protocol::time::Time;
 
 /// The origin of a call.
 #[derive(Debug, Clone, Copy)]

@@ -6,17 +6,17 @@ use crdt::kinds::Leaf;
 use crdt::kinds::bounded::{self, Ledger, Rights};
 use crdt::kinds::map::Path;
 use crdt::{Clock, Context, OpId};
+use protocol::keys::KeyPrefix;
+use protocol::messages::Fingerprint;
+use protocol::replica::{Input, Output, Past, Replica, ReplicaConfig};
+use protocol::storage::{Stage, Table, decode_row};
+use protocol::time::Moment;
+use protocol::vnode::{Action, Command, Vnode};
 use ring::{BucketId, ClusterId, NodeId, PartitionId, QBits, ReplicaCount, Ring, Token, VnodeId};
 use starling::wire::Durability;
-use starling_node::protocol::keys::KeyPrefix;
-use starling_node::protocol::messages::Fingerprint;
-use starling_node::protocol::replica::{Input, Output, Past, Replica, ReplicaConfig};
-use starling_node::protocol::storage::{Stage, Table, decode_row};
-use starling_node::protocol::time::Moment;
-use starling_node::protocol::vnode::{Action, Command, Vnode};
-use starling_node::store::{Engine, MemoryEngine};
 use starling_tests::rings::of_equal_nodes;
 use starling_tests::sim::disk::Image;
+use store::{Engine, MemoryEngine};
 
 /// A replica on its disk.
 #[derive(Debug)]

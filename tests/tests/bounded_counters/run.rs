@@ -12,13 +12,13 @@ use crate::oracle::CounterOracle;
 use crate::replica_on_disk::{DiskFault, ReplicaOnDisk, command, id};
 use crdt::Clock;
 use crdt::dots::DotSet;
+use protocol::event::Effect;
+use protocol::messages::{Again, PeerRequest, Replicate};
+use protocol::replica::{Input, Output, WriteError};
+use protocol::time::{Moment, Time};
+use protocol::vnode::{Rejected, Sending, Written};
 use ring::NodeId;
 use starling::wire::Durability;
-use starling_node::protocol::event::Effect;
-use starling_node::protocol::messages::{Again, PeerRequest, Replicate};
-use starling_node::protocol::replica::{Input, Output, WriteError};
-use starling_node::protocol::time::{Moment, Time};
-use starling_node::protocol::vnode::{Rejected, Sending, Written};
 
 /// Runs one schedule. Returns the first violation as an error.
 pub(crate) fn run(seed: u64, faults: CounterFaults) -> Result<CounterCoverage, String> {

@@ -9,9 +9,9 @@ use crate::options::{CausalCoverage, CausalOptions};
 use crate::oracle::{CausalOracle, EventNumber};
 use crate::tracked_vnode::{Key, ReceivedEvents, Snapshot, TrackedVnode};
 use crdt::{Context, Dot, Row};
+use protocol::messages::{Change, Page, Pulled};
+use protocol::vnode::Limits;
 use ring::NodeId;
-use starling_node::protocol::messages::{Change, Page, Pulled};
-use starling_node::protocol::vnode::Limits;
 
 /// Runs one seed. Returns the first difference from the oracle as an error.
 pub(crate) fn run(seed: u64, options: CausalOptions) -> Result<CausalCoverage, String> {

@@ -7,14 +7,14 @@ use bytes::Bytes;
 use crate::oracle::EventNumber;
 use crdt::kinds::Leaf;
 use crdt::{Context, Dot, Hlc, OpId, Row};
+use protocol::keys::KeyPrefix;
+use protocol::messages::{Bundle, Change, Cursor, Page, ReadRows, Selection, Sync};
+use protocol::storage::Stage;
+use protocol::time::Time;
+use protocol::vnode::{Action, Command, Limits, Sending, Vnode, VnodeSetup};
 use ring::{BucketId, NodeId, PartitionId, QBits, ReplicaCount, Token, VnodeId};
-use starling_node::protocol::keys::KeyPrefix;
-use starling_node::protocol::messages::{Bundle, Change, Cursor, Page, ReadRows, Selection, Sync};
-use starling_node::protocol::storage::Stage;
-use starling_node::protocol::time::Time;
-use starling_node::protocol::vnode::{Action, Command, Limits, Sending, Vnode, VnodeSetup};
-use starling_node::store::{Engine, MemoryEngine};
 use starling_tests::sim::disk::Image;
+use store::{Engine, MemoryEngine};
 
 /// A key of the model.
 pub(crate) type Key = u8;
@@ -194,7 +194,7 @@ impl TrackedVnode {
         &mut self,
         source: &Self,
         limits: &Limits,
-    ) -> Option<starling_node::protocol::messages::Pulled> {
+    ) -> Option<protocol::messages::Pulled> {
         self.compare(source);
         let pull = self
             .vnode

@@ -1,6 +1,6 @@
 //! The page of the configuration: the commented example, whose values are the defaults.
 
-use starling_node::config::Config;
+use runtime::config::Config;
 
 /// Returns the page.
 pub fn page() -> anyhow::Result<String> {

@@ -9,7 +9,7 @@ use anyhow::{Context, ensure};
 
 /// Returns the page.
 pub fn page() -> anyhow::Result<String> {
-    let outcome = Enum::read("client/src/wire/failure.rs", "Outcome")?;
+    let outcome = Enum::read("client/wire/src/failure.rs", "Outcome")?;
     let kinds = Enum::read("client/src/error/kind.rs", "ErrorKind")?;
     let retryable = retryable(&kinds.source)?;
     let mut page = INTRODUCTION.to_owned();

@@ -4,12 +4,12 @@
 use std::fmt::Write;
 use std::time::Duration;
 
+use protocol::api::MAX_TTL_MS;
+use protocol::cluster::{MAX_BUCKETS, MAX_STATE};
+use protocol::replica::ReplicaConfig;
 use ring::{MAX_MEMBERS, QBits, ReplicaCount};
+use runtime::config::Config;
 use starling::{MAX_SESSION_BYTES, wire};
-use starling_node::config::Config;
-use starling_node::protocol::cluster::{MAX_BUCKETS, MAX_STATE};
-use starling_node::protocol::replica::ReplicaConfig;
-use starling_node::server::MAX_TTL_MS;
 
 /// What is limited, the limit, and what happens above it.
 type Row = (&'static str, String, &'static str);

@@ -12,14 +12,14 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::time::{Instant, sleep_until};
 
 use super::network::{MemoryNetwork, address_of};
+use protocol::cluster::Hello;
+use protocol::messages::{PeerReply, PeerRequest};
 use ring::{Address, NodeId};
+use runtime::peer_transport::{PeerTransport, TransportEvent};
 use starling::transport::{
     AcceptConfig, Endpoint, EndpointConfig, Identity, Principal, TrustRoots,
 };
 use starling_node::authority::{Authority, Validity};
-use starling_node::protocol::cluster::Hello;
-use starling_node::protocol::messages::{PeerReply, PeerRequest};
-use starling_node::runtime::peer_transport::{PeerTransport, TransportEvent};
 use starling_tests::sim::{LinkFaults, Wire, WireEvent, WireEventKind};
 
 /// The connections of all nodes.

@@ -1,9 +1,9 @@
 //! Replicas that catch up: the amount of data must depend on the difference, not on the size of the
 //! replicas.
 
+use protocol::replica::ReplicaConfig;
+use protocol::vnode::Vnode;
 use ring::NodeId;
-use starling_node::protocol::replica::ReplicaConfig;
-use starling_node::protocol::vnode::Vnode;
 use starling_tests::step_cluster::StepCluster;
 
 #[test]

@@ -9,19 +9,19 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
+use protocol::coordinator::{
+    ClientOperation, OperationResult, ReadOperation, WriteOperation, majority,
+};
+use protocol::disk_space::Room;
+use protocol::health::{Assessment, BucketGroup, MemberReports, Verdict};
+use protocol::keys::{KeyPrefix, checkpoint_key};
+use protocol::messages::Selection;
+use protocol::storage::Table;
 use ring::change::Phase;
 use ring::{
     BucketId, ClusterId, NodeId, NodeRole, NodeState, QBits, ReplicaCount, RingState, VnodeId,
 };
 use starling::wire::Durability;
-use starling_node::protocol::coordinator::{
-    ClientOperation, OperationResult, ReadOperation, WriteOperation, majority,
-};
-use starling_node::protocol::disk_space::Room;
-use starling_node::protocol::health::{Assessment, BucketGroup, MemberReports, Verdict};
-use starling_node::protocol::keys::{KeyPrefix, checkpoint_key};
-use starling_node::protocol::messages::Selection;
-use starling_node::protocol::storage::Table;
 use starling_tests::environment::number;
 use starling_tests::rings::of_equal_nodes;
 use starling_tests::step_cluster::{StepCluster, put};

@@ -4,11 +4,11 @@
 use bytes::Bytes;
 
 use crate::five;
-use starling_node::protocol::coordinator::OperationError;
-use starling_node::protocol::hints::HintConfig;
-use starling_node::protocol::messages::{Kept, PeerReply, PeerRequest, Refusal};
-use starling_node::protocol::replica::WriteError;
-use starling_node::protocol::vnode::Action;
+use protocol::coordinator::OperationError;
+use protocol::hints::HintConfig;
+use protocol::messages::{Kept, PeerReply, PeerRequest, Refusal};
+use protocol::replica::WriteError;
+use protocol::vnode::Action;
 use starling_tests::step_cluster::{StepCluster, command, dots_of, increment, put};
 
 #[test]

@@ -5,15 +5,15 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crdt::{Context, OpId};
+use protocol::keys::KeyPrefix;
+use protocol::replica::{Input, Past, Replica, ReplicaConfig};
+use protocol::storage::Table;
+use protocol::time::{Moment, Time};
+use protocol::vnode::{Action, Command};
 use ring::{BucketId, ClusterId, NodeId, QBits, ReplicaCount, Token, VnodeId};
 use starling::wire::Durability;
-use starling_node::protocol::keys::KeyPrefix;
-use starling_node::protocol::replica::{Input, Past, Replica, ReplicaConfig};
-use starling_node::protocol::storage::Table;
-use starling_node::protocol::time::{Moment, Time};
-use starling_node::protocol::vnode::{Action, Command};
-use starling_node::store::{Engine, MemoryEngine};
 use starling_tests::rings::of_equal_nodes;
+use store::{Engine, MemoryEngine};
 
 #[test]
 fn housekeeping_trims_only_a_part_of_all_vnodes_in_one_batch() {

@@ -10,8 +10,8 @@ mod restocks;
 mod ring_changes;
 mod wall_clocks;
 
-use starling_node::protocol::hints::HintConfig;
-use starling_node::protocol::replica::ReplicaConfig;
+use protocol::hints::HintConfig;
+use protocol::replica::ReplicaConfig;
 use starling_tests::environment::number;
 use starling_tests::step_cluster::StepCluster;
 

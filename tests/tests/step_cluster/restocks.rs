@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use protocol::replica::ReplicaConfig;
+use protocol::vnode::Action;
 use ring::NodeId;
-use starling_node::protocol::replica::ReplicaConfig;
-use starling_node::protocol::vnode::Action;
 use starling_tests::step_cluster::{StepCluster, command};
 
 #[test]

@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
+use protocol::keys::KeyPrefix;
+use protocol::mutants::{self, Mutant};
+use protocol::replica::ReplicaConfig;
+use protocol::vnode::Action;
 use ring::change::Phase;
 use ring::{
     BucketId, ClusterId, LayoutId, NodeId, NodeState, ReplicaCount, RingState, Roles, VnodeId,
 };
-use starling_node::mutants::{self, Mutant};
-use starling_node::protocol::keys::KeyPrefix;
-use starling_node::protocol::replica::ReplicaConfig;
-use starling_node::protocol::vnode::Action;
 use starling_tests::step_cluster::{StepCluster, command, increment};
 
 #[test]

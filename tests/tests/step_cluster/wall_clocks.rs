@@ -6,12 +6,12 @@ use crate::five;
 use crdt::Hlc;
 use crdt::kinds::Leaf;
 use crdt::kinds::rules::Update;
+use protocol::hints::HintConfig;
+use protocol::storage::Table;
+use protocol::vnode::Action;
 use ring::NodeId;
-use starling_node::protocol::hints::HintConfig;
-use starling_node::protocol::storage::Table;
-use starling_node::protocol::vnode::Action;
-use starling_node::store::Engine;
 use starling_tests::step_cluster::{StepCluster, command};
+use store::Engine;
 
 const DAY: i64 = 24 * 3_600 * 1_000;
 

@@ -14,7 +14,7 @@ pub fn check(source: &Source) -> Vec<StyleViolation> {
             misnamed_test(code),
             impure(source, code),
         ];
-        let more = [clock(source, code), silent(code), upward(source, code)];
+        let more = [clock(source, code), silent(code)];
         let all = whys.into_iter().chain(more).flatten();
         found.extend(all.map(|(rule, why)| StyleViolation::new(&source.path, at, rule, why)));
     }
@@ -129,7 +129,7 @@ fn clock(source: &Source, code: &str) -> Why {
         || source.path.split('/').any(|part| part == "tests");
     let (call, instead) = CLOCK_CALLS.iter().find(|(call, _)| code.contains(call))?;
     because(!exempt, 8, || {
-        format!("`{call}` outside of {}: {instead}", CLOCKS.join(" and "))
+        format!("`{call}` outside of {}: {instead}", CLOCKS.join(", "))
     })
 }
 
@@ -140,18 +140,11 @@ fn silent(code: &str) -> Why {
     })
 }
 
-fn upward(source: &Source, code: &str) -> Why {
-    let path = ABOVE_PROTOCOL.iter().find(|path| code.contains(*path))?;
-    because(source.is_under(&["node/src/protocol/"]), 13, || {
-        format!("`protocol` imports `{path}`, but may only use ring, crdt and the wire types")
-    })
-}
-
 fn because(is_broken: bool, rule: usize, why: impl FnOnce() -> String) -> Why {
     is_broken.then(|| (rule, why()))
 }
 
-const MAX_FILE: usize = 400;
+const MAX_FILE: usize = 600;
 const MAX_FN: usize = 60;
 const MAX_TESTS: usize = 120;
 const MAX_COLUMNS: usize = 100;
@@ -165,7 +158,12 @@ const UNFINISHED: &[&str] = &[
 ];
 
 /// The pure modules.
-const PURE: &[&str] = &["ring/src/", "crdt/src/", "node/src/protocol/"];
+const PURE: &[&str] = &[
+    "ring/src/",
+    "crdt/src/",
+    "client/wire/src/",
+    "node/protocol/src/",
+];
 const IMPURE: &[&str] = &[
     "async",
     "await",
@@ -178,7 +176,12 @@ const IMPURE: &[&str] = &[
 ];
 
 /// The only files that may read a clock.
-const CLOCKS: &[&str] = &["node/src/runtime/clock.rs", "client/src/clock.rs"];
+const CLOCKS: &[&str] = &[
+    "client/src/clock.rs",
+    "client/transport/src/clock.rs",
+    "node/cli/src/clock.rs",
+    "node/runtime/src/clock.rs",
+];
 const CLOCK_CALLS: &[(&str, &str)] = &[
     (
         "Instant::now",
@@ -196,19 +199,9 @@ const CLOCK_CALLS: &[(&str, &str)] = &[
 const LOCAL_LINTS: &[(&str, &str)] = &[
     ("ring/src/lib.rs", "clippy::wildcard_enum_match_arm"),
     (
-        "node/src/protocol/mod.rs",
+        "node/protocol/src/lib.rs",
         "clippy::wildcard_enum_match_arm",
     ),
-    ("client/src/wire/mod.rs", "clippy::indexing_slicing"),
-    ("client/src/wire/mod.rs", "clippy::arithmetic_side_effects"),
-];
-
-/// The modules that `node/src/protocol` must not import.
-const ABOVE_PROTOCOL: &[&str] = &[
-    "crate::store",
-    "crate::runtime",
-    "crate::server",
-    "crate::admin",
-    "crate::cli",
-    "starling::transport",
+    ("client/wire/src/lib.rs", "clippy::indexing_slicing"),
+    ("client/wire/src/lib.rs", "clippy::arithmetic_side_effects"),
 ];

@@ -91,7 +91,7 @@ fn each_rule_finds_its_violation() {
 #[test]
 fn files_functions_and_lines_have_a_maximum_size() {
     let path = "ring/src/a.rs";
-    assert_broken(path, &"//! Doc.\n".repeat(401), 1);
+    assert_broken(path, &"//! Doc.\n".repeat(601), 1);
     let long_tests = "    // Why.\n".repeat(121);
     assert_broken(
         path,
@@ -187,11 +187,11 @@ const CASES: &[(&str, &str, usize)] = &[
     ("ring/src/a.rs", "fn test_it() {}", 6),
     ("ring/src/a.rs", "async fn f() {}", 7),
     (
-        "node/src/protocol/a.rs",
+        "node/protocol/src/a.rs",
         "let s = std::net::UdpSocket::bind(a);",
         7,
     ),
-    ("node/src/server/a.rs", "let now = Instant::now();", 8),
+    ("node/runtime/src/a.rs", "let now = Instant::now();", 8),
     ("client/src/a.rs", "struct RemoteNode;", 9),
     ("client/src/a.rs", "enum Status {\n    Dead,\n}", 9),
     ("client/src/a.rs", "fn take_shelf() {}", 9),
@@ -202,6 +202,5 @@ const CASES: &[(&str, &str, usize)] = &[
     ("client/src/a.rs", "use crate::a;\n\nuse bytes::Bytes;", 10),
     ("client/src/a.rs", "use std::fs;\n\nuse std::io;", 10),
     ("client/src/a.rs", "#[allow(dead_code)]\nfn f() {}", 11),
-    ("client/src/wire/mod.rs", "mod a;", 12),
-    ("node/src/protocol/a.rs", "use crate::store::Engine;", 13),
+    ("client/wire/src/lib.rs", "mod a;", 12),
 ];

@@ -170,8 +170,30 @@ fn forbidden_dependencies_are_found() {
 const CRATES: &[(&str, Names, Names)] = &[
     ("ring", &[], RUNTIME),
     ("crdt", &[], RUNTIME),
-    ("client", &["ring"], &["rocksdb", "axum"]),
-    ("node", &["ring", "crdt", "starling"], &[]),
+    ("client/wire", &["ring"], RUNTIME),
+    ("client/transport", &["ring"], &["rocksdb", "axum"]),
+    (
+        "client",
+        &["ring", "wire", "transport"],
+        &["rocksdb", "axum"],
+    ),
+    ("node/protocol", &["ring", "crdt", "wire"], RUNTIME),
+    (
+        "node/store",
+        &["ring", "crdt", "wire", "protocol"],
+        &["tokio", "quinn"],
+    ),
+    (
+        "node/runtime",
+        &["ring", "crdt", "wire", "transport", "protocol", "store"],
+        &["rocksdb"],
+    ),
+    (
+        "node/cli",
+        &["ring", "crdt", "starling", "protocol", "store"],
+        &["rocksdb", "axum"],
+    ),
+    ("node", FAMILY, &["rocksdb"]),
     ("tests", FAMILY, &["rocksdb"]),
 ];
 type Names = &'static [&'static str];
@@ -182,11 +204,22 @@ const DATA_TYPES: &str = "docs/data-types.md";
 /// The folders of the tests that show them.
 const SEMANTICS: [&str; 3] = [
     "crdt/tests/semantics",
-    "node/src/protocol/vnode/tests",
-    "node/src/server/tests",
+    "node/protocol/src/vnode/tests",
+    "node/protocol/src/api/tests",
 ];
 
-const FAMILY: &[&str] = &["ring", "crdt", "starling", "starling-node"];
+const FAMILY: &[&str] = &[
+    "ring",
+    "crdt",
+    "wire",
+    "transport",
+    "starling",
+    "protocol",
+    "store",
+    "runtime",
+    "starling-cli",
+    "starling-node",
+];
 const RUNTIME: &[&str] = &[
     "tokio",
     "tokio-util",

@@ -2,8 +2,8 @@
 
 use crate::context::Context;
 use crate::error::Error;
-use crate::wire::{Outcome, State};
 use ring::NodeId;
+use wire::{Outcome, State};
 
 /// How a state was read, and the context that came with it.
 #[derive(Debug, Clone)]

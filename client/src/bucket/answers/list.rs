@@ -6,7 +6,7 @@ use serde_bytes::ByteBuf;
 use super::{ReadAnswer, ReadInfo, owned, read_info};
 use crate::bucket::IntoBytes;
 use crate::error::Error;
-use crate::wire::{Item, State};
+use wire::{Item, State};
 
 /// The position of an item. It never changes, and no other item ever has the same one. Positions
 /// are ordered like the list.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::{ListItem, all_owned, owned};
-use crate::wire::{Field, Kind, State};
+use wire::{Field, Kind, State};
 
 /// The fields of a map, by name and kind. If writers disagree about the kind of a field, a name has
 /// one field of each kind. Each accessor looks only at fields of its own kind.

@@ -12,9 +12,9 @@ use serde_bytes::ByteBuf;
 use super::KeyTarget;
 use crate::context::Context;
 use crate::error::Error;
-use crate::wire::{ReadResponse, State};
 use info::{read_info, write_info};
 use ring::NodeId;
+use wire::{ReadResponse, State};
 
 pub(crate) use info::{ReadInfo, WriteInfo};
 pub use list::{Gap, Items, ListItem, Position};

@@ -5,7 +5,7 @@ use thiserror::Error as ThisError;
 
 use super::{ReadAnswer, ReadInfo, all_owned, read_info};
 use crate::error::{Error, ErrorKind};
-use crate::wire::State;
+use wire::State;
 
 /// A value as it was read: none, one, or several siblings that were written concurrently.
 ///

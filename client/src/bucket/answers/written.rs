@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::{WriteInfo, write_info};
 use crate::context::Context;
-use crate::wire::State;
+use wire::State;
 
 /// The result of a write that reached enough replicas.
 #[derive(Debug, Clone)]

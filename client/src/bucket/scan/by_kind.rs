@@ -6,7 +6,7 @@ use super::{Entry, Scan};
 use crate::bucket::Bucket;
 use crate::bucket::answers::{Count, Found, Items, MapState, Members, Read, ReadAnswer};
 use crate::error::Error;
-use crate::wire::{Key, Kind};
+use wire::{Key, Kind};
 
 /// Scans of the keys with one partition key, in order of their sort keys.
 impl Bucket {

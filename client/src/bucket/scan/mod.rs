@@ -27,8 +27,8 @@ use super::options::read_options;
 use crate::client::{CallOptions, Route};
 use crate::context::hash;
 use crate::error::Error;
-use crate::wire::{self, Key, Page, Request, Response};
 use ring::NodeId;
+use wire::{Key, Page, Request, Response};
 
 /// A range of something ordered, read by pages. Choose the range, then call
 /// [`try_next`](Scan::try_next) until it returns `None`.

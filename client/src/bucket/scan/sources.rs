@@ -6,7 +6,7 @@ use super::{Entry, PageReader, PageRequest, Scan};
 use crate::bucket::KeyTarget;
 use crate::bucket::answers::{ListItem, MapEntry, ReadAnswer, owned};
 use crate::error::Error;
-use crate::wire::{
+use wire::{
     Kind, Outcome, Page, Part, ReadRequest, ReadResponse, Request, Response, ScanRequest, State,
 };
 

@@ -34,7 +34,7 @@ use crate::bucket::{Draft, KeyTarget, OperationFuture, Plain, Read, Write, Writt
 use crate::clock;
 use crate::context::Context;
 use crate::error::{Error, ErrorKind};
-use crate::wire::{Edit, Kind, Mutation, OperationId, Outcome};
+use wire::{Edit, Kind, Mutation, OperationId, Outcome};
 
 /// What an update keeps from one round to the next.
 pub(super) struct UpdateRounds<M> {
@@ -129,7 +129,11 @@ impl<M: Modify> UpdateRounds<M> {
         let operation = operation.unwrap_or_else(|| client.next_operation());
         self.operation = Some(operation);
         let KeyTarget { bucket, key, .. } = &self.target;
-        let write = self.write(bytes.clone(), &context, operation.of_update(bucket, key));
+        let write = self.write(
+            bytes.clone(),
+            &context,
+            crate::operation::of_update(operation, bucket, key),
+        );
         ControlFlow::Continue(UpdateStage::Writing(write, NewValue { bytes, kept }))
     }
 

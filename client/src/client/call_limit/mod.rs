@@ -26,10 +26,10 @@ use super::call::CallOptions;
 use crate::error::{Error, ErrorKind};
 use crate::lock::lock;
 use crate::retry::Access;
-use crate::wire::{Request, SessionWork};
 use queue::{MAX_WAITING, NodeQueue, PermitKind, WaitingCount};
 use ring::NodeId;
 use weight::weight;
+use wire::{Request, SessionWork};
 
 pub(super) use queue::CallPermit;
 

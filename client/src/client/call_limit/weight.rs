@@ -4,7 +4,7 @@
 //! time, and send all their bytes again.
 
 use crate::client::call::as_write;
-use crate::wire::{Mutation, Request};
+use wire::{Mutation, Request};
 
 /// Returns the weight of a request, in units of [`UNIT`] bytes. Requests below one unit weigh
 /// nothing.
@@ -36,12 +36,12 @@ mod tests {
     use serde_bytes::ByteBuf;
 
     use super::{Mutation, ROOM, Request, UNIT, weight};
-    use crate::wire::{Edit, OperationId, WriteItem, WriteRequest};
+    use wire::{Edit, OperationId, WriteItem, WriteRequest};
 
     fn write(mutation: Mutation) -> Request {
         let edit = Edit {
             path: Vec::new(),
-            kind: crate::wire::Kind::Value,
+            kind: wire::Kind::Value,
             mutation,
         };
         Request::Write(WriteRequest {

@@ -13,9 +13,9 @@ use proptest::sample::select;
 use super::{
     Access, AttemptReport, Budget, Cause, Decision, NextStep, RetryState, StopReason, policy,
 };
-use crate::transport::TransportError;
-use crate::wire::{FailureKind, Outcome};
 use ring::NodeId;
+use transport::TransportError;
+use wire::{FailureKind, Outcome};
 
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);

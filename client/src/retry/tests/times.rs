@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::super::{Access, AttemptReport, Cause, Decision, HEAD_START, RetryState, StopReason};
 use super::{A, B, C, OWNERS, TIMEOUT, TestCall};
-use crate::wire::{FailureKind, Outcome};
+use wire::{FailureKind, Outcome};
 
 #[test]
 fn an_attempt_leaves_time_for_another() {

@@ -10,10 +10,10 @@ use tokio::task::JoinSet;
 use super::packages::{PACKAGES, Packages, SECTIONS, SIZES};
 use super::steps::Steps;
 use super::word_count::{WORDS, WordCounts};
-use crate::cli::clock::Stopwatch;
-use crate::cli::status::ClusterReport;
-use crate::cli::text::{excerpt, group_digits};
 use starling::{Client, Error};
+use starling_cli::clock::Stopwatch;
+use starling_cli::status::ClusterReport;
+use starling_cli::text::{excerpt, group_digits};
 
 /// The differences between the replicas and the expected data.
 #[derive(Debug, Default)]

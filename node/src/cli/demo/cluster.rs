@@ -14,10 +14,10 @@ use tokio::process::{Child, Command};
 use super::directory::{DemoDirectory, PreparedNode};
 use super::ports::ReservedPorts;
 use super::steps::Steps;
-use crate::cli::clock::Stopwatch;
-use crate::cli::http;
 use crate::cli::init::initialise;
 use ring::{NodeId, QBits, ReplicaCount};
+use starling_cli::clock::Stopwatch;
+use starling_cli::http;
 
 /// The demo's nodes.
 #[derive(Debug)]

@@ -15,12 +15,12 @@ use anyhow::{Context, bail};
 
 use super::ports::ReservedPorts;
 use crate::authority::{Authority, CA_CERTIFICATE, CertificateFiles, Validity};
-use crate::cli::clock;
-use crate::cli::text::randomness_error;
-use crate::config::{Config, EngineKind, ListenSection, NodeSection, StorageSection, TlsSection};
-use crate::protocol::cluster::InitMember;
-use crate::store::free_bytes;
+use protocol::cluster::InitMember;
 use ring::{Address, MemberName, NodeId, Zone};
+use runtime::config::{Config, EngineKind, ListenSection, NodeSection, StorageSection, TlsSection};
+use starling_cli::clock;
+use starling_cli::text::randomness_error;
+use store::free_bytes;
 
 /// The directory of a demo. A temporary one is removed on drop.
 #[derive(Debug)]

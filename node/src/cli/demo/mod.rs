@@ -33,13 +33,13 @@ use std::process::Command;
 use anyhow::{Context, bail};
 use clap::{Args, ValueEnum};
 
-use super::connect::GlobalOptions;
-use super::exit::Exit;
-use super::output::Output;
 use cluster::DemoCluster;
 use packages::{PACKAGES, SECTIONS, SIZES};
 use ready_file::ReadyFile;
 use starling::Client;
+use starling_cli::connect::GlobalOptions;
+use starling_cli::exit::Exit;
+use starling_cli::output::Output;
 use steps::Steps;
 use stop::{StopRequests, is_in_foreground};
 use word_count::WORDS;

@@ -16,12 +16,12 @@ use serde_json::{Value, json};
 
 use super::run_tool;
 use super::steps::Steps;
-use crate::cli::clock::Stopwatch;
-use crate::cli::import::{
+use starling::{Client, Kind};
+use starling_cli::clock::Stopwatch;
+use starling_cli::import::{
     Format, Import, ImportPlan, ImportSummary, KeySpec, SourceFile, ValueSpec,
 };
-use crate::cli::text::{group_digits, per_second};
-use starling::{Client, Kind};
+use starling_cli::text::{group_digits, per_second};
 
 /// The data that the cluster must have after the import.
 #[derive(Debug, Default)]

@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use anyhow::{Context, bail};
 
-use crate::config::ListenSection;
+use runtime::config::ListenSection;
 
 /// Both ports of a node. No other process can bind them while this exists.
 #[derive(Debug)]

@@ -5,12 +5,12 @@ use std::time::Duration;
 use anyhow::bail;
 
 use super::cluster::DemoCluster;
-use crate::cli::clock::Stopwatch;
-use crate::cli::ring::under_way;
-use crate::cli::status::ClusterReport;
 use ring::NodeId;
 use starling::Client;
 use starling::wire::{RingRequest, RoleChange};
+use starling_cli::clock::Stopwatch;
+use starling_cli::ring::under_way;
+use starling_cli::status::ClusterReport;
 
 /// Starts a new node and gives it a share of the data. Returns its number before that has moved.
 pub(super) async fn join(client: &Client, cluster: &mut DemoCluster) -> anyhow::Result<usize> {

@@ -16,18 +16,18 @@ use tokio::sync::mpsc;
 use super::cluster::DemoCluster;
 use super::ring_changes;
 use super::suggestions::{self, Suggestion};
-use crate::cli::bucket::BucketCommand;
-use crate::cli::connect::RequestOptions;
-use crate::cli::data::{DataCommand, KeyArgs};
-use crate::cli::exit::UsageError;
-use crate::cli::hints::HintsCommand;
-use crate::cli::node::NodeCommand;
-use crate::cli::output::{Output, Style};
-use crate::cli::repair::RepairCommand;
-use crate::cli::ring::RingCommand;
-use crate::cli::text::split_line;
 use crate::cli::{examples, inspect, report, status};
 use starling::Client;
+use starling_cli::bucket::BucketCommand;
+use starling_cli::connect::RequestOptions;
+use starling_cli::data::{DataCommand, KeyArgs};
+use starling_cli::exit::UsageError;
+use starling_cli::hints::HintsCommand;
+use starling_cli::node::NodeCommand;
+use starling_cli::output::{Output, Style};
+use starling_cli::repair::RepairCommand;
+use starling_cli::ring::RingCommand;
+use starling_cli::text::split_line;
 
 /// A line of the shell.
 #[derive(Debug, Parser)]
@@ -356,8 +356,8 @@ mod tests {
 
     use super::{NodesCommand, Parser, ShellCommand, ShellLine, help, parse};
     use crate::cli::examples::GROUPS;
-    use crate::cli::output::{Color, Output};
-    use crate::cli::text::split_line;
+    use starling_cli::output::{Color, Output};
+    use starling_cli::text::split_line;
 
     #[test]
     fn the_shell_has_no_conflicting_definitions() {

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use super::Output;
 use super::check::Differences;
-use crate::cli::clock::Stopwatch;
-use crate::cli::output::Style;
-use crate::cli::text::{group_digits, seconds};
+use starling_cli::clock::Stopwatch;
+use starling_cli::output::Style;
+use starling_cli::text::{group_digits, seconds};
 
 /// Prints the steps of the demo.
 #[derive(Debug, Clone, Copy)]

@@ -20,9 +20,9 @@ use super::cluster::DemoCluster;
 use super::ring_changes;
 use super::run_tool;
 use super::steps::Steps;
-use crate::cli::clock::Stopwatch;
-use crate::cli::text::{group_digits, per_second};
 use starling::{Bucket, Client, Kind};
+use starling_cli::clock::Stopwatch;
+use starling_cli::text::{group_digits, per_second};
 
 /// The counters that the cluster must have after the job, as standard tools count them.
 pub(super) type WordCounts = BTreeMap<String, i64>;
@@ -222,7 +222,7 @@ fn files(directory: &Path) -> anyhow::Result<BTreeSet<PathBuf>> {
     let mut files = BTreeSet::new();
     for entry in entries {
         let path = fs::canonicalize(entry?.path())?;
-        if crate::cli::text::is_file(&path) {
+        if starling_cli::text::is_file(&path) {
             files.insert(path);
         }
     }

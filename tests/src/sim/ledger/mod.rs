@@ -13,11 +13,11 @@ use crate::sim::queue::Instant;
 use crdt::kinds::cleared;
 use crdt::kinds::map::Path;
 use crdt::{Context, Dot, OpId};
+use protocol::event::Event;
+use protocol::keys::{KeyPrefix, RowKey};
+use protocol::vnode::{Action, FieldEdit};
 use ring::VnodeId;
 use starling::wire::{Durability, Kind};
-use starling_node::protocol::event::Event;
-use starling_node::protocol::keys::{KeyPrefix, RowKey};
-use starling_node::protocol::vnode::{Action, FieldEdit};
 
 /// The record of a run.
 #[derive(Debug)]

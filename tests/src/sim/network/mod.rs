@@ -6,11 +6,11 @@ use crate::sim::queue::{Instant, MS};
 use crate::sim::ring_changes::Marks;
 use crate::sim::simulation::{SimEvent, Simulation};
 use crate::sim::summaries::{ReplySummary, RequestSummary};
+use protocol::coordinator::{ClientOperation, Effect, OperationResult};
+use protocol::messages::{PeerReply, PeerRequest, codec};
+use protocol::replica::{Input, Output};
+use protocol::time::Time;
 use ring::{NodeId, RingState};
-use starling_node::protocol::coordinator::{ClientOperation, Effect, OperationResult};
-use starling_node::protocol::messages::{PeerReply, PeerRequest, codec};
-use starling_node::protocol::replica::{Input, Output};
-use starling_node::protocol::time::Time;
 
 /// A message in transit.
 #[derive(Debug, Clone)]

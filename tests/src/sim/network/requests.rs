@@ -2,8 +2,8 @@
 
 use crate::sim::queue::Instant;
 use crate::sim::simulation::Simulation;
-use starling_node::protocol::messages::{PeerReply, PeerRequest, Refusal};
-use starling_node::protocol::replica::{Input, Output};
+use protocol::messages::{PeerReply, PeerRequest, Refusal};
+use protocol::replica::{Input, Output};
 
 impl Simulation {
     pub(super) fn handle_request(

@@ -13,10 +13,10 @@ use crate::sim::network::SimMessage;
 use crate::sim::queue::{MS, SECOND};
 use crate::sim::simulation::{Simulation, Step};
 use crdt::Dot;
+use protocol::cluster::{RingEffect, RingFollower, RingView};
+use protocol::replica::Input;
 use ring::change::{Mark, Phase, Progress};
 use ring::{ClusterId, NodeId, ReplicaCount, Ring, RingState, VnodeId};
-use starling_node::protocol::cluster::{RingEffect, RingFollower, RingView};
-use starling_node::protocol::replica::Input;
 
 /// What each node has said of itself, with the number of the statement.
 pub(crate) type Marks = BTreeMap<NodeId, (u64, Option<Mark>)>;

@@ -8,14 +8,14 @@ use bytes::Bytes;
 use crate::five;
 use crdt::dots::DotSet;
 use crdt::{Clock, Dot};
+use protocol::hints::HintConfig;
+use protocol::messages::{Kept, PeerReply, PeerRequest, Pull, Refusal};
+use protocol::replica::WriteError;
+use protocol::storage::{KeyRange, Source, Table, WriteBatch};
+use protocol::vnode::Action;
 use ring::NodeId;
-use starling_node::protocol::hints::HintConfig;
-use starling_node::protocol::messages::{Kept, PeerReply, PeerRequest, Pull, Refusal};
-use starling_node::protocol::replica::WriteError;
-use starling_node::protocol::storage::{KeyRange, Source, Table, WriteBatch};
-use starling_node::protocol::vnode::Action;
-use starling_node::store::{Engine, MemoryEngine};
 use starling_tests::step_cluster::{StepCluster, StoredEntry, command};
+use store::{Engine, MemoryEngine};
 
 #[test]
 fn damaged_hints_affect_neither_batches_nor_other_hints() {

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use super::NODES;
-use starling_node::protocol::replica::{ReplicaConfig, ScrubCounts};
-use starling_node::protocol::storage::Table;
+use protocol::replica::{ReplicaConfig, ScrubCounts};
+use protocol::storage::Table;
 use starling_tests::step_cluster::StepCluster;
 
 #[test]

@@ -6,9 +6,9 @@ use super::NODES;
 use crdt::codec::Encoder;
 use crdt::dots::DotSet;
 use crdt::{Actor, Dot};
-use starling_node::protocol::keys::missing_causes_key;
-use starling_node::protocol::messages::Refusal;
-use starling_node::protocol::storage::{Source, Table};
+use protocol::keys::missing_causes_key;
+use protocol::messages::Refusal;
+use protocol::storage::{Source, Table};
 use starling_tests::step_cluster::StepCluster;
 
 #[test]

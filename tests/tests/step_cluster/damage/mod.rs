@@ -8,11 +8,11 @@ mod scrub_pass;
 mod unreadable_rows;
 mod unreadable_vnodes;
 
+use protocol::keys::checkpoint_key;
+use protocol::messages::Refusal;
+use protocol::replica::{Quarantine, ReplicaConfig, WriteError};
+use protocol::storage::Table;
 use ring::NodeId;
-use starling_node::protocol::keys::checkpoint_key;
-use starling_node::protocol::messages::Refusal;
-use starling_node::protocol::replica::{Quarantine, ReplicaConfig, WriteError};
-use starling_node::protocol::storage::Table;
 use starling_tests::step_cluster::StepCluster;
 
 /// The owners of all keys.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use super::NODES;
-use starling_node::protocol::storage::{KeyRange, Source, Table};
+use protocol::storage::{KeyRange, Source, Table};
 use starling_tests::step_cluster::{StepCluster, StoredEntry};
 
 #[test]

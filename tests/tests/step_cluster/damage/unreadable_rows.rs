@@ -3,10 +3,10 @@
 use std::ops::ControlFlow;
 
 use super::NODES;
-use starling_node::protocol::messages::Refusal;
-use starling_node::protocol::replica::ReplicaConfig;
-use starling_node::protocol::storage::{KeyRange, Source, Table};
-use starling_node::protocol::vnode::Vnode;
+use protocol::messages::Refusal;
+use protocol::replica::ReplicaConfig;
+use protocol::storage::{KeyRange, Source, Table};
+use protocol::vnode::Vnode;
 use starling_tests::step_cluster::StepCluster;
 
 #[test]

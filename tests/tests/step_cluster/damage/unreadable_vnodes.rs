@@ -7,13 +7,13 @@ use bytes::Bytes;
 
 use crate::five;
 use crdt::{Actor, Context, OpId};
+use protocol::hints::HintConfig;
+use protocol::keys::{checkpoint_key, vnode_end, vnode_prefix};
+use protocol::messages::Refusal;
+use protocol::replica::{ReplicaConfig, WriteError};
+use protocol::storage::Table;
+use protocol::vnode::{Action, Command};
 use ring::{NodeId, VnodeId};
-use starling_node::protocol::hints::HintConfig;
-use starling_node::protocol::keys::{checkpoint_key, vnode_end, vnode_prefix};
-use starling_node::protocol::messages::Refusal;
-use starling_node::protocol::replica::{ReplicaConfig, WriteError};
-use starling_node::protocol::storage::Table;
-use starling_node::protocol::vnode::{Action, Command};
 use starling_tests::step_cluster::StepCluster;
 
 const REFUSED: Result<(), WriteError> = Err(WriteError::Refused(Refusal::Storage));

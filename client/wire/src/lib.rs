@@ -1,0 +1,61 @@
+//! The messages between clients and nodes, as bytes. This crate does no I/O. Programs
+//! use it through the client library, as `starling::wire`.
+//!
+//! ```text
+//!   message = u8 version (1) | MessagePack of the request or response, as compact arrays
+//! ```
+//!
+//! New fields are added at the end with `#[serde(default)]`, so that a new reader accepts old
+//! messages. A new field of a request is left out while it has its default
+//! (`skip_serializing_if`), so that old nodes accept the request. Old clients ignore new fields of
+//! a response. Decoding accepts any bytes without a panic, and refuses trailing ones.
+
+#![cfg_attr(
+    not(test),
+    deny(clippy::indexing_slicing, clippy::arithmetic_side_effects)
+)]
+#![deny(clippy::expect_used)]
+
+mod codec;
+mod contents;
+mod duration;
+mod failure;
+mod key;
+mod kinds;
+mod limits;
+mod members;
+mod node_status;
+mod operation_id;
+mod requests;
+mod responses;
+mod ring;
+mod session;
+mod siblings;
+
+pub use codec::{
+    Lenient, MessagePack, VERSION, WireError, decode, decode_response, encode, trailing_bytes,
+};
+pub use contents::{Content, ContentsRequest, ContentsResponse};
+pub use duration::{BadDuration, parse_duration};
+pub use failure::{Failure, FailureKind, Outcome};
+pub use kinds::{Edit, Kind, Mutation, UnknownKind};
+pub use limits::{
+    LimitError, MAX_BUCKET_NAME, MAX_CONTEXT, MAX_DEPTH, MAX_EDITS, MAX_ELEMENT, MAX_ELEMENTS,
+    MAX_FIELD_NAME, MAX_ITEMS, MAX_KEY, MAX_MESSAGE, MAX_PAGE, MAX_VALUE, check_context,
+    check_element, check_path, validate_bucket_name,
+};
+pub use members::{EdgeInfo, MemberInfo, MemberView, RecordInfo, Suspecting};
+pub use node_status::{NodeStatus, Overdue, Reason};
+pub use operation_id::BadOperationId;
+pub use requests::{
+    CreateBucket, Durability, InspectRequest, Key, KeysRequest, OperationId, Page, Part,
+    ReadRequest, Request, ScanRequest, WriteItem, WriteRequest,
+};
+pub use responses::{
+    Bucket, Field, HintStatus, Inspection, Item, KeysResponse, MemberAddress, MemberStatus,
+    ReadResponse, ReplicaState, Response, RowState, ScanResponse, ScannedKey, ScrubStatus, State,
+    Status, Topology, VersionState, VnodeStatus, WriteResponse,
+};
+pub use ring::{AcceptedHarm, AppliedChange, RingNode, RingReport, RingRequest, RoleChange};
+pub use session::{MAX_SEEN, SessionDone, SessionRequest, SessionResponse, SessionWork};
+pub use siblings::{Siblings, UnknownSiblings};

@@ -1,0 +1,275 @@
+//! `starling bench`: measures throughput, latency, and the CPU time that an operation costs.
+//!
+//! The benchmark is a closed loop: each worker has one operation in flight, so latencies are those
+//! of a cluster under full load, or with `--rate` those at a fixed rate. Each worker has its own
+//! keys, and a put carries the context of the previous put, so no siblings arise. Sets, maps and
+//! partition keys are preloaded, and shared by all workers. The kernel accounts the CPU time of
+//! nodes and client separately.
+//!
+//! Files: `workload` the kinds of operations · `operations` running one · `worker` the loop ·
+//! `preload` the data they need · `schedule` when operations start · `cpu` CPU time and memory of
+//! processes · `report` the result · `latency_log` the single latencies · `other_data` keys that
+//! a benchmark must not change.
+
+mod cpu;
+mod latency_log;
+mod operations;
+mod other_data;
+mod preload;
+mod report;
+mod schedule;
+mod worker;
+mod workload;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use bytesize::ByteSize;
+use clap::Args;
+use indicatif::ProgressBar;
+use tokio::task::JoinSet;
+
+use super::clock::Stopwatch;
+use super::data::DurabilityName;
+use super::exit::Exit;
+use super::output::Output;
+use super::progress_bar;
+pub use cpu::PortIn;
+use cpu::ProcessMonitor;
+use latency_log::LatencyLog;
+use report::BenchReport;
+use schedule::StopAfter;
+use starling::wire::MAX_VALUE;
+use starling::{Client, Context};
+use worker::{Benchmark, KeyContexts};
+use workload::Workload;
+
+/// What to measure.
+#[derive(Debug, Clone, Args)]
+pub struct BenchOptions {
+    /// The kind of operations.
+    #[arg(long, value_enum, default_value = "mixed")]
+    workload: Workload,
+    /// For `mixed` and `queue`: the percentage of reads.
+    #[arg(long, default_value_t = 50, value_name = "PERCENT",
+          value_parser = clap::value_parser!(u8).range(0..=100))]
+    reads: u8,
+    /// How long to measure.
+    #[arg(long, value_parser = starling::parse_duration, default_value = "10s",
+          value_name = "DURATION")]
+    duration: Duration,
+    /// Stop after this many operations, instead of after a duration.
+    #[arg(long, value_name = "COUNT", conflicts_with = "duration")]
+    count: Option<u64>,
+    /// Start operations at this rate per second, instead of one whenever another ends. If all
+    /// --concurrency workers are busy when an operation is due, the delay counts as latency.
+    /// Operations that have not started by the end of --duration are reported as missed, and those
+    /// without an answer 2 s later as failed.
+    #[arg(long, value_name = "COUNT",
+          value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
+    rate: Option<u32>,
+    /// Size of a value, at most 1MiB.
+    #[arg(long, default_value = "100B", value_name = "SIZE", value_parser = value_size)]
+    value_size: ByteSize,
+    /// Number of keys; 100,000 if omitted, and 1 for workloads on --elements.
+    #[arg(long, value_name = "COUNT",
+          value_parser = clap::value_parser!(u64).range(1..=100_000_000))]
+    keys: Option<u64>,
+    /// Elements, fields or sort keys of each set, map or partition key. They are written before the
+    /// measurement.
+    #[arg(long, value_name = "COUNT",
+          value_parser = clap::value_parser!(u64).range(1..=100_000_000))]
+    elements: Option<u64>,
+    /// For `scan`, `queue`, `members` and `length`: elements to request at a time.
+    #[arg(long, default_value_t = 1_000, value_name = "COUNT",
+          value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    page_size: u32,
+    /// Operations in flight at a time; 64 if omitted, and 1 for `queue`, `members` and
+    /// `length`.
+    #[arg(long, value_name = "COUNT",
+          value_parser = clap::value_parser!(u16).range(1..=8192))]
+    concurrency: Option<u16>,
+    /// Replicas that must answer.
+    #[arg(short, long, value_name = "COUNT")]
+    r: Option<u8>,
+    /// Replicas that must acknowledge the write.
+    #[arg(short, long, value_name = "COUNT")]
+    w: Option<u8>,
+    /// Durability of the write at each replica.
+    #[arg(long, value_enum, value_name = "LEVEL")]
+    durability: Option<DurabilityName>,
+    /// Replicas of each key, if the bucket is created.
+    #[arg(long, value_name = "COUNT")]
+    n: Option<u8>,
+    /// The bucket, created if it does not exist; bench-KIND if omitted.
+    #[arg(long)]
+    bucket: Option<String>,
+    /// Prefix of all keys; random if omitted, so that runs do not share keys.
+    #[arg(long, value_name = "TEXT")]
+    prefix: Option<String>,
+    /// Do not write the keys and elements first, because an earlier run with the same --prefix has.
+    #[arg(long)]
+    no_load: bool,
+    /// Overwrite or delete data that no benchmark wrote, if --bucket has some in the keys of
+    /// --prefix. Counters and sketches are only added to, and are not checked.
+    #[arg(long)]
+    overwrite: bool,
+    /// Process ids of the nodes, if they run on this machine; detected if omitted.
+    #[arg(long, value_delimiter = ',', value_name = "PID")]
+    pids: Vec<u32>,
+    /// Write the start time and the latency of each operation to this new file, as CSV.
+    #[arg(long, value_name = "FILE")]
+    latency_log: Option<PathBuf>,
+}
+
+impl BenchOptions {
+    fn stop_after(&self) -> StopAfter {
+        self.count
+            .map_or(StopAfter::Elapsed(self.duration), StopAfter::Count)
+    }
+
+    fn keys(&self) -> u64 {
+        let elements = self.workload.elements(self.elements);
+        let default = if elements.is_preloaded { 1 } else { KEYS };
+        self.keys.unwrap_or(default)
+    }
+
+    fn concurrency(&self) -> u16 {
+        let default = match self.workload {
+            Workload::Members | Workload::Length | Workload::Queue => 1,
+            _ => CONCURRENCY,
+        };
+        let requested = self.concurrency.unwrap_or(default);
+        if !self.workload.leaves_siblings() {
+            return requested;
+        }
+        let limit = self.keys().saturating_mul(WRITERS_PER_KEY);
+        requested.min(u16::try_from(limit).unwrap_or(u16::MAX))
+    }
+}
+
+/// Parses the size of a value that nodes accept.
+fn value_size(text: &str) -> Result<ByteSize, String> {
+    let (size, most) = (text.parse()?, ByteSize(MAX_VALUE as u64));
+    if size > most {
+        return Err(format!("a value has at most {most}: give a smaller size"));
+    }
+    Ok(size)
+}
+
+/// Runs a benchmark and prints the result. Fails if any operation failed.
+pub async fn run(
+    client: &Client,
+    options: BenchOptions,
+    port_in: PortIn,
+    output: Output,
+) -> anyhow::Result<Exit> {
+    let bucket = prepare_bucket(client, &options).await?;
+    other_data::check(client, &options, &bucket).await?;
+    let log = options.latency_log.as_deref().map(LatencyLog::create);
+    let log = log.transpose()?;
+    let monitor = ProcessMonitor::new(&options.pids, client, port_in);
+    if let Some(requested) = options
+        .concurrency
+        .filter(|&requested| requested > options.concurrency())
+    {
+        output.note(format_args!(
+            "only {} operations are in flight, not {requested}: more concurrent writers of one key \
+             would leave more siblings than a key may have. Use more --keys",
+            options.concurrency()
+        ));
+    }
+    let contexts = if options.no_load {
+        KeyContexts::new()
+    } else {
+        preload::run(client, &options, &bucket, output).await?
+    };
+    let benchmark = Arc::new(Benchmark::new(&options, bucket.clone())?);
+    benchmark.tally().log = log.map(LatencyLog::start);
+    let before = monitor.usage();
+    let watch = Stopwatch::start();
+    measure(client, &benchmark, &options, &contexts.into()).await?;
+    let elapsed = watch.elapsed();
+    let used = monitor.usage().since(&before);
+    let missed = benchmark
+        .schedule
+        .missed(benchmark.done.load(Ordering::Relaxed));
+    let mut tally = benchmark.tally();
+    let report = BenchReport::new(&options, &tally, elapsed, used, missed);
+    report.print(output)?;
+    tally.log.take().map(LatencyLog::finish).transpose()?;
+    Ok(if tally.errors.is_empty() {
+        Exit::Done
+    } else {
+        Exit::Failed
+    })
+}
+
+/// Returns the name of the bucket, and creates it unless there is one that suits the options.
+async fn prepare_bucket(client: &Client, options: &BenchOptions) -> anyhow::Result<String> {
+    let kind = options.workload.kind();
+    let name = options.bucket.clone();
+    let name = name.unwrap_or_else(|| format!("bench-{kind}"));
+    let topology = client.topology();
+    let existing = topology.bucket(&name);
+    let suits = existing
+        .is_some_and(|bucket| bucket.kind == kind && options.n.is_none_or(|n| n == bucket.n));
+    if !suits {
+        let mut create = client.create_bucket(&name).kind(kind);
+        if let Some(n) = options.n {
+            create = create.n(n);
+        }
+        create.await?;
+    }
+    Ok(name)
+}
+
+/// Runs the workers. Each starts with the contexts of its preloaded keys.
+async fn measure(
+    client: &Client,
+    benchmark: &Arc<Benchmark>,
+    options: &BenchOptions,
+    contexts: &Arc<[Option<Context>]>,
+) -> anyhow::Result<()> {
+    let (bar, workers) = (draw_progress(options.count), options.concurrency());
+    let mut running = JoinSet::new();
+    for number in 0..workers {
+        let (benchmark, client) = (Arc::clone(benchmark), client.clone());
+        let contexts = Arc::clone(contexts);
+        running.spawn(async move {
+            benchmark
+                .run_worker(client, number.into(), workers.into(), &contexts)
+                .await
+        });
+    }
+    let mut tick = tokio::time::interval(Duration::from_millis(200));
+    loop {
+        tokio::select! {
+            finished = running.join_next() => {
+                let Some(finished) = finished else { break };
+                finished.context("the task of a worker has failed")??;
+            }
+            _ = tick.tick() => bar.set_position(benchmark.done.load(Ordering::Relaxed)),
+            _ = tokio::signal::ctrl_c() => benchmark.stop(),
+        }
+    }
+    bar.finish_and_clear();
+    Ok(())
+}
+
+/// Draws a bar for `count` operations, or a plain counter if the number is unknown.
+fn draw_progress(count: Option<u64>) -> ProgressBar {
+    let template = match count {
+        Some(_) => "{elapsed} {wide_bar} {human_pos} of {human_len}, {per_sec}",
+        None => "{elapsed} {human_pos} operations, {per_sec}",
+    };
+    progress_bar::draw(count, template)
+}
+
+const KEYS: u64 = 100_000;
+const CONCURRENCY: u16 = 64;
+/// Each concurrent writer of a key may leave a sibling. A key may have twice as many.
+const WRITERS_PER_KEY: u64 = 32;

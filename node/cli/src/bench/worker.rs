@@ -1,0 +1,312 @@
+//! The workers of a benchmark, each with one operation in flight. They share the histograms, which
+//! take half a megabyte each.
+//!
+//! Keys with a single value are divided among the workers, so that no two write the same key if
+//! there are enough keys. Keys with elements are shared by all, because the benchmark measures many
+//! writers on one key.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use anyhow::Context as _;
+use bytes::Bytes;
+use hdrhistogram::Histogram;
+
+use super::BenchOptions;
+use super::latency_log::LatencyLog;
+use super::operations::{OperationResult, OperationRunner};
+use super::schedule::{Schedule, ScheduledOperation};
+use super::workload::{KeyElements, Workload};
+use crate::clock::Stopwatch;
+use starling::{Bucket, Client, Context, Durability, Error};
+
+/// The settings and the state that all workers share.
+#[derive(Debug)]
+pub(super) struct Benchmark {
+    pub(super) workload: Workload,
+    /// The elements of each key.
+    pub(super) elements: KeyElements,
+    /// How many elements are requested at a time.
+    pub(super) page_size: u32,
+    pub(super) value: Bytes,
+    pub(super) r: Option<u8>,
+    pub(super) w: Option<u8>,
+    pub(super) durability: Option<Durability>,
+    pub(super) bucket: String,
+    prefix: String,
+    pub(super) keys: u64,
+    reads: u8,
+    pub(super) schedule: Schedule,
+    stopped: AtomicBool,
+    /// Operations finished, or elements preloaded, for the progress bar.
+    pub(super) done: AtomicU64,
+    /// Jobs that were appended to queues.
+    pub(super) appended: AtomicU64,
+    tally: Mutex<OperationTally>,
+}
+
+/// Latencies and errors of the operations.
+#[derive(Debug)]
+pub(super) struct OperationTally {
+    /// Latencies of reads, in microseconds.
+    pub(super) reads: Histogram<u64>,
+    /// Latencies of writes, in microseconds.
+    pub(super) writes: Histogram<u64>,
+    /// Error messages and their counts; at most [`MAX_MESSAGES`].
+    pub(super) errors: BTreeMap<String, u64>,
+    /// How many elements were read.
+    pub(super) elements: u64,
+    /// How many gets found no value.
+    pub(super) not_found: u64,
+    pub(super) log: Option<LatencyLog>,
+}
+
+/// The last context of each key of a worker.
+pub(super) type KeyContexts = Vec<Option<Context>>;
+
+/// One worker.
+struct BenchWorker {
+    benchmark: Arc<Benchmark>,
+    bucket: Bucket,
+    /// The number of its first key. The others follow at intervals of `step`.
+    first: u64,
+    step: u64,
+    key_count: u64,
+    contexts: KeyContexts,
+    random: fastrand::Rng,
+}
+
+impl Benchmark {
+    pub(super) fn new(options: &BenchOptions, bucket: String) -> anyhow::Result<Self> {
+        let workload = options.workload;
+        let size = usize::try_from(options.value_size.as_u64()).unwrap_or(usize::MAX);
+        Ok(Self {
+            workload,
+            elements: workload.elements(options.elements),
+            page_size: options.page_size,
+            value: value_text().take(size).collect::<String>().into(),
+            r: options.r,
+            w: options.w,
+            durability: options.durability.map(Into::into),
+            bucket,
+            prefix: options
+                .prefix
+                .clone()
+                .unwrap_or_else(|| random_prefix().to_owned()),
+            keys: options.keys(),
+            reads: options.reads,
+            schedule: Schedule::new(options.rate, options.stop_after()),
+            stopped: AtomicBool::new(false),
+            done: AtomicU64::new(0),
+            appended: AtomicU64::new(0),
+            tally: Mutex::new(OperationTally::new()?),
+        })
+    }
+
+    /// Locks the tally of the operations so far.
+    pub(super) fn tally(&self) -> MutexGuard<'_, OperationTally> {
+        self.tally.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Tells the workers to stop after their current operation.
+    pub(super) fn stop(&self) {
+        self.stopped.store(true, Ordering::Relaxed);
+    }
+
+    /// Runs worker `number` of `workers`. Its contexts start with those of its preloaded keys.
+    pub(super) async fn run_worker(
+        self: Arc<Self>,
+        client: Client,
+        number: u64,
+        workers: u64,
+        contexts: &[Option<Context>],
+    ) -> anyhow::Result<()> {
+        let (first, step) = if self.workload.shares_keys() {
+            (0, 1)
+        } else {
+            // With fewer keys than workers, several workers share a key.
+            let step = workers.min(self.keys);
+            (number % step, step)
+        };
+        let key_count = self.keys.saturating_sub(first).div_ceil(step);
+        let mut own_contexts = KeyContexts::new();
+        if !self.workload.shares_keys() {
+            let index = |number| usize::try_from(number).context("too many keys");
+            let own = contexts.iter().skip(index(first)?).step_by(index(step)?);
+            own_contexts.extend(own.cloned());
+            own_contexts.resize(index(key_count)?, None);
+        }
+        let worker = BenchWorker {
+            bucket: client.bucket(&self.bucket),
+            benchmark: self,
+            first,
+            step,
+            key_count,
+            contexts: own_contexts,
+            random: fastrand::Rng::with_seed(number),
+        };
+        worker.run().await;
+        Ok(())
+    }
+
+    /// Returns the next operation, or `None` when the benchmark ends.
+    fn next(&self) -> Option<ScheduledOperation> {
+        self.schedule.next().filter(|_| !self.is_stopped())
+    }
+
+    fn is_stopped(&self) -> bool {
+        self.stopped.load(Ordering::Relaxed)
+    }
+
+    /// Waits until an operation is due. Returns how long it was overdue before.
+    async fn wait_for(&self, operation: ScheduledOperation) -> Duration {
+        let mut left = self.schedule.time_until(operation);
+        if left.is_zero() {
+            return self.schedule.overdue(operation);
+        }
+        while !left.is_zero() && !self.is_stopped() {
+            tokio::time::sleep(left.min(LONGEST_SLEEP)).await;
+            left = self.schedule.time_until(operation);
+        }
+        Duration::ZERO
+    }
+
+    pub(super) fn key(&self, number: u64) -> String {
+        format!("{}-{number:08}", self.prefix)
+    }
+}
+
+impl BenchWorker {
+    async fn run(mut self) {
+        while let Some(operation) = self.benchmark.next() {
+            let overdue = self.benchmark.wait_for(operation).await;
+            let key = self.random.u64(..self.key_count);
+            let percentile = self.random.u8(..100);
+            let is_read = self
+                .benchmark
+                .workload
+                .is_read(percentile, self.benchmark.reads);
+            let watch = Stopwatch::start();
+            let result = self.run_until_end(key, is_read).await;
+            let latency = overdue + watch.elapsed();
+            let micros = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
+            if let Some(log) = &mut self.benchmark.tally().log {
+                log.record(operation.due, micros, result.is_ok());
+            }
+            match result {
+                Ok(result) => {
+                    self.benchmark.tally().record(is_read, micros, &result);
+                    self.store_context(key, result.context);
+                }
+                Err(error) => {
+                    self.benchmark.tally().record_error(error);
+                    // Do not flood a cluster that refuses requests at once.
+                    tokio::time::sleep(Duration::from_millis(10)).await;
+                }
+            }
+            self.benchmark.done.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Runs an operation for as long as the schedule allows. Returns the message of its error.
+    async fn run_until_end(&mut self, key: u64, is_read: bool) -> Result<OperationResult, String> {
+        let left = self.benchmark.schedule.time_left();
+        let operation = self.run_operation(key, is_read);
+        let result = match left {
+            Some(left) => tokio::time::timeout(left, operation).await,
+            None => Ok(operation.await),
+        };
+        match result {
+            Ok(result) => result.map_err(|error| format!("{:?}: {error}", error.kind())),
+            Err(_) => Err("Timeout: no answer before the benchmark ended".to_owned()),
+        }
+    }
+
+    async fn run_operation(&mut self, key: u64, is_read: bool) -> Result<OperationResult, Error> {
+        let benchmark = Arc::clone(&self.benchmark);
+        let number = self.first + key * self.step;
+        let slot = usize::try_from(key).ok();
+        let context = slot.and_then(|slot| self.contexts.get(slot)?.as_ref());
+        let mut runner = OperationRunner {
+            benchmark: &benchmark,
+            bucket: &self.bucket,
+            random: &mut self.random,
+        };
+        if is_read {
+            runner.read(benchmark.key(number)).await
+        } else {
+            runner.write(benchmark.key(number), context).await
+        }
+    }
+
+    fn store_context(&mut self, key: u64, context: Option<Context>) {
+        let slot = usize::try_from(key).ok();
+        let slot = slot.and_then(|slot| self.contexts.get_mut(slot));
+        if let (Some(slot), Some(context)) = (slot, context) {
+            *slot = Some(context);
+        }
+    }
+}
+
+impl OperationTally {
+    fn new() -> anyhow::Result<Self> {
+        let histogram =
+            || Histogram::new_with_bounds(1, MAX_LATENCY, 3).context("creating a histogram");
+        Ok(Self {
+            reads: histogram()?,
+            writes: histogram()?,
+            errors: BTreeMap::new(),
+            elements: 0,
+            not_found: 0,
+            log: None,
+        })
+    }
+
+    /// Records an operation that succeeded.
+    fn record(&mut self, is_read: bool, micros: u64, result: &OperationResult) {
+        let latencies = if is_read {
+            &mut self.reads
+        } else {
+            &mut self.writes
+        };
+        latencies.saturating_record(micros);
+        self.elements += result.elements;
+        self.not_found += u64::from(result.is_not_found);
+    }
+
+    /// Returns how many operations succeeded.
+    pub(super) fn operations(&self) -> u64 {
+        self.reads.len() + self.writes.len()
+    }
+
+    fn record_error(&mut self, message: String) {
+        let is_known = self.errors.contains_key(&message);
+        let message = if is_known || self.errors.len() < MAX_MESSAGES {
+            message
+        } else {
+            "other errors".to_owned()
+        };
+        *self.errors.entry(message).or_default() += 1;
+    }
+}
+
+/// Returns the text with which the values of all benchmarks start, whatever their size.
+pub(super) fn value_text() -> impl Iterator<Item = char> {
+    let mut random = fastrand::Rng::with_seed(1);
+    std::iter::repeat_with(move || random.alphanumeric())
+}
+
+/// Returns a prefix for keys, which is the same for preloading and measuring, and differs between
+/// runs.
+fn random_prefix() -> &'static str {
+    static PREFIX: std::sync::OnceLock<String> = std::sync::OnceLock::new();
+    PREFIX.get_or_init(|| format!("{:08x}", fastrand::u32(..)))
+}
+
+/// In microseconds. Longer latencies count as one minute.
+const MAX_LATENCY: u64 = 60_000_000;
+const MAX_MESSAGES: usize = 20;
+/// A worker that waits for its next operation checks this often whether the benchmark was stopped.
+const LONGEST_SLEEP: Duration = Duration::from_millis(100);

@@ -1,0 +1,197 @@
+//! Connects to the cluster that the options and environment variables name.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::bail;
+
+use super::clock;
+use super::exit::UsageError;
+use super::output::{Color, Output};
+use ring::NodeId;
+use starling::{Client, ClientBuilder, Tls};
+
+/// Options of all commands.
+#[derive(Debug, Clone, clap::Args)]
+#[command(next_help_heading = "Options of all commands")]
+pub struct GlobalOptions {
+    /// A node to connect to first: `host:port` (repeatable), or one URL such as
+    /// `starling://h1:7401,h2:7401/?ca=FILE&cert=FILE&key=FILE`. One node that answers is enough.
+    /// The option replaces the whole variable, with the files in it.
+    #[arg(
+        short,
+        long = "seed",
+        global = true,
+        env = "STARLING_URL",
+        value_name = "NODE|URL"
+    )]
+    pub seeds: Vec<String>,
+    /// Certificate of the cluster's authority, PEM.
+    #[arg(long, global = true, env = "STARLING_CA", value_name = "FILE")]
+    pub ca: Option<PathBuf>,
+    /// The client's certificate, PEM.
+    #[arg(long, global = true, env = "STARLING_CERT", value_name = "FILE")]
+    pub cert: Option<PathBuf>,
+    /// Private key of the client's certificate, PEM.
+    // The id is not `key`, because other commands have an argument KEY.
+    #[arg(
+        id = "private_key",
+        long = "key",
+        global = true,
+        env = "STARLING_KEY",
+        value_name = "FILE"
+    )]
+    pub key: Option<PathBuf>,
+    #[expect(missing_docs, reason = "what is flattened has its own help")]
+    #[command(flatten)]
+    pub request: RequestOptions,
+    /// When to use colour. The variable `NO_COLOR` turns it off, too.
+    #[arg(
+        long,
+        global = true,
+        value_enum,
+        default_value = "auto",
+        value_name = "WHEN"
+    )]
+    pub color: Color,
+}
+
+/// Options of a single request. A line of the demo's shell accepts them too.
+#[derive(Debug, Clone, clap::Args)]
+#[command(next_help_heading = "Options of all commands")]
+pub struct RequestOptions {
+    /// Time limit for one operation, all attempts together; 5s if neither this nor the URL sets
+    /// one.
+    #[arg(
+        long,
+        global = true,
+        env = "STARLING_TIMEOUT",
+        value_parser = starling::parse_duration,
+        value_name = "DURATION"
+    )]
+    pub timeout: Option<Duration>,
+    /// Print the result as JSON objects, one on each line, with `"v": 1` as their version.
+    #[arg(long, global = true)]
+    pub json: bool,
+    /// For operations on keys: commands that share this file see what earlier ones have read and
+    /// written, whichever node answers, or fail. An empty or missing file starts a session.
+    #[arg(long, global = true, value_name = "FILE")]
+    pub session: Option<PathBuf>,
+}
+
+impl GlobalOptions {
+    /// Returns how to print.
+    pub fn output(&self) -> Output {
+        Output::new(self.request.json, self.color)
+    }
+
+    /// Connects to the cluster.
+    pub async fn connect(&self) -> anyhow::Result<Client> {
+        let seeds: Vec<String> = self
+            .seeds
+            .iter()
+            .map(|seed| seed.trim().to_owned())
+            .filter(|seed| !seed.is_empty())
+            .collect();
+        let [first, others @ ..] = seeds.as_slice() else {
+            bail!(UsageError(NO_SEED.to_owned()));
+        };
+        let Some(url) = first.strip_prefix(SCHEME) else {
+            // Parsing it as a URL explains what is wrong with another scheme, or with quotes.
+            if let Some(not_a_node) = seeds.iter().find(|seed| seed.contains(NEVER_IN_ADDRESS)) {
+                return self.connect_by(Client::builder_of_url(not_a_node)?).await;
+            }
+            return self.connect_to(seeds).await;
+        };
+        if !others.is_empty() {
+            bail!(UsageError(
+                "a URL names all seeds; nothing was sent: give one URL, and no other --seed"
+                    .to_owned()
+            ));
+        }
+        match url.split_once('?') {
+            Some((_, query)) if !query.is_empty() => {
+                self.connect_by(Client::builder_of_url(first)?).await
+            }
+            _ => {
+                let seeds = url.trim_end_matches(['/', '?']).split(',');
+                self.connect_to(seeds.map(str::to_owned).collect()).await
+            }
+        }
+    }
+
+    async fn connect_to(&self, seeds: Vec<String>) -> anyhow::Result<Client> {
+        let Some(ca) = &self.ca else {
+            bail!(UsageError(NO_CA.to_owned()))
+        };
+        let tls = match (&self.cert, &self.key) {
+            (Some(cert), Some(key)) => Tls::ca_file(ca).identity_files(cert, key),
+            (None, None) => Tls::ca_file(ca),
+            _ => bail!(UsageError(UNPAIRED_KEY.to_owned())),
+        };
+        let builder = Client::builder()
+            .seeds(seeds)
+            .tls(tls)
+            .app_name("starling command");
+        self.connect_by(builder).await
+    }
+
+    async fn connect_by(&self, builder: ClientBuilder) -> anyhow::Result<Client> {
+        let builder = match self.request.timeout {
+            Some(timeout) => builder.timeout(timeout),
+            None => builder,
+        };
+        let (expiries, now) = (builder.certificate_expiries(), clock::wall());
+        for expiry in expiries.iter().filter(|expiry| expiry.is_near(now)) {
+            let (what, next) = (expiry.describe(now), expiry.remedy());
+            self.output()
+                .note(format_args!("warning: {what}. Next: {next}"));
+        }
+        Ok(builder.connect().await?)
+    }
+}
+
+impl RequestOptions {
+    /// Refuses `--session`, for commands that are not about keys.
+    pub fn refuse_session(&self) -> anyhow::Result<()> {
+        match self.session {
+            Some(_) => bail!(UsageError(NO_SESSION.to_owned())),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Finds a node by its name, or by the first digits of its id.
+pub(crate) fn find_node(client: &Client, text: &str) -> anyhow::Result<NodeId> {
+    let map = client.topology();
+    if let Some(node) = map.nodes().find(|node| node.name == text) {
+        return Ok(node.node);
+    }
+    let has_prefix = |node: &NodeId| !text.is_empty() && node.to_string().starts_with(text);
+    let mut found = map.nodes().map(|node| node.node).filter(has_prefix);
+    match (found.next(), found.next()) {
+        (Some(node), None) => Ok(node),
+        (Some(_), Some(_)) => {
+            bail!(UsageError(format!(
+                "the ids of several nodes start with {text}; nothing was sent: give more digits"
+            )))
+        }
+        (None, _) => {
+            let names: Vec<&str> = map.nodes().map(|node| node.name.as_str()).collect();
+            let known = names.join(", ");
+            bail!(UsageError(format!(
+                "there is no node {text}; nothing was sent: the nodes are {known}"
+            )))
+        }
+    }
+}
+
+const SCHEME: &str = "starling://";
+const NEVER_IN_ADDRESS: [char; 4] = ['/', '"', '\'', '`'];
+const NO_SEED: &str = "no node is given, so nothing was sent: use --seed host:port, or set \
+                       STARLING_URL (`starling demo` prints one to copy)";
+const NO_SESSION: &str =
+    "--session is only for operations on keys; nothing was done: leave the option out";
+const NO_CA: &str = "no certificate authority is given, so nothing was sent: use --ca FILE, or set \
+                     STARLING_CA (connections always use TLS)";
+const UNPAIRED_KEY: &str = "--cert and --key go together; nothing was sent: give both or neither";

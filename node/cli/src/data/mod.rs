@@ -1,0 +1,179 @@
+//! The commands that read and write data.
+//!
+//! A command works on a key, or with `--field` on a field of a map. The demo's shell accepts the
+//! same commands and options.
+//!
+//! Files: `options` the common options · `target` the key or field of a command · `path` paths to
+//! fields · `read`, `write`, `render` run and print operations · one file for each group of
+//! commands.
+
+mod count;
+mod counter;
+mod field_change;
+mod flag;
+mod hll;
+mod list;
+mod map;
+mod number;
+mod options;
+mod path;
+mod read;
+mod register;
+mod render;
+mod scan;
+mod session;
+mod set;
+mod target;
+mod value;
+mod write;
+
+use std::time::Duration;
+
+use clap::Subcommand;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+
+use super::connect::RequestOptions;
+use super::exit::Exit;
+use super::output::Output;
+use counter::CounterCommand;
+use flag::FlagCommand;
+use hll::SketchCommand;
+use list::ListCommand;
+use map::MapCommand;
+use number::NumberCommand;
+pub(crate) use options::DurabilityName;
+pub(crate) use path::path_text;
+use register::RegisterCommand;
+use scan::ScanCommand;
+use session::SessionFile;
+use set::SetCommand;
+use starling::{Bucket, Client, Kind, Session};
+pub use target::KeyArgs;
+use value::ValueCommand;
+
+/// Commands that read and write data.
+#[derive(Debug, Clone, Subcommand)]
+#[expect(missing_docs, reason = "what is flattened has its own help")]
+pub enum DataCommand {
+    #[command(flatten)]
+    Value(ValueCommand),
+    #[command(flatten)]
+    Counter(CounterCommand),
+    #[command(flatten)]
+    Set(SetCommand),
+    /// Read and write registers. Of two assignments, the later one wins.
+    #[command(subcommand)]
+    Register(RegisterCommand),
+    /// Read and raise maxima.
+    #[command(subcommand)]
+    Max(NumberCommand),
+    /// Read and lower minima.
+    #[command(subcommand)]
+    Min(NumberCommand),
+    /// Read and switch flags.
+    #[command(subcommand)]
+    Flag(FlagCommand),
+    /// Estimate how many distinct elements there were (HyperLogLog).
+    #[command(subcommand)]
+    Hll(SketchCommand),
+    /// Read and change ordered lists.
+    #[command(subcommand)]
+    List(ListCommand),
+    /// Read and change maps, whose named fields are of any kind.
+    #[command(subcommand)]
+    Map(MapCommand),
+    #[command(flatten)]
+    Scan(ScanCommand),
+}
+
+/// What a data command runs with.
+#[derive(Debug, Clone)]
+struct CommandEnv {
+    /// The connected client.
+    client: Client,
+    /// The session of `--session`, if given.
+    session: Option<Session>,
+    /// Time limit for each operation; the client's default if not given.
+    timeout: Option<Duration>,
+    /// How to print.
+    output: Output,
+}
+
+impl CommandEnv {
+    /// Returns a bucket, within the session if there is one.
+    fn bucket(&self, name: &str) -> Bucket {
+        match &self.session {
+            Some(session) => session.bucket(name),
+            None => self.client.bucket(name),
+        }
+    }
+}
+
+impl DataCommand {
+    /// Runs the command, and prints the result.
+    pub async fn run(
+        self,
+        client: &Client,
+        request: &RequestOptions,
+        output: Output,
+    ) -> anyhow::Result<Exit> {
+        let path = request.session.as_ref();
+        let file = path.map(|path| SessionFile::open(client, path));
+        let file = file.transpose()?;
+        let env = CommandEnv {
+            client: client.clone(),
+            session: file.as_ref().map(|file| file.session.clone()),
+            timeout: request.timeout,
+            output,
+        };
+        let result = self.dispatch(&env).await;
+        match file {
+            Some(file) => file.close(result),
+            None => result,
+        }
+    }
+
+    async fn dispatch(self, env: &CommandEnv) -> anyhow::Result<Exit> {
+        match self {
+            Self::Value(command) => command.run(env).await,
+            Self::Counter(command) => command.run(env).await,
+            Self::Set(command) => command.run(env).await,
+            Self::Register(command) => command.run(env).await,
+            Self::Max(command) => command.run(env, Kind::Max).await,
+            Self::Min(command) => command.run(env, Kind::Min).await,
+            Self::Flag(command) => command.run(env).await,
+            Self::Hll(command) => command.run(env).await,
+            Self::List(command) => command.run(env).await,
+            Self::Map(command) => command.run(env).await,
+            Self::Scan(command) => command.run(env).await,
+        }
+    }
+}
+
+/// Returns the kind of a bucket. For an unknown bucket this is `Value`, so that the node reports
+/// the error.
+pub(crate) async fn kind_of(client: &Client, bucket: &str) -> Kind {
+    let known = || client.topology().bucket(bucket).map(|bucket| bucket.kind);
+    if let Some(kind) = known() {
+        return kind;
+    }
+    // The bucket may be new. If no node answers, the operation itself will report that.
+    client.refresh().await.unwrap_or_default();
+    known().unwrap_or(Kind::Value)
+}
+
+/// Parses the name of a kind. `--help` lists all names.
+pub(crate) fn kind_parser() -> impl TypedValueParser<Value = Kind> {
+    kind_parser_of(&kinds())
+}
+
+/// Parses the name of one of these kinds.
+fn kind_parser_of(kinds: &[Kind]) -> impl TypedValueParser<Value = Kind> + use<> {
+    let names: Vec<&str> = kinds.iter().map(|kind| kind.name()).collect();
+    PossibleValuesParser::new(names).try_map(|name| name.parse::<Kind>())
+}
+
+/// Returns all kinds, starting with `Value`.
+fn kinds() -> Vec<Kind> {
+    Kind::ALL.into_iter().map(|(kind, _)| kind).collect()
+}

@@ -1,0 +1,256 @@
+//! The options that all reads, all writes or all scans have in common.
+
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+
+use super::CommandEnv;
+use crate::connect::find_node;
+use starling::{Context, Durability, OperationId, Query, Scan, Write};
+
+/// How to read.
+#[derive(Debug, Clone, Args)]
+#[command(next_help_heading = "Options of reads")]
+pub struct ReadOptions {
+    /// Replicas that must answer.
+    #[arg(short, long, value_name = "COUNT")]
+    r: Option<u8>,
+    /// How many of the replicas that answer must be owners of the key.
+    #[arg(long, value_name = "COUNT")]
+    pr: Option<u8>,
+    /// Read only the replica on the node that is asked, whatever the others have.
+    #[arg(long)]
+    local: bool,
+    /// Return only what more than half of the owners hold, so that no later read of this kind shows
+    /// less. Not for pages and lengths.
+    #[arg(long, conflicts_with = "local")]
+    monotonic: bool,
+    /// Ask only this node: its name, or the first digits of its id.
+    #[arg(long, value_name = "NODE")]
+    node: Option<String>,
+    /// Print the context for the next write, as a note on stderr.
+    #[arg(long)]
+    pub(super) show_context: bool,
+}
+
+/// How to write.
+#[derive(Debug, Clone, Args)]
+#[command(next_help_heading = "Options of writes")]
+pub struct WriteOptions {
+    /// Replicas that must acknowledge the write.
+    #[arg(short, long, value_name = "COUNT")]
+    w: Option<u8>,
+    /// How many of the replicas that acknowledge must be owners of the key.
+    #[arg(long, value_name = "COUNT")]
+    pw: Option<u8>,
+    /// Let stand-ins accept the write for owners that are down; 'false' forbids it. The bucket's
+    /// default if omitted.
+    #[arg(
+        long,
+        value_name = "BOOL",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true"
+    )]
+    sloppy: Option<bool>,
+    /// Durability of the write at each replica.
+    #[arg(long, value_enum, value_name = "LEVEL")]
+    durability: Option<DurabilityName>,
+    /// Context of an earlier read or write of this key. The write replaces exactly the versions
+    /// that this context covers.
+    #[arg(long, value_name = "TOKEN")]
+    context: Option<String>,
+    /// Write only if the context covers all that the coordinator has. Without --context, write only
+    /// if the coordinator has nothing.
+    #[arg(long)]
+    if_current: bool,
+    /// Time to live of values, registers, list items, and elements of `set` and `grow-set`: 1ms to
+    /// 10years. Other kinds refuse it.
+    #[arg(long, value_name = "DURATION", value_parser = starling::parse_duration)]
+    ttl: Option<Duration>,
+    /// Print the key's state at the coordinator after the write.
+    #[arg(long)]
+    return_value: bool,
+    /// Id of the operation. If the outcome of a write is unknown, repeat it with the same id: it
+    /// counts once.
+    #[arg(long, value_name = "ID", conflicts_with = "idempotency_key")]
+    operation: Option<OperationId>,
+    /// A name of your own for the operation, such as an order number. An operation that is repeated
+    /// under its name counts once.
+    #[arg(long, value_name = "TEXT")]
+    idempotency_key: Option<String>,
+    /// Print the context for the next write, as a note on stderr.
+    #[arg(long)]
+    pub(super) show_context: bool,
+}
+
+/// Which range to scan.
+#[derive(Debug, Clone, Args)]
+#[command(next_help_heading = "Options of ranges")]
+pub struct RangeOptions {
+    /// Only entries that start with this text.
+    #[arg(long, value_name = "TEXT", conflicts_with_all = ["from", "to"])]
+    prefix: Option<String>,
+    /// Start at this entry.
+    #[arg(long, value_name = "TEXT")]
+    from: Option<String>,
+    /// Stop before this entry.
+    #[arg(long, value_name = "TEXT")]
+    to: Option<String>,
+    #[command(flatten)]
+    pub(super) scan: ScanOptions,
+}
+
+/// How to scan.
+#[derive(Debug, Clone, Args)]
+#[command(next_help_heading = "Options of pages")]
+pub struct ScanOptions {
+    /// Scan in reverse order.
+    #[arg(long)]
+    reverse: bool,
+    /// Stop after this many entries, and print a cursor.
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
+    pub(super) limit: Option<u64>,
+    /// Continue where an earlier scan of the same range stopped.
+    #[arg(long, value_name = "CURSOR")]
+    cursor: Option<String>,
+    /// Replicas that must answer.
+    #[arg(short, long, value_name = "COUNT")]
+    r: Option<u8>,
+}
+
+/// A durability, by its name on the command line.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum DurabilityName {
+    /// Not durable: lost when the process ends.
+    Memory,
+    /// Survives kill -9, but not a power loss.
+    Wal,
+    /// Survives a power loss.
+    Synced,
+}
+
+impl ReadOptions {
+    /// Applies the options to a read.
+    pub(super) fn apply<T>(
+        &self,
+        env: &CommandEnv,
+        mut query: Query<T>,
+    ) -> anyhow::Result<Query<T>> {
+        if let Some(r) = self.r {
+            query = query.r(r);
+        }
+        if let Some(pr) = self.pr {
+            query = query.pr(pr);
+        }
+        if self.local {
+            query = query.local();
+        }
+        if self.monotonic {
+            query = query.monotonic();
+        }
+        if let Some(node) = &self.node {
+            query = query.on_node(find_node(&env.client, node)?);
+        }
+        Ok(match env.timeout {
+            Some(timeout) => query.timeout(timeout),
+            None => query,
+        })
+    }
+}
+
+impl WriteOptions {
+    /// Applies the options to a write.
+    pub(super) fn apply<M>(
+        &self,
+        env: &CommandEnv,
+        mut write: Write<M>,
+    ) -> anyhow::Result<Write<M>> {
+        if let Some(w) = self.w {
+            write = write.w(w);
+        }
+        if let Some(pw) = self.pw {
+            write = write.pw(pw);
+        }
+        if let Some(sloppy) = self.sloppy {
+            write = write.sloppy(sloppy);
+        }
+        if let Some(durability) = self.durability {
+            write = write.durability(durability.into());
+        }
+        if let Some(token) = &self.context {
+            write = write.context(&Context::from_token(token)?);
+        }
+        if self.if_current {
+            write = write.only_if_current();
+        }
+        if let Some(ttl) = self.ttl {
+            write = write.ttl(ttl);
+        }
+        if let Some(operation) = self.operation {
+            write = write.operation_id(operation);
+        }
+        if let Some(name) = &self.idempotency_key {
+            write = write.idempotency_key(name);
+        }
+        if self.return_value {
+            write = write.return_value();
+        }
+        Ok(match env.timeout {
+            Some(timeout) => write.timeout(timeout),
+            None => write,
+        })
+    }
+}
+
+impl RangeOptions {
+    /// Applies the options to a scan.
+    pub(super) fn apply<T>(&self, env: &CommandEnv, mut scan: Scan<T>) -> Scan<T> {
+        if let Some(prefix) = &self.prefix {
+            scan = scan.prefix(prefix);
+        }
+        scan = match (&self.from, &self.to) {
+            (Some(from), Some(to)) => scan.range(from.as_str()..to.as_str()),
+            (Some(from), None) => scan.range(from.as_str()..),
+            (None, Some(to)) => scan.range(..to.as_str()),
+            (None, None) => scan,
+        };
+        self.scan.apply(env, scan)
+    }
+}
+
+impl ScanOptions {
+    /// Applies the options to a scan.
+    pub(super) fn apply<T>(&self, env: &CommandEnv, mut scan: Scan<T>) -> Scan<T> {
+        if self.reverse {
+            scan = scan.reverse();
+        }
+        if let Some(limit) = self.limit {
+            let page = u32::try_from(limit).unwrap_or(u32::MAX);
+            scan = scan.page_size(page.min(FULL_PAGE));
+        }
+        if let Some(cursor) = &self.cursor {
+            scan = scan.resume(cursor);
+        }
+        if let Some(r) = self.r {
+            scan = scan.r(r);
+        }
+        match env.timeout {
+            Some(timeout) => scan.timeout(timeout),
+            None => scan,
+        }
+    }
+}
+
+impl From<DurabilityName> for Durability {
+    fn from(name: DurabilityName) -> Self {
+        match name {
+            DurabilityName::Memory => Self::Memory,
+            DurabilityName::Wal => Self::Wal,
+            DurabilityName::Synced => Self::Synced,
+        }
+    }
+}
+
+/// Entries on a full page.
+const FULL_PAGE: u32 = 1_000;

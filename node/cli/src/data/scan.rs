@@ -1,0 +1,188 @@
+//! `scan`, `keys`: read many keys by pages.
+
+use std::time::Duration;
+
+use clap::Subcommand;
+use serde_json::{Value, json};
+
+use super::options::RangeOptions;
+use super::render::{lines, state_json};
+use super::{CommandEnv, kind_of};
+use crate::exit::Exit;
+use crate::terminal::Content;
+use crate::text::{bytes_json, escape};
+use starling::wire::State;
+use starling::{Entry, FieldState, Found, Key, Scan};
+
+/// Commands that read many keys.
+#[derive(Debug, Clone, Subcommand)]
+pub enum ScanCommand {
+    /// Read all keys with the same partition key, in the order of their sort keys. Prints the sort
+    /// key, a tab, and the content.
+    Scan {
+        /// The bucket, of any kind.
+        bucket: String,
+        /// The partition key.
+        partition: String,
+        #[command(flatten)]
+        page: RangeOptions,
+    },
+    /// List the keys of a bucket, in an arbitrary order: one on each line, with a tab before its
+    /// sort key. Not with --session.
+    Keys {
+        /// The bucket, of any kind.
+        bucket: String,
+        /// Stop at the end of the page that reaches this many keys, and print a cursor.
+        #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
+        limit: Option<u64>,
+        /// Continue where an earlier list stopped.
+        #[arg(long, value_name = "CURSOR")]
+        cursor: Option<String>,
+        /// Replicas that must answer.
+        #[arg(short, long, value_name = "COUNT")]
+        r: Option<u8>,
+        /// Pause between pages, to reduce the load on the cluster.
+        #[arg(long, value_name = "DURATION", value_parser = starling::parse_duration)]
+        pause: Option<Duration>,
+    },
+}
+
+impl ScanCommand {
+    pub(super) async fn run(self, env: &CommandEnv) -> anyhow::Result<Exit> {
+        match self {
+            Self::Scan {
+                bucket,
+                partition,
+                page,
+            } => {
+                let kind = kind_of(&env.client, &bucket).await;
+                let scan = env.bucket(&bucket).scan_states(partition, kind);
+                let scan = page.apply(env, scan);
+                print_scan(env, scan, page.scan.limit, entry_json, entry_lines).await
+            }
+            Self::Keys {
+                bucket,
+                limit,
+                cursor,
+                r,
+                pause,
+            } => {
+                let mut keys = env.bucket(&bucket).keys();
+                if let Some(cursor) = &cursor {
+                    keys = keys.resume(cursor);
+                }
+                if let Some(r) = r {
+                    keys = keys.r(r);
+                }
+                if let Some(timeout) = env.timeout {
+                    keys = keys.timeout(timeout);
+                }
+                if let Some(pause) = pause {
+                    keys = keys.pause(pause);
+                }
+                print_keys(env, keys, limit).await
+            }
+        }
+    }
+}
+
+/// Prints the entries of a scan, and the cursor if the scan stops before its end.
+pub(super) async fn print_scan<T: 'static>(
+    env: &CommandEnv,
+    mut scan: Scan<T>,
+    limit: Option<u64>,
+    to_json: impl Fn(&T) -> Value,
+    to_lines: impl Fn(&T) -> Vec<Vec<u8>>,
+) -> anyhow::Result<Exit> {
+    let output = env.output;
+    let mut left = limit.unwrap_or(u64::MAX);
+    while left > 0
+        && let Some(item) = scan.try_next().await?
+    {
+        left -= 1;
+        if output.is_json() {
+            output.json(&to_json(&item))?;
+        } else {
+            for line in to_lines(&item) {
+                output.bytes(&line, Content::Entry)?;
+            }
+        }
+    }
+    print_cursor(env, scan.cursor())
+}
+
+/// Prints the keys of a bucket. The list can stop only between two pages, because a cursor names a
+/// page.
+async fn print_keys(
+    env: &CommandEnv,
+    mut keys: starling::Keys,
+    limit: Option<u64>,
+) -> anyhow::Result<Exit> {
+    let output = env.output;
+    let mut left = limit.unwrap_or(u64::MAX);
+    while let Some(key) = keys.try_next().await? {
+        left = left.saturating_sub(1);
+        if output.is_json() {
+            output.json(&key_json(&key))?;
+        } else {
+            output.line(key_text(&key))?;
+        }
+        if left == 0 && keys.is_between_pages() {
+            break;
+        }
+    }
+    print_cursor(env, keys.cursor())
+}
+
+fn print_cursor(env: &CommandEnv, cursor: Option<String>) -> anyhow::Result<Exit> {
+    if let Some(cursor) = cursor {
+        if env.output.is_json() {
+            env.output.json(&json!({ "v": 1, "cursor": cursor }))?;
+        } else {
+            env.output.note(format_args!("more with --cursor {cursor}"));
+        }
+    }
+    Ok(Exit::Done)
+}
+
+/// Formats a key on one line. Bytes that are not text are escaped, and a tab precedes the sort key.
+fn key_text(key: &Key) -> String {
+    let partition = escape(&key.partition);
+    if key.sort.is_empty() {
+        partition
+    } else {
+        format!("{partition}\t{}", escape(&key.sort))
+    }
+}
+
+fn key_json(key: &Key) -> Value {
+    json!({ "v": 1, "key": bytes_json(&key.partition), "sort": bytes_json(&key.sort) })
+}
+
+fn entry_json(entry: &Entry<Found<State>>) -> Value {
+    let mut all = key_json(&entry.key);
+    all["state"] = state_json(&FieldState::from(entry.read.value().clone()));
+    all["context"] = json!(entry.read.context().to_token());
+    all
+}
+
+fn entry_lines(entry: &Entry<Found<State>>) -> Vec<Vec<u8>> {
+    let sort = escape(&entry.key.sort);
+    let state = FieldState::from(entry.read.value().clone());
+    let lines = lines(&state).into_iter();
+    lines
+        .map(|line| [sort.as_bytes(), b"\t", &line].concat())
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Key, key_text};
+
+    #[test]
+    fn a_key_takes_one_line() {
+        assert_eq!(key_text(&Key::new("größe", "")), "größe");
+        assert_eq!(key_text(&Key::new("a\tb", "c\n")), "a\\tb\tc\\n");
+        assert_eq!(key_text(&Key::new([0xff_u8], "1")), "\\xff\t1");
+    }
+}

@@ -1,0 +1,138 @@
+//! `get`, `put`, `delete`, `mget`: values, and operations on any kind of key.
+
+use std::collections::BTreeMap;
+
+use clap::Subcommand;
+use serde_json::json;
+
+use super::options::{ReadOptions, WriteOptions};
+use super::read::exit_of;
+use super::render::{lines, state_json};
+use super::target::TargetArgs;
+use super::{CommandEnv, kind_of, read, write};
+use crate::exit::Exit;
+use crate::terminal::Content;
+use crate::text::{bytes_json, escape, read_value};
+use starling::wire::State;
+use starling::{Error, FieldState, Found, Key};
+
+/// Commands on values, and on any kind of key.
+#[derive(Debug, Clone, Subcommand)]
+pub enum ValueCommand {
+    /// Read a key or field of any kind. Prints the siblings of a value one on each line.
+    Get {
+        #[command(flatten)]
+        target: TargetArgs,
+        #[command(flatten)]
+        options: ReadOptions,
+    },
+    /// Write a value. Without --context it becomes a sibling of the existing value.
+    Put {
+        #[command(flatten)]
+        target: TargetArgs,
+        /// The value itself, @FILE, or - for standard input.
+        value: String,
+        #[command(flatten)]
+        options: WriteOptions,
+    },
+    /// Delete a key or field of any kind: all that --context covers, or all that the coordinator
+    /// has.
+    Delete {
+        #[command(flatten)]
+        target: TargetArgs,
+        #[command(flatten)]
+        options: WriteOptions,
+    },
+    /// Read several keys of a bucket of any kind.
+    Mget {
+        /// The bucket.
+        bucket: String,
+        /// The keys.
+        #[arg(required = true)]
+        keys: Vec<String>,
+        /// Replicas that must answer.
+        #[arg(short, long, value_name = "COUNT")]
+        r: Option<u8>,
+    },
+}
+
+impl ValueCommand {
+    pub(super) async fn run(self, env: &CommandEnv) -> anyhow::Result<Exit> {
+        match self {
+            Self::Get { target, options } => read::run_any(env, &target, &options).await,
+            Self::Put {
+                target,
+                value,
+                options,
+            } => {
+                let put = target.handle(env).put(read_value(&value)?);
+                write::run(env, &target, &options, put).await
+            }
+            Self::Delete { target, options } => {
+                let delete = target.handle(env).delete();
+                write::run(env, &target, &options, delete).await
+            }
+            Self::Mget { bucket, keys, r } => get_many(env, &bucket, keys, r).await,
+        }
+    }
+}
+
+/// The result of reading one key.
+type ReadResult = Result<Found<State>, Error>;
+
+/// Reads several keys, and prints them in the given order. Returns the highest exit code.
+async fn get_many(
+    env: &CommandEnv,
+    bucket: &str,
+    keys: Vec<String>,
+    r: Option<u8>,
+) -> anyhow::Result<Exit> {
+    let kind = kind_of(&env.client, bucket).await;
+    let handle = env.bucket(bucket);
+    let mut reads = handle.multi_get_states(keys.clone(), kind);
+    if let Some(r) = r {
+        reads = reads.r(r);
+    }
+    if let Some(timeout) = env.timeout {
+        reads = reads.timeout(timeout);
+    }
+    let mut answers: BTreeMap<Key, ReadResult> = BTreeMap::new();
+    while let Some((key, answer)) = reads.next().await {
+        answers.insert(key, answer);
+    }
+    let mut exit = Exit::Done;
+    for key in &keys {
+        match answers.get(&Key::from(key)) {
+            Some(Ok(found)) => exit = exit.max(print_one(env, key, found)?),
+            Some(Err(error)) => {
+                env.output.note(format_args!("{key}: {error}"));
+                exit = exit.max(Exit::of_error(error));
+            }
+            None => {}
+        }
+    }
+    Ok(exit)
+}
+
+fn print_one(env: &CommandEnv, key: &str, found: &Found<State>) -> anyhow::Result<Exit> {
+    let output = env.output;
+    let state = FieldState::from(found.value().clone());
+    let exit = exit_of(&state);
+    if output.is_json() {
+        output.json(&json!({
+            "v": 1,
+            "key": bytes_json(key.as_bytes()),
+            "state": state_json(&state),
+            "context": found.context().to_token(),
+        }))?;
+    } else {
+        for line in lines(&state) {
+            let key = escape(key.as_bytes());
+            output.bytes(&[key.as_bytes(), b"\t", &line].concat(), Content::Entry)?;
+        }
+    }
+    if exit == Exit::Failed {
+        output.note(format_args!("{key}: there is no value"));
+    }
+    Ok(exit)
+}

@@ -1,0 +1,171 @@
+//! `starling export`: writes a bucket to a file that `starling import` reads.
+//!
+//! Keys are listed by pages. Their contents are read concurrently, but written in the order of the
+//! list, so an interrupted export can continue at the start of a page.
+//!
+//! Bytes that are not text are `{"hex":"ff00"}`. The second and later siblings of a value have
+//! `"beside":true`.
+//!
+//! Files: `record` a line of the export · `record_builder` from the contents of a key to records ·
+//! `table` records as CSV or TSV · `sink` the output and its progress · `scan` the loop.
+
+mod record;
+mod record_builder;
+mod scan;
+mod sink;
+mod table;
+
+use std::path::PathBuf;
+
+use anyhow::bail;
+use clap::Args;
+use serde_json::json;
+
+use super::exit::{Exit, UsageError};
+use super::import::Format;
+use super::output::Output;
+use super::terminal::Content;
+use super::text::{group_digits, seconds};
+pub(crate) use record::{ExportRecord, parse_time};
+use scan::{Export, ExportSummary};
+pub(crate) use sink::progress_path;
+use sink::{Existing, Sink};
+use starling::Client;
+use table::TableFormat;
+pub(crate) use table::{COLUMNS, ESCAPED, unescape};
+
+/// What to export, and where to.
+#[derive(Debug, Clone, Args)]
+pub struct ExportOptions {
+    /// The bucket, of any kind.
+    bucket: String,
+    /// The file; standard output if omitted. If an export to a file was interrupted, the same
+    /// command continues it.
+    #[arg(short, long, value_name = "FILE")]
+    output: Option<PathBuf>,
+    /// Format of the file. By default its name decides, and standard output gets JSON lines. A
+    /// table cannot hold siblings, maps, sketches, or bytes that are not text.
+    #[arg(long, value_enum)]
+    format: Option<Format>,
+    /// Replicas that must answer.
+    #[arg(short, long, value_name = "COUNT")]
+    r: Option<u8>,
+    /// Keys to read at a time; if omitted, up to 512, depending on their size.
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=4096))]
+    concurrency: Option<u16>,
+    /// Make a table safe to open in a spreadsheet: cells that would run as formulas get an
+    /// apostrophe in front. A further column names them, and `import` removes the apostrophes.
+    #[arg(long)]
+    escape_formulas: bool,
+    /// Start from the beginning, and overwrite the file if it is an earlier export.
+    #[arg(long)]
+    restart: bool,
+    /// Start from the beginning, and overwrite the file whatever it contains.
+    #[arg(long)]
+    overwrite: bool,
+}
+
+impl ExportOptions {
+    /// Returns how to write the table; `None` for JSON lines.
+    fn table(&self, format: Format) -> Result<Option<TableFormat>, UsageError> {
+        let separator = match format {
+            Format::Csv => b',',
+            Format::Tsv => b'\t',
+            Format::Jsonl if self.escape_formulas => {
+                let why = "--escape-formulas is only for tables; nothing was exported: add \
+                           --format csv or tsv";
+                return Err(UsageError(why.to_owned()));
+            }
+            Format::Jsonl => return Ok(None),
+        };
+        Ok(Some(TableFormat {
+            separator,
+            escapes_formulas: self.escape_formulas,
+        }))
+    }
+
+    fn existing(&self) -> Existing {
+        match (self.overwrite, self.restart) {
+            (true, _) => Existing::OverwriteAny,
+            (false, true) => Existing::OverwriteExport,
+            (false, false) => Existing::Continue,
+        }
+    }
+}
+
+/// Exports a bucket, and prints a summary on stderr.
+pub async fn run(client: &Client, options: ExportOptions, output: Output) -> anyhow::Result<Exit> {
+    let name = &options.bucket;
+    client.refresh().await?;
+    let map = client.topology();
+    let Some(kind) = map.bucket(name).map(|bucket| bucket.kind) else {
+        bail!(
+            "there is no bucket {name}; nothing was exported: `starling bucket list` shows all \
+             buckets"
+        );
+    };
+    let by_name = || Format::from_name(options.output.as_deref()?).ok();
+    let format = options.format.or_else(by_name).unwrap_or(Format::Jsonl);
+    let table = options.table(format)?;
+    if table.is_some() {
+        table::check(kind)?;
+    }
+    let (sink, cursor) = match &options.output {
+        Some(path) => {
+            let escaped = if options.escape_formulas {
+                " escaped"
+            } else {
+                ""
+            };
+            let description = format!("{:?} {name} {format:?}{escaped}", map.cluster());
+            Sink::file(path, &description, options.existing())?
+        }
+        None if table.is_some() => (Sink::stdout(output, Content::Lines), None),
+        None => (Sink::stdout(output, Content::Json), None),
+    };
+    let export = Export {
+        bucket: client.bucket(name),
+        kind,
+        table,
+        r: options.r,
+        concurrency: options.concurrency,
+    };
+    let summary = export.run(sink, cursor, output).await?;
+    print(&summary, options.output.is_some(), output)?;
+    Ok(if summary.errors == 0 && summary.is_complete {
+        Exit::Done
+    } else {
+        Exit::Failed
+    })
+}
+
+/// Prints the summary. It can go to standard output only if the data is in a file.
+fn print(summary: &ExportSummary, is_in_file: bool, output: Output) -> anyhow::Result<()> {
+    if output.is_json() && is_in_file {
+        output.json(&json!({
+            "v": 1,
+            "keys": summary.keys,
+            "lines": summary.lines,
+            "errors": summary.errors,
+            "formulas": summary.formulas,
+            "complete": summary.is_complete,
+            "seconds": summary.elapsed.as_secs_f64(),
+        }))?;
+        return Ok(());
+    }
+    output.note(format_args!(
+        "exported {} keys as {} lines in {}, {} errors",
+        group_digits(summary.keys),
+        group_digits(summary.lines),
+        seconds(summary.elapsed),
+        group_digits(summary.errors)
+    ));
+    if !summary.is_complete {
+        output.note(if is_in_file {
+            "the export is incomplete: run the same command again to continue it"
+        } else {
+            "the export is incomplete. An export to a file (--output) could be continued"
+        });
+    }
+    Ok(())
+}

@@ -1,0 +1,325 @@
+//! The output of an export: standard output, or a file that a later run can continue.
+//!
+//! A progress file next to the output records a cursor in the list of keys, and how long the output
+//! was when it had all keys up to the cursor. To continue, everything after that length is cut off.
+//! Another file may have taken the name meanwhile, so the bytes before that length are checked.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, BufWriter, Read, Seek, Write};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::table::{COLUMNS, Lines};
+use crate::clock::Stopwatch;
+use crate::output::Output;
+use crate::terminal::Content;
+use starling::Kind;
+use store::{FileAccess, replace_file};
+
+/// Writes the lines of an export.
+pub(super) struct Sink {
+    writer: BufWriter<Box<dyn Write>>,
+    /// The output file and its progress; `None` for standard output.
+    output: Option<OutputFile>,
+    /// How to print to standard output; `None` for a file.
+    stdout: Option<(Output, Content)>,
+    /// Cells in the output that a spreadsheet would run as formulas.
+    formulas: u64,
+}
+
+/// What to do with an output file that exists.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Existing {
+    /// Continue it if the same export was interrupted.
+    Continue,
+    /// Overwrite it if it is an export.
+    OverwriteExport,
+    /// Overwrite it.
+    OverwriteAny,
+}
+
+struct OutputFile {
+    file: File,
+    path: PathBuf,
+    progress: ExportProgress,
+    watch: Stopwatch,
+    saved_at: Duration,
+}
+
+/// How far an export has come, as stored in the progress file.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ExportProgress {
+    /// The version of this format, 1.
+    v: u8,
+    /// Cluster, bucket and format of the export.
+    what: String,
+    /// Where to continue in the list of keys; `None` for its start.
+    cursor: Option<String>,
+    /// Length of the output with all keys up to the cursor.
+    bytes: u64,
+    /// Digest of the last of these bytes. Earlier releases saved none.
+    #[serde(default)]
+    digest: Option<u64>,
+    /// Cells in these bytes that a spreadsheet would run as formulas.
+    #[serde(default)]
+    formulas: u64,
+}
+
+impl Sink {
+    /// Writes to standard output.
+    pub(super) fn stdout(output: Output, content: Content) -> Self {
+        Self {
+            writer: BufWriter::new(Box::new(io::stdout())),
+            output: None,
+            stdout: Some((output, content)),
+            formulas: 0,
+        }
+    }
+
+    /// Opens an output file. Also returns the cursor to continue from, if the same export was
+    /// interrupted.
+    pub(super) fn file(
+        path: &Path,
+        description: &str,
+        existing: Existing,
+    ) -> anyhow::Result<(Self, Option<String>)> {
+        let progress = match existing {
+            Existing::Continue => load_progress(path, description)?,
+            Existing::OverwriteExport | Existing::OverwriteAny => None,
+        };
+        let name = path.display();
+        ensure!(
+            fs::metadata(path).map_or(true, |found| found.is_file()),
+            "{name} is not a regular file; nothing was exported: leave out --output to write to \
+             standard output"
+        );
+        let mut options = OpenOptions::new();
+        let options = options.read(true).write(true).create(true).truncate(false);
+        let mut file = options.open(path).with_context(|| name.to_string())?;
+        let is_empty = file.metadata()?.len() == 0;
+        ensure!(
+            is_empty || existing == Existing::OverwriteAny || is_export(&file)?,
+            "{name} already exists, and is not an export; nothing was exported: choose another \
+             name, or replace it with --overwrite"
+        );
+        let progress = match progress {
+            Some(progress) => progress,
+            None if !is_empty && existing == Existing::Continue => bail!(
+                "{name} already exists; nothing was exported: choose another name, or overwrite \
+                 it with --restart"
+            ),
+            None => ExportProgress {
+                v: 1,
+                what: description.to_owned(),
+                cursor: None,
+                bytes: 0,
+                digest: None,
+                formulas: 0,
+            },
+        };
+        check_unchanged(&file, path, &progress)?;
+        file.set_len(progress.bytes)?;
+        file.seek(io::SeekFrom::End(0))?;
+        let cursor = progress.cursor.clone();
+        let mut sink = Self {
+            writer: BufWriter::new(Box::new(file.try_clone()?)),
+            stdout: None,
+            formulas: progress.formulas,
+            output: Some(OutputFile {
+                file,
+                path: path.to_owned(),
+                progress,
+                watch: Stopwatch::start(),
+                saved_at: Duration::ZERO,
+            }),
+        };
+        sink.save()?;
+        Ok((sink, cursor))
+    }
+
+    /// Writes lines.
+    pub(super) fn write(&mut self, lines: &Lines) -> anyhow::Result<()> {
+        self.formulas += lines.formulas;
+        let bytes = match self.stdout {
+            Some((output, content)) => output.for_stdout(&lines.bytes, content),
+            None => lines.bytes.as_slice().into(),
+        };
+        self.writer.write_all(&bytes).context("writing the export")
+    }
+
+    /// Returns how many cells of the output a spreadsheet would run as formulas.
+    pub(super) fn formulas(&self) -> u64 {
+        self.formulas
+    }
+
+    /// Records that all keys up to a cursor are written. Saves the progress about once a second.
+    pub(super) fn handle_page(&mut self, cursor: Option<String>) -> anyhow::Result<()> {
+        // After the last page there is nothing to continue.
+        let (Some(output), Some(cursor)) = (&mut self.output, cursor) else {
+            return Ok(());
+        };
+        let now = output.watch.elapsed();
+        if now.saturating_sub(output.saved_at) < SAVE_INTERVAL {
+            return Ok(());
+        }
+        output.saved_at = now;
+        output.progress.cursor = Some(cursor);
+        self.writer.flush().context("writing the export")?;
+        self.save()
+    }
+
+    fn save(&mut self) -> anyhow::Result<()> {
+        let Some(output) = &mut self.output else {
+            return Ok(());
+        };
+        // The output must be on disk before the progress that describes it.
+        output.file.sync_data()?;
+        output.progress.bytes = output.file.metadata()?.len();
+        output.progress.digest = Some(digest(&output.file, output.progress.bytes)?);
+        output.progress.formulas = self.formulas;
+        let bytes = serde_json::to_vec(&output.progress)?;
+        replace_file(&progress_path(&output.path), &bytes, FileAccess::Everyone)
+            .context("the progress could not be saved; what was exported stays in the file")
+    }
+
+    /// Completes the output, and removes the progress file.
+    pub(super) fn finish(mut self) -> anyhow::Result<()> {
+        self.writer.flush().context("writing the export")?;
+        let Some(output) = self.output else {
+            return Ok(());
+        };
+        output.file.sync_all()?;
+        let progress = progress_path(&output.path);
+        fs::remove_file(&progress).with_context(|| progress.display().to_string())
+    }
+}
+
+/// Refuses to cut off a file that is not the one that the progress describes.
+fn check_unchanged(file: &File, path: &Path, progress: &ExportProgress) -> anyhow::Result<()> {
+    let is_unchanged = file.metadata()?.len() >= progress.bytes
+        && match progress.digest {
+            Some(saved) => saved == digest(file, progress.bytes)?,
+            None => true,
+        };
+    ensure!(
+        is_unchanged,
+        "{} has changed since the export was interrupted; nothing was exported: choose another \
+         name, or overwrite it with --restart",
+        path.display()
+    );
+    Ok(())
+}
+
+/// Hashes the last bytes before `end`.
+fn digest(file: &File, end: u64) -> anyhow::Result<u64> {
+    let start = end.saturating_sub(CHECKED_BYTES);
+    let mut bytes = vec![0; usize::try_from(end - start)?];
+    file.read_exact_at(&mut bytes, start)?;
+    Ok(xxh3_64(&bytes))
+}
+
+/// Whether a file starts like an export, in any format.
+fn is_export(file: &File) -> io::Result<bool> {
+    let mut start = Vec::new();
+    file.take(CHECKED_BYTES).read_to_end(&mut start)?;
+    let start = String::from_utf8_lossy(&start);
+    let line = start.lines().next().unwrap_or_default();
+    let headings = line.split([',', '\t']).map(|name| name.trim_matches('"'));
+    let has_kind = |(_, name)| line.contains(&format!(r#","kind":"{name}""#));
+    let is_json = line.starts_with(r#"{"key":"#) && Kind::ALL.into_iter().any(has_kind);
+    Ok(is_json || headings.take(COLUMNS.len()).eq(COLUMNS))
+}
+
+/// Reads the progress that an earlier run of the same export has saved.
+fn load_progress(path: &Path, description: &str) -> anyhow::Result<Option<ExportProgress>> {
+    let name = progress_path(path);
+    let text = match fs::read_to_string(&name) {
+        Ok(text) => text,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(error).with_context(|| name.display().to_string()),
+    };
+    let progress: Result<ExportProgress, _> = serde_json::from_str(&text);
+    match progress {
+        Ok(progress) if progress.v == 1 && progress.what == description => Ok(Some(progress)),
+        _ => bail!(
+            "{} belongs to a different export; nothing was exported: choose another file, or use \
+             --restart to start from the beginning",
+            name.display()
+        ),
+    }
+}
+
+/// Returns the path of the progress file of an import or export.
+pub(crate) fn progress_path(path: &Path) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(".starling-progress");
+    name.into()
+}
+
+const SAVE_INTERVAL: Duration = Duration::from_secs(1);
+/// How much of a file is read to recognise it: more than the longest key takes in JSON.
+const CHECKED_BYTES: u64 = 64 << 10;
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::io::Write;
+    use std::path::Path;
+
+    use super::{Existing, Lines, Sink, progress_path};
+
+    const FIRST: &str = "key,sort,kind,value,expires\n=1,,counter,1,\n";
+
+    fn lines(text: &str) -> Lines {
+        let (bytes, formulas) = (text.into(), text.contains('=').into());
+        Lines { bytes, formulas }
+    }
+
+    fn interrupt(path: &Path) {
+        let (mut sink, cursor) = Sink::file(path, "b", Existing::Continue).unwrap();
+        assert_eq!(cursor, None);
+        sink.write(&lines(FIRST)).unwrap();
+        sink.output.as_mut().unwrap().progress.cursor = Some("c1".to_owned());
+        sink.writer.flush().unwrap();
+        sink.save().unwrap();
+        sink.write(&lines("two\n=th")).unwrap();
+    }
+
+    fn refusal(path: &Path, existing: Existing) -> String {
+        Sink::file(path, "b", existing).err().unwrap().to_string()
+    }
+
+    #[test]
+    fn an_interrupted_export_continues_after_the_saved_progress() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("out.csv");
+        interrupt(&path);
+        assert!(Sink::file(&path, "other", Existing::Continue).is_err());
+        let (mut sink, cursor) = Sink::file(&path, "b", Existing::Continue).unwrap();
+        assert_eq!((cursor.as_deref(), sink.formulas()), (Some("c1"), 1));
+        sink.write(&lines("two\n")).unwrap();
+        sink.finish().unwrap();
+        assert_eq!(fs::read_to_string(&path).unwrap(), format!("{FIRST}two\n"));
+        assert!(!progress_path(&path).exists());
+        assert!(refusal(&path, Existing::Continue).contains("already exists"));
+        Sink::file(&path, "b", Existing::OverwriteExport).unwrap();
+        assert_eq!(fs::read(&path).unwrap(), b"");
+    }
+
+    #[test]
+    fn another_export_in_the_place_of_an_interrupted_one_is_not_cut_off() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("out.csv");
+        interrupt(&path);
+        let other = FIRST.replace("=1", "another key");
+        fs::write(&path, &other).unwrap();
+        assert!(refusal(&path, Existing::Continue).contains("has changed"));
+        assert_eq!(fs::read_to_string(&path).unwrap(), other);
+    }
+}

@@ -1,0 +1,181 @@
+//! Export records as rows of a table, for kinds that fit into columns.
+//!
+//! A spreadsheet runs a cell such as `=1+1` as a formula, also in quotes. On request, such cells
+//! get an apostrophe in front, which makes them text. A further column names them, so that an
+//! import can tell this apostrophe from one in the data.
+
+use anyhow::{Context, bail};
+use csv::QuoteStyle;
+
+use super::record::{ExportRecord, format_time};
+use crate::exit::UsageError;
+use starling::Kind;
+use starling::wire::Mutation;
+
+/// The columns of an exported table.
+pub(crate) const COLUMNS: [&str; 5] = ["key", "sort", "kind", "value", "expires"];
+
+/// The column that names the cells of its row that got an apostrophe.
+pub(crate) const ESCAPED: &str = "escaped";
+
+/// How a table is written.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct TableFormat {
+    pub(super) separator: u8,
+    /// Whether cells that would run as formulas get an apostrophe.
+    pub(super) escapes_formulas: bool,
+}
+
+/// Formatted lines of an export, with their line feeds.
+#[derive(Debug)]
+pub(super) struct Lines {
+    pub(super) bytes: Vec<u8>,
+    /// How many of their cells would run as formulas.
+    pub(super) formulas: u64,
+}
+
+/// Refuses kinds whose keys do not fit into one column.
+pub(super) fn check(kind: Kind) -> Result<(), UsageError> {
+    match kind {
+        Kind::Map | Kind::Sketch => Err(UsageError(format!(
+            "a {kind} does not fit into a table; nothing was exported: use --format jsonl",
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Formats the header row.
+pub(super) fn header(format: TableFormat) -> anyhow::Result<Lines> {
+    let mut writer = writer(format);
+    let escaped = format.escapes_formulas.then_some(ESCAPED);
+    writer.write_record(COLUMNS.into_iter().chain(escaped))?;
+    Ok(Lines {
+        bytes: writer.into_inner()?,
+        formulas: 0,
+    })
+}
+
+/// Formats a record: one row for each value, element or item.
+pub(super) fn record_rows(record: &ExportRecord, format: TableFormat) -> anyhow::Result<Lines> {
+    if record.is_sibling {
+        bail!(
+            "the key {} has siblings, which a table cannot represent; what was exported before it \
+             stays: use --format jsonl, or merge the siblings",
+            record.key
+        );
+    }
+    let text = |bytes: &[u8]| {
+        let text = String::from_utf8(bytes.to_vec());
+        text.with_context(|| {
+            let key = &record.key;
+            format!(
+                "the key {key} contains bytes that are not text; what was exported before it \
+                     stays: use --format jsonl"
+            )
+        })
+    };
+    let mut values = Vec::new();
+    for edit in &record.edits {
+        match &edit.mutation {
+            Mutation::Put(value) => values.push(text(value)?),
+            Mutation::Increment(number) | Mutation::Offer(number) => {
+                values.push(number.to_string());
+            }
+            Mutation::Switch(is_on) => values.push(is_on.to_string()),
+            Mutation::Add(all) | Mutation::Insert { items: all, .. } => {
+                for one in all {
+                    values.push(text(one)?);
+                }
+            }
+            // An export contains no removals.
+            Mutation::Delete | Mutation::Remove(_) => {}
+        }
+    }
+    let (key, sort) = (text(&record.key.partition)?, text(&record.key.sort)?);
+    let expires = record.expires_ms.map(format_time).unwrap_or_default();
+    let kind = record.kind.name().to_owned();
+    let row = |value| {
+        [
+            key.clone(),
+            sort.clone(),
+            kind.clone(),
+            value,
+            expires.clone(),
+        ]
+    };
+    rows(format, values.into_iter().map(row))
+}
+
+/// Returns the text of a cell without the apostrophe that an export gave it. `escaped` is the row's
+/// cell in the column [`ESCAPED`].
+pub(crate) fn unescape<'a>(column: &str, cell: &'a str, escaped: &str) -> &'a str {
+    let is_escaped = escaped.split(' ').any(|name| name == column);
+    cell.strip_prefix('\'')
+        .filter(|_| is_escaped)
+        .unwrap_or(cell)
+}
+
+fn rows(format: TableFormat, rows: impl Iterator<Item = [String; 5]>) -> anyhow::Result<Lines> {
+    let mut writer = writer(format);
+    let mut formulas = 0;
+    for mut row in rows {
+        let mut escaped = Vec::new();
+        for (cell, column) in row
+            .iter_mut()
+            .zip(COLUMNS)
+            .filter(|(cell, _)| is_formula(cell))
+        {
+            if format.escapes_formulas {
+                cell.insert(0, '\'');
+                escaped.push(column);
+            } else {
+                formulas += 1;
+            }
+        }
+        let escaped = format.escapes_formulas.then(|| escaped.join(" "));
+        writer.write_record(row.into_iter().chain(escaped))?;
+    }
+    Ok(Lines {
+        bytes: writer.into_inner()?,
+        formulas,
+    })
+}
+
+fn writer(format: TableFormat) -> csv::Writer<Vec<u8>> {
+    let mut builder = csv::WriterBuilder::new();
+    if format.escapes_formulas {
+        // Some spreadsheets split at several separators at once, and would find `=1` in `a;=1`.
+        builder.quote_style(QuoteStyle::Always);
+    }
+    builder.delimiter(format.separator).from_writer(Vec::new())
+}
+
+/// Whether a spreadsheet may run a cell. Some skip white space first, and some accept the
+/// full-width signs of East Asian scripts. A number with a sign is only a number.
+fn is_formula(cell: &str) -> bool {
+    let text = cell.trim_start();
+    let is_digits = |digits: &str| {
+        digits
+            .bytes()
+            .all(|byte| byte.is_ascii_digit() || byte == b'.')
+    };
+    let is_number = text.strip_prefix(['+', '-']).is_some_and(is_digits);
+    text.starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']) && !is_number
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_formula;
+
+    #[test]
+    fn formulas_are_told_from_numbers_and_text() {
+        for cell in [
+            "=1+1", "+A1", "-2+3", "@SUM(A1)", " =1", "\t=1", "\r=1", "＝1",
+        ] {
+            assert!(is_formula(cell), "{cell:?}");
+        }
+        for cell in ["", "-7", "+1.5", "-", "a=1", "'=1", "a@b"] {
+            assert!(!is_formula(cell), "{cell:?}");
+        }
+    }
+}

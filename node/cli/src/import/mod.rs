@@ -1,0 +1,296 @@
+//! `starling import`: imports the records of a file into a bucket.
+//!
+//! Each record becomes one write. Its operation id is made from a random number, which is drawn
+//! when the import starts, and the number of the record. The progress is saved in a file next to
+//! the input, and the same command continues an interrupted import with the same ids. So a record
+//! that is sent again counts once, for as long as the cluster remembers operation ids. The progress
+//! file is removed when all records are imported. After that, the same command is a new import.
+//!
+//! Files: `text_file` encodings and lines · `csv`, `json` splitting a file into records · `header`
+//! the columns of a table · `names` finding a field · `record` a record · `source` all records of a
+//! file · `number` parsing numbers and flags · `plan` from a record to a write · `precheck` checks
+//! before the first write · `progress` the progress file · `write` one write · `run` the loop.
+
+mod csv;
+mod header;
+mod json;
+mod names;
+mod number;
+mod plan;
+mod precheck;
+mod progress;
+mod record;
+mod run;
+mod source;
+mod text_file;
+mod write;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::bail;
+use clap::Args;
+
+use super::data::{DurabilityName, kind_parser};
+use super::exit::{Exit, UsageError};
+use super::export::progress_path;
+use super::output::Output;
+use super::text::{group_digits, per_second, seconds};
+pub use plan::{ImportPlan, KeySpec, ValueSpec};
+pub use run::{Import, ImportSummary};
+pub use source::{Format, SourceFile};
+use starling::{Client, Kind};
+
+/// What to import, and how.
+#[derive(Debug, Clone, Args)]
+pub struct ImportOptions {
+    /// The file.
+    file: PathBuf,
+    /// The bucket to write to.
+    #[arg(long)]
+    bucket: String,
+    /// Create the bucket with this kind if it does not exist.
+    #[arg(long, value_parser = kind_parser())]
+    kind: Option<Kind>,
+    /// Format of the file; its name decides if omitted.
+    #[arg(long, value_enum)]
+    format: Option<Format>,
+    /// Separator of the fields in a table, such as ';' or 'tab'; detected if omitted.
+    #[arg(long, value_name = "CHARACTER", value_parser = separator)]
+    separator: Option<char>,
+    /// The field with the key. Without this and --key-template, the file must be one that `starling
+    /// export` wrote.
+    #[arg(long, value_name = "FIELD")]
+    key_field: Option<String>,
+    /// A key made from several fields, such as '{name}:{architecture}'.
+    #[arg(long, value_name = "TEMPLATE", conflicts_with = "key_field")]
+    key_template: Option<String>,
+    /// The field with the sort key, which orders the records that have the same key.
+    #[arg(long, value_name = "FIELD")]
+    sort_field: Option<String>,
+    /// The field to write: a value, amount, element, number, or on/off. Without it, a value or
+    /// register gets the whole record, a counter counts the records, and a flag is switched on.
+    #[arg(long, value_name = "FIELD")]
+    value_field: Option<String>,
+    /// For values: read each key first and replace what it has, instead of adding a sibling.
+    #[arg(long)]
+    replace: bool,
+    /// Writes in flight at a time; if omitted, up to 512, depending on their size.
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=4096))]
+    concurrency: Option<u16>,
+    /// Replicas that must acknowledge the write.
+    #[arg(short, long, value_name = "COUNT")]
+    w: Option<u8>,
+    /// Durability of the write at each replica.
+    #[arg(long, value_enum, value_name = "LEVEL")]
+    durability: Option<DurabilityName>,
+    /// Time to live of what is written.
+    #[arg(long, value_name = "DURATION", value_parser = starling::parse_duration)]
+    ttl: Option<Duration>,
+    /// Stop after this many records that cannot be imported.
+    #[arg(long, default_value_t = 1000, value_name = "COUNT")]
+    max_errors: usize,
+    /// File for the progress; FILE.starling-progress if omitted.
+    #[arg(long, value_name = "FILE")]
+    progress_file: Option<PathBuf>,
+    /// Start a new import, and forget the earlier one. All records are written again, so counters
+    /// count them again.
+    #[arg(long)]
+    restart: bool,
+    /// Continue an old import even if some of its records may count twice.
+    #[arg(long)]
+    force: bool,
+}
+
+/// Imports a file, and prints a summary.
+pub async fn run(client: &Client, options: ImportOptions, output: Output) -> anyhow::Result<Exit> {
+    let source = options.source()?;
+    let existing = bucket_kind(client, &options).await;
+    let kind = match (existing, options.kind) {
+        (Some(existing), Some(requested)) if existing != requested => {
+            let bucket = &options.bucket;
+            bail!("bucket {bucket} has kind {existing}, not {requested}; nothing was imported")
+        }
+        (Some(kind), _) | (None, Some(kind)) => kind,
+        (None, None) if options.is_exported() => match precheck::exported_kind(&source)? {
+            Some(kind) => kind,
+            None => {
+                output.note("the export is empty, so no bucket was created");
+                return Ok(Exit::Done);
+            }
+        },
+        (None, None) => {
+            let bucket = &options.bucket;
+            bail!("there is no bucket {bucket}; nothing was imported: add --kind KIND to create it")
+        }
+    };
+    let (bucket, max_errors) = (options.bucket.clone(), options.max_errors);
+    let import = options.into_import(source, kind)?;
+    let progress_file = import.progress.clone();
+    let prepared = import.prepare(client).await?;
+    if existing.is_none() {
+        client.create_bucket(&bucket).kind(kind).await?;
+    }
+    let summary = prepared.run(client, max_errors, output).await?;
+    let printed = print(&summary, output);
+    if summary.errors > 0 || !summary.is_complete {
+        return printed.map(|()| Exit::Failed);
+    }
+    // Only after the summary: a command that is killed before it must not start over next time.
+    progress_file.as_deref().map(progress::remove).transpose()?;
+    printed.map(|()| Exit::Done)
+}
+
+/// Returns the kind of the bucket, or `None` if it does not exist. A new bucket may not be known to
+/// all nodes yet. So this asks for a while, unless the bucket would be created anyway.
+async fn bucket_kind(client: &Client, options: &ImportOptions) -> Option<Kind> {
+    for _ in 0..ATTEMPTS {
+        // If no node answers, use what the client already knows.
+        client.refresh().await.unwrap_or_default();
+        if let Some(bucket) = client.topology().bucket(&options.bucket) {
+            return Some(bucket.kind);
+        }
+        if options.kind.is_some() || options.is_exported() {
+            return None;
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+    None
+}
+
+impl ImportOptions {
+    fn source(&self) -> anyhow::Result<SourceFile> {
+        let source = SourceFile::new(self.file.clone(), self.format)?;
+        let separator = self.separator;
+        Ok(SourceFile {
+            separator,
+            ..source
+        })
+    }
+
+    /// Whether the file is an export, whose records contain their keys and kinds.
+    fn is_exported(&self) -> bool {
+        self.key_field.is_none() && self.key_template.is_none()
+    }
+
+    fn into_import(self, source: SourceFile, kind: Kind) -> anyhow::Result<Import> {
+        let (key, value) = if self.is_exported() {
+            if self.sort_field.is_some() || self.value_field.is_some() {
+                let why =
+                    "--key-field is missing; nothing was imported: name the field that has the key";
+                return Err(UsageError(why.to_owned()).into());
+            }
+            (KeySpec::field("key"), ValueSpec::Exported)
+        } else {
+            let key = match (&self.key_field, &self.key_template) {
+                (None, Some(template)) => KeySpec::template(template)?,
+                (field, _) => KeySpec::field(field.as_deref().unwrap_or_default()),
+            };
+            let value = value_spec(kind, self.value_field)?;
+            (key.sorted_by(self.sort_field), value)
+        };
+        if self.replace && kind != Kind::Value {
+            let why = format!(
+                "--replace is only for values; nothing was imported: a {kind} has no siblings"
+            );
+            return Err(UsageError(why).into());
+        }
+        let progress = self
+            .progress_file
+            .unwrap_or_else(|| progress_path(&self.file));
+        Ok(Import {
+            source,
+            plan: ImportPlan {
+                bucket: self.bucket,
+                kind,
+                key,
+                value,
+                replaces: self.replace,
+                w: self.w,
+                durability: self.durability.map(Into::into),
+                ttl: self.ttl,
+            },
+            concurrency: self.concurrency,
+            progress: Some(progress),
+            restarts: self.restart,
+            is_forced: self.force,
+        })
+    }
+}
+
+/// Parses the separator of the fields.
+fn separator(text: &str) -> Result<char, String> {
+    let mut letters = text.chars();
+    match (text, letters.next(), letters.next()) {
+        ("tab" | "\\t", ..) => Ok('\t'),
+        (_, Some(letter), None) if letter != '"' && !letter.is_alphanumeric() => Ok(letter),
+        _ => Err(
+            "expected one character that is not a letter, digit or quote, or the word tab"
+                .to_owned(),
+        ),
+    }
+}
+
+/// Returns what a record writes into a key of this kind.
+fn value_spec(kind: Kind, field: Option<String>) -> Result<ValueSpec, UsageError> {
+    match (kind, field) {
+        (Kind::List, _) => Err(UsageError(
+            "only an export can be imported into a list, because other records are written in any \
+             order; nothing was imported: use `starling list push`"
+                .to_owned(),
+        )),
+        (Kind::Map, _) => Err(UsageError(
+            "only an export can be imported into a map, because other records do not name the \
+             kinds of their fields; nothing was imported: use `starling map update`, or a bucket \
+             of values"
+                .to_owned(),
+        )),
+        (_, Some(field)) => Ok(ValueSpec::Field(field)),
+        (Kind::Value | Kind::Register, None) => Ok(ValueSpec::Record),
+        (Kind::Counter | Kind::BoundedCounter | Kind::Flag | Kind::DisableFlag, None) => {
+            Ok(ValueSpec::One)
+        }
+        (kind, None) => {
+            let why =
+                format!("a {kind} needs --value-field, the field to write; nothing was imported");
+            Err(UsageError(why))
+        }
+    }
+}
+
+fn print(summary: &ImportSummary, output: Output) -> anyhow::Result<()> {
+    if output.is_json() {
+        output.json(&serde_json::json!({
+            "v": 1,
+            "written": summary.written,
+            "repeated": summary.repeated,
+            "skipped": summary.skipped,
+            "ended": summary.expired,
+            "errors": summary.errors,
+            "complete": summary.is_complete,
+            "seconds": summary.elapsed.as_secs_f64(),
+        }))?;
+        return Ok(());
+    }
+    let rate = per_second(summary.written, summary.elapsed);
+    output.line(format_args!(
+        "{} records written in {} ({rate} per second), {} of them were there before; {} skipped, \
+         {} errors",
+        group_digits(summary.written),
+        seconds(summary.elapsed),
+        group_digits(summary.repeated),
+        group_digits(summary.skipped),
+        group_digits(summary.errors)
+    ))?;
+    if !summary.is_complete || summary.errors > 0 {
+        output.note(
+            "the import is incomplete; what was written stays. Run the same command again to \
+             import the rest, including the records with errors",
+        );
+    }
+    Ok(())
+}
+
+/// How often to ask whether the bucket exists, and the pause after each time.
+const ATTEMPTS: u32 = 10;
+const PAUSE: Duration = Duration::from_millis(200);

@@ -1,0 +1,369 @@
+//! Turns a record into a write: its key and its edits.
+
+use std::time::Duration;
+
+use anyhow::bail;
+use serde_bytes::ByteBuf;
+use xxhash_rust::xxh3::Xxh3;
+
+use super::header::RequiredFields;
+use super::number::{switch, whole_number, whole_number_of_table};
+use super::record::Record;
+use super::source::ContentDigest;
+use crate::exit::UsageError;
+use crate::export::{COLUMNS, ESCAPED, ExportRecord, parse_time, unescape};
+use ring::ClusterId;
+use starling::wire::{Edit, Mutation};
+use starling::{Durability, Key, Kind};
+
+/// How records become writes.
+#[derive(Debug, Clone)]
+pub struct ImportPlan {
+    /// The bucket to write to.
+    pub bucket: String,
+    /// The kind of the bucket.
+    pub kind: Kind,
+    /// How the key is made.
+    pub key: KeySpec,
+    /// Where the value, amount or element comes from.
+    pub value: ValueSpec,
+    /// Whether existing values are replaced.
+    pub replaces: bool,
+    /// Replicas that must acknowledge each write.
+    pub w: Option<u8>,
+    /// Durability of each write at each replica.
+    pub durability: Option<Durability>,
+    /// Time to live of what is written.
+    pub ttl: Option<Duration>,
+}
+
+/// How the key of a record is made: a sequence of texts and fields, and a field for the sort key.
+///
+/// The debug output of this type and of [`ValueSpec`] is hashed into the progress file. If it
+/// changes, an interrupted import cannot be continued.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KeySpec {
+    parts: Vec<TemplatePart>,
+    sort: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum TemplatePart {
+    Text(String),
+    Field(String),
+}
+
+/// What part of a record is written.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ValueSpec {
+    /// The whole record, as the file has it.
+    Record,
+    /// One field.
+    Field(String),
+    /// The number 1.
+    One,
+    /// Everything, because the record is a line of an export.
+    Exported,
+}
+
+impl KeySpec {
+    /// Uses a field as the key.
+    pub fn field(name: &str) -> Self {
+        Self {
+            parts: vec![TemplatePart::Field(name.to_owned())],
+            sort: None,
+        }
+    }
+
+    /// Sets the field with the sort key.
+    pub(crate) fn sorted_by(self, sort: Option<String>) -> Self {
+        Self { sort, ..self }
+    }
+
+    /// Parses a template with `{fields}`; `{{` and `}}` stand for braces.
+    pub(crate) fn template(template: &str) -> anyhow::Result<Self> {
+        let wrong = |why: &str| UsageError(format!("--key-template {template}: {why}"));
+        let mut parts = Vec::new();
+        let mut text = String::new();
+        let mut rest = template.chars().peekable();
+        while let Some(c) = rest.next() {
+            match c {
+                '{' | '}' if rest.peek() == Some(&c) => text.extend(rest.next()),
+                '{' => {
+                    parts.push(TemplatePart::Text(std::mem::take(&mut text)));
+                    let field: String = rest.by_ref().take_while(|c| *c != '}').collect();
+                    parts.push(TemplatePart::Field(field));
+                }
+                '}' => bail!(wrong("a } has no matching {; write }} for a brace")),
+                _ => text.push(c),
+            }
+        }
+        parts.push(TemplatePart::Text(text));
+        let named =
+            |part: &TemplatePart| matches!(part, TemplatePart::Field(name) if !name.is_empty());
+        if !parts.iter().any(named) {
+            bail!(wrong(
+                "it has no {field}, so all records would have one key"
+            ));
+        }
+        Ok(Self { parts, sort: None })
+    }
+
+    fn key(&self, record: &Record) -> Result<Key, String> {
+        let mut key = String::new();
+        for part in &self.parts {
+            match part {
+                TemplatePart::Text(text) => key.push_str(text),
+                TemplatePart::Field(name) => key.push_str(record.field(name)?),
+            }
+        }
+        let sort = self.sort.as_ref().map(|name| record.field(name));
+        if key.is_empty() {
+            Err("the key is empty".to_owned())
+        } else {
+            Ok(Key::new(key, sort.transpose()?.unwrap_or_default()))
+        }
+    }
+
+    fn fields(&self) -> impl Iterator<Item = &str> {
+        let parts = self.parts.iter().filter_map(|part| match part {
+            TemplatePart::Text(_) => None,
+            TemplatePart::Field(name) => Some(name.as_str()),
+        });
+        parts.chain(self.sort.as_deref())
+    }
+}
+
+impl ImportPlan {
+    /// Returns the fields that every record must have.
+    pub(super) fn required_fields(&self) -> RequiredFields<'_> {
+        let (value, all_columns) = match &self.value {
+            ValueSpec::Exported => {
+                return RequiredFields {
+                    names: COLUMNS.to_vec(),
+                    all_columns: false,
+                };
+            }
+            ValueSpec::Record => (None, true),
+            ValueSpec::Field(name) => (Some(name.as_str()), false),
+            ValueSpec::One => (None, false),
+        };
+        RequiredFields {
+            names: self.key.fields().chain(value).collect(),
+            all_columns,
+        }
+    }
+
+    /// Returns the write for a record, or what is wrong with the record.
+    pub(super) fn convert(&self, record: &Record) -> Result<ExportRecord, String> {
+        let key = self.key.key(record);
+        let value: &str = match &self.value {
+            ValueSpec::Exported => return convert_exported(record, self.kind),
+            ValueSpec::Record => &record.text(),
+            ValueSpec::Field(name) => record.field(name)?,
+            ValueSpec::One => "1",
+        };
+        let number = match record.json() {
+            Some(_) => whole_number,
+            None => whole_number_of_table,
+        };
+        Ok(ExportRecord {
+            key: key?,
+            kind: self.kind,
+            edits: vec![Edit::of_key(self.kind, mutation(self.kind, value, number)?)],
+            expires_ms: None,
+            is_sibling: false,
+        })
+    }
+
+    /// Whether the records of one key must be written in the order of the file.
+    pub(super) fn is_ordered(&self) -> bool {
+        self.value == ValueSpec::Exported
+    }
+
+    /// Whether a record counts twice if it is written again after the cluster has forgotten its
+    /// operation id.
+    pub(super) fn is_additive(&self) -> bool {
+        match self.kind {
+            Kind::Counter | Kind::BoundedCounter | Kind::List | Kind::Map => true,
+            Kind::Value
+            | Kind::Set
+            | Kind::Register
+            | Kind::Max
+            | Kind::Min
+            | Kind::Flag
+            | Kind::DisableFlag
+            | Kind::GrowSet
+            | Kind::RemoveSet
+            | Kind::Sketch => false,
+        }
+    }
+
+    /// Identifies plan, file and cluster, so that a progress file continues only its own import.
+    pub(super) fn fingerprint(&self, digest: ContentDigest, cluster: ClusterId) -> (u64, u64) {
+        let mut hasher = Xxh3::new();
+        hasher.update(&digest.to_be_bytes());
+        let bucket = (ID_VERSION, cluster, &self.bucket);
+        let source = (self.kind, &self.key, &self.value);
+        hasher.update(format!("{bucket:?} {source:?}").as_bytes());
+        let hash = hasher.digest128();
+        let low = u64::try_from(hash & u128::from(u64::MAX)).unwrap_or(0);
+        (u64::try_from(hash >> 64).unwrap_or(0), low)
+    }
+}
+
+/// Parses a whole number.
+type ParseNumber = fn(&str) -> Result<i64, String>;
+
+/// Returns the mutation that writes a text into a key of this kind.
+fn mutation(kind: Kind, text: &str, number: ParseNumber) -> Result<Mutation, String> {
+    let bytes = || ByteBuf::from(text.as_bytes());
+    Ok(match kind {
+        Kind::Counter | Kind::BoundedCounter => Mutation::Increment(number(text)?),
+        Kind::Max | Kind::Min => Mutation::Offer(number(text)?),
+        Kind::Set | Kind::GrowSet | Kind::RemoveSet | Kind::Sketch => Mutation::Add(vec![bytes()]),
+        Kind::Flag | Kind::DisableFlag => Mutation::Switch(switch(text)?),
+        Kind::Value | Kind::Register => Mutation::Put(bytes()),
+        Kind::List => Mutation::Insert {
+            after: None,
+            before: None,
+            items: vec![bytes()],
+        },
+        Kind::Map => return Err("a map does not fit into one column".to_owned()),
+    })
+}
+
+/// Converts a line of an export. Its kind must be that of the bucket.
+fn convert_exported(record: &Record, kind: Kind) -> Result<ExportRecord, String> {
+    let converted = match record.json() {
+        Some(line) => ExportRecord::from_json(line)?,
+        None => {
+            let escaped = record.field(ESCAPED).unwrap_or_default();
+            let cell = |name| record.field(name).map(|text| unescape(name, text, escaped));
+            let [key, sort, own_kind, value, expires] = COLUMNS.map(cell);
+            let own_kind = own_kind?
+                .parse::<Kind>()
+                .map_err(|error| format!("{error}"))?;
+            let expires = Some(expires?).filter(|text| !text.is_empty());
+            ExportRecord {
+                key: Key::new(key?, sort?),
+                kind: own_kind,
+                edits: vec![Edit::of_key(
+                    own_kind,
+                    mutation(own_kind, value?, whole_number)?,
+                )],
+                expires_ms: expires.map(parse_time).transpose()?,
+                is_sibling: false,
+            }
+        }
+    };
+    if converted.kind != kind {
+        let own_kind = converted.kind;
+        return Err(format!(
+            "the line is of kind {own_kind}, but the bucket has kind {kind}"
+        ));
+    }
+    Ok(converted)
+}
+
+/// Version of the fingerprint.
+const ID_VERSION: u8 = 2;
+
+#[cfg(test)]
+mod tests {
+    use serde_bytes::ByteBuf;
+
+    use super::{
+        ClusterId, Edit, ExportRecord, ImportPlan, Key, KeySpec, Kind, Mutation, Record, ValueSpec,
+    };
+
+    fn record(text: &str) -> Record {
+        Record::from_json(text).unwrap()
+    }
+
+    fn plan(kind: Kind, template: &str, value: ValueSpec) -> ImportPlan {
+        ImportPlan {
+            bucket: "b".to_owned(),
+            kind,
+            key: KeySpec::template(template).unwrap(),
+            value,
+            replaces: false,
+            w: None,
+            durability: None,
+            ttl: None,
+        }
+    }
+
+    fn mutation(record: &ExportRecord) -> Mutation {
+        let [Edit { mutation, .. }] = &record.edits[..] else {
+            panic!("{record:?}");
+        };
+        mutation.clone()
+    }
+
+    #[test]
+    fn a_template_names_fields() {
+        let mut plan = plan(Kind::Value, "{{{name}:{arch}}}", ValueSpec::Record);
+        let text = r#"{"name":"bash","arch":"amd64","size":7}"#;
+        let write = plan.convert(&record(text)).unwrap();
+        assert_eq!(write.key, Key::from("{bash:amd64}"));
+        assert_eq!(mutation(&write), Mutation::Put(ByteBuf::from(text)));
+        let missing = plan.convert(&record(r#"{"name":"bash"}"#));
+        assert!(missing.unwrap_err().contains("arch"));
+        assert!(KeySpec::template("all").is_err());
+        assert!(KeySpec::template("{a}}").is_err());
+        plan.key = plan.key.sorted_by(Some("size".to_owned()));
+        let key = plan.convert(&record(text)).unwrap().key;
+        assert_eq!(key, Key::new("{bash:amd64}", "7"));
+        assert_eq!(plan.required_fields().names, ["name", "arch", "size"]);
+    }
+
+    #[test]
+    fn an_amount_must_be_a_whole_number() {
+        let plan = plan(Kind::Counter, "{name}", ValueSpec::Field("size".to_owned()));
+        let convert =
+            |size: &str| plan.convert(&record(&format!(r#"{{"name":"bash","size":{size}}}"#)));
+        assert_eq!(
+            mutation(&convert("\"-7\"").unwrap()),
+            Mutation::Increment(-7)
+        );
+        assert_eq!(mutation(&convert("12.0").unwrap()), Mutation::Increment(12));
+        assert!(convert("1.5").unwrap_err().contains("not a whole number"));
+    }
+
+    #[test]
+    fn every_kind_gets_its_own_mutation() {
+        let record = record(r#"{"k":"a","text":"Ada","number":7,"flag":true,"off":"OFF"}"#);
+        let ada = || ByteBuf::from("Ada");
+        for (kind, name, expected) in [
+            (Kind::Register, "text", Some(Mutation::Put(ada()))),
+            (Kind::Max, "number", Some(Mutation::Offer(7))),
+            (Kind::Min, "text", None),
+            (Kind::BoundedCounter, "number", Some(Mutation::Increment(7))),
+            (Kind::GrowSet, "text", Some(Mutation::Add(vec![ada()]))),
+            (Kind::Flag, "flag", Some(Mutation::Switch(true))),
+            (Kind::DisableFlag, "off", Some(Mutation::Switch(false))),
+            (Kind::Flag, "text", None),
+            (Kind::Sketch, "text", Some(Mutation::Add(vec![ada()]))),
+        ] {
+            let plan = plan(kind, "{k}", ValueSpec::Field(name.to_owned()));
+            assert_eq!(
+                plan.convert(&record).ok().as_ref().map(mutation),
+                expected,
+                "{kind} of {name}"
+            );
+        }
+    }
+
+    #[test]
+    fn fingerprints_differ_between_plans_files_and_clusters() {
+        let one = plan(Kind::Counter, "{name}", ValueSpec::One);
+        let mut other = one.clone();
+        other.bucket = "c".to_owned();
+        let ids = |plan: &ImportPlan, digest, cluster| plan.fingerprint(digest, ClusterId(cluster));
+        assert_eq!(ids(&one, 1, 1), ids(&one.clone(), 1, 1));
+        assert_ne!(ids(&one, 1, 1), ids(&one, 2, 1));
+        assert_ne!(ids(&one, 1, 1), ids(&one, 1, 2));
+        assert_ne!(ids(&one, 1, 1), ids(&other, 1, 1));
+    }
+}

@@ -1,0 +1,77 @@
+//! Checks the whole file before anything is written.
+//!
+//! After a correction, a file counts as a new one, and all of its records are written again. So
+//! errors that concern the whole file must be found while nothing is in the cluster yet.
+
+use anyhow::bail;
+
+use super::header::RequiredFields;
+use super::plan::{ImportPlan, ValueSpec};
+use super::source::SourceFile;
+use crate::export::{COLUMNS, ExportRecord};
+use starling::Kind;
+
+/// Reads all records, and returns their number.
+///
+/// # Errors
+/// If the file cannot be read to its end, or if none of its records can be imported.
+pub(super) fn count(source: &SourceFile, plan: &ImportPlan) -> anyhow::Result<u64> {
+    let mut records = source.records(&plan.required_fields())?;
+    let mut count = 0;
+    let mut has_valid = false;
+    let mut first_error = None;
+    while let Some(entry) = records.next()? {
+        count += 1;
+        if !has_valid {
+            match entry.record.and_then(|record| plan.convert(&record)) {
+                Ok(_) => has_valid = true,
+                Err(why) => {
+                    first_error.get_or_insert((entry.line, why));
+                }
+            }
+        }
+    }
+    if let Some((line, why)) = first_error.filter(|_| !has_valid) {
+        let file = source.file.display();
+        let others = match count {
+            1 => "the file has no other record",
+            _ => "none of the other records can be imported either",
+        };
+        let advice = if plan.value == ValueSpec::Exported {
+            format!("; {NO_EXPORT}")
+        } else {
+            String::new()
+        };
+        bail!("{file}:{line}: {why}; nothing was imported: {others}{advice}");
+    }
+    Ok(count)
+}
+
+/// Returns the kind of an exported bucket, from the first record; `None` if there is none.
+pub(super) fn exported_kind(source: &SourceFile) -> anyhow::Result<Option<Kind>> {
+    let mut records = source.records(&RequiredFields {
+        names: COLUMNS.to_vec(),
+        all_columns: false,
+    })?;
+    let Some(first) = records.next()? else {
+        return Ok(None);
+    };
+    let kind = first.record.and_then(|record| match record.json() {
+        Some(line) => ExportRecord::from_json(line).map(|record| record.kind),
+        None => record
+            .field("kind")?
+            .parse::<Kind>()
+            .map_err(|error| format!("{error}")),
+    });
+    match kind {
+        Ok(kind) => Ok(Some(kind)),
+        Err(why) => bail!(
+            "{}:{}: {why}; nothing was imported: {NO_EXPORT}",
+            source.file.display(),
+            first.line
+        ),
+    }
+}
+
+const NO_EXPORT: &str =
+    "if this file is not an export, name the field that has the key with --key-field";

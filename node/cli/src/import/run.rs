@@ -1,0 +1,383 @@
+//! The loop of an import: reads records, and writes many of them concurrently.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use indicatif::ProgressBar;
+use tokio::task::JoinSet;
+
+use super::plan::ImportPlan;
+use super::precheck;
+use super::progress::{self, Progress, RecordStatus};
+use super::source::{RecordReader, SourceFile};
+use super::write::{RETRY_FOR, RecordWrite, WriteOutcome};
+use crate::clock::{self, Stopwatch};
+use crate::concurrency::ConcurrencyLimit;
+use crate::export::ExportRecord;
+use crate::output::Output;
+use crate::progress_bar;
+use starling::{Client, Error, ErrorKind, Key, OperationId};
+
+/// An import of one file.
+#[derive(Debug, Clone)]
+pub struct Import {
+    /// The file.
+    pub source: SourceFile,
+    /// How its records become writes.
+    pub plan: ImportPlan,
+    /// Writes in flight at a time. If not given, the size of the records decides.
+    pub concurrency: Option<u16>,
+    /// The progress file; `None` for no progress file.
+    pub progress: Option<PathBuf>,
+    /// Ignores the progress of an earlier run.
+    pub restarts: bool,
+    /// Continues even if records may count twice.
+    pub is_forced: bool,
+}
+
+/// The result of an import.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ImportSummary {
+    /// Records written in this run.
+    pub written: u64,
+    /// Those of them that the cluster already had.
+    pub repeated: u64,
+    /// Records that an earlier run had written.
+    pub skipped: u64,
+    /// Records of an export that have expired since.
+    pub expired: u64,
+    /// Records that could not be imported.
+    pub errors: u64,
+    /// Whether the whole file was read.
+    pub is_complete: bool,
+    /// How long the import took.
+    pub elapsed: Duration,
+}
+
+/// A write that has finished.
+struct FinishedWrite {
+    number: u64,
+    line: u64,
+    key: Key,
+    result: Result<WriteOutcome, Error>,
+}
+
+/// The state of a running import.
+struct ImportRun<'a> {
+    import: &'a Import,
+    client: &'a Client,
+    progress: Progress,
+    summary: ImportSummary,
+    limit: ConcurrencyLimit,
+    writes: JoinSet<FinishedWrite>,
+    /// Keys that are being written, if records of the same key must be written in order.
+    keys: BTreeSet<Key>,
+    /// Keys with a record that could not be written. Later records of these keys wait for the next
+    /// run.
+    failed_keys: BTreeSet<Key>,
+    bar: ProgressBar,
+    watch: Stopwatch,
+    saved_at: Duration,
+    output: Output,
+    max_errors: usize,
+}
+
+/// An import whose file was checked, before the first write.
+#[expect(
+    missing_debug_implementations,
+    reason = "its reader of records has none"
+)]
+pub struct PreparedImport {
+    import: Import,
+    progress: Progress,
+    records: RecordReader,
+    count: u64,
+}
+
+impl Import {
+    /// Reads the whole file, and checks it. Writes nothing.
+    ///
+    /// # Errors
+    /// If the file cannot be read to its end, or if none of its records can be imported.
+    pub async fn prepare(mut self, client: &Client) -> anyhow::Result<PreparedImport> {
+        let cluster = client.topology().cluster();
+        let prepare = move || {
+            let id = self.plan.fingerprint(self.source.digest()?, cluster);
+            let progress = self.load_progress(id)?;
+            self.source.is_verbatim = progress.is_verbatim();
+            Ok(PreparedImport {
+                progress,
+                records: self.source.records(&self.plan.required_fields())?,
+                count: precheck::count(&self.source, &self.plan)?,
+                import: self,
+            })
+        };
+        // On another thread, so that the client keeps its connections alive.
+        let prepared = tokio::task::spawn_blocking(prepare).await;
+        prepared.context("the task that reads the file has failed")?
+    }
+
+    fn load_progress(&self, id: (u64, u64)) -> anyhow::Result<Progress> {
+        self.progress
+            .as_deref()
+            .map(progress::check_path)
+            .transpose()?;
+        let mut progress = match &self.progress {
+            Some(path) if !self.restarts => Progress::load(path, id)?,
+            _ => Progress::new(id)?,
+        };
+        if self.is_forced || !self.plan.is_additive() {
+            progress.ignore_age();
+        }
+        Ok(progress)
+    }
+}
+
+impl PreparedImport {
+    /// Imports the records. Saves the progress and stops after `max_errors` records with errors, on
+    /// Ctrl-C, or if the cluster accepts no writes for [`RETRY_FOR`].
+    pub async fn run(
+        self,
+        client: &Client,
+        max_errors: usize,
+        output: Output,
+    ) -> anyhow::Result<ImportSummary> {
+        let Self {
+            import,
+            progress,
+            mut records,
+            count,
+        } = self;
+        for note in &records.notes {
+            output.note(format_args!("{}: {note}", import.source.file.display()));
+        }
+        let watch = Stopwatch::start();
+        let mut run = ImportRun {
+            import: &import,
+            client,
+            progress,
+            summary: ImportSummary::default(),
+            limit: ConcurrencyLimit::new(import.concurrency),
+            writes: JoinSet::new(),
+            keys: BTreeSet::new(),
+            failed_keys: BTreeSet::new(),
+            bar: progress_bar::draw(
+                Some(count),
+                "{bar:40} {human_pos} of {human_len}  {eta} left",
+            ),
+            watch,
+            saved_at: Duration::ZERO,
+            output,
+            max_errors,
+        };
+        let read = tokio::select! {
+            read = run.read_all(&mut records) => read,
+            _ = tokio::signal::ctrl_c() => Ok(()),
+        };
+        let finished = run.finish().await;
+        run.bar.finish_and_clear();
+        read.and(finished)?;
+        run.summary.elapsed = watch.elapsed();
+        Ok(run.summary)
+    }
+}
+
+impl ImportRun<'_> {
+    async fn read_all(&mut self, records: &mut RecordReader) -> anyhow::Result<()> {
+        let mut is_skipping = false;
+        while let Some(entry) = records.next()? {
+            let (number, line) = (entry.number, entry.line);
+            let status = self.progress.start(number, clock::wall());
+            self.bar.set_position(number);
+            if status == RecordStatus::Done {
+                self.summary.skipped += 1;
+                is_skipping = true;
+                continue;
+            }
+            if std::mem::take(&mut is_skipping) {
+                progress_bar::reset_estimate(&self.bar);
+            }
+            let record = entry.record.and_then(|record| {
+                self.limit.record_size(record.size());
+                self.import.plan.convert(&record)
+            });
+            match record {
+                Ok(record) => self.start(number, line, status, record).await?,
+                Err(why) => self.record_error(number, line, &why)?,
+            }
+            while self.writes.len() >= self.limit.current() {
+                self.finish_one().await?;
+            }
+            self.save_regularly()?;
+        }
+        while !self.writes.is_empty() {
+            self.finish_one().await?;
+        }
+        self.summary.is_complete = true;
+        Ok(())
+    }
+
+    /// Starts the write of a record.
+    async fn start(
+        &mut self,
+        number: u64,
+        line: u64,
+        status: RecordStatus,
+        record: ExportRecord,
+    ) -> anyhow::Result<()> {
+        while self.keys.contains(&record.key) {
+            self.finish_one().await?;
+        }
+        if self.failed_keys.contains(&record.key) {
+            let why = "not written, because an earlier line with the same key has failed";
+            return self.record_error(number, line, why);
+        }
+        if self.progress.announce(number) {
+            self.save(self.ahead())?;
+        }
+        let key = record.key.clone();
+        if self.import.plan.is_ordered() {
+            self.keys.insert(key.clone());
+        }
+        let write = RecordWrite {
+            bucket: self.client.bucket(&self.import.plan.bucket),
+            plan: self.import.plan.clone(),
+            record,
+            operation: OperationId {
+                client: self.progress.operation_client(),
+                sequence: number,
+            },
+            tried_before: match status {
+                RecordStatus::MaybeSent(ago) => ago,
+                RecordStatus::Done | RecordStatus::New => Duration::ZERO,
+            },
+        };
+        self.writes.spawn(async move {
+            FinishedWrite {
+                number,
+                line,
+                key,
+                result: write.run().await,
+            }
+        });
+        Ok(())
+    }
+
+    /// Waits until a write has finished, and records its result.
+    async fn finish_one(&mut self) -> anyhow::Result<()> {
+        let Some(finished) = self.writes.join_next().await else {
+            return Ok(());
+        };
+        let finished = finished.context("the task of a write has failed")?;
+        let (number, line) = (finished.number, finished.line);
+        let is_ordered = self.keys.remove(&finished.key);
+        let error = match finished.result {
+            Ok(outcome) => {
+                self.count(outcome);
+                self.progress.finish(number, true);
+                return Ok(());
+            }
+            Err(error) => error,
+        };
+        // If it is unknown whether a record was written, its write stays open in the saved
+        // progress.
+        if error.is_retryable() {
+            return Err(anyhow::Error::new(error).context(format!(
+                "the cluster did not accept the record of line {line} for {} s; what was written \
+                 stays: run the same command again to continue",
+                RETRY_FOR.as_secs()
+            )));
+        }
+        if error.kind() == ErrorKind::BadOperation && self.import.plan.is_additive() {
+            return Err(anyhow::Error::new(error).context(format!(
+                "the record of line {line} and others sent with it may have been written, but so \
+                 long ago that the cluster no longer knows. What was written stays: --force \
+                 writes these records again, and they may count twice"
+            )));
+        }
+        if is_ordered {
+            self.failed_keys.insert(finished.key);
+        }
+        self.record_error(number, line, &error.to_string())
+    }
+
+    fn count(&mut self, outcome: WriteOutcome) {
+        match outcome {
+            WriteOutcome::Written => self.summary.written += 1,
+            WriteOutcome::Repeated => {
+                self.summary.written += 1;
+                self.summary.repeated += 1;
+            }
+            WriteOutcome::Expired => self.summary.expired += 1,
+        }
+    }
+
+    fn record_error(&mut self, number: u64, line: u64, why: &str) -> anyhow::Result<()> {
+        self.progress.finish(number, false);
+        self.summary.errors += 1;
+        let (file, output) = (self.import.source.file.display(), self.output);
+        if self.summary.errors <= MAX_SHOWN_ERRORS {
+            self.bar
+                .suspend(|| output.note(format_args!("{file}:{line}: {why}")));
+        } else if self.summary.errors == MAX_SHOWN_ERRORS + 1 {
+            self.bar
+                .suspend(|| output.note("more errors are counted, but not shown"));
+        }
+        if usize::try_from(self.summary.errors).is_ok_and(|errors| errors >= self.max_errors) {
+            bail!(
+                "{} records could not be imported, the limit of --max-errors; what was written \
+                 stays: run the same command again to continue",
+                self.summary.errors
+            );
+        }
+        Ok(())
+    }
+
+    /// Waits for the writes in flight, and saves the progress. Removes the progress file if
+    /// nothing was written.
+    async fn finish(&mut self) -> anyhow::Result<()> {
+        while !self.writes.is_empty() {
+            // The error was already reported, or the outcome is open and the next run clarifies it.
+            self.finish_one().await.unwrap_or_default();
+        }
+        self.save(0)?;
+        match &self.import.progress {
+            Some(path) if self.progress.has_written_nothing() => progress::remove(path),
+            _ => Ok(()),
+        }
+    }
+
+    /// Saves the progress about once a second.
+    fn save_regularly(&mut self) -> anyhow::Result<()> {
+        if self.watch.elapsed().saturating_sub(self.saved_at) < SAVE_INTERVAL {
+            return Ok(());
+        }
+        self.save(self.ahead())
+    }
+
+    /// Returns how many unread records to save as possibly sent. If their age does not matter, that
+    /// is all of them, so only the first write waits for the disk.
+    fn ahead(&self) -> u64 {
+        if self.import.plan.is_additive() {
+            AHEAD
+        } else {
+            u64::MAX
+        }
+    }
+
+    fn save(&mut self, ahead: u64) -> anyhow::Result<()> {
+        self.saved_at = self.watch.elapsed();
+        match &self.import.progress {
+            Some(path) => self.progress.save(path, clock::wall(), ahead),
+            None => Ok(()),
+        }
+    }
+}
+
+const SAVE_INTERVAL: Duration = Duration::from_secs(1);
+/// Records that are saved as possibly sent before they are. After a crash, the outcome of so many
+/// more is unknown.
+const AHEAD: u64 = 1_000;
+const MAX_SHOWN_ERRORS: u64 = 20;

@@ -1,0 +1,131 @@
+//! Writes one record of an import, with retries for as long as a cluster may need to recover.
+
+use std::time::Duration;
+
+use serde_bytes::ByteBuf;
+
+use super::plan::ImportPlan;
+use crate::clock::{Stopwatch, wall};
+use crate::export::ExportRecord;
+use starling::wire::{Edit, Mutation, Outcome};
+use starling::{Bucket, Error, ErrorKind, Kind, OperationId};
+
+/// The write of one record.
+#[derive(Debug)]
+pub(super) struct RecordWrite {
+    pub(super) bucket: Bucket,
+    pub(super) plan: ImportPlan,
+    pub(super) record: ExportRecord,
+    pub(super) operation: OperationId,
+    /// How long ago an earlier run may have sent the record; zero if none has.
+    pub(super) tried_before: Duration,
+}
+
+/// The outcome of a write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum WriteOutcome {
+    /// The record was written.
+    Written,
+    /// The cluster already had the record.
+    Repeated,
+    /// The record has expired, and was not written.
+    Expired,
+}
+
+impl RecordWrite {
+    /// Writes the record. Retries errors that may be temporary for [`RETRY_FOR`].
+    pub(super) async fn run(mut self) -> Result<WriteOutcome, Error> {
+        let expiry = self.record.expires_ms.map(Duration::from_millis);
+        let left = expiry.map(|expiry| expiry.saturating_sub(wall()));
+        if left.is_some_and(|left| left.is_zero()) {
+            return Ok(WriteOutcome::Expired);
+        }
+        let ttl = self.plan.ttl.or(left);
+        let watch = Stopwatch::start();
+        let mut has_position = false;
+        let mut maybe_sent = !self.tried_before.is_zero();
+        loop {
+            let age = maybe_sent.then(|| self.tried_before + watch.elapsed());
+            match self
+                .attempt(&mut has_position, ttl, age.unwrap_or_default())
+                .await
+            {
+                Ok(false) => return Ok(WriteOutcome::Written),
+                Ok(true) => return Ok(WriteOutcome::Repeated),
+                // The cluster knows the operation id, but from a write with a longer time to live:
+                // it is the same record.
+                Err(error) if is_reused(&error) && expiry.is_some() => {
+                    return Ok(WriteOutcome::Repeated);
+                }
+                Err(error) if error.is_retryable() && watch.elapsed() < RETRY_FOR => {
+                    maybe_sent |= error.outcome() != Outcome::NotApplied;
+                    tokio::time::sleep(PAUSE).await;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Sends the write once. Returns whether the cluster already had it.
+    async fn attempt(
+        &mut self,
+        has_position: &mut bool,
+        ttl: Option<Duration>,
+        age: Duration,
+    ) -> Result<bool, Error> {
+        let Self {
+            bucket,
+            plan,
+            record,
+            ..
+        } = self;
+        if !*has_position {
+            for edit in &mut record.edits {
+                set_position(bucket, record.key.clone(), edit).await?;
+            }
+            *has_position = true;
+        }
+        let mut write = bucket.change_all(&record.key, record.edits.clone());
+        if plan.replaces && plan.kind == Kind::Value && !record.is_sibling {
+            write = write.context(bucket.get(&record.key).await?.context());
+        }
+        if let Some(w) = plan.w {
+            write = write.w(w);
+        }
+        if let Some(durability) = plan.durability {
+            write = write.durability(durability);
+        }
+        if let Some(ttl) = ttl {
+            write = write.ttl(ttl);
+        }
+        let write = write.operation_id(self.operation).tried_before(age);
+        Ok(write.await?.is_repeated())
+    }
+}
+
+/// Appends list items to the last existing item. A retry keeps this position, because the cluster
+/// compares it to recognise the operation.
+async fn set_position(bucket: &Bucket, key: starling::Key, edit: &mut Edit) -> Result<(), Error> {
+    let Mutation::Insert { after, .. } = &mut edit.mutation else {
+        return Ok(());
+    };
+    let list = match edit.path.split_last() {
+        None => bucket.list(key),
+        Some((name, maps)) => {
+            let map = maps.iter().fold(bucket.map(key), |map, name| map.map(name));
+            map.list(name)
+        }
+    };
+    let last = list.scan().reverse().page_size(1).try_next().await?;
+    *after = last.map(|item| ByteBuf::from(item.position.as_bytes()));
+    Ok(())
+}
+
+/// Whether the operation id was already used for a different change.
+fn is_reused(error: &Error) -> bool {
+    error.kind() == ErrorKind::BadOperation && error.outcome() == Outcome::NotApplied
+}
+
+/// How long the import repeats a write that fails before it stops.
+pub(super) const RETRY_FOR: Duration = Duration::from_secs(60);
+const PAUSE: Duration = Duration::from_millis(200);

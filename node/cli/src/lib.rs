@@ -1,0 +1,37 @@
+//! The commands of `starling` that talk to a cluster as a client. The package `starling-node` adds
+//! those that run and set up a node, and builds the binary.
+//!
+//! Data goes to stdout, notes go to stderr, and exit codes tell the result ([`exit`]). Each command
+//! has a file or folder. [`connect`] has the options that all commands share, [`output`] prints.
+
+#![deny(clippy::expect_used)]
+#![expect(
+    clippy::missing_errors_doc,
+    reason = "every error is a message for the user, and the caller only prints it"
+)]
+#![expect(
+    unnameable_types,
+    reason = "the binary parses the options of each command, and never names them"
+)]
+
+pub mod bench;
+pub mod bucket;
+pub mod clock;
+mod concurrency;
+pub mod connect;
+pub mod data;
+pub mod exit;
+pub mod export;
+mod fan_out;
+pub mod hints;
+pub mod http;
+pub mod import;
+pub mod inspect;
+pub mod node;
+pub mod output;
+mod progress_bar;
+pub mod repair;
+pub mod ring;
+pub mod status;
+pub mod terminal;
+pub mod text;

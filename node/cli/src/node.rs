@@ -1,0 +1,339 @@
+//! `starling node`: what a node reports about itself, and how the other nodes see it.
+//!
+//! The command asks every node, because each has its own view. If only one node does not hear
+//! another, the fault is between these two.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use clap::Subcommand;
+use serde_json::{Value, json};
+
+use super::connect::find_node;
+use super::exit::Exit;
+use super::fan_out::{NodeAnswer, ask_all_nodes, require_one};
+use super::output::{Output, Style, TableCell};
+use super::status::ClusterReport;
+use super::text::format_age;
+use crdt::Hlc;
+use ring::{MemberState, NodeId};
+use starling::wire::{EdgeInfo, MemberInfo, MemberView, RecordInfo};
+use starling::{Client, ErrorKind};
+
+/// Show what the nodes know about one of them.
+#[derive(Debug, Clone, Subcommand)]
+pub enum NodeCommand {
+    /// Show what a node reports about itself, the state that the other nodes see it in, and how
+    /// regularly they receive its heartbeats. Exit code 0 if all that answer see it up, else 2.
+    Info {
+        /// The node's name, or the first digits of its id.
+        node: String,
+    },
+    /// Let clients use the other nodes, before work on this one. It keeps its data up to date.
+    Drain {
+        /// The node's name, or the first digits of its id.
+        node: String,
+        /// Let clients use it again. A restart does the same.
+        #[arg(long)]
+        undo: bool,
+        /// Drain it even if it is the last owner that serves some keys, so that requests fail.
+        #[arg(long, conflicts_with = "undo")]
+        accept_outage: bool,
+    },
+}
+
+impl NodeCommand {
+    /// Runs the command.
+    pub async fn run(self, client: &Client, output: Output) -> anyhow::Result<Exit> {
+        let node = match self {
+            Self::Info { node } => node,
+            Self::Drain {
+                node, undo: true, ..
+            } => {
+                client
+                    .drain(false)
+                    .on_node(find_node(client, &node)?)
+                    .await?;
+                output.note("clients use the node again");
+                return Ok(Exit::Done);
+            }
+            Self::Drain {
+                node,
+                accept_outage,
+                ..
+            } => {
+                return drain(client, find_node(client, &node)?, accept_outage, output).await;
+            }
+        };
+        let id = find_node(client, &node)?;
+        let answers = require_one(ask_all_nodes(client, |client| client.member_info(id)).await)?;
+        if output.is_json() {
+            output.json(&json!({
+                "v": 1,
+                "node": id.to_string(),
+                "asked": answers.iter().map(answer_json).collect::<Vec<_>>(),
+            }))?;
+        } else {
+            print(&answers, id, output)?;
+        }
+        let mut views = answers
+            .iter()
+            .filter_map(|(_, answer)| answer.as_ref().ok());
+        let is_up = views.all(|info| info.view.state == MemberState::Alive);
+        Ok(if is_up { Exit::Done } else { Exit::Degraded })
+    }
+}
+
+/// Drains a node, and says whether it can be stopped.
+async fn drain(
+    client: &Client,
+    node: NodeId,
+    accepts_outage: bool,
+    output: Output,
+) -> anyhow::Result<Exit> {
+    match client.drain(true).on_node(node).await {
+        // Only after a refusal, because older nodes refuse no drain and do not know this request.
+        Err(error) if accepts_outage && error.kind() == ErrorKind::BadRequest => {
+            client.drain_accepting_outage().on_node(node).await
+        }
+        answer => answer,
+    }?;
+    let failing = ClusterReport::collect(client).await?.failing_without(node);
+    let failing: Vec<String> = failing.iter().map(ToString::to_string).collect();
+    if failing.is_empty() {
+        output.note("clients use the other nodes; the node can be stopped while all others run");
+    } else {
+        output.note(format_args!(
+            "the node is drained, but requests to {} fail if it stops now: see `starling status`",
+            failing.join(" and ")
+        ));
+    }
+    Ok(Exit::Done)
+}
+
+fn print(answers: &[NodeAnswer<MemberInfo>], id: NodeId, output: Output) -> anyhow::Result<()> {
+    let known = answers
+        .iter()
+        .filter_map(|(_, answer)| answer.as_ref().ok());
+    let newest = known.max_by_key(|info| {
+        let RecordInfo {
+            boot,
+            refutations,
+            version,
+            ..
+        } = info.record;
+        (boot, refutations, version)
+    });
+    if let Some(newest) = newest {
+        print_record(&newest.record, id, output)?;
+    }
+    let rows = answers.iter().map(|answer| row(answer, id)).collect();
+    output.table(&HEADINGS, rows)?;
+    for (name, answer) in answers {
+        if let Ok(MemberInfo {
+            edge: Some(edge), ..
+        }) = answer
+        {
+            print_history(name, edge, output)?;
+        }
+    }
+    Ok(())
+}
+
+fn print_record(record: &RecordInfo, id: NodeId, output: Output) -> anyhow::Result<()> {
+    let http = match &record.http[..] {
+        "" => String::new(),
+        http => format!("   http {http}"),
+    };
+    output.line(format_args!(
+        "{}   {id}   zone {}   weight {}   {}{http}",
+        output.styled(Style::Bold, &record.name),
+        record.zone,
+        record.weight,
+        record.addresses.join(" ")
+    ))?;
+    let since = match Hlc::from_bits(record.boot).milliseconds() {
+        0 => "no record of its own yet".to_owned(),
+        ms => {
+            let time = UNIX_EPOCH + Duration::from_millis(ms);
+            format!("since {}", humantime::format_rfc3339_seconds(time))
+        }
+    };
+    output.line(format_args!(
+        "{since}   suspicions refuted since then {}   version of its record {}",
+        record.refutations, record.version
+    ))?;
+    Ok(())
+}
+
+fn row((name, answer): &NodeAnswer<MemberInfo>, id: NodeId) -> Vec<TableCell> {
+    let mut row = vec![TableCell::from(name.clone())];
+    let Ok(info) = answer else {
+        row.push(TableCell::styled(Style::Error, "does not answer"));
+        row.extend(std::iter::repeat_n(
+            TableCell::from("-"),
+            HEADINGS.len() - 2,
+        ));
+        return row;
+    };
+    let is_itself = info.asked == id.0;
+    row.extend([
+        if is_itself {
+            TableCell::from("itself")
+        } else {
+            state(&info.view)
+        },
+        format_age(info.view.for_ms).into(),
+        phi(&info.view, is_itself).into(),
+    ]);
+    match &info.edge {
+        Some(edge) => row.extend([
+            format!("{} ago", format_age(edge.heard_ms_ago)).into(),
+            format!("{} ms", edge.mean_us / 1_000).into(),
+            format!("{} ms", edge.sigma_us / 1_000).into(),
+        ]),
+        None => row.extend(std::iter::repeat_n(TableCell::from("-"), 3)),
+    }
+    row.push(match info.asked_health {
+        0 => "good".into(),
+        score => TableCell::styled(Style::Warning, format!("slow ({score} of 8)")),
+    });
+    let names = info.view.suspected_by.iter();
+    let names: Vec<String> = names
+        .map(|observer| format!("{} {}", observer.name, phi_text(observer.phi_hundredths)))
+        .collect();
+    row.push(match names.len() {
+        0 => "-".into(),
+        _ => TableCell::styled(Style::Warning, names.join(", ")),
+    });
+    row
+}
+
+/// Prints the last heartbeat intervals, the newest first.
+fn print_history(name: &str, edge: &EdgeInfo, output: Output) -> anyhow::Result<()> {
+    let last = edge.intervals_us.iter().rev().take(MAX_INTERVALS);
+    let last: Vec<String> = last.map(|us| (us / 1_000).to_string()).collect();
+    output.line(format_args!(
+        "{name} received heartbeats at these intervals (ms, newest first, {} of {}): {}",
+        last.len(),
+        edge.intervals_us.len(),
+        last.join(" ")
+    ))?;
+    Ok(())
+}
+
+fn answer_json((name, answer): &NodeAnswer<MemberInfo>) -> Value {
+    let Ok(info) = answer else {
+        return json!({ "name": name, "error": "it does not answer" });
+    };
+    let RecordInfo {
+        addresses,
+        http,
+        zone,
+        weight,
+        boot,
+        refutations,
+        version,
+        ..
+    } = &info.record;
+    json!({
+        "name": name,
+        "node": format!("{:016x}", info.asked),
+        "health": info.asked_health,
+        "record": {
+            "name": info.record.name,
+            "addresses": addresses,
+            "http": http,
+            "zone": zone,
+            "weight": weight,
+            "boot": boot,
+            "refutations": refutations,
+            "version": version,
+        },
+        "state": state_name(info.view.state),
+        "state_for_ms": info.view.for_ms,
+        "phi": info.view.phi_hundredths.map(|phi| f64::from(phi) / 100.0),
+        "suspected_by": suspecting_json(&info.view),
+        "quarantined": info.view.is_quarantined,
+        "edge": info.edge.as_ref().map(|edge| json!({
+            "heard_ms_ago": edge.heard_ms_ago,
+            "mean_us": edge.mean_us,
+            "sigma_us": edge.sigma_us,
+            "intervals_us": edge.intervals_us,
+        })),
+    })
+}
+
+fn state(view: &MemberView) -> TableCell {
+    let name = state_name(view.state);
+    match view.state {
+        MemberState::Alive => TableCell::styled(Style::Good, name),
+        MemberState::Suspect => TableCell::styled(Style::Warning, name),
+        MemberState::Down => TableCell::styled(Style::Error, name),
+        MemberState::Removed => TableCell::styled(Style::Dim, name),
+    }
+}
+
+/// Returns the name of a state, in tables and in JSON.
+pub(crate) fn state_name(state: MemberState) -> &'static str {
+    match state {
+        MemberState::Alive => "up",
+        MemberState::Suspect => "suspect",
+        MemberState::Down => "down",
+        MemberState::Removed => "removed",
+    }
+}
+
+/// Converts the observers that suspect a member to JSON.
+pub(crate) fn suspecting_json(view: &MemberView) -> Value {
+    let observers = view.suspected_by.iter().map(|observer| {
+        json!({
+            "node": format!("{:016x}", observer.node),
+            "name": observer.name,
+            "phi": f64::from(observer.phi_hundredths) / 100.0,
+            "age_ms": observer.age_ms,
+        })
+    });
+    observers.collect()
+}
+
+/// Formats the phi of a member for a table. A node has none of itself.
+pub(crate) fn phi(view: &MemberView, is_itself: bool) -> String {
+    match view.phi_hundredths {
+        Some(phi) if !is_itself => phi_text(phi),
+        Some(_) | None => "-".to_owned(),
+    }
+}
+
+/// Formats a phi with one decimal. Above 99 the exact number has no meaning.
+pub(crate) fn phi_text(hundredths: u32) -> String {
+    if hundredths > 9_900 {
+        return ">99".to_owned();
+    }
+    format!("{:.1}", f64::from(hundredths) / 100.0)
+}
+
+const HEADINGS: [&str; 9] = [
+    "ASKED",
+    "STATE",
+    "FOR",
+    "PHI",
+    "HEARD",
+    "MEAN",
+    "SIGMA",
+    "HEALTH",
+    "SUSPECTED BY",
+];
+/// Heartbeat intervals that are printed for each node. JSON has all.
+const MAX_INTERVALS: usize = 16;
+
+#[cfg(test)]
+mod tests {
+    use super::phi_text;
+
+    #[test]
+    fn a_phi_is_short_enough_for_a_table() {
+        for (hundredths, text) in [(0, "0.0"), (812, "8.1"), (9_900, "99.0"), (30_000, ">99")] {
+            assert_eq!(phi_text(hundredths), text);
+        }
+    }
+}

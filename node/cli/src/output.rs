@@ -1,0 +1,226 @@
+//! Prints data to stdout and notes to stderr, with colour only if people read it.
+//!
+//! Pipes and files get the exact bytes of data. On a terminal, and in notes, control characters are
+//! escaped (`terminal`).
+
+use std::borrow::Cow;
+use std::fmt::Display;
+use std::io::{self, IsTerminal, Write};
+use std::sync::LazyLock;
+
+use clap::ValueEnum;
+use comfy_table::{Attribute, Cell, CellAlignment, Color as CellColor, Table, presets};
+use serde::Serialize;
+
+use super::terminal::{Content, escape_controls};
+
+/// When to use colour.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Color {
+    /// On a terminal, unless `NO_COLOR` is set.
+    Auto,
+    /// Always.
+    Always,
+    /// Never.
+    Never,
+}
+
+/// How a command prints.
+#[derive(Debug, Clone, Copy)]
+pub struct Output {
+    is_json: bool,
+    is_colored: bool,
+    /// Whether stdout is a terminal.
+    is_terminal: bool,
+}
+
+/// The style of a text.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Style {
+    /// All is well.
+    Good,
+    /// Something has failed.
+    Error,
+    /// Something needs attention.
+    Warning,
+    /// A heading or a name.
+    Bold,
+    /// A detail.
+    Dim,
+}
+
+/// A cell of a table. The style is kept apart from the text, because the column's width depends on
+/// the text alone.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct TableCell {
+    text: String,
+    style: Option<Style>,
+}
+
+impl Output {
+    /// Creates the output of a command, as JSON or as text.
+    pub fn new(is_json: bool, color: Color) -> Self {
+        let is_terminal = io::stdout().is_terminal();
+        let is_colored = match color {
+            Color::Always => true,
+            Color::Never => false,
+            Color::Auto => {
+                let is_disabled =
+                    std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
+                !is_disabled && is_terminal
+            }
+        };
+        Self {
+            is_json,
+            is_colored,
+            is_terminal,
+        }
+    }
+
+    /// Returns the same settings with JSON output.
+    pub fn in_json(self) -> Self {
+        Self {
+            is_json: true,
+            ..self
+        }
+    }
+
+    /// Whether the command prints JSON.
+    pub fn is_json(self) -> bool {
+        self.is_json
+    }
+
+    /// Prints a line of data.
+    pub fn line(self, text: impl Display) -> io::Result<()> {
+        let mut text = text.to_string();
+        if self.is_terminal {
+            text = escape_controls(text.as_bytes(), Content::Lines);
+        }
+        writeln!(io::stdout().lock(), "{}", with_colors(&text))
+    }
+
+    /// Prints bytes, and a line feed.
+    pub(crate) fn bytes(self, bytes: &[u8], content: Content) -> io::Result<()> {
+        let mut stdout = io::stdout().lock();
+        stdout.write_all(&self.for_stdout(bytes, content))?;
+        stdout.write_all(b"\n")
+    }
+
+    /// Returns what to write to stdout for these bytes.
+    pub(crate) fn for_stdout(self, bytes: &[u8], content: Content) -> Cow<'_, [u8]> {
+        if self.is_terminal {
+            escape_controls(bytes, content).into_bytes().into()
+        } else {
+            bytes.into()
+        }
+    }
+
+    /// Prints a value as one line of JSON.
+    pub fn json(self, value: &impl Serialize) -> io::Result<()> {
+        self.bytes(&serde_json::to_vec(value)?, Content::Json)
+    }
+
+    /// Prints a table, with numbers aligned to the right. It has no borders, so that `cut` and
+    /// `awk` can read it.
+    pub(crate) fn table(self, headings: &[&str], rows: Vec<Vec<TableCell>>) -> io::Result<()> {
+        let mut table = Table::new();
+        table.load_style(presets::NOTHING);
+        let heading = |text: &&str| {
+            let cell = Cell::new(self.cell_text((*text).to_owned()));
+            if self.is_colored {
+                cell.add_attribute(Attribute::Bold)
+            } else {
+                cell
+            }
+        };
+        if self.is_colored {
+            table.enforce_styling();
+        } else {
+            table.force_no_tty();
+        }
+        table.set_header(headings.iter().map(heading).collect::<Vec<_>>());
+        for row in rows {
+            let cell = |content: TableCell| {
+                let is_number = content
+                    .text
+                    .starts_with(|first: char| first.is_ascii_digit());
+                let alignment = if is_number {
+                    CellAlignment::Right
+                } else {
+                    CellAlignment::Left
+                };
+                let cell = Cell::new(self.cell_text(content.text)).set_alignment(alignment);
+                match content.style.filter(|_| self.is_colored) {
+                    Some(Style::Good) => cell.fg(CellColor::Green),
+                    Some(Style::Error) => cell.fg(CellColor::Red),
+                    Some(Style::Warning) => cell.fg(CellColor::DarkYellow),
+                    Some(Style::Bold) => cell.add_attribute(Attribute::Bold),
+                    Some(Style::Dim) => cell.add_attribute(Attribute::Dim),
+                    None => cell,
+                }
+            };
+            table.add_row(row.into_iter().map(cell).collect::<Vec<_>>());
+        }
+        // The cells are escaped already, and the remaining escape sequences are the table's own.
+        writeln!(io::stdout().lock(), "{}", table.trim_fmt())
+    }
+
+    fn cell_text(self, text: String) -> String {
+        if self.is_terminal {
+            escape_controls(text.as_bytes(), Content::Entry)
+        } else {
+            text
+        }
+    }
+
+    /// Prints a note to stderr. If that fails, the note is lost.
+    pub fn note(self, text: impl Display) {
+        let text = escape_controls(text.to_string().as_bytes(), Content::Lines);
+        writeln!(io::stderr().lock(), "{}", with_colors(&text)).unwrap_or_default();
+    }
+
+    /// Applies a style to a text, if colour is on. The result is for [`Output::line`] and
+    /// [`Output::note`].
+    pub fn styled(self, style: Style, text: impl Display) -> String {
+        if !self.is_colored {
+            return text.to_string();
+        }
+        let code = match style {
+            Style::Good => "32",
+            Style::Error => "31;1",
+            Style::Warning => "33",
+            Style::Bold => "1",
+            Style::Dim => "2",
+        };
+        let mark = &*STYLE_MARK;
+        format!("{mark}{code}m{text}{mark}0m")
+    }
+}
+
+impl TableCell {
+    /// Creates a cell with a style.
+    pub(crate) fn styled(style: Style, text: impl Into<String>) -> Self {
+        Self {
+            text: text.into(),
+            style: Some(style),
+        }
+    }
+}
+
+impl<T: Into<String>> From<T> for TableCell {
+    fn from(text: T) -> Self {
+        Self {
+            text: text.into(),
+            style: None,
+        }
+    }
+}
+
+/// Turns the marks of [`Output::styled`] into escape sequences.
+fn with_colors(text: &str) -> String {
+    text.replace(&*STYLE_MARK, "\u{1b}[")
+}
+
+/// Stands for the start of a style's escape sequence until the text around it is escaped. It is
+/// random, so that no user's text can contain it.
+static STYLE_MARK: LazyLock<String> = LazyLock::new(|| format!("<{:032x}>", fastrand::u128(..)));

@@ -1,0 +1,148 @@
+//! Stages and applies changes, all through one node: another one may not have heard of the plan
+//! yet.
+
+use anyhow::{anyhow, bail};
+
+use super::view::RingView;
+use super::{ApplyOption, plan, transfers};
+use crate::exit::{Exit, UsageError};
+use crate::output::Output;
+use crate::status::ClusterReport;
+use protocol::cluster::RingError;
+use ring::NodeId;
+use starling::Client;
+use starling::wire::{AcceptedHarm, RingRequest, RoleChange};
+
+/// The harm that a plan may do.
+#[derive(Debug, Clone, Copy, clap::Args)]
+pub struct AcceptOptions {
+    /// Apply the plan even if acknowledged writes are lost with the nodes that it removes.
+    #[arg(long)]
+    accept_data_loss: bool,
+    /// Apply the plan even if so few nodes remain that writes need fewer copies by default.
+    #[arg(long)]
+    accept_fewer_copies: bool,
+}
+
+/// A conversation with one node about the ring.
+pub(super) struct Change<'a> {
+    client: &'a Client,
+    cluster: &'a ClusterReport,
+    /// The node's latest answer.
+    pub(super) view: RingView<'a>,
+}
+
+impl AcceptOptions {
+    fn harm(self) -> AcceptedHarm {
+        AcceptedHarm {
+            data_loss: self.accept_data_loss,
+            fewer_copies: self.accept_fewer_copies,
+        }
+    }
+}
+
+impl<'a> Change<'a> {
+    pub(super) fn new(client: &'a Client, cluster: &'a ClusterReport) -> anyhow::Result<Self> {
+        Ok(Self {
+            client,
+            cluster,
+            view: RingView::of(cluster)?,
+        })
+    }
+
+    /// Sends a request, and returns the ring after it.
+    pub(super) async fn send(&mut self, request: RingRequest) -> anyhow::Result<&RingView<'a>> {
+        let node = self.node_for(&request);
+        let report = self.client.change_ring(request).on_node(node).await?;
+        self.view = RingView::new(report, self.cluster)?;
+        Ok(&self.view)
+    }
+
+    /// Stages changes, and applies them if `now` says so. If that is refused, they are taken back:
+    /// a later command would apply them along with its own.
+    pub(super) async fn stage(
+        &mut self,
+        changes: Vec<RoleChange>,
+        now: ApplyOption,
+        output: Output,
+    ) -> anyhow::Result<Exit> {
+        if !now.apply && now.accept.harm() != AcceptedHarm::default() {
+            bail!(UsageError(
+                "harm is accepted when a plan is applied; nothing was changed: add --apply, or \
+                 give the flag to `starling ring apply`"
+                    .to_owned()
+            ));
+        }
+        let is_alone = self.view.staged.is_empty();
+        self.send(RingRequest::Stage(changes)).await?;
+        if !now.apply {
+            return plan::show(&self.view, output);
+        }
+        if let Err(error) = self.start(now.accept.harm()).await {
+            if !is_alone || self.send(RingRequest::Revert).await.is_err() {
+                output.note("changes may still be staged: see `starling ring plan`");
+            }
+            return Err(error);
+        }
+        self.print_start(output)
+    }
+
+    /// Applies what is staged.
+    pub(super) async fn apply(
+        &mut self,
+        accept: AcceptOptions,
+        output: Output,
+    ) -> anyhow::Result<Exit> {
+        self.start(accept.harm()).await?;
+        self.print_start(output)
+    }
+
+    async fn start(&mut self, accepted: AcceptedHarm) -> anyhow::Result<()> {
+        let request = if self.view.is_guarded() {
+            RingRequest::ApplyAccepting(accepted)
+        } else if let Some(harms) = self.view.harms().beyond(accepted) {
+            let refused = RingError::Harmful(harms);
+            return Err(anyhow!("{refused}. {OLDER_NODES}"));
+        } else {
+            RingRequest::Apply
+        };
+        self.send(request).await.map(drop)
+    }
+
+    fn print_start(&self, output: Output) -> anyhow::Result<Exit> {
+        transfers::print(&self.view, output)?;
+        for &node in &self.view.report.retiring {
+            output.note(format_args!(
+                "{} hands over its data before it is removed: keep it running until then",
+                self.view.name(NodeId(node))
+            ));
+        }
+        output.note(
+            "the nodes are changing the ring; `starling ring transfers` shows how far they are",
+        );
+        Ok(Exit::Done)
+    }
+
+    /// Returns the node to ask: the one that has answered last. An older node refuses to remove
+    /// itself, so another one takes over then.
+    fn node_for(&self, request: &RingRequest) -> NodeId {
+        let changes = match request {
+            RingRequest::Stage(changes) => &changes[..],
+            _ => &[],
+        };
+        let is_removed = |id: u64| {
+            let removes = |change: &RoleChange| match *change {
+                RoleChange::Remove { node } | RoleChange::Replace { lost: node, .. } => node == id,
+                _ => false,
+            };
+            self.view.staged.is_removed(NodeId(id)) || changes.iter().any(removes)
+        };
+        let last = self.view.report.node;
+        let mut nodes = [last].into_iter().chain(self.view.members.keys().copied());
+        let willing = nodes.find(|id| self.view.is_guarded() || !is_removed(*id));
+        NodeId(willing.unwrap_or(last))
+    }
+}
+
+const OLDER_NODES: &str = "Nodes of this older version hand over nothing when they are removed: \
+                           let a running node leave first, with `starling ring leave`";

@@ -1,0 +1,245 @@
+//! `starling ring`: shows which nodes own data, and changes it.
+//!
+//! Every change is staged first. `plan` shows what it moves, and `apply` starts it. The nodes then
+//! do the work, whether somebody watches or not.
+
+mod apply;
+mod owners;
+mod plan;
+mod transfers;
+mod view;
+
+use std::time::Duration;
+
+use anyhow::bail;
+use bytesize::ByteSize;
+use clap::Subcommand;
+
+use super::data::KeyArgs;
+use super::exit::{Exit, UsageError};
+use super::output::Output;
+use super::status::ClusterReport;
+use apply::{AcceptOptions, Change};
+use starling::Client;
+use starling::wire::{RingRequest, RoleChange};
+pub use transfers::under_way;
+pub(super) use view::decode;
+use view::{RingView, Wanted};
+
+/// Show and change which nodes own data.
+#[derive(Debug, Clone, Subcommand)]
+#[expect(missing_docs, reason = "what is flattened has its own help")]
+pub enum RingCommand {
+    /// List the owners of a key, in the order in which they are asked.
+    Owners {
+        #[command(flatten)]
+        target: KeyArgs,
+    },
+    /// Give new nodes a share of the data. Staged until `apply`.
+    Join {
+        /// The nodes, which must be running.
+        #[arg(required = true, value_name = "NODE")]
+        nodes: Vec<String>,
+        /// Their weight, relative to the other nodes. The default is in their configuration.
+        #[arg(long)]
+        weight: Option<u32>,
+        /// Their zone. The default is in their configuration.
+        #[arg(long)]
+        zone: Option<String>,
+        #[command(flatten)]
+        now: ApplyOption,
+    },
+    /// Move all data away from nodes that are to be stopped for good. Staged until `apply`.
+    Leave {
+        /// The nodes. They must keep running until everything has moved.
+        #[arg(required = true, value_name = "NODE")]
+        nodes: Vec<String>,
+        #[command(flatten)]
+        now: ApplyOption,
+    },
+    /// Put a new node in the place of another, which is removed. Staged until `apply`.
+    Replace {
+        /// The old node. If it still answers, it hands over its data first. It never returns.
+        lost: String,
+        /// The new node, which must be running. It may have the same name.
+        new: String,
+        #[command(flatten)]
+        now: ApplyOption,
+    },
+    /// Remove a node for good; the others take over its copies. Staged until `apply`.
+    Remove {
+        /// The node. If it still answers, it hands over its data first. It never returns.
+        node: String,
+        #[command(flatten)]
+        now: ApplyOption,
+    },
+    /// Change a node's share of the data. Staged until `apply`.
+    Weight {
+        /// The node.
+        node: String,
+        /// Its share, relative to the other nodes. 0 for a node that only answers clients.
+        weight: u32,
+        #[command(flatten)]
+        now: ApplyOption,
+    },
+    /// Change a node's zone. Staged until `apply`.
+    Zone {
+        /// The node.
+        node: String,
+        /// What it shares with nodes that fail together: a rack, a room, a data centre.
+        zone: String,
+        #[command(flatten)]
+        now: ApplyOption,
+    },
+    /// Show what is staged, what it moves, and what to do next.
+    Plan,
+    /// Start everything that is staged. A plan that can lose data is refused.
+    Apply {
+        #[command(flatten)]
+        accept: AcceptOptions,
+    },
+    /// Forget everything that is staged.
+    Revert,
+    /// List the last applied plans.
+    History,
+    /// Show how far a change is, and what it waits for. Exit code 3 if it is not done in time.
+    Transfers {
+        /// How long to wait until everything has moved.
+        #[arg(long, value_name = "DURATION", value_parser = starling::parse_duration)]
+        wait: Option<Duration>,
+    },
+    /// Pause a change after the step that is under way.
+    Pause,
+    /// Resume a paused change.
+    Resume,
+    /// Limit how fast a node receives data that moves.
+    ///
+    /// Without a limit, a node receives as fast as it can, but slowly while clients use the cluster
+    /// and no copy is missing. With one, it receives up to so much, whatever clients do.
+    Limit {
+        /// Bytes per second, such as `20MB`, or `none`.
+        rate: String,
+    },
+}
+
+/// Whether a change is only staged.
+#[derive(Debug, Clone, Copy, clap::Args)]
+pub struct ApplyOption {
+    /// Apply it at once, together with everything that is staged.
+    #[arg(long)]
+    apply: bool,
+    #[command(flatten)]
+    accept: AcceptOptions,
+}
+
+impl RingCommand {
+    /// Runs the command.
+    pub async fn run(self, client: &Client, output: Output) -> anyhow::Result<Exit> {
+        let transfers = |is_paused, bytes_per_second| RingRequest::Transfers {
+            is_paused,
+            bytes_per_second,
+        };
+        let request = match self {
+            Self::Owners { target } => return owners::show(client, &target, output).await,
+            Self::Transfers { wait } => return transfers::show(client, wait, output).await,
+            Self::Plan | Self::History => RingRequest::Show,
+            Self::Revert => RingRequest::Revert,
+            Self::Pause => transfers(Some(true), None),
+            Self::Resume => transfers(Some(false), None),
+            Self::Limit { ref rate } => transfers(None, Some(parse_rate(rate)?)),
+            Self::Apply { accept } => {
+                let cluster = ClusterReport::collect(client).await?;
+                return Change::new(client, &cluster)?.apply(accept, output).await;
+            }
+            Self::Join { now, .. }
+            | Self::Leave { now, .. }
+            | Self::Replace { now, .. }
+            | Self::Remove { now, .. }
+            | Self::Weight { now, .. }
+            | Self::Zone { now, .. } => {
+                let cluster = ClusterReport::collect(client).await?;
+                let mut change = Change::new(client, &cluster)?;
+                let changes = self.changes(&change.view)?;
+                return change.stage(changes, now, output).await;
+            }
+        };
+        let cluster = ClusterReport::collect(client).await?;
+        let mut change = Change::new(client, &cluster)?;
+        let view = change.send(request).await?;
+        match self {
+            Self::History => plan::history(view, output),
+            Self::Plan | Self::Revert => plan::show(view, output),
+            _ => transfers::print(view, output).map(|()| Exit::Done),
+        }
+    }
+
+    /// Returns the changes of roles that this command wants.
+    fn changes(self, view: &RingView<'_>) -> anyhow::Result<Vec<RoleChange>> {
+        let owner = |name: &str| view.find(name, Wanted::Member);
+        Ok(match self {
+            Self::Join {
+                nodes,
+                weight,
+                zone,
+                ..
+            } => {
+                let join = |name: &String| {
+                    Ok(RoleChange::Join {
+                        node: view.find(name, Wanted::Guest)?.0,
+                        weight,
+                        zone: zone.clone(),
+                    })
+                };
+                nodes.iter().map(join).collect::<anyhow::Result<_>>()?
+            }
+            Self::Leave { nodes, .. } => {
+                let leave = |name: &String| {
+                    Ok(RoleChange::Leave {
+                        node: owner(name)?.0,
+                    })
+                };
+                nodes.iter().map(leave).collect::<anyhow::Result<_>>()?
+            }
+            Self::Replace { lost, new, .. } => vec![RoleChange::Replace {
+                lost: owner(&lost)?.0,
+                new: view.find(&new, Wanted::Guest)?.0,
+            }],
+            Self::Remove { node, .. } => vec![RoleChange::Remove {
+                node: owner(&node)?.0,
+            }],
+            Self::Weight { node, weight, .. } => vec![RoleChange::Weight {
+                node: owner(&node)?.0,
+                weight,
+            }],
+            Self::Zone { node, zone, .. } => vec![RoleChange::Zone {
+                node: owner(&node)?.0,
+                zone,
+            }],
+            Self::Owners { .. }
+            | Self::Plan
+            | Self::Apply { .. }
+            | Self::Revert
+            | Self::History
+            | Self::Transfers { .. }
+            | Self::Pause
+            | Self::Resume
+            | Self::Limit { .. } => Vec::new(),
+        })
+    }
+}
+
+/// Returns the bytes in a second. 0 stands for no limit.
+fn parse_rate(text: &str) -> anyhow::Result<u64> {
+    let why = match text.parse::<ByteSize>() {
+        _ if text == "none" => return Ok(0),
+        Ok(ByteSize(rate)) if rate >= MIN_RATE => return Ok(rate),
+        Ok(_) => "too slow",
+        Err(_) => "not a rate",
+    };
+    bail!(UsageError(format!(
+        "{text:?} is {why}; nothing was changed: give at least 100kB (in a second), or none"
+    )))
+}
+
+/// The least limit. Below it, a change would practically stand still: `pause` says so.
+const MIN_RATE: u64 = 100_000;

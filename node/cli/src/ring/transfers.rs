@@ -1,0 +1,209 @@
+//! How far a change of the ring is, and what it waits for.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytesize::ByteSize;
+use serde_json::json;
+
+use super::view::RingView;
+use crate::clock::Stopwatch;
+use crate::exit::Exit;
+use crate::output::{Output, TableCell};
+use crate::status::ClusterReport;
+use protocol::health::codes;
+use ring::change::{Moves, Share};
+use ring::{NodeId, NodeRole};
+use starling::Client;
+use starling::wire::Reason;
+
+/// Shows how far a change is, and waits for its end if `wait` says so.
+pub(super) async fn show(
+    client: &Client,
+    wait: Option<Duration>,
+    output: Output,
+) -> anyhow::Result<Exit> {
+    let watch = Stopwatch::start();
+    loop {
+        let cluster = ClusterReport::collect(client).await?;
+        let view = RingView::of(&cluster)?;
+        let is_done = waiting(&view)? == Waiting::Nothing;
+        if is_done || wait.is_none_or(|wait| watch.elapsed() >= wait) {
+            print(&view, output)?;
+            return Ok(if is_done || wait.is_none() {
+                Exit::Done
+            } else {
+                Exit::Unavailable
+            });
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// What a change of the ring waits for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Waiting {
+    /// Nothing moves.
+    Nothing,
+    /// For the operator.
+    Resume,
+    /// For a node that cannot be reached.
+    Down(NodeId),
+    /// For a node whose disk is full or damaged.
+    Disk(NodeId, Reason),
+    /// For a node that receives this many vnodes.
+    Filling(NodeId, u32),
+    /// For a node that has not answered the newest layout.
+    Node(NodeId),
+    /// For the next step.
+    Step,
+    /// For the removal of a node that has handed over its vnodes.
+    Retiring(NodeId),
+}
+
+/// Returns what the ring waits for, as one node sees it.
+pub(super) fn waiting(view: &RingView<'_>) -> anyhow::Result<Waiting> {
+    let ring = &view.ring;
+    let stage = |node: NodeId| view.node(node).map_or(0, |node| node.stage);
+    let participants = ring.participants();
+    let is_settled = ring.is_single() && participants.iter().all(|node| stage(*node) == DONE);
+    if is_settled && !ring.wants_change() {
+        let retiring = view.report.retiring.first();
+        return Ok(retiring.map_or(Waiting::Nothing, |node| Waiting::Retiring(NodeId(*node))));
+    }
+    let target = view.target(false)?;
+    let needed: BTreeSet<NodeId> = participants
+        .iter()
+        .copied()
+        .chain(target.owning_nodes())
+        .collect();
+    if let Some(node) = needed.iter().find(|node| !view.is_up(**node)) {
+        return Ok(Waiting::Down(*node));
+    }
+    if is_settled && view.report.is_paused {
+        return Ok(Waiting::Resume);
+    }
+    let slowest = participants.iter().min_by_key(|node| stage(**node));
+    let mut filling = participants.iter().filter_map(|node| {
+        let vnodes = view.members.get(&node.0)?.own()?.catching_up;
+        (vnodes > 0).then_some(Waiting::Filling(*node, vnodes))
+    });
+    let slowest = slowest.filter(|node| stage(**node) < DONE);
+    let slowest = slowest.map(|node| Waiting::Node(*node));
+    let mut disks = participants.iter().filter_map(|node| disk(view, *node));
+    let awaited = disks.next().filter(|_| !is_settled);
+    let awaited = awaited.or_else(|| filling.next()).or(slowest);
+    Ok(awaited.unwrap_or(Waiting::Step))
+}
+
+/// Returns the problem of a node's disk that holds up a change. Others cannot copy from damaged
+/// vnodes. A full disk matters only if the node keeps a share.
+fn disk(view: &RingView<'_>, node: NodeId) -> Option<Waiting> {
+    let report = view.members.get(&node.0)?;
+    let stays = view.ring.roles().role(node).is_some_and(NodeRole::may_own);
+    let damaged = || report.reasons.iter().find(|it| it.code == codes::DAMAGED);
+    let reason = report.disk_problem().filter(|_| stays).or_else(damaged)?;
+    Some(Waiting::Disk(node, reason.clone()))
+}
+
+/// Says what a change of the ring waits for. `None` if nothing moves, or if the nodes are too old
+/// to say so.
+pub fn under_way(cluster: &ClusterReport) -> Option<String> {
+    let view = RingView::of(cluster).ok()?;
+    let waiting = waiting(&view).ok()?;
+    (waiting != Waiting::Nothing).then(|| explain(&view, &waiting))
+}
+
+/// Says what the ring waits for, and what to do about it.
+pub(super) fn explain(view: &RingView<'_>, waiting: &Waiting) -> String {
+    match waiting {
+        Waiting::Nothing => "nothing moves: every node has its share".to_owned(),
+        Waiting::Resume => "paused: `starling ring resume` resumes it".to_owned(),
+        Waiting::Down(node) => {
+            let (name, argument) = (view.name(*node), view.argument(*node));
+            format!(
+                "waits for {name}, which cannot be reached: start it, or if it is lost for good, \
+                 `starling ring remove {argument} --apply`"
+            )
+        }
+        Waiting::Disk(
+            node,
+            Reason {
+                code, what, next, ..
+            },
+        ) => {
+            let (name, argument) = (view.name(*node), view.argument(*node));
+            let other_way = if code == codes::DAMAGED {
+                format!("stop it and `starling ring remove {argument} --apply`")
+            } else {
+                format!("`starling ring leave {argument} --apply`")
+            };
+            format!("waits for {name}: {what}. Next: {next}; otherwise {other_way}")
+        }
+        Waiting::Retiring(node) => format!(
+            "{} has handed over its share, and is removed when it has delivered its hints",
+            view.name(*node)
+        ),
+        Waiting::Filling(node, vnodes) => {
+            let name = view.name(*node);
+            let pace = match view.report.bytes_per_second {
+                0 => {
+                    ", slowly if clients use the cluster; `starling ring limit 50MB` lets it \
+                     receive that much in a second"
+                }
+                _ => "",
+            };
+            format!("{name} receives the data of {vnodes} vnodes{pace}")
+        }
+        Waiting::Node(node) => format!("waits for {} to follow the last step", view.name(*node)),
+        Waiting::Step => "the next step begins in a moment".to_owned(),
+    }
+}
+
+/// Prints how far a change is.
+pub(super) fn print(view: &RingView<'_>, output: Output) -> anyhow::Result<()> {
+    let moves: Moves = view.moves_to(&view.target(false)?);
+    let waiting = waiting(view)?;
+    let (is_paused, limit) = (view.report.is_paused, view.report.bytes_per_second);
+    if output.is_json() {
+        let node = |(id, share): (NodeId, Share)| {
+            json!({
+                "node": id.to_string(),
+                "name": view.name(id),
+                "partitions": share.before,
+                "after": share.after,
+                "to_receive": share.received,
+            })
+        };
+        output.json(&json!({
+            "v": 1,
+            "done": waiting == Waiting::Nothing,
+            "copies_to_move": moves.copies(),
+            "nodes": moves.shares().map(node).collect::<Vec<_>>(),
+            "paused": is_paused,
+            "bytes_per_second": (limit > 0).then_some(limit),
+            "waiting": explain(view, &waiting),
+        }))?;
+        return Ok(());
+    }
+    let row = |(id, share): (NodeId, Share)| -> Vec<TableCell> {
+        let numbers = [share.before, share.after, share.received];
+        let numbers = numbers.map(|number| number.to_string().into());
+        [view.name(id).into()].into_iter().chain(numbers).collect()
+    };
+    let headings = ["NODE", "PARTITIONS", "AFTER", "TO RECEIVE"];
+    output.table(&headings, moves.shares().map(row).collect())?;
+    if limit > 0 {
+        output.line(format_args!(
+            "limit: each node receives at most {} in a second",
+            ByteSize(limit).display().si()
+        ))?;
+    }
+    output.line(explain(view, &waiting))?;
+    Ok(())
+}
+
+/// The stage of a node that has followed the newest layout to the end.
+const DONE: u8 = 3;
+/// The time between two looks while waiting.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -1,0 +1,53 @@
+//! What the state of the cluster means for its buckets.
+
+use protocol::health::{Assessment, BucketHealth, Fraction, Verdict};
+
+/// Returns a paragraph for each group of buckets whose requests fail, or that lacks nodes.
+pub(super) fn bucket_advice(health: &Assessment) -> Vec<String> {
+    let advice = |buckets: &BucketHealth| [outage(buckets), lack_of_nodes(buckets)];
+    health.buckets.iter().flat_map(advice).flatten().collect()
+}
+
+/// Says which buckets a healthy cluster cannot serve while a node restarts.
+pub(in crate::status) fn bucket_notes(health: &Assessment) -> impl Iterator<Item = String> {
+    let is_healthy = health.verdict == Verdict::Healthy;
+    let buckets = health.buckets.iter();
+    let fragile = buckets.filter(move |buckets| is_healthy && !buckets.tolerates_a_stop());
+    fragile.map(|BucketHealth { group, copies, .. }| {
+        let copies = copies_text(*copies);
+        format!("note: with {copies} of each key, requests to {group} fail while an owner is down")
+    })
+}
+
+fn outage(buckets: &BucketHealth) -> Option<String> {
+    let coverage = buckets.partitions;
+    let keys = coverage.failing()?;
+    let without_owner = Fraction::nonzero(coverage.unavailable, coverage.all);
+    let why = match without_owner {
+        None => "too few of their owners take part".to_owned(),
+        Some(all) if all == keys => "none of their owners serves clients".to_owned(),
+        Some(some) => format!("too few of their owners take part, and for {some} none does"),
+    };
+    Some(format!(
+        "→ Requests fail for {keys} of the keys of {}: {why}.",
+        buckets.group
+    ))
+}
+
+fn lack_of_nodes(buckets: &BucketHealth) -> Option<String> {
+    buckets.lacks_nodes.then(|| {
+        format!(
+            "→ Nodes have left, and each key of {} has only {}. Requests fail if another node \
+             stops.\n  Next: start a new node, then: starling ring join NODE --apply",
+            buckets.group,
+            copies_text(buckets.copies)
+        )
+    })
+}
+
+fn copies_text(copies: usize) -> String {
+    match copies {
+        1 => "one copy".to_owned(),
+        copies => format!("{copies} copies"),
+    }
+}

@@ -1,0 +1,223 @@
+//! Advice on everything that is wrong with the cluster: what happened, what still works, and the
+//! next command.
+
+mod buckets;
+
+use super::{ClusterReport, SILENT};
+use crate::node::phi_text;
+use crate::text::{format_age, group_digits};
+use buckets::bucket_advice;
+pub(super) use buckets::bucket_notes;
+use protocol::health::{Verdict, overdue, unreached_members};
+use ring::MemberState;
+use starling::wire::{MemberStatus, Reason};
+
+/// Returns a paragraph for each problem, with what to do about it.
+pub(super) fn advice(cluster: &ClusterReport) -> Vec<String> {
+    let members = cluster.members();
+    let name_of = |node: u64| {
+        let member = members.iter().find(|member| member.node == node);
+        member.map_or("the node that answered", |member| member.name.as_str())
+    };
+    let viewer = name_of(cluster.status.node);
+    let unreached = unreached_members(&cluster.reports);
+    // A member that answers this command is neither down nor unreachable.
+    let is_known =
+        |member: &&MemberStatus| member.reachable || !cluster.reports.contains_key(&member.node);
+    let known: Vec<&MemberStatus> = members.iter().filter(is_known).collect();
+    let split = split_advice(viewer, &known);
+    let is_split = split.is_some();
+    let mut advice = bucket_advice(&cluster.health);
+    advice.extend(split);
+    let served = match cluster.health.verdict {
+        Verdict::Healthy | Verdict::Degraded => " Other nodes serve its keys.",
+        Verdict::Unavailable => "",
+    };
+    for member in members {
+        let reasons = cluster.reasons(member.node);
+        let has_answered = cluster.reports.contains_key(&member.node);
+        if let Some(&by) = unreached.get(&member.node) {
+            advice.push(link_advice(name_of(by), member));
+        } else if member.reachable || !(is_split || has_answered) {
+            advice.extend(state_advice(viewer, member, served));
+        }
+        let reason_advice = reasons.iter().map(|reason| {
+            let Reason { what, next, .. } = reason;
+            format!("→ {}: {what}.\n  Next: {next}", member.name)
+        });
+        advice.extend(reason_advice);
+        // A node that refuses writes does not fetch missed ones either. Its reason says what to do.
+        // One that receives vnodes lacks their writes until the transfer is done.
+        let report = cluster.reports.get(&member.node);
+        let fetches = report.is_some_and(|report| !report.only_receives(&cluster.ring));
+        if fetches && !reasons.iter().any(|reason| reason.refuses_writes) {
+            let overdue = overdue(&cluster.reports, member.node);
+            advice.extend(lag_advice(&member.name, overdue));
+        }
+        advice.extend(clock_advice(member));
+        advice.extend(hint_advice(&member.name, member.hints_damaged));
+    }
+    advice
+}
+
+/// Advice if at least half of the nodes are unreachable. They may be down, but it is as likely that
+/// this side of the network is cut off.
+fn split_advice(viewer: &str, members: &[&MemberStatus]) -> Option<String> {
+    let (reachable, unreachable): (Vec<&MemberStatus>, Vec<&MemberStatus>) =
+        members.iter().copied().partition(|member| member.reachable);
+    if unreachable.len() < 2 || unreachable.len() < reachable.len() {
+        return None;
+    }
+    let names = |side: &[&MemberStatus]| {
+        let names = side.iter().map(|member| member.name.clone());
+        join_names(&names.collect::<Vec<_>>())
+    };
+    let address = unreachable
+        .first()
+        .map_or("", |member| member.address.as_str());
+    // A node alone has nobody to stand in.
+    let stand_ins = match reachable.len() {
+        0 | 1 => "",
+        _ => " or allow stand-ins (--sloppy)",
+    };
+    Some(format!(
+        "→ {viewer} cannot reach {}, and its side of the cluster has no majority. Either those \
+         nodes are down, or {} cut off. This side only accepts writes that ask for fewer owners \
+         (-w 1){stand_ins}; all owners get them when the nodes reach each other again.\n  Next: \
+         look at the cluster from the other side: starling status --seed {address}",
+        names(&unreachable),
+        match reachable.len() {
+            1 => format!("{viewer} is"),
+            _ => format!("{} are", names(&reachable)),
+        },
+    ))
+}
+
+/// Joins names with commas and "and".
+fn join_names(names: &[String]) -> String {
+    match names {
+        [first @ .., last] if !first.is_empty() => format!("{} and {last}", first.join(", ")),
+        names => names.concat(),
+    }
+}
+
+/// Advice on a member that is down, unreachable, suspect or flapping. `served` says that other
+/// nodes serve its keys, if they do.
+fn state_advice(viewer: &str, member: &MemberStatus, served: &str) -> Option<String> {
+    let MemberStatus {
+        name,
+        address,
+        note,
+        ..
+    } = member;
+    if member.view.state == MemberState::Down {
+        Some(format!(
+            "→ {name} has been down for {}: {}.{served} {name} fetches the writes that it \
+             missed when it is back.\n  Next: start the node if its process has ended, otherwise: \
+             starling node info {name}",
+            format_age(member.view.for_ms),
+            silence(member)
+        ))
+    } else if member.note == SILENT && member.view.state == MemberState::Alive {
+        Some(format!(
+            "→ {name} does not answer this command, but {viewer} receives its heartbeats, so its \
+             state is unknown.\n  Next: check the network from here to {address}; on the node's \
+             machine: curl -s localhost:7480/readyz"
+        ))
+    } else if member.note == SILENT {
+        Some(format!(
+            "→ {name} does not answer, and {}. Within seconds the cluster decides whether it is \
+             down.{served} {name} fetches the writes that it missed when it is back.\n  Next: \
+             start the node if its process has ended; its address is {address}",
+            silence(member)
+        ))
+    } else if !member.reachable {
+        // The rest of the error is meant for the sender of the request that failed.
+        let why = note.split(';').next().filter(|why| !why.is_empty());
+        let why = why.unwrap_or("no answer");
+        Some(format!(
+            "→ {viewer} cannot reach {name}: {why}. {name} fetches the writes that it missed when \
+             it is back.\n  Next: start the node if it is down, or look at its log; its address is \
+             {address}"
+        ))
+    } else if member.view.state == MemberState::Suspect {
+        Some(format!(
+            "→ {name} is suspected to be down: {}. It is asked last, until it answers or is found \
+             to be down.\n  Next: starling node info {name}",
+            silence(member)
+        ))
+    } else if member.view.is_quarantined {
+        Some(format!(
+            "→ {name} has gone down several times within minutes. It is asked last, until it has \
+             been up for a while.\n  Next: look at its log, and check the network to it"
+        ))
+    } else {
+        None
+    }
+}
+
+/// Advice on a member that answers this command, but that another node does not reach.
+fn link_advice(by: &str, member: &MemberStatus) -> String {
+    let name = &member.name;
+    format!(
+        "→ {name} answers this command, but {by} does not reach it: it has just started, or the \
+         network between the two is cut.\n  Next: starling status, in a few seconds; if this \
+         stays: starling node info {name}"
+    )
+}
+
+/// Advice on a member that has lacked writes for a long time.
+fn lag_advice(name: &str, overdue: u64) -> Option<String> {
+    (overdue > 0).then(|| {
+        format!(
+            "→ {name} lacks {} writes that other nodes have had for more than ten seconds. It \
+             fetches them by itself, and reads get them from the other owners.\n  Next: starling \
+             status, in a few seconds; if the number does not fall, check the node's log, its disk \
+             and the network to it",
+            group_digits(overdue)
+        )
+    })
+}
+
+/// Advice on a wall clock that is wrong.
+fn clock_advice(member: &MemberStatus) -> Option<String> {
+    let (name, ahead) = (&member.name, member.clock_ahead_ms);
+    let by = format_age(ahead.unsigned_abs());
+    let side = if ahead > 0 { "ahead of" } else { "behind" };
+    (ahead != 0).then(|| {
+        format!(
+            "→ the clock of {name} is {by} {side} those of most nodes. The node uses their time \
+             instead.\n  Next: correct the clock of that machine (timedatectl, chronyc tracking)"
+        )
+    })
+}
+
+/// Advice on hints that a stand-in cannot deliver.
+fn hint_advice(name: &str, damaged: u32) -> Option<String> {
+    (damaged > 0).then(|| {
+        format!(
+            "→ {name} keeps hints for {damaged} partitions that are damaged or cannot be read. It \
+             does not deliver them, and does not delete them. The owners have these writes from \
+             each other, except for writes that only stand-ins have acknowledged.\n  Next: the log \
+             of {name} names the partitions. Check its disk, and repeat what was written while no \
+             owner of them could be reached"
+        )
+    })
+}
+
+/// Says which observers receive no heartbeats from a member, and their phi.
+fn silence(member: &MemberStatus) -> String {
+    let observers = member.view.suspected_by.iter().map(|observer| {
+        let phi = phi_text(observer.phi_hundredths);
+        format!("{} (phi {phi})", observer.name)
+    });
+    let observers: Vec<String> = observers.collect();
+    match observers.len() {
+        0 => "its observers receive no heartbeats".to_owned(),
+        1 => format!("{} receives no heartbeats", join_names(&observers)),
+        _ => format!("{} receive no heartbeats", join_names(&observers)),
+    }
+}
+
+#[cfg(test)]
+mod tests;

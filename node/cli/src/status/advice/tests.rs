@@ -1,0 +1,142 @@
+//! Tests of the advice on each kind of problem.
+
+use super::{ClusterReport, MemberState, MemberStatus, Reason, SILENT};
+use super::{advice, hint_advice, split_advice};
+use crate::status::tests::{cluster, cluster_with};
+use protocol::health::MemberReports;
+use protocol::health::fixtures::{member, reports, without};
+
+/// Returns the only paragraph of advice, if there is any.
+fn only_advice(cluster: &ClusterReport) -> Option<String> {
+    let mut advice = advice(cluster);
+    assert!(advice.len() < 2, "{advice:#?}");
+    advice.pop()
+}
+
+fn assert_advice(reports: MemberReports, parts: &[&str]) {
+    let advice = only_advice(&cluster(reports)).expect("there is advice");
+    for part in parts {
+        assert!(advice.contains(part), "{part:?} is not in {advice:?}");
+    }
+}
+
+#[test]
+fn only_writes_that_are_missing_for_long_cause_advice() {
+    let mut reports = reports(&[1, 2, 3], 3);
+    for report in reports.values_mut() {
+        for member in &mut report.status.members {
+            (member.missing_here, member.missing_there) = (3, 40);
+        }
+    }
+    assert_eq!(only_advice(&cluster(reports.clone())), None);
+    let overdue = reports.get_mut(&1).unwrap().overdue.as_mut().unwrap();
+    overdue.insert(2, 35_000);
+    assert_advice(
+        reports,
+        &["n2 lacks 35,000 writes", "for more than ten seconds"],
+    );
+}
+
+#[test]
+fn a_member_that_refuses_writes_gets_no_advice_on_its_lag() {
+    let mut reports = reports(&[1, 2, 3], 3);
+    let overdue = reports.get_mut(&1).unwrap().overdue.as_mut().unwrap();
+    overdue.insert(2, 35_000);
+    reports.get_mut(&2).unwrap().reasons = vec![Reason {
+        code: "store_failed".to_owned(),
+        what: "the store failed: a file cannot be opened".to_owned(),
+        next: "restart it".to_owned(),
+        refuses_writes: true,
+    }];
+    assert_advice(
+        reports,
+        &["n2: the store failed: a file", "Next: restart it"],
+    );
+}
+
+#[test]
+fn advice_on_a_silent_member_depends_on_its_heartbeats() {
+    let mut reports = reports(&[1, 2], 3);
+    assert_advice(
+        reports.clone(),
+        &["n3 does not answer this command, but n1 receives its heartbeats"],
+    );
+    for report in reports.values_mut() {
+        report.status.members[2].view.state = MemberState::Suspect;
+    }
+    assert_advice(
+        reports,
+        &["n3 does not answer, and its observers receive no heartbeats"],
+    );
+}
+
+#[test]
+fn a_member_that_answers_is_not_reported_as_down() {
+    let mut reports = reports(&[1, 2, 3], 3);
+    for report in reports.values_mut().take(2) {
+        let returned = &mut report.status.members[2];
+        (returned.reachable, returned.view.state) = (false, MemberState::Down);
+    }
+    assert_advice(
+        reports,
+        &["n3 answers this command, but n1 does not reach it"],
+    );
+}
+
+#[test]
+fn a_member_that_does_not_answer_keeps_its_other_numbers() {
+    let cluster = cluster(reports(&[1, 2], 3));
+    let silent = &cluster.members()[2];
+    assert!(!silent.reachable && silent.note == SILENT);
+}
+
+#[test]
+fn hints_that_cannot_be_delivered_cause_advice() {
+    assert_eq!(hint_advice("kv-2", 0), None);
+    let shown = hint_advice("kv-2", 3).expect("some is damaged");
+    for part in [
+        "kv-2 keeps hints for 3 partitions that are damaged",
+        "does not deliver them",
+        "except for writes that only stand-ins have acknowledged",
+        "Next: the log of kv-2",
+        "Check its disk",
+    ] {
+        assert!(shown.contains(part), "{part:?} is not in {shown:?}");
+    }
+}
+
+#[test]
+fn a_side_without_a_majority_may_be_the_one_that_is_cut_off() {
+    let advice_of = |viewer: &str, here: &[u64]| {
+        let members: Vec<MemberStatus> = (1..=5)
+            .map(|node| member(node, here.contains(&node)))
+            .collect();
+        split_advice(viewer, &members.iter().collect::<Vec<_>>())
+    };
+    assert_eq!(advice_of("n1", &[1, 2, 3]), None);
+    let shown = advice_of("n4", &[4, 5]).expect("three are unreachable");
+    for part in [
+        "n4 cannot reach n1, n2 and n3",
+        "or n4 and n5 are cut off",
+        "(-w 1) or allow stand-ins (--sloppy);",
+        "--seed h1:7401",
+    ] {
+        assert!(shown.contains(part), "{part:?} is not in {shown:?}");
+    }
+    let shown = advice_of("n5", &[5]).expect("four are unreachable");
+    assert!(shown.contains("or n5 is cut off"), "{shown}");
+    assert!(shown.contains("(-w 1); all owners"), "{shown}");
+}
+
+#[test]
+fn an_outage_names_its_buckets_and_does_not_claim_that_others_serve_the_keys() {
+    let mut reports = without(&[3], 3);
+    for report in reports.values_mut() {
+        report.status.members[2].view.state = MemberState::Down;
+    }
+    let shown = advice(&cluster_with(reports.clone(), &[1, 3])).join("\n");
+    let outage = "% of the keys of bucket b1 (n = 1): none of their owners serves clients";
+    assert!(shown.contains(outage) && !shown.contains("b3"), "{shown}");
+    assert!(!shown.contains("Other nodes serve its keys"), "{shown}");
+    assert_advice(reports, &["Other nodes serve its keys"]);
+}

@@ -1,0 +1,155 @@
+//! `starling status`: the state of the cluster, and the next command to type.
+//!
+//! Every node is asked about itself and about its view of the others (`poll`). All answers together
+//! decide the [health](protocol::health) of the cluster. The screen shows the view of the
+//! node that reaches most of the others, with each member's own numbers (`screen`), and advice on
+//! every problem (`advice`).
+
+mod advice;
+mod poll;
+mod screen;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use anyhow::Context;
+
+use super::exit::Exit;
+use super::output::Output;
+use super::ring::under_way;
+use poll::{KnownRing, ask_all, ask_for_ring, best_connected};
+use protocol::health::{Assessment, BucketGroup, MemberReport, MemberReports, Verdict, codes};
+use ring::{NodeId, RingState};
+use starling::wire::{MemberStatus, Reason, RingReport};
+use starling::{Client, Status};
+
+/// What is known about the cluster.
+#[derive(Debug)]
+pub struct ClusterReport {
+    /// The view of the node that reaches most of the others. Members that answered are shown with
+    /// their own numbers.
+    status: Status,
+    /// The answers of all nodes.
+    pub(super) reports: MemberReports,
+    pub(super) ring: RingState,
+    pub(super) buckets: Vec<BucketGroup>,
+    /// The plan for the ring. `None` if the nodes are too old to change their ring.
+    pub(super) plan: Option<RingReport>,
+    health: Assessment,
+}
+
+/// Prints the state of the cluster. The exit code tells its health.
+pub async fn run(client: &Client, output: Output) -> anyhow::Result<Exit> {
+    let mut cluster = ClusterReport::collect(client).await?;
+    if cluster.may_be_outdated() {
+        tokio::time::sleep(STATISTICS_AGE).await;
+        cluster = ClusterReport::collect(client).await?;
+    }
+    let change = under_way(&cluster);
+    if output.is_json() {
+        output.json(&cluster.to_json(change.as_deref()))?;
+    } else {
+        cluster.print(change.as_deref(), output)?;
+    }
+    Ok(match cluster.health.verdict {
+        Verdict::Healthy => Exit::Done,
+        Verdict::Degraded => Exit::Degraded,
+        Verdict::Unavailable => Exit::Unavailable,
+    })
+}
+
+impl ClusterReport {
+    /// Asks all nodes.
+    pub async fn collect(client: &Client) -> anyhow::Result<Self> {
+        let mut reports = ask_all(client).await?;
+        // A removed node hears nobody. What it believes of the others is old.
+        reports.retain(|_, report| !report.has(&[codes::REMOVED]));
+        let ring = ask_for_ring(client, &reports).await?;
+        Self::new(reports, ring).context("only nodes that were removed have answered")
+    }
+
+    fn new(reports: MemberReports, known: KnownRing) -> Option<Self> {
+        let mut status = best_connected(&reports).first()?.status.clone();
+        for member in &mut status.members {
+            match reports.get(&member.node).and_then(MemberReport::own) {
+                Some(own) => use_own_numbers(member, own),
+                None if member.reachable => {
+                    member.reachable = false;
+                    SILENT.clone_into(&mut member.note);
+                }
+                None => {}
+            }
+        }
+        Some(Self {
+            status,
+            health: Assessment::of(&known.ring, &known.buckets, &reports),
+            reports,
+            ring: known.ring,
+            buckets: known.buckets,
+            plan: known.plan,
+        })
+    }
+
+    /// Returns the members. The first one is the node whose view this is.
+    pub(crate) fn members(&self) -> &[MemberStatus] {
+        &self.status.members
+    }
+
+    /// Whether all nodes answer, and no replica lacks a write that another has.
+    pub fn is_equal(&self) -> bool {
+        let mut members = self
+            .reports
+            .values()
+            .flat_map(|report| &report.status.members);
+        let is_equal = members.all(|member| member.missing_here + member.missing_there == 0);
+        self.health.verdict == Verdict::Healthy && is_equal
+    }
+
+    /// Returns the buckets to which requests would fail if a node stopped now.
+    pub(crate) fn failing_without(&self, node: NodeId) -> Vec<BucketGroup> {
+        let health = Assessment::without(node, &self.ring, &self.buckets, &self.reports);
+        let buckets = health.buckets.into_iter();
+        let failing = buckets.filter(|buckets| buckets.partitions.failing().is_some());
+        failing.map(|buckets| buckets.group).collect()
+    }
+
+    /// Returns whether an outage may only be apparent. A step of the ring can end, and its vnodes
+    /// come into use, before the statistics of their nodes show that they have caught up.
+    fn may_be_outdated(&self) -> bool {
+        let is_starting = |it: &MemberReport| it.has(&[codes::CATCHING_UP, codes::NO_VNODES]);
+        self.health.verdict == Verdict::Unavailable && self.reports.values().any(is_starting)
+    }
+
+    /// Returns the problems that a member reports about itself.
+    fn reasons(&self, node: u64) -> &[Reason] {
+        self.reports
+            .get(&node)
+            .map_or(&[], |report| &report.reasons)
+    }
+}
+
+/// Replaces the numbers of a member by those that it reports itself. What the viewing node has
+/// measured stays.
+fn use_own_numbers(member: &mut MemberStatus, own: &MemberStatus) {
+    let view = std::mem::take(member);
+    let note = if view.reachable {
+        own.note.clone()
+    } else {
+        view.note
+    };
+    *member = MemberStatus {
+        reachable: view.reachable,
+        note,
+        rtt_us: view.rtt_us,
+        missing_here: view.missing_here,
+        missing_there: view.missing_there,
+        address: view.address,
+        view: view.view,
+        ..own.clone()
+    };
+}
+
+const SILENT: &str = "it does not answer this command";
+/// Longer than a node keeps its statistics while vnodes catch up.
+const STATISTICS_AGE: Duration = Duration::from_millis(250);

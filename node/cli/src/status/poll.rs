@@ -1,0 +1,284 @@
+//! Asks every node about itself and about its view of the others.
+//!
+//! A node answers from its own memory. So if an answer is late, the node is busy, down or
+//! unreachable. The other nodes know which. If most of those that answer suspect it, the command
+//! stops waiting for it.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use anyhow::{Context, anyhow};
+use tokio::task::JoinSet;
+
+use crate::ring::decode;
+use protocol::health::{BucketGroup, Impairment, MemberReport, MemberReports, Problem};
+use ring::{NodeId, PartitionId, ReplicaCount, RingState, VnodeId};
+use starling::wire::{MemberStatus, NodeStatus, Reason, RingReport, RingRequest, VnodeStatus};
+use starling::{Client, Error, ErrorKind, Status};
+
+/// The live layouts, and the buckets whose keys they place.
+pub(super) struct KnownRing {
+    pub(super) ring: RingState,
+    pub(super) buckets: Vec<BucketGroup>,
+    /// `None` if the nodes are too old to change their ring.
+    pub(super) plan: Option<RingReport>,
+}
+
+/// Asks all nodes, also those that have appeared since the client got its map.
+pub(super) async fn ask_all(client: &Client) -> anyhow::Result<MemberReports> {
+    let reports = ask_known(client).await?;
+    let map = client.topology();
+    let mut members = reports.values().flat_map(|report| &report.status.members);
+    let is_new = |it: &MemberStatus| it.reachable && map.node(NodeId(it.node)).is_none();
+    if members.any(is_new) && client.refresh().await.is_ok() {
+        return ask_known(client).await;
+    }
+    Ok(reports)
+}
+
+/// Asks for the ring: the best connected node that checks plans, or else an older one.
+pub(super) async fn ask_for_ring(
+    client: &Client,
+    reports: &MemberReports,
+) -> anyhow::Result<KnownRing> {
+    let (mut plan, mut failed) = (None, None);
+    for report in best_connected(reports) {
+        let request = client.change_ring(RingRequest::Show);
+        match request.on_node(NodeId(report.status.node)).await {
+            Ok(answer) if answer.buckets.is_some() => {
+                plan = Some(answer);
+                break;
+            }
+            Ok(answer) => plan = plan.or(Some(answer)),
+            // The oldest nodes do not know this request.
+            Err(error) if error.kind() == ErrorKind::BadRequest => {}
+            Err(error) => failed = Some(error),
+        }
+    }
+    let map = client.topology();
+    let ring = match (&plan, failed) {
+        (Some(plan), _) => decode(&plan.ring)?,
+        (None, None) => RingState::new(map.ring().layout().clone()),
+        (None, Some(error)) => return Err(error.into()),
+    };
+    let buckets = match plan.as_ref().and_then(|plan| plan.buckets.as_ref()) {
+        Some(buckets) => BucketGroup::all(buckets),
+        None => BucketGroup::all(&map.buckets().cloned().collect::<Vec<_>>()),
+    };
+    Ok(KnownRing {
+        ring,
+        buckets,
+        plan,
+    })
+}
+
+/// Returns the reports, first that of the node that reaches most others. Equals are sorted by name.
+pub(super) fn best_connected(reports: &MemberReports) -> Vec<&MemberReport> {
+    let mut sorted: Vec<&MemberReport> = reports.values().collect();
+    sorted.sort_by_cached_key(|report| {
+        let reached = report.status.members.iter().filter(|it| it.reachable);
+        let name = report.own().map(|own| own.name.clone());
+        (Reverse(reached.count()), name)
+    });
+    sorted
+}
+
+/// Asks the nodes in the client's map. Those that do not answer are asked again, until most of the
+/// others suspect them.
+async fn ask_known(client: &Client) -> anyhow::Result<MemberReports> {
+    let mut silent: BTreeSet<u64> = client.topology().nodes().map(|node| node.node.0).collect();
+    let mut requests = JoinSet::new();
+    for &node in &silent {
+        requests.spawn(ask(client.clone(), node));
+    }
+    let mut reports = MemberReports::new();
+    let mut failed = None;
+    loop {
+        let are_suspected = are_suspected(&reports, &silent);
+        let timeout = if are_suspected { LAST_TIMEOUT } else { TIMEOUT };
+        match tokio::time::timeout(timeout, requests.join_next()).await {
+            Ok(Some(answer)) => match answer.context("the task of a request has failed")? {
+                (node, Ok(report)) => {
+                    silent.remove(&node);
+                    reports.insert(node, report);
+                }
+                (_, Err(error)) => failed = Some(error),
+            },
+            Ok(None) => break,
+            Err(_) if are_suspected => break,
+            // Ask again, because the others may have noticed something by now.
+            Err(_) => reports.keys().for_each(|&node| {
+                requests.spawn(ask(client.clone(), node));
+            }),
+        }
+    }
+    match (reports.is_empty(), failed) {
+        (false, _) => Ok(reports),
+        (true, Some(error)) => Err(error.into()),
+        (true, None) => Err(anyhow!("the cluster has no nodes")),
+    }
+}
+
+async fn ask(client: Client, node: u64) -> (u64, Result<MemberReport, Error>) {
+    let report = match client.node_status().on_node(NodeId(node)).await {
+        Ok(answer) => Ok(report_of(answer)),
+        // Older nodes do not know this request.
+        Err(error) if error.kind() == ErrorKind::BadRequest => {
+            let status = client.status().on_node(NodeId(node)).await;
+            status.map(report_of_older)
+        }
+        Err(error) => Err(error),
+    };
+    let Ok(mut report) = report else {
+        return (node, report);
+    };
+    let has_problem = |own: &MemberStatus| own.catching_up > 0 || own.vnodes_quarantined > 0;
+    if report.own().is_some_and(has_problem) {
+        let vnodes = client.vnodes().on_node(NodeId(node)).timeout(TIMEOUT).await;
+        report.impaired = vnodes.ok().map(|vnodes| impaired(&vnodes));
+    }
+    (node, Ok(report))
+}
+
+fn report_of(answer: NodeStatus) -> MemberReport {
+    let overdue = answer.overdue.iter().map(|one| (one.node, one.events));
+    MemberReport {
+        overdue: Some(overdue.collect()),
+        ready: Some(answer.ready),
+        reasons: answer.reasons,
+        status: answer.status,
+        impaired: Some(BTreeMap::new()),
+    }
+}
+
+/// Creates the report of an older node, which does not know the request for its own status.
+fn report_of_older(status: Status) -> MemberReport {
+    let mut members = status.members.iter();
+    let own = members.find(|member| member.node == status.node);
+    MemberReport {
+        overdue: None,
+        ready: None,
+        reasons: own.map(reasons_of).unwrap_or_default(),
+        status,
+        impaired: Some(BTreeMap::new()),
+    }
+}
+
+fn impaired(vnodes: &[VnodeStatus]) -> BTreeMap<VnodeId, Impairment> {
+    let impaired = vnodes.iter().filter_map(|vnode| {
+        let id = VnodeId {
+            n: ReplicaCount::new(vnode.n).ok()?,
+            partition: PartitionId(vnode.ring_partition),
+        };
+        if vnode.damage.is_empty() {
+            vnode.catching_up.then_some((id, Impairment::CatchingUp))
+        } else {
+            Some((id, Impairment::Damaged))
+        }
+    });
+    impaired.collect()
+}
+
+/// Whether each silent node is suspected by most of those that answer.
+fn are_suspected(reports: &MemberReports, silent: &BTreeSet<u64>) -> bool {
+    let is_suspected = |&node: &u64| {
+        let observers = reports.values().filter(|report| report.suspects(node));
+        observers.count() * 2 > reports.len()
+    };
+    !silent.is_empty() && silent.iter().all(is_suspected)
+}
+
+/// Derives the problems of an older node, which does not report them, from its note and its
+/// numbers.
+fn reasons_of(own: &MemberStatus) -> Vec<Reason> {
+    if !own.note.is_empty() {
+        return vec![Reason {
+            code: "not_ready".to_owned(),
+            what: own.note.clone(),
+            next: "look at its log".to_owned(),
+            refuses_writes: false,
+        }];
+    }
+    let damaged = Problem::Damaged(own.vnodes_quarantined.into());
+    let catching_up = Problem::CatchingUp {
+        vnodes: own.catching_up.into(),
+        all: own.vnodes.into(),
+    };
+    let reasons = [
+        (own.vnodes_quarantined > 0).then_some(damaged),
+        (own.catching_up > 0).then_some(catching_up),
+    ];
+    reasons.iter().flatten().map(Into::into).collect()
+}
+
+/// How long to wait before the nodes that answered are asked again.
+const TIMEOUT: Duration = Duration::from_millis(500);
+/// How long a suspected node has for its answer: it may have just restarted.
+const LAST_TIMEOUT: Duration = Duration::from_millis(250);
+
+#[cfg(test)]
+mod tests {
+    use super::{Impairment, VnodeStatus, are_suspected, impaired, report_of_older};
+    use protocol::health::fixtures::{reports, status};
+    use ring::MemberState;
+
+    #[test]
+    fn a_silent_node_is_given_up_if_most_of_the_others_suspect_it() {
+        let mut reports_of_three = reports(&[1, 2, 3], 5);
+        let silent = [4, 5].into();
+        assert!(
+            !are_suspected(&reports_of_three, &silent),
+            "they send heartbeats, so they are busy"
+        );
+        let mut suspect = |by: u64, node: usize| {
+            let members = &mut reports_of_three.get_mut(&by).unwrap().status.members;
+            members[node - 1].view.state = MemberState::Suspect;
+        };
+        suspect(1, 4);
+        suspect(2, 4);
+        suspect(2, 5);
+        assert!(!are_suspected(&reports_of_three, &silent));
+        reports_of_three.get_mut(&3).unwrap().status.members[4].reachable = false;
+        assert!(are_suspected(&reports_of_three, &silent));
+        assert!(!are_suspected(&reports_of_three, &[].into()));
+        assert!(!are_suspected(&reports(&[], 5), &silent));
+    }
+
+    #[test]
+    fn the_problems_of_an_older_node_follow_from_its_note_and_numbers() {
+        let mut old = status(1, 3);
+        assert!(report_of_older(old.clone()).reasons.is_empty());
+        old.members[0].vnodes_quarantined = 1;
+        assert_eq!(report_of_older(old.clone()).reasons[0].code, "damaged");
+        old.members[0].note = "not ready: the disk is full".to_owned();
+        let report = report_of_older(old);
+        assert!(report.reasons[0].what.contains("the disk is full"));
+        assert_eq!((report.ready, report.overdue), (None, None));
+    }
+
+    #[test]
+    fn damaged_and_lagging_vnodes_of_every_n_are_impaired() {
+        let vnode = |ring_partition, n, catching_up, damage: &str| VnodeStatus {
+            ring_partition,
+            n,
+            catching_up,
+            damage: damage.to_owned(),
+            ..VnodeStatus::default()
+        };
+        let vnodes = [
+            vnode(0, 3, false, ""),
+            vnode(1, 3, true, ""),
+            vnode(2, 3, false, "a row"),
+            vnode(3, 5, true, ""),
+        ];
+        let found = impaired(&vnodes).into_iter();
+        let found = found.map(|(id, why)| (id.partition.0, u8::from(id.n), why));
+        let expected = [
+            (1, 3, Impairment::CatchingUp),
+            (2, 3, Impairment::Damaged),
+            (3, 5, Impairment::CatchingUp),
+        ];
+        assert_eq!(found.collect::<Vec<_>>(), expected);
+    }
+}

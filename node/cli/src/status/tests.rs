@@ -1,0 +1,80 @@
+//! Tests of the report as a whole.
+
+use super::poll::KnownRing;
+use super::{ClusterReport, Reason};
+use protocol::health::fixtures::{buckets, reports, ring_of};
+use protocol::health::{MemberReports, Verdict, overdue};
+
+/// Creates the report of a cluster of three nodes with a bucket for each n.
+pub(super) fn cluster_with(reports: MemberReports, counts: &[u8]) -> ClusterReport {
+    let known = KnownRing {
+        ring: ring_of(3),
+        buckets: buckets(counts),
+        plan: None,
+    };
+    ClusterReport::new(reports, known).expect("a report")
+}
+
+/// Creates the report of a cluster of three nodes with one bucket.
+pub(super) fn cluster(reports: MemberReports) -> ClusterReport {
+    cluster_with(reports, &[3])
+}
+
+#[test]
+fn only_writes_that_are_missing_for_long_are_a_problem() {
+    let mut all = reports(&[1, 2, 3], 3);
+    all.get_mut(&1).unwrap().status.members[1].missing_there = 9;
+    let lagging = cluster(all.clone());
+    assert!(lagging.health.verdict == Verdict::Healthy && !lagging.is_equal());
+    all.get_mut(&3).unwrap().overdue = Some([(2, 1)].into());
+    assert_eq!(cluster(all).health.verdict, Verdict::Degraded);
+    assert!(cluster(reports(&[1, 2, 3], 3)).is_equal());
+}
+
+#[test]
+fn if_no_node_reports_for_how_long_every_missing_write_counts() {
+    let mut all = reports(&[1, 2, 3], 3);
+    all.get_mut(&1).unwrap().status.members[1].missing_there = 9;
+    all.get_mut(&3).unwrap().status.members[0].missing_here = 7;
+    for node in [1, 2] {
+        all.get_mut(&node).unwrap().overdue = None;
+    }
+    let health = cluster(all.clone()).health.verdict;
+    assert_eq!(health, Verdict::Healthy, "one node reports it");
+    all.get_mut(&3).unwrap().overdue = None;
+    let cluster = cluster(all);
+    assert_eq!(
+        [1, 2, 3].map(|node| overdue(&cluster.reports, node)),
+        [0, 9, 7]
+    );
+    assert_eq!(cluster.health.verdict, Verdict::Degraded);
+}
+
+#[test]
+fn problems_of_a_member_degrade_the_cluster_and_are_in_the_json() {
+    let mut all = reports(&[1, 2, 3], 3);
+    all.get_mut(&2).unwrap().ready = Some(false);
+    all.get_mut(&2).unwrap().reasons = vec![Reason {
+        code: "duplicate".to_owned(),
+        what: "two processes".to_owned(),
+        next: "stop one".to_owned(),
+        refuses_writes: false,
+    }];
+    let cluster = cluster(all);
+    assert_eq!(cluster.health.verdict, Verdict::Degraded);
+    let shown = cluster.to_json(None);
+    let member = &shown["members"][1];
+    assert_eq!(member["ready"], false);
+    assert_eq!(member["reasons"][0]["code"], "duplicate");
+    assert_eq!(member["reasons"][0]["next"], "stop one");
+    assert_eq!(shown["members"][0]["reasons"], serde_json::json!([]));
+}
+
+#[test]
+fn the_screen_shows_the_view_of_the_node_that_reaches_most_others() {
+    let mut all = reports(&[1, 2, 3], 3);
+    all.get_mut(&1).unwrap().status.members[2].reachable = false;
+    assert_eq!(cluster(all.clone()).status.node, 2);
+    all.get_mut(&1).unwrap().status.members[2].reachable = true;
+    assert_eq!(cluster(all).status.node, 1, "of equals, the first by name");
+}

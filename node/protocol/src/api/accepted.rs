@@ -1,0 +1,137 @@
+//! What a client's request becomes: an operation for the coordinator with the format of its answer,
+//! or something that the node answers by itself.
+
+use serde_bytes::ByteBuf;
+
+use super::fields::FieldPage;
+use super::kinds::StateQuery;
+use super::token::Scope;
+use crate::cluster::{BucketProperties, BucketRecord};
+use crate::coordinator::ClientOperation;
+use ring::{BucketId, NodeId, PartitionId, Token, VnodeId};
+use wire::{Response, RingRequest};
+
+/// What the event loop must do with a request.
+#[derive(Debug)]
+pub enum Accepted {
+    /// Hand the operation to the coordinator, and its result with the format to
+    /// [`ClientApi::respond`](super::ClientApi::respond).
+    Operation {
+        /// The operation.
+        operation: ClientOperation,
+        /// The format of the answer.
+        format: ResponseFormat,
+    },
+    /// Send this response.
+    Reply(Response),
+    /// The request concerns the node as a whole, or the cluster.
+    Task(NodeTask),
+}
+
+/// What a client asks of a node as a whole.
+#[derive(Debug)]
+pub enum NodeTask {
+    /// Create a bucket and send
+    /// [`ClientApi::bucket_created`](super::ClientApi::bucket_created).
+    CreateBucket {
+        /// Its name, which is valid.
+        name: String,
+        /// Its properties.
+        properties: BucketProperties,
+    },
+    /// Send [`ClientApi::status`](super::ClientApi::status) with the reports of the peers.
+    Status,
+    /// Send the status that this node knows by itself.
+    NodeStatus,
+    /// Send what is known of a member.
+    MemberInfo {
+        /// The member.
+        node: NodeId,
+    },
+    /// Send the members that cannot be reached.
+    Unreachable,
+    /// Send what is known of each vnode of this node.
+    Vnodes {
+        /// Compare the vnodes' content with the other owners now.
+        scrub: bool,
+    },
+    /// Show or change which nodes own data.
+    Ring(RingRequest),
+    /// Begin or stop to refuse operations, and send the status of this node.
+    Drain(bool),
+    /// Begin to refuse operations even if no other owner serves some keys.
+    DrainAcceptingOutage,
+}
+
+/// How to answer an operation: what is kept of the request while the operation is in flight.
+#[derive(Debug)]
+pub struct ResponseFormat {
+    pub(super) answer: Answer,
+    /// What the answer to a session is sealed with.
+    pub(super) session: Option<SessionSeal>,
+}
+
+/// The kind of answer, with what is needed to make it.
+#[derive(Debug)]
+pub(super) enum Answer {
+    /// The state of a key, a field or a part of it.
+    Read {
+        query: StateQuery,
+        /// What the context of the answer speaks for. `None` for a page: it has seen a part of its
+        /// key, and no context can say so.
+        scope: Option<Scope>,
+    },
+    /// A page of a map's fields.
+    Fields(Box<FieldPage>),
+    /// The keys of one partition key.
+    Scan(ScanPage),
+    /// The keys of a bucket.
+    Keys { now_ms: u64 },
+    /// The result of a write.
+    Write {
+        query: StateQuery,
+        /// What the contexts of the answer speak for.
+        scopes: Vec<Scope>,
+    },
+    /// The rows of every owner.
+    Inspect(Box<InspectedKey>),
+    /// The changes that would create the key elsewhere.
+    Contents(StateQuery),
+}
+
+/// A page of a scan over sort keys.
+#[derive(Debug)]
+pub(super) struct ScanPage {
+    pub(super) query: StateQuery,
+    pub(super) bucket: BucketId,
+    pub(super) partition: ByteBuf,
+    /// The most keys that the page may have.
+    pub(super) limit: usize,
+    pub(super) reverse: bool,
+}
+
+/// The key that is inspected.
+#[derive(Debug)]
+pub(super) struct InspectedKey {
+    pub(super) bucket: BucketRecord,
+    pub(super) token: Token,
+    pub(super) partition: PartitionId,
+}
+
+/// What the answer to a session's request is sealed with.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct SessionSeal {
+    pub(super) vnode: VnodeId,
+    pub(super) until_ms: u64,
+}
+
+impl Accepted {
+    /// Accepts an operation outside of a session.
+    pub(super) fn operation(operation: ClientOperation, answer: Answer) -> Self {
+        let format = ResponseFormat {
+            answer,
+            session: None,
+        };
+        Self::Operation { operation, format }
+    }
+}

@@ -1,0 +1,228 @@
+//! The client API of a node: what it knows of the cluster, and whether it serves.
+
+use serde_bytes::ByteBuf;
+
+use super::failure;
+use super::token::TokenKey;
+use crate::cluster::{Alarm, BucketError, BucketRecord, Buckets, ClusterState};
+use crate::coordinator;
+use crate::vnode::Limits;
+use ring::{Layout, LayoutId, MemberMap, MemberState, NodeId, ReplicaCount, Ring, RingState};
+use wire::{Bucket, Durability, Failure, MemberAddress, Response, Topology};
+
+/// Checks the requests of clients to one node, and makes the responses.
+#[derive(Debug)]
+pub struct ClientApi {
+    pub(super) node: NodeId,
+    state: ServingState,
+    /// The layout that this node reads by, while there are several.
+    reads: Option<LayoutId>,
+    cluster: Option<ClusterView>,
+    /// The most siblings that this node lets a put leave.
+    pub(super) sibling_limit: usize,
+}
+
+/// Whether a node accepts operations.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ServingState {
+    /// It recovers its vnodes.
+    Starting,
+    /// It accepts operations.
+    Serving,
+    /// It finishes the operations in flight and stops.
+    Draining,
+    /// It must not coordinate operations.
+    Alarmed(Alarm),
+    /// It has lost its disk during a change of the ring, and does not know by which layout to read.
+    AwaitingLayout,
+}
+
+/// What a node knows of its cluster.
+#[derive(Debug)]
+pub(super) struct ClusterView {
+    pub(super) ring: Ring,
+    pub(super) tokens: TokenKey,
+    pub(super) buckets: Buckets,
+    pub(super) members: MemberMap,
+}
+
+impl ClientApi {
+    /// Creates the API of a node that belongs to no cluster yet. It refuses everything.
+    #[must_use]
+    pub fn new(node: NodeId) -> Self {
+        Self {
+            node,
+            state: ServingState::Starting,
+            reads: None,
+            cluster: None,
+            sibling_limit: Limits::default().siblings,
+        }
+    }
+
+    /// Sets the node's limit of siblings. A new bucket may not ask for more.
+    #[must_use]
+    pub fn with_sibling_limit(self, sibling_limit: usize) -> Self {
+        Self {
+            sibling_limit,
+            ..self
+        }
+    }
+
+    /// Takes over the state that the cluster has agreed on.
+    pub fn set_cluster(&mut self, state: &ClusterState) {
+        let reads = |ring: &RingState| self.reads.unwrap_or_else(|| ring.oldest().id());
+        self.cluster = state.ring.as_ref().map(|ring| ClusterView {
+            ring: ring.ring(state.cluster, reads(ring)),
+            tokens: TokenKey::new(state.cluster, &state.secret),
+            buckets: state.buckets.clone(),
+            members: state.members.clone(),
+        });
+    }
+
+    /// Sets the layout that this node reads by. It counts from the next
+    /// [`ClientApi::set_cluster`] on.
+    pub fn set_reads(&mut self, layout: LayoutId) {
+        self.reads = Some(layout);
+    }
+
+    /// Sets whether the node accepts operations.
+    pub fn set_state(&mut self, state: ServingState) {
+        self.state = state;
+    }
+
+    /// Returns the response to a client that has asked for a bucket.
+    #[must_use]
+    pub fn bucket_created(&self, created: Result<BucketRecord, BucketError>) -> Response {
+        let record = created.map_err(|error| failure::of_bucket(&error));
+        match (record, &self.cluster) {
+            (Ok(record), Some(cluster)) => Response::Bucket(bucket(&record, cluster.ring.layout())),
+            (Ok(_), None) => Response::Failed(failure::not_initialised()),
+            (Err(failure), _) => Response::Failed(failure),
+        }
+    }
+
+    /// Returns the response if too few members confirmed in time that they have the bucket.
+    #[must_use]
+    pub fn bucket_below_majority(&self, name: &str, holders: usize, required: usize) -> Response {
+        Response::Failed(failure::bucket_below_majority(name, holders, required))
+    }
+
+    /// Returns the response if too many buckets are being created.
+    #[must_use]
+    pub fn too_many_creations(&self) -> Response {
+        Response::Failed(failure::too_many_creations())
+    }
+
+    /// Returns the response if this node does not know a member.
+    #[must_use]
+    pub fn unknown_member(&self, node: NodeId) -> Response {
+        Response::Failed(failure::unknown_member(node))
+    }
+
+    /// Returns the name of a member, or the number of an unknown node.
+    #[must_use]
+    pub fn name_of(&self, node: NodeId) -> String {
+        let cluster = self.cluster.as_ref();
+        cluster.map_or_else(|| node.to_string(), |cluster| cluster.name_of(node))
+    }
+
+    /// Returns what clients route by.
+    pub(super) fn topology(&self) -> Result<Topology, Failure> {
+        let cluster = self.cluster()?;
+        let layout = cluster.ring.layout();
+        let plain = layout.for_clients();
+        let plain = plain.map_err(|error| failure::of_layout(&error))?;
+        let encoded = rmp_serde::to_vec(&plain).map_err(|error| failure::of_layout(&error))?;
+        let member = |member: &ring::Member| MemberAddress {
+            node: member.id.0,
+            name: member.name.as_str().to_owned(),
+            addresses: member.addresses.iter().map(ToString::to_string).collect(),
+        };
+        let present = cluster.members.iter();
+        let present = present.filter(|member| member.state != MemberState::Removed);
+        Ok(Topology {
+            cluster: ByteBuf::from(cluster.ring.cluster().0.to_be_bytes().to_vec()),
+            layout: ByteBuf::from(encoded),
+            members: present.map(member).collect(),
+            buckets: self.buckets(),
+        })
+    }
+
+    /// Returns all buckets as clients see them.
+    #[must_use]
+    pub fn buckets(&self) -> Vec<Bucket> {
+        let records = self.cluster.iter().flat_map(|cluster| {
+            let records = cluster.buckets.iter();
+            records.map(|record| bucket(record, cluster.ring.layout()))
+        });
+        records.collect()
+    }
+
+    /// Returns what the node knows of its cluster, whether it accepts operations or not.
+    pub(super) fn cluster(&self) -> Result<&ClusterView, Failure> {
+        self.cluster.as_ref().ok_or_else(failure::not_initialised)
+    }
+
+    /// Returns what the node knows of its cluster, if it accepts operations.
+    pub(super) fn serving(&self) -> Result<&ClusterView, Failure> {
+        match self.state {
+            // A node without a cluster has nothing to recover: that it has no cluster says more.
+            ServingState::Starting => Err(self
+                .cluster()
+                .map_or_else(|failure| failure, |_| failure::starting())),
+            ServingState::Serving => self.cluster(),
+            ServingState::Draining => Err(failure::shutting_down()),
+            ServingState::Alarmed(alarm) => Err(failure::alarmed(alarm)),
+            ServingState::AwaitingLayout => Err(failure::awaiting_layout()),
+        }
+    }
+}
+
+impl ClusterView {
+    /// Returns the bucket of a request.
+    pub(super) fn bucket(&self, name: &str) -> Result<&BucketRecord, Failure> {
+        let record = self.buckets.of_name(name);
+        let record = record.ok_or_else(|| failure::unknown_bucket(name))?;
+        if record.extension.is_empty() {
+            Ok(record)
+        } else {
+            let name = name.to_owned();
+            Err(failure::of_bucket(&BucketError::Newer { name }))
+        }
+    }
+
+    /// Returns the name of a member, or the number of an unknown node.
+    pub(super) fn name_of(&self, node: NodeId) -> String {
+        let member = self.members.member(node);
+        member.map_or_else(
+            || node.to_string(),
+            |member| member.name.as_str().to_owned(),
+        )
+    }
+}
+
+/// Returns a bucket as clients see it. By default r and w are a majority of the owners, so that
+/// every read overlaps with every write.
+pub(super) fn bucket(record: &BucketRecord, layout: &Layout) -> Bucket {
+    let majority = majority(layout, record.n);
+    Bucket {
+        name: record.name.clone(),
+        kind: record.kind,
+        n: record.n.into(),
+        siblings: record.siblings,
+        r: majority,
+        w: majority,
+        durability: DEFAULT_DURABILITY,
+        sloppy: record.sloppy,
+    }
+}
+
+/// Returns a majority of the owners that a key really has. In a small cluster they are fewer than
+/// n.
+pub(super) fn majority(layout: &Layout, n: ReplicaCount) -> u8 {
+    // A width is at most 7.
+    u8::try_from(coordinator::majority(layout.width(n))).unwrap_or(u8::MAX)
+}
+
+/// The durability of a write if the client does not ask for one.
+pub(super) const DEFAULT_DURABILITY: Durability = Durability::Wal;

@@ -1,0 +1,179 @@
+//! From a client's bytes to an operation, and from its result to the response.
+
+use super::accepted::{Accepted, Answer, NodeTask, ResponseFormat};
+use super::client_api::ClientApi;
+use super::contents::contents;
+use super::failure;
+use super::keys::keys;
+use super::session::in_session;
+use crate::cluster::{BucketError, BucketProperties, BucketRecord};
+use crate::coordinator::OperationResult;
+use crate::time::Moment;
+use ring::{NodeId, ReplicaCount};
+use wire::{CreateBucket, Failure, Kind, Request, Response, Siblings};
+
+impl ClientApi {
+    /// Decodes and checks a request. Any bytes are accepted: the result is an operation or a
+    /// refusal.
+    #[must_use]
+    pub fn accept(&self, now: Moment, bytes: &[u8]) -> Accepted {
+        self.accept_with(now, bytes, |_| {})
+    }
+
+    /// Does the same as [`ClientApi::accept`], and calls `inspect` with the decoded request.
+    pub fn accept_with(
+        &self,
+        now: Moment,
+        bytes: &[u8],
+        inspect: impl FnOnce(&Request),
+    ) -> Accepted {
+        let accepted = match wire::decode(bytes) {
+            Ok(request) => {
+                inspect(&request);
+                self.accept_request(now, request)
+            }
+            Err(error) => Err(failure::undecodable(&error)),
+        };
+        accepted.unwrap_or_else(|failure| Accepted::Reply(Response::Failed(failure)))
+    }
+
+    fn accept_request(&self, now: Moment, request: Request) -> Result<Accepted, Failure> {
+        match request {
+            Request::Read(read) => self.accept_read(now, &read),
+            Request::Scan(scan) => self.accept_scan(now, &scan),
+            Request::Keys(keys) => self.accept_keys(now, &keys),
+            Request::Write(write) => self.accept_write(now, write),
+            Request::Inspect(inspect) => self.accept_inspect(now, &inspect),
+            Request::Contents(contents) => self.accept_contents(now, &contents),
+            Request::InSession(session) => self.accept_in_session(now, *session),
+            Request::Topology => Ok(Accepted::Reply(Response::Topology(self.topology()?))),
+            Request::CreateBucket(create) => self.accept_bucket(create),
+            Request::Status => self.cluster().map(|_| Accepted::Task(NodeTask::Status)),
+            Request::NodeStatus => self.cluster().map(|_| Accepted::Task(NodeTask::NodeStatus)),
+            Request::MemberInfo { node } => {
+                let node = NodeId(node);
+                self.cluster()
+                    .map(|_| Accepted::Task(NodeTask::MemberInfo { node }))
+            }
+            Request::Vnodes { scrub } => self
+                .cluster()
+                .map(|_| Accepted::Task(NodeTask::Vnodes { scrub })),
+            Request::Unreachable => self
+                .cluster()
+                .map(|_| Accepted::Task(NodeTask::Unreachable)),
+            Request::Drain(drains) => self
+                .cluster()
+                .map(|_| Accepted::Task(NodeTask::Drain(drains))),
+            Request::DrainAcceptingOutage => self
+                .cluster()
+                .map(|_| Accepted::Task(NodeTask::DrainAcceptingOutage)),
+            Request::Ring(request) => self
+                .cluster()
+                .map(|_| Accepted::Task(NodeTask::Ring(request))),
+        }
+    }
+
+    fn accept_bucket(&self, create: CreateBucket) -> Result<Accepted, Failure> {
+        let CreateBucket {
+            name,
+            kind,
+            n,
+            siblings,
+            sloppy,
+        } = create;
+        let cluster = self.serving()?;
+        wire::validate_bucket_name(&name).map_err(|error| failure::bad_request(&error))?;
+        let n = ReplicaCount::new(n).map_err(|error| failure::bad_request(&error))?;
+        let properties = BucketProperties {
+            kind,
+            n,
+            siblings,
+            sloppy,
+        };
+        match cluster.buckets.of_name(&name) {
+            Some(known) => check_equal(known, properties)?,
+            None => self.check_siblings(properties)?,
+        }
+        Ok(Accepted::Task(NodeTask::CreateBucket { name, properties }))
+    }
+
+    /// Refuses a new bucket that promises more siblings than this node lets a put leave.
+    fn check_siblings(&self, properties: BucketProperties) -> Result<(), Failure> {
+        let limit = self.sibling_limit;
+        // A request without a number carries the default, which must work with any limit.
+        let is_chosen = properties.siblings != Siblings::default();
+        let has_siblings = matches!(properties.kind, Kind::Value | Kind::Map);
+        match properties.siblings {
+            Siblings::Keep(count)
+                if is_chosen && has_siblings && usize::from(count.get()) > limit =>
+            {
+                Err(failure::bad_request(&format_args!(
+                    "node {} allows {limit} siblings of a key, not {count}; no bucket was made: \
+                     ask for at most {limit}, or first raise `limits.siblings` on all nodes",
+                    self.name_of(self.node)
+                )))
+            }
+            Siblings::Keep(_) | Siblings::Latest => Ok(()),
+        }
+    }
+
+    /// Makes the response to a client from the result of its operation.
+    #[must_use]
+    pub fn respond(&self, format: &ResponseFormat, result: OperationResult) -> Response {
+        let seen = format
+            .session
+            .and_then(|seal| self.seal_seen(seal, &result));
+        let response = match (&format.answer, result) {
+            (Answer::Read { query, scope }, OperationResult::Read(done)) => {
+                self.read_response(*query, *scope, done)
+            }
+            (Answer::Fields(page), OperationResult::Read(done)) => self.fields_response(page, done),
+            (Answer::Scan(page), OperationResult::Read(done)) => self.scan_response(page, done),
+            (Answer::Keys { now_ms }, OperationResult::Read(done)) => keys(*now_ms, done),
+            (Answer::Contents(query), OperationResult::Read(done)) => contents(*query, done),
+            (Answer::Write { query, scopes }, OperationResult::Written(done)) => {
+                self.write_response(*query, scopes, done)
+            }
+            (Answer::Inspect(key), OperationResult::Inspected(replies)) => {
+                self.inspect_response(key, &replies)
+            }
+            (
+                Answer::Read { .. }
+                | Answer::Fields(_)
+                | Answer::Scan(_)
+                | Answer::Keys { .. }
+                | Answer::Write { .. }
+                | Answer::Inspect(_)
+                | Answer::Contents(_),
+                _,
+            ) => Err(failure::unshowable(
+                "the node mixed up two requests, which is a bug",
+            )),
+        };
+        let response = response.unwrap_or_else(Response::Failed);
+        match seen {
+            Some(seen) => in_session(response, seen),
+            None => response,
+        }
+    }
+}
+
+/// Refuses other properties than those of the existing bucket, and names them.
+fn check_equal(known: &BucketRecord, wanted: BucketProperties) -> Result<(), Failure> {
+    let differences = known.differences(wanted);
+    // Only a later version can compare a bucket with an extension.
+    if differences.is_empty() || !known.extension.is_empty() {
+        return Ok(());
+    }
+    let known = known.clone();
+    let conflict = failure::of_bucket(&BucketError::Conflict { known });
+    let message = format!(
+        "{} for a bucket with {}",
+        conflict.message,
+        differences.join(", ")
+    );
+    Err(Failure {
+        message,
+        ..conflict
+    })
+}

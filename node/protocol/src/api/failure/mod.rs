@@ -1,0 +1,323 @@
+//! The failures that clients get. Each message says what failed, what still holds and what to do.
+
+mod operations;
+
+use std::fmt::Display;
+
+use super::token::BadToken;
+use crate::cluster::{Alarm, BucketError, RingError};
+pub(super) use operations::{Work, of_operation};
+use ring::NodeId;
+use wire::{Failure, FailureKind, Kind, LimitError, Mutation, Outcome, SessionDone, WireError};
+
+/// A bucket was not created.
+pub(super) fn of_bucket(error: &BucketError) -> Failure {
+    let kind = match error {
+        BucketError::NotInitialised => FailureKind::NotInitialised,
+        BucketError::Conflict { .. } => FailureKind::WrongKind,
+        BucketError::Newer { .. } => FailureKind::Unavailable,
+        BucketError::Full { .. } => FailureKind::TooLarge,
+        BucketError::Name(_) | BucketError::SameHash { .. } | BucketError::Malformed => {
+            FailureKind::BadRequest
+        }
+    };
+    refused(kind, error.to_string())
+}
+
+/// Too few members confirmed that they have a new bucket.
+pub(super) fn bucket_below_majority(name: &str, holders: usize, required: usize) -> Failure {
+    Failure {
+        outcome: Outcome::MaybeApplied,
+        ..refused(
+            FailureKind::QuorumNotReached,
+            format!(
+                "{holders} nodes are known to have bucket {name} and {required} must have it; it \
+                 may exist, and then all nodes will get it: create it again, which does no harm, \
+                 when more nodes can be reached"
+            ),
+        )
+    }
+}
+
+/// A change of the ring was refused.
+pub(super) fn of_ring(error: &RingError) -> Failure {
+    refused(FailureKind::BadRequest, error.to_string())
+}
+
+/// A change of the ring is not on the disk of the node that was asked.
+pub(super) fn ring_not_stored() -> Failure {
+    Failure {
+        outcome: Outcome::MaybeApplied,
+        ..refused(
+            FailureKind::Storage,
+            "the node cannot write the change of the ring to its disk, and may forget it: see \
+             `starling ring plan`, and ask another node to change it again, which does no harm"
+                .to_owned(),
+        )
+    }
+}
+
+/// Too many buckets are being created.
+pub(super) fn too_many_creations() -> Failure {
+    busy(
+        OVERLOAD_PASSES_MS,
+        "the node is creating too many buckets; this one was not created: try again in a while",
+    )
+}
+
+/// A request is over a limit, or has no valid key or element.
+pub(super) fn of_limit(error: &LimitError) -> Failure {
+    refused(error.failure_kind(), error.to_string())
+}
+
+/// The layout cannot be encoded.
+pub(super) fn of_layout(error: &dyn Display) -> Failure {
+    refused(
+        FailureKind::Storage,
+        format!("the ring cannot be sent ({error}): ask another node"),
+    )
+}
+
+/// The bytes are no request.
+pub(super) fn undecodable(error: &WireError) -> Failure {
+    let kind = match error {
+        WireError::TooLarge { .. } => FailureKind::TooLarge,
+        WireError::Empty
+        | WireError::UnknownVersion { .. }
+        | WireError::Malformed { .. }
+        | WireError::TrailingBytes { .. }
+        | WireError::Unencodable { .. } => FailureKind::BadRequest,
+    };
+    refused(kind, error.to_string())
+}
+
+/// A response is too large for a message.
+pub(super) fn response_too_large(error: &WireError) -> Failure {
+    refused(
+        FailureKind::TooLarge,
+        format!("the answer does not fit into a message: {error}"),
+    )
+}
+
+/// An argument is out of range.
+pub(super) fn bad_request(message: &dyn Display) -> Failure {
+    refused(FailureKind::BadRequest, message.to_string())
+}
+
+/// The context token belongs to another key, or no node of this cluster made it.
+pub(super) fn bad_context(bad: &BadToken) -> Failure {
+    refused(FailureKind::BadContext, bad.to_string())
+}
+
+/// The bucket holds another kind than the client asked for.
+pub(super) fn wrong_kind(bucket: &str, holds: Kind, asked: Kind) -> Failure {
+    refused(
+        FailureKind::WrongKind,
+        format!(
+            "bucket {bucket} holds kind {holds} and the request is for kind {asked}; nothing was \
+             done: use another bucket"
+        ),
+    )
+}
+
+/// Returns the name of a mutation.
+pub(super) fn name_of(mutation: &Mutation) -> &'static str {
+    match mutation {
+        Mutation::Delete => "delete",
+        Mutation::Put(_) => "put",
+        Mutation::Increment(_) => "increment",
+        Mutation::Add(_) => "add",
+        Mutation::Remove(_) => "remove",
+        Mutation::Offer(_) => "offer",
+        Mutation::Switch(_) => "switch",
+        Mutation::Insert { .. } => "insert",
+    }
+}
+
+/// The kind has no such mutation.
+pub(super) fn wrong_mutation(bucket: &str, kind: Kind, mutation: &str) -> Failure {
+    refused(
+        FailureKind::WrongKind,
+        format!(
+            "there is no {mutation} in a {kind} (bucket {bucket}); nothing was done: use what the \
+             kind offers, or another bucket or field"
+        ),
+    )
+}
+
+/// A write changes nothing.
+pub(super) fn no_change() -> Failure {
+    of_limit(&LimitError::NoChange)
+}
+
+/// A key has more rows than a replica reads for one page.
+pub(super) fn key_too_large_to_scan() -> Failure {
+    refused(
+        FailureKind::TooLarge,
+        "a key is too large to be shown in a scan; nothing was read: read it by itself, by pages",
+    )
+}
+
+/// A field of a map has more rows than a replica reads for one page.
+pub(super) fn field_too_large_to_scan(name: &[u8]) -> Failure {
+    let name = name.escape_ascii();
+    refused(
+        FailureKind::TooLarge,
+        format!(
+            "the field {name} is too large to be shown in a page of its map; nothing was read: \
+             read it by itself, and scan the map up to it and from behind it"
+        ),
+    )
+}
+
+/// The node knows no such bucket.
+pub(super) fn unknown_bucket(bucket: &str) -> Failure {
+    let is_valid = wire::validate_bucket_name(bucket).is_ok();
+    let bucket = if is_valid { bucket } else { "of that name" };
+    refused(
+        FailureKind::UnknownBucket,
+        format!(
+            "there is no bucket {bucket}; nothing was done: make it with `starling bucket \
+             create`, a new one is known to all nodes within seconds"
+        ),
+    )
+}
+
+/// The node knows no such member.
+pub(super) fn unknown_member(node: NodeId) -> Failure {
+    refused(
+        FailureKind::BadRequest,
+        format!("this node knows no member {node}; nothing was done: `starling status` lists them"),
+    )
+}
+
+/// Another node owns the key.
+pub(super) fn not_owner(first: &str) -> Failure {
+    refused(
+        FailureKind::NotOwner,
+        format!("the node does not own the key; nothing was done: ask {first}, its first owner"),
+    )
+}
+
+/// The node belongs to no cluster.
+pub(super) fn not_initialised() -> Failure {
+    refused(
+        FailureKind::NotInitialised,
+        "the node has not joined a cluster; nothing was done: run `starling init`, or ask another \
+         node",
+    )
+}
+
+/// The node recovers its vnodes.
+pub(super) fn starting() -> Failure {
+    busy(
+        START_TAKES_MS,
+        "the node is starting; nothing was done: try again in a moment, or ask another node",
+    )
+}
+
+/// A session token belongs to another partition, or no node of this cluster made it.
+pub(super) fn bad_session(bad: &BadToken) -> Failure {
+    tracing::debug!(%bad, "a session token was refused");
+    refused(
+        FailureKind::BadContext,
+        "the session is damaged, forged, or of another cluster; nothing was done: begin a new \
+         session",
+    )
+}
+
+/// What a session has seen does not fit into a token.
+pub(super) fn session_too_large(done: &SessionDone) -> Failure {
+    let (outcome, what) = match done {
+        SessionDone::Written(_) => (Outcome::MaybeApplied, "the write is done and kept"),
+        SessionDone::Read(_) | SessionDone::Scanned(_) => {
+            (Outcome::NotApplied, "nothing was changed")
+        }
+    };
+    let message =
+        format!("what the session has seen is over its limit; {what}: begin a new session");
+    Failure {
+        outcome,
+        ..refused(FailureKind::TooLarge, message)
+    }
+}
+
+/// The node stops.
+pub(super) fn shutting_down() -> Failure {
+    refused(
+        FailureKind::ShuttingDown,
+        "the node is shutting down and accepts no new requests; nothing was done: ask another node",
+    )
+}
+
+/// The node must not coordinate operations.
+pub(super) fn alarmed(alarm: Alarm) -> Failure {
+    refused(
+        FailureKind::Unavailable,
+        format!("{alarm}; nothing was done: ask another node"),
+    )
+}
+
+/// The node does not know by which layout to read.
+pub(super) fn awaiting_layout() -> Failure {
+    refused(
+        FailureKind::Unavailable,
+        "the node started with an empty disk during a change of the ring, and serves clients again \
+         after the current step; nothing was done: ask another owner",
+    )
+}
+
+/// A replica's rows cannot be shown.
+pub(super) fn unshowable(reason: &str) -> Failure {
+    refused(
+        FailureKind::Storage,
+        format!("{reason}; the stored data is unchanged"),
+    )
+}
+
+/// A counter's value does not fit into a response.
+pub(super) fn counter_too_large(value: i128) -> Failure {
+    refused(
+        FailureKind::TooLarge,
+        format!(
+            "the counter's value {value} does not fit into 64 bits; it stays as it is: subtract \
+             from it, or reset it"
+        ),
+    )
+}
+
+/// The context of a read does not fit into a token.
+pub(super) fn context_too_large() -> Failure {
+    refused(
+        FailureKind::TooLarge,
+        "the key's context does not fit into a token, because too many vnodes have written the \
+         key; nothing was changed",
+    )
+}
+
+/// Returns a failure that changed nothing.
+fn refused(kind: FailureKind, message: impl Into<String>) -> Failure {
+    Failure {
+        kind,
+        outcome: Outcome::NotApplied,
+        message: message.into(),
+        retry_after_ms: 0,
+    }
+}
+
+/// Returns a failure that changed nothing and passes after a while.
+fn busy(retry_after_ms: u32, message: impl Into<String>) -> Failure {
+    Failure {
+        retry_after_ms,
+        ..refused(FailureKind::Overloaded, message)
+    }
+}
+
+// When clients should retry, in milliseconds.
+const OVERLOAD_PASSES_MS: u32 = 100;
+const START_TAKES_MS: u32 = 500;
+const RECORDS_EXPIRE_MS: u32 = 1_000;
+const OWNER_IS_HEARD_MS: u32 = 500;
+const RIGHTS_MOVE_MS: u32 = 200;
+/// Longer than the timeout of most calls, so that clients do not retry within one call.
+const OWNERS_RETURN_MS: u32 = 10_000;

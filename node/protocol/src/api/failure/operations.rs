@@ -1,0 +1,319 @@
+//! The failure for each error of an operation.
+
+use std::fmt;
+
+use super::{
+    OVERLOAD_PASSES_MS, OWNER_IS_HEARD_MS, OWNERS_RETURN_MS, RECORDS_EXPIRE_MS, RIGHTS_MOVE_MS,
+    busy, refused, starting,
+};
+use crate::coordinator::OperationError;
+use crate::messages::Refusal;
+use crate::vnode::Rejected;
+use ring::NodeId;
+use wire::{Failure, FailureKind, Outcome};
+
+/// What the failed operation was. Only a write can have been applied.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Work {
+    Read,
+    Write,
+}
+
+/// Returns the failure for an error of the coordinator.
+pub(crate) fn of_operation(error: OperationError, work: Work) -> Failure {
+    match error {
+        OperationError::NotOwner => of_refusal(Refusal::NotOwner, work),
+        OperationError::Overloaded => of_refusal(Refusal::Overloaded, work),
+        OperationError::Unavailable {
+            reachable,
+            required,
+        } => unreachable(
+            &format_args!("{reachable} of the key's owners"),
+            required,
+            match work {
+                Work::Read => "or ask for fewer replicas",
+                Work::Write => "ask for fewer replicas, or let others stand in with a sloppy write",
+            },
+        ),
+        OperationError::TooFewStandIns {
+            owners,
+            stand_ins,
+            required,
+        } => unreachable(
+            &format_args!("{owners} of the key's owners and {stand_ins} stand-ins"),
+            required,
+            "or ask for fewer replicas",
+        ),
+        OperationError::Rejected(rejected) => of_rejected(rejected),
+        OperationError::Refused(refusal) => of_refusal(refusal, work),
+        OperationError::TooFewAnswers {
+            answered,
+            required,
+            timed_out,
+        } => too_few_answers(answered, required, timed_out),
+        OperationError::Unconfirmed { holding, required } => unconfirmed(holding, required),
+        OperationError::SessionBehind => refused(FailureKind::SessionBehind, SESSION_BEHIND),
+        OperationError::SessionLost => refused(FailureKind::SessionLost, SESSION_LOST),
+        OperationError::Unknown => Failure {
+            outcome: Outcome::MaybeApplied,
+            ..refused(
+                FailureKind::Timeout,
+                "the deadline passed before the write was known to be entered; it may be applied \
+                 and then reaches all replicas: try again with the same operation id",
+            )
+        },
+        OperationError::BelowQuorum { acks, required } => Failure {
+            outcome: Outcome::AppliedBelowQuorum { acks, required },
+            ..refused(
+                FailureKind::QuorumNotReached,
+                format!(
+                    "{acks} replicas have the write and {required} were asked for; it stays and \
+                     will reach all of them: try again with the same operation id to wait for more"
+                ),
+            )
+        },
+    }
+}
+
+const SESSION_BEHIND: &str = "the owners that answered in time do not hold everything that the \
+                              session has seen; nothing was done: try again, allow more time, or \
+                              go on without the session";
+const SESSION_LOST: &str = "all owners answered, and none holds what the session has seen: a disk \
+                            or a machine has lost it; nothing was done: begin a new session";
+
+const DISK_FULL: &str = "the node's disk is full; nothing was written, and reads and deletes go \
+                         on: ask another owner, delete something, or add space, and the node \
+                         accepts writes again by itself";
+
+fn too_few_answers(answered: u8, required: u8, timed_out: bool) -> Failure {
+    if timed_out {
+        refused(
+            FailureKind::Timeout,
+            format!(
+                "{answered} of {required} replicas answered in time; nothing was changed: try \
+                 again, or allow more time"
+            ),
+        )
+    } else {
+        refused(
+            FailureKind::QuorumNotReached,
+            format!(
+                "{answered} of {required} replicas answered and the others failed or are \
+                 catching up; nothing was changed: try again, or ask for fewer replicas"
+            ),
+        )
+    }
+}
+
+fn unconfirmed(holding: u8, required: u8) -> Failure {
+    refused(
+        FailureKind::QuorumNotReached,
+        format!(
+            "{holding} of {required} owners hold what a monotonic read would show, and the others \
+             could not pull it in time; nothing is shown: try again, allow more time, or read \
+             without `monotonic`"
+        ),
+    )
+}
+
+fn unreachable(reached: &dyn fmt::Display, required: u8, instead: &str) -> Failure {
+    refused(
+        FailureKind::Unavailable,
+        format!(
+            "{reached} can be reached and {required} are needed; nothing was done: try again \
+             later, {instead}"
+        ),
+    )
+}
+
+fn of_rejected(rejected: Rejected) -> Failure {
+    let too_large = |message: String| refused(FailureKind::TooLarge, message);
+    match rejected {
+        Rejected::TooManySiblings { limit } => too_large(format!(
+            "the key has {limit} concurrent values and may not have more; nothing was written: \
+             read it, and write one value over the context of that read. The limit is the lower \
+             of the bucket's siblings and the node's `limits.siblings`"
+        )),
+        Rejected::TooManyRows { limit } => too_large(format!(
+            "the operation touches more than {limit} rows; nothing was written: remove elements \
+             in parts"
+        )),
+        Rejected::RewritesTooMuch { limit } => too_large(format!(
+            "the operation touches more than {limit} bytes of values that its context does not \
+             cover; nothing was written: read the key again, or change it in parts"
+        )),
+        Rejected::TooLate { window_ms } => too_late(window_ms),
+        Rejected::OperationReused => refused(
+            FailureKind::BadOperation,
+            "the operation id was used for another change; this one was not applied: give every \
+             operation an id of its own",
+        ),
+        Rejected::NotOfKind => refused(
+            FailureKind::WrongKind,
+            "the kind has no such change; nothing was written: use what it offers",
+        ),
+        Rejected::CounterOverflow => refused(
+            FailureKind::BadRequest,
+            "the counter would leave the range of 64 bits; nothing was written: add less, or \
+             reset the counter",
+        ),
+        Rejected::Insufficient {
+            asked,
+            available,
+            value,
+        } => insufficient(asked, available, value),
+        Rejected::OutOfReach {
+            asked,
+            value,
+            away,
+            waits_for,
+        } => rights_out_of_reach(asked, value, away, waits_for),
+        Rejected::NotWhole { waits_for } => not_fully_synced(waits_for),
+        Rejected::NotCurrent => refused(
+            FailureKind::NotCurrent,
+            "the key shows something that the context does not cover; nothing was written: read \
+             it, and decide again",
+        ),
+        Rejected::DiskFull => refused(FailureKind::DiskFull, DISK_FULL),
+        Rejected::TooManyRecords { limit } => busy(
+            RECORDS_EXPIRE_MS,
+            format!(
+                "the node remembers {limit} operations, so that their retries count once, and \
+                 cannot remember more; nothing was written: try again in a while"
+            ),
+        ),
+    }
+}
+
+/// An earlier try of the operation may have been applied.
+fn too_late(window_ms: u64) -> Failure {
+    Failure {
+        outcome: Outcome::MaybeApplied,
+        ..refused(
+            FailureKind::BadOperation,
+            format!(
+                "the operation was first tried over {window_ms} ms ago, too long to know whether \
+                 it was applied; this try was not: read the key to find out"
+            ),
+        )
+    }
+}
+
+/// The node has restarted. Another owner may not have, and can take the write.
+fn not_fully_synced(waits_for: NodeId) -> Failure {
+    Failure {
+        retry_after_ms: OWNER_IS_HEARD_MS,
+        ..refused(
+            FailureKind::Unavailable,
+            format!(
+                "the node has restarted and changes no bounded counter before it has caught up \
+                 with node {waits_for}; nothing was written: try again when that node can be \
+                 reached, or ask another owner"
+            ),
+        )
+    }
+}
+
+/// If the counter has too little in all, a retry does not help. Otherwise the rest is on its way to
+/// this node.
+fn insufficient(asked: u64, available: u64, value: u64) -> Failure {
+    if value < asked {
+        return refused(
+            FailureKind::Insufficient,
+            format!(
+                "{asked} was to be spent and {value} is all that is left; nothing was spent: add \
+                 to it first"
+            ),
+        );
+    }
+    Failure {
+        retry_after_ms: RIGHTS_MOVE_MS,
+        ..refused(
+            FailureKind::Insufficient,
+            format!(
+                "{asked} was to be spent, {value} is left, and this node may spend {available} of \
+                 it now; nothing was spent: more is on its way, so try again in a moment"
+            ),
+        )
+    }
+}
+
+/// The counter has enough, but the reachable owners may not spend it.
+fn rights_out_of_reach(asked: u64, value: u64, away: u64, waits_for: NodeId) -> Failure {
+    let why = if away > 0 {
+        format!("of which {away} can be spent only by owners that are out of reach")
+    } else {
+        "which was added lately and can be spent when every owner holds it".to_owned()
+    };
+    Failure {
+        retry_after_ms: OWNERS_RETURN_MS,
+        ..refused(
+            FailureKind::Insufficient,
+            format!(
+                "{asked} was to be spent and {value} is left, {why}; nothing was spent: try again \
+                 when node {waits_for} can be reached"
+            ),
+        )
+    }
+}
+
+fn of_refusal(refusal: Refusal, work: Work) -> Failure {
+    // A batch that the store reported as failed may still be found in its log.
+    let after_store_failure = match work {
+        Work::Read => Outcome::NotApplied,
+        Work::Write => Outcome::MaybeApplied,
+    };
+    match refusal {
+        Refusal::NotOwner => refused(
+            FailureKind::NotOwner,
+            "the node does not own the key; nothing was done: ask for the topology, and then an \
+             owner",
+        ),
+        Refusal::Starting => starting(),
+        Refusal::DiskFull => Failure {
+            outcome: after_store_failure,
+            ..refused(
+                FailureKind::DiskFull,
+                "the node's disk became full while it wrote; reads go on, and the write may be \
+                 found in its log later: try again with the same operation id, and add space, \
+                 after which the node accepts writes again by itself",
+            )
+        },
+        Refusal::Storage => Failure {
+            outcome: after_store_failure,
+            ..refused(
+                FailureKind::Storage,
+                "the node's store failed, other replicas are not affected: try again, and look \
+                 into the node's log",
+            )
+        },
+        Refusal::Malformed => refused(
+            FailureKind::BadRequest,
+            "a replica could not decode the request; nothing was done: check that all nodes run \
+             one version",
+        ),
+        Refusal::Overloaded => busy(
+            OVERLOAD_PASSES_MS,
+            "the node has too much to do; nothing was done: try again in a while",
+        ),
+        Refusal::Behind => refused(
+            FailureKind::QuorumNotReached,
+            "a replica lacks earlier increments and pulls them; nothing was done there: try again",
+        ),
+        Refusal::Quarantined => refused(
+            FailureKind::Storage,
+            "the node's copy of this part of the data is damaged and not used until the other \
+             owners have replaced it; nothing was done: try again, and another owner is asked",
+        ),
+        Refusal::HintsFull => busy(
+            OVERLOAD_PASSES_MS,
+            "no owner can be reached, and the node that would stand in has reached its limit of \
+             hints, or has kept some for too long; nothing was done: bring the owners back, and \
+             see `starling hints list`",
+        ),
+        Refusal::TooLarge => refused(
+            FailureKind::TooLarge,
+            "the key's rows do not fit into one answer; nothing was changed: read single elements",
+        ),
+    }
+}

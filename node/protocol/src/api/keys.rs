@@ -1,0 +1,85 @@
+//! Listings: the keys of a bucket in one partition of the ring.
+
+use std::collections::BTreeSet;
+
+use serde_bytes::ByteBuf;
+
+use super::accepted::{Accepted, Answer};
+use super::client_api::ClientApi;
+use super::failure::{self, Work};
+use super::location::{deadline, quorum};
+use crate::coordinator::{ClientOperation, OperationError, ReadDone, ReadOperation};
+use crate::keys::{KeyPrefix, data_range, successor};
+use crate::messages::{Range, Selection};
+use crate::time::Moment;
+use crdt::Row;
+use ring::{PartitionId, VnodeId};
+use wire::{Failure, Key, KeysRequest, KeysResponse, Response};
+
+impl ClientApi {
+    pub(super) fn accept_keys(&self, now: Moment, keys: &KeysRequest) -> Result<Accepted, Failure> {
+        let cluster = self.serving()?;
+        let bucket = cluster.bucket(&keys.bucket)?;
+        let partition = PartitionId(keys.ring_partition);
+        let owners = cluster.ring.owners(bucket.n, partition).ok_or_else(|| {
+            failure::bad_request(&format_args!(
+                "the ring has no partition {}; nothing was read: refresh the ring",
+                keys.ring_partition
+            ))
+        })?;
+        if !owners.contains(self.node) {
+            return Err(failure::not_owner(&cluster.name_of(owners.first())));
+        }
+        let vnode = VnodeId {
+            n: bucket.n,
+            partition,
+        };
+        let (start, to) = data_range(vnode, cluster.ring.layout().q_bits());
+        let cursor = keys.cursor.as_ref().map(|cursor| cursor.to_vec());
+        let selection = Selection::Keys {
+            bucket: bucket.id,
+            range: Range {
+                from: ByteBuf::from(cursor.unwrap_or_default().max(start)),
+                to: ByteBuf::from(to),
+                reverse: false,
+                limit: None,
+            },
+        };
+        let r = quorum(cluster, bucket, "r", keys.r)?;
+        let deadline = deadline(now, keys.timeout_ms)?;
+        let operation = ReadOperation::new(vnode, selection, r, deadline);
+        let now_ms = now.wall_ms;
+        Ok(Accepted::operation(
+            ClientOperation::Read(operation),
+            Answer::Keys { now_ms },
+        ))
+    }
+}
+
+/// Returns the keys that a listing has found.
+pub(super) fn keys(
+    now_ms: u64,
+    done: Result<ReadDone, OperationError>,
+) -> Result<Response, Failure> {
+    let done = done.map_err(|error| failure::of_operation(error, Work::Read))?;
+    let is_visible = |row: &Row| row.versions().values().any(|v| !v.is_expired(now_ms));
+    let rows = done.rows.iter().filter(|(_, row)| is_visible(row));
+    let prefixes: BTreeSet<KeyPrefix> = rows.map(|(key, _)| key.prefix()).collect();
+    let keys = prefixes.iter().map(|prefix| {
+        let (partition, sort) = prefix.keys();
+        Key {
+            partition: ByteBuf::from(partition),
+            sort: ByteBuf::from(sort),
+        }
+    });
+    // A step may end among the rows of a key. If that key is listed, the next step must not list it
+    // again.
+    let next = done.until.map(|until| match prefixes.last() {
+        Some(listed) if until.starts_with(listed.as_bytes()) => listed.end(),
+        _ => successor(&until),
+    });
+    Ok(Response::Keys(KeysResponse {
+        keys: keys.collect(),
+        next: next.map(ByteBuf::from),
+    }))
+}

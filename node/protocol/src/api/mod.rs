@@ -1,0 +1,47 @@
+//! Turns the bytes of clients into operations for the coordinator, and results into bytes.
+//!
+//! ```text
+//!   bytes ──ClientApi::accept──> Accepted::Operation{operation, format} ──> Coordinator ──> result
+//!                                  |        ...::Reply                                        |
+//!                                  v                                                          v
+//!   bytes <──encode_response─── Response <────────────ClientApi::respond(format, result)──────┘
+//! ```
+//!
+//! Everything that a client sends is checked here and nowhere else: that the bucket exists and has
+//! the right kind, the sizes, r and w, the timeout, and that a context token belongs to this
+//! cluster and this key. A refusal says what failed, what still holds and what to do. Nothing here
+//! reads a clock or a socket.
+//!
+//! There are no permissions per bucket: a client that the transport accepts may do everything.
+
+mod accepted;
+mod client_api;
+mod contents;
+mod dispatch;
+mod failure;
+mod fields;
+mod inspect;
+mod keys;
+mod kinds;
+mod location;
+mod read;
+mod request_summary;
+mod response;
+mod ring;
+mod scan;
+mod selection;
+mod session;
+mod status;
+#[cfg(test)]
+mod tests;
+mod token;
+mod write;
+
+pub use accepted::{Accepted, NodeTask, ResponseFormat};
+pub use client_api::{ClientApi, ServingState};
+pub use request_summary::{RequestSummary, Shortened};
+pub use response::encode_response;
+pub use ring::NodeProgress;
+pub use status::{NodeReport, PeerStatus, StatusInput};
+pub use token::{BadToken, Scope, TokenKey};
+pub use write::MAX_TTL_MS;

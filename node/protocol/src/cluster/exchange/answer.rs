@@ -1,0 +1,197 @@
+//! Answers the requests of peers, and joins their states.
+
+use serde_bytes::ByteBuf;
+
+use crate::cluster::exchange::{Event, Exchange, Known, ROUNDS_IN_ALARM};
+use crate::cluster::instances::{Alarm, SILENCE};
+use crate::cluster::messages::{ClusterRefusal, ClusterReply, ClusterRequest, Hello, Offer};
+use crate::cluster::plan::InitPlan;
+use crate::cluster::state::{Changed, ClusterState, StateError};
+use crate::time::{Moment, Time};
+use ring::NodeId;
+
+impl Exchange {
+    /// Answers a request. `from` is the node in the certificate of the peer.
+    pub fn handle_request(
+        &mut self,
+        now: Moment,
+        from: NodeId,
+        request: ClusterRequest,
+    ) -> ClusterReply {
+        let answer = match request {
+            ClusterRequest::Hello(hello) => self.welcome(now, from, hello),
+            ClusterRequest::Exchange { instance, offer } => {
+                if self.heard(now, from, instance) {
+                    Err(ClusterRefusal::DuplicateNode)
+                } else {
+                    self.answer_offer(now, from, &offer)
+                }
+            }
+            ClusterRequest::Init(plan) => self.begin(now, &plan),
+        };
+        answer.unwrap_or_else(ClusterReply::Refused)
+    }
+
+    fn welcome(
+        &mut self,
+        now: Moment,
+        from: NodeId,
+        hello: Hello,
+    ) -> Result<ClusterReply, ClusterRefusal> {
+        if hello.cluster != self.here.cluster {
+            return Err(ClusterRefusal::OtherCluster {
+                cluster: self.here.cluster,
+            });
+        }
+        if hello.node != from {
+            return Err(ClusterRefusal::WrongNode { certified: from });
+        }
+        if self.heard(now, from, hello.instance) {
+            return Err(ClusterRefusal::DuplicateNode);
+        }
+        let (instance, initialised) = (self.here.instance, self.state.is_some());
+        Ok(ClusterReply::Welcome {
+            instance,
+            initialised,
+        })
+    }
+
+    fn answer_offer(
+        &mut self,
+        now: Moment,
+        from: NodeId,
+        offer: &Offer,
+    ) -> Result<ClusterReply, ClusterRefusal> {
+        match (offer, &self.state) {
+            (Offer::Digest(_), None) => Ok(ClusterReply::Blank),
+            (Offer::Digest(theirs), Some(known)) if *theirs == known.digest => {
+                Ok(ClusterReply::Same)
+            }
+            (Offer::Digest(_), Some(known)) => {
+                Ok(ClusterReply::State(ByteBuf::from(known.bytes.clone())))
+            }
+            (Offer::State(bytes), Some(_) | None) => match self.join(now, bytes) {
+                Ok(_digest) => Ok(ClusterReply::Joined),
+                Err(error) => {
+                    let reason = error.to_string();
+                    self.events.push_back(Event::Unusable { peer: from, error });
+                    Err(ClusterRefusal::Unusable { reason })
+                }
+            },
+        }
+    }
+
+    /// Initialises the cluster, or confirms that this node belongs to it.
+    pub(crate) fn begin(
+        &mut self,
+        now: Moment,
+        plan: &InitPlan,
+    ) -> Result<ClusterReply, ClusterRefusal> {
+        let Hello { cluster, node, .. } = self.here;
+        if plan.cluster != cluster {
+            return Err(ClusterRefusal::OtherCluster { cluster });
+        }
+        if self.state.is_some() {
+            return Ok(ClusterReply::Initialised { already: true });
+        }
+        if plan.members.iter().all(|member| member.node != node) {
+            return Err(ClusterRefusal::NotInPlan { node });
+        }
+        let unusable = |reason: String| ClusterRefusal::Unusable { reason };
+        let state = ClusterState::from_plan(plan).map_err(|error| unusable(error.to_string()))?;
+        self.adopt(now, state)
+            .map_err(|error| unusable(error.to_string()))?;
+        Ok(ClusterReply::Initialised { already: false })
+    }
+
+    /// Joins the state that a peer has sent. Returns its digest, or `None` if it was refused.
+    pub(crate) fn take_in(&mut self, now: Moment, from: NodeId, bytes: &[u8]) -> Option<u64> {
+        let joined = self.join(now, bytes);
+        joined
+            .map_err(|error| self.events.push_back(Event::Unusable { peer: from, error }))
+            .ok()
+    }
+
+    pub(crate) fn join(&mut self, now: Moment, bytes: &[u8]) -> Result<u64, StateError> {
+        let mut theirs = ClusterState::decode(bytes)?;
+        let digest = theirs.agreed_digest()?;
+        let Some(known) = &mut self.state else {
+            return self.adopt(now, theirs).map(|()| digest);
+        };
+        let mut joined = known.state.clone();
+        // Only gossip updates the members.
+        theirs.members.clone_from(&joined.members);
+        let changed = joined.join(&theirs)?;
+        if !changed.is_nothing() {
+            *known = Known::of(joined, self.here)?;
+            self.handle_changed(now, changed);
+        }
+        Ok(digest)
+    }
+
+    fn adopt(&mut self, now: Moment, state: ClusterState) -> Result<(), StateError> {
+        let members = state.members.iter().map(|member| member.id).collect();
+        let (ring, buckets) = (state.ring.is_some(), !state.buckets.is_empty());
+        self.state = Some(Known::of(state, self.here)?);
+        let changed = Changed {
+            members,
+            ring,
+            buckets,
+            displaced: Vec::new(),
+        };
+        self.handle_changed(now, changed);
+        Ok(())
+    }
+
+    /// Reports a change to the shell and to all peers.
+    pub(crate) fn handle_changed(&mut self, now: Moment, changed: Changed) {
+        self.events.push_back(Event::Changed(changed));
+        self.tell_all(now);
+    }
+
+    /// Records a message of a process. Returns whether two live processes have the id of `node`.
+    pub(crate) fn heard(&mut self, now: Moment, node: NodeId, instance: u64) -> bool {
+        if node == self.here.node {
+            self.instances.heard(now.time, node, self.here.instance);
+        }
+        let is_duplicate = self.instances.heard(now.time, node, instance);
+        if is_duplicate && node == self.here.node {
+            self.raise_alarm(now);
+        } else if is_duplicate {
+            self.tell_alarm(now, node);
+        }
+        is_duplicate
+    }
+
+    pub(crate) fn raise_alarm(&mut self, now: Moment) {
+        self.alarm_until = Some(now.time.after(SILENCE));
+        self.next_round = self.next_round.min(now.time.after(ROUNDS_IN_ALARM));
+        self.tell_alarm(now, self.here.node);
+    }
+
+    /// Reports an alarm, at most once per round.
+    fn tell_alarm(&mut self, now: Moment, node: NodeId) {
+        let is_told =
+            |&(of, at): &(NodeId, Time)| of == node && now.time.since(at) < self.config.every;
+        if !self.alarm_told.as_ref().is_some_and(is_told) {
+            self.alarm_told = Some((node, now.time));
+            let alarm = Alarm::DuplicateNode { node };
+            self.events.push_back(Event::Alarmed(alarm));
+        }
+    }
+}
+
+impl Known {
+    pub(crate) fn of(state: ClusterState, here: Hello) -> Result<Self, StateError> {
+        if state.cluster != here.cluster {
+            let (here, there) = (here.cluster, state.cluster);
+            return Err(StateError::OtherCluster { here, there });
+        }
+        let bytes = state.encode()?;
+        Ok(Self {
+            digest: state.agreed_digest()?,
+            state,
+            bytes,
+        })
+    }
+}

@@ -1,0 +1,142 @@
+//! Messages between nodes about the state of the cluster.
+//!
+//! They become bytes by [`encode`](crate::messages::codec::encode) and
+//! [`decode`](crate::messages::codec::decode), like all messages between nodes. A state
+//! is sent as the bytes of
+//! [`ClusterState::encode`](crate::cluster::ClusterState::encode).
+//!
+//! | request | reply |
+//! |---|---|
+//! | [`ClusterRequest::Hello`], first on every connection | `Welcome` |
+//! | [`ClusterRequest::Exchange`] with a digest | `Same`, `State` or `Blank` |
+//! | [`ClusterRequest::Exchange`] with a state | `Joined` |
+//! | [`ClusterRequest::Init`] | `Initialised` |
+//! | any | `Refused` |
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+
+use crate::cluster::plan::InitPlan;
+use ring::{ClusterId, NodeId};
+
+/// A request from one node to another.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ClusterRequest {
+    /// Introduces the sender.
+    Hello(Hello),
+    /// Compares the sender's state with the receiver's.
+    Exchange {
+        /// The sender's process, as in its hello.
+        instance: u64,
+        /// Its state, or the digest of it.
+        offer: Offer,
+    },
+    /// Initialises a cluster.
+    Init(InitPlan),
+}
+
+/// Who the sender is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Hello {
+    /// Its cluster.
+    pub cluster: ClusterId,
+    /// Its id.
+    pub node: NodeId,
+    /// Drawn at random when the process started. It distinguishes two processes with one id.
+    pub instance: u64,
+}
+
+/// The state of a node, or its digest.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Offer {
+    /// The digest of its state.
+    Digest(u64),
+    /// The state itself.
+    State(ByteBuf),
+}
+
+/// The reply to a [`ClusterRequest`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ClusterReply {
+    /// Answers a hello.
+    Welcome {
+        /// The answering process.
+        instance: u64,
+        /// It belongs to a cluster already.
+        initialised: bool,
+    },
+    /// The digests are equal.
+    Same,
+    /// The digests differ. This is the receiver's state.
+    State(ByteBuf),
+    /// The receiver has no state yet.
+    Blank,
+    /// The state was joined.
+    Joined,
+    /// The node belongs to the cluster.
+    Initialised {
+        /// It did before, and the plan changed nothing.
+        already: bool,
+    },
+    /// The request was refused.
+    Refused(ClusterRefusal),
+}
+
+/// Why a request was refused. Nothing was changed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ClusterRefusal {
+    /// The receiver belongs to another cluster.
+    OtherCluster {
+        /// Its cluster.
+        cluster: ClusterId,
+    },
+    /// The sender's certificate and its hello name different nodes.
+    WrongNode {
+        /// The node in its certificate.
+        certified: NodeId,
+    },
+    /// Another live process has the sender's id.
+    DuplicateNode,
+    /// The plan does not name the receiver.
+    NotInPlan {
+        /// The receiver.
+        node: NodeId,
+    },
+    /// The plan or the state cannot be used.
+    Unusable {
+        /// Why.
+        reason: String,
+    },
+}
+
+impl fmt::Display for ClusterRefusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::OtherCluster { cluster } => write!(
+                f,
+                "the node is of cluster {cluster}; nothing was changed: correct the addresses or \
+                 the certificates"
+            ),
+            Self::WrongNode { certified } => write!(
+                f,
+                "the certificate is that of node {certified} and the hello names another; \
+                 nothing was changed: the data directory is not this node's"
+            ),
+            Self::DuplicateNode => f.write_str(
+                "two live processes have this node's id; both stop coordinating, nothing is \
+                 lost: stop one of them, and give a copied node a certificate and an empty data \
+                 directory of its own",
+            ),
+            Self::NotInPlan { node } => write!(
+                f,
+                "the plan does not name node {node}, which it was sent to; that node was not \
+                 changed: correct the ids in the plan"
+            ),
+            Self::Unusable { reason } => f.write_str(reason),
+        }
+    }
+}
+
+impl std::error::Error for ClusterRefusal {}

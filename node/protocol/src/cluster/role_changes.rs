@@ -1,0 +1,290 @@
+//! What operators do with the ring: they stage changes of roles, and apply them.
+
+use thiserror::Error;
+
+use super::{Harm, Harms, RingPlan, Survey};
+use ring::{
+    InvalidZone, MemberMap, NodeId, NodeRole, NodeState, RingState, RoleStamp, Roles, Zone,
+};
+use wire::{AcceptedHarm, RoleChange};
+
+/// Whom an operator has asked, and when.
+#[derive(Debug, Clone, Copy)]
+pub struct Asked<'a> {
+    /// The node that was asked.
+    pub here: NodeId,
+    /// What the nodes say of themselves.
+    pub members: &'a MemberMap,
+    /// The time, in milliseconds since the Unix epoch.
+    pub wall_ms: u64,
+}
+
+/// Why a change of the ring was refused. Nothing was changed.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum RingError {
+    /// No node has this id.
+    #[error(
+        "there is no node {node}; nothing was changed: start it first, with a seed in its \
+             configuration"
+    )]
+    Unknown {
+        /// The id.
+        node: NodeId,
+    },
+    /// The node was removed before.
+    #[error(
+        "node {node} was removed for good; nothing was changed: give the machine a new \
+             certificate and an empty data directory, and let it join as a new node"
+    )]
+    Removed {
+        /// The node.
+        node: NodeId,
+    },
+    /// The node has no share of the data.
+    #[error(
+        "node {node} has no share of the data; nothing was changed: `starling ring join` gives it \
+             one"
+    )]
+    NoRole {
+        /// The node.
+        node: NodeId,
+    },
+    /// The replacement has data of its own.
+    #[error(
+        "node {node} has a share of the data already; nothing was changed: replace a node by a new \
+             one, or use `starling ring remove`"
+    )]
+    HasRole {
+        /// The node.
+        node: NodeId,
+    },
+    /// The name of the zone is not valid.
+    #[error("{0}; nothing was changed")]
+    Zone(InvalidZone),
+    /// No node would own anything.
+    #[error("no node would own any data; nothing was changed: let another node join first")]
+    NoOwner,
+    /// There is no plan to apply.
+    #[error("nothing is staged, so nothing was changed: `starling ring --help` lists the changes")]
+    NothingStaged,
+    /// The plan does harm that the operator has not accepted.
+    #[error("the plan was not applied. {0}")]
+    Harmful(Harms),
+}
+
+/// Adds changes to the plan: all of them or none. Harm is judged when the plan is applied, because
+/// a later change can avert it.
+///
+/// # Errors
+/// When a change is not possible.
+pub fn stage(
+    wanted: &Roles,
+    plan: &mut RingPlan,
+    asked: Asked<'_>,
+    changes: &[RoleChange],
+) -> Result<(), RingError> {
+    let mut staging = Staging {
+        wanted,
+        plan: plan.clone(),
+        asked,
+    };
+    for change in changes {
+        staging.change(change)?;
+    }
+    check_owners(wanted, &staging.plan.staged(wanted))?;
+    *plan = staging.plan;
+    Ok(())
+}
+
+/// Makes the staged roles the wanted ones. A node that is removed while it may still answer
+/// retires.
+///
+/// # Errors
+/// When nothing is staged, or the plan does harm that is not accepted.
+pub fn apply(
+    ring: &mut RingState,
+    plan: &mut RingPlan,
+    asked: Asked<'_>,
+    survey: &Survey<'_>,
+    accepted: AcceptedHarm,
+) -> Result<(), RingError> {
+    let staged = plan.staged(ring.roles());
+    if staged.is_empty() {
+        return Err(RingError::NothingStaged);
+    }
+    // Two operators can each have staged a part of such a plan.
+    check_owners(ring.roles(), &staged)?;
+    let harms = survey.harms_of_plan(ring.roles(), &staged);
+    let loses_data = harms.iter().any(Harm::is_loss);
+    if let Some(refused) = harms.beyond(accepted) {
+        return Err(RingError::Harmful(refused));
+    }
+    // A node that sends heartbeats may only have answered late. If it is gone after all, `retire`
+    // removes it, but never at a loss.
+    let hands_over = |node| survey.answers(node) || ((survey.is_up)(node) && !loses_data);
+    let wanted = staged.iter().map(|(node, role)| {
+        let mut role = role.clone();
+        if role.state == NodeState::Removed && hands_over(node) {
+            role.state = NodeState::Draining;
+        }
+        (node, role)
+    });
+    ring.set_roles(&wanted.collect());
+    plan.record_applied(asked.wall_ms, asked.here, &staged);
+    Ok(())
+}
+
+/// Returns the retiring nodes that own nothing any more or are gone, each with its final role.
+pub fn ready_to_retire(
+    ring: &RingState,
+    plan: &RingPlan,
+    is_gone: impl Fn(NodeId) -> bool,
+) -> Roles {
+    let retiring = plan.retiring(ring.roles());
+    let is_ready = |node| is_gone(node) || !ring.participants().contains(&node);
+    let ready = retiring.iter().filter(|(node, _)| is_ready(*node));
+    ready.map(|(node, role)| (node, role.clone())).collect()
+}
+
+/// Removes the retiring nodes that have handed over everything, their hints too. Also removes those
+/// that are gone, if that loses nothing: the change would wait for them forever.
+pub fn retire(
+    ring: &mut RingState,
+    plan: &RingPlan,
+    survey: &Survey<'_>,
+    is_gone: impl Fn(NodeId) -> bool,
+) {
+    let is_gone = |node| is_gone(node) && !survey.answers(node);
+    for (node, role) in ready_to_retire(ring, plan, is_gone).iter() {
+        let condition = survey.conditions.get(&node);
+        let is_done = is_gone(node) || condition.is_some_and(|it| !it.keeps_hints);
+        let removal = [(node, role.clone())].into_iter().collect();
+        if is_done && survey.harms_of_plan(ring.roles(), &removal).is_empty() {
+            ring.set_roles(&removal);
+        }
+    }
+}
+
+/// Checks that some node owns data when the staged roles are applied.
+fn check_owners(wanted: &Roles, staged: &Roles) -> Result<(), RingError> {
+    let mut roles = wanted.clone();
+    roles.join(staged);
+    let has_owner = roles.iter().any(|(_, role)| role.may_own());
+    has_owner.then_some(()).ok_or(RingError::NoOwner)
+}
+
+/// A plan that gets changes.
+struct Staging<'a> {
+    wanted: &'a Roles,
+    plan: RingPlan,
+    asked: Asked<'a>,
+}
+
+impl Staging<'_> {
+    fn change(&mut self, change: &RoleChange) -> Result<(), RingError> {
+        let (node, role) = match change {
+            RoleChange::Join { node, weight, zone } => {
+                let node = NodeId(*node);
+                let mut role = self.new_role(node)?;
+                role.weight = weight.unwrap_or(role.weight);
+                role.zone = zone.as_deref().map_or(Ok(role.zone), parse_zone)?;
+                (node, role)
+            }
+            RoleChange::Leave { node } => (
+                NodeId(*node),
+                NodeRole {
+                    state: NodeState::Draining,
+                    ..self.role(NodeId(*node))?
+                },
+            ),
+            RoleChange::Remove { node } => (NodeId(*node), self.removed(NodeId(*node))?),
+            RoleChange::Replace { lost, new } => {
+                let (lost, new) = (NodeId(*lost), NodeId(*new));
+                let place = self.role(lost)?;
+                if self.pending(new).is_some_and(|role| role.may_own()) {
+                    return Err(RingError::HasRole { node: new });
+                }
+                self.new_role(new)?;
+                let removed = self.removed(lost)?;
+                self.stage(lost, removed);
+                let state = NodeState::Normal;
+                (new, NodeRole { state, ..place })
+            }
+            RoleChange::Weight { node, weight } => (
+                NodeId(*node),
+                NodeRole {
+                    weight: *weight,
+                    ..self.role(NodeId(*node))?
+                },
+            ),
+            RoleChange::Zone { node, zone } => (
+                NodeId(*node),
+                NodeRole {
+                    zone: parse_zone(zone)?,
+                    ..self.role(NodeId(*node))?
+                },
+            ),
+        };
+        self.stage(node, role);
+        Ok(())
+    }
+
+    fn stage(&mut self, node: NodeId, role: NodeRole) {
+        self.plan.stage(self.wanted, self.asked.here, node, role);
+    }
+
+    /// Returns the role that a node has when the plan is applied.
+    fn pending(&self, node: NodeId) -> Option<NodeRole> {
+        let staged = self.plan.staged(self.wanted);
+        let role = staged.role(node).or_else(|| self.wanted.role(node));
+        role.cloned()
+    }
+
+    /// Returns the role of a node that has one and is not removed for good.
+    fn role(&self, node: NodeId) -> Result<NodeRole, RingError> {
+        if self.wanted.is_removed(node) {
+            return Err(RingError::Removed { node });
+        }
+        match self.pending(node) {
+            Some(role) if role.state != NodeState::Removed => Ok(role),
+            Some(_) | None if self.is_known(node) => Err(RingError::NoRole { node }),
+            Some(_) | None => Err(RingError::Unknown { node }),
+        }
+    }
+
+    /// Returns the role of a node that joins: the weight and zone that it had, or that its
+    /// configuration says.
+    fn new_role(&self, node: NodeId) -> Result<NodeRole, RingError> {
+        if self.wanted.is_removed(node) {
+            return Err(RingError::Removed { node });
+        }
+        let state = NodeState::Normal;
+        if let Some(role) = self.pending(node) {
+            return Ok(NodeRole { state, ..role });
+        }
+        let member = self.asked.members.member(node);
+        let member = member.ok_or(RingError::Unknown { node })?;
+        Ok(NodeRole {
+            stamp: RoleStamp {
+                counter: 0,
+                author: self.asked.here,
+            },
+            state,
+            weight: member.weight,
+            zone: member.zone.clone(),
+        })
+    }
+
+    fn removed(&self, node: NodeId) -> Result<NodeRole, RingError> {
+        let state = NodeState::Removed;
+        self.new_role(node).map(|role| NodeRole { state, ..role })
+    }
+
+    fn is_known(&self, node: NodeId) -> bool {
+        self.asked.members.member(node).is_some()
+    }
+}
+
+fn parse_zone(text: &str) -> Result<Zone, RingError> {
+    Zone::new(text.to_owned()).map_err(RingError::Zone)
+}

@@ -1,0 +1,98 @@
+//! Makes the answer of a read from the replies of several owners.
+
+use std::collections::BTreeMap;
+
+use crate::coordinator::join::{Joined, JoinedRows, join_listings};
+use crate::coordinator::map_fields::share_names;
+use crate::coordinator::read_repair::{dots, dots_of};
+use crate::coordinator::{ReadDone, ReadOperation};
+use crate::keys::RowKey;
+use crate::messages::{RowsRead, Selection};
+use crate::samples;
+use crdt::dots::DotSet;
+use crdt::{Context, Dot};
+use ring::NodeId;
+
+/// Joins the replies into an answer. `answered` is the number of owners that count. The answer
+/// takes the session's events out of the operation.
+pub(crate) fn answer(
+    operation: &mut ReadOperation,
+    mut replies: BTreeMap<NodeId, RowsRead>,
+    answered: u8,
+) -> ReadDone {
+    let (reverse, is_listing, map_depth) = match &operation.selection {
+        Selection::Range(range) => (range.reverse, false, None),
+        Selection::Keys { .. } => (false, true, None),
+        Selection::Key(_) | Selection::Row(_) | Selection::Sample(_) => (false, false, None),
+        Selection::Names { depth, .. } => (false, false, Some(usize::from(*depth))),
+    };
+    let session = operation.session.take();
+    let seen = session.map_or_else(DotSet::default, |seen| seen_after(seen, &replies));
+    let until = replies.values().filter_map(|reply| reply.until.clone());
+    let until = if reverse { until.max() } else { until.min() };
+    let sampled = replies.values().filter_map(|reply| reply.sampled).min();
+    share_names(&mut replies, map_depth);
+    let replies = replies.into_values();
+    let JoinedRows {
+        mut rows,
+        bases,
+        context,
+    } = if is_listing {
+        JoinedRows {
+            rows: join_listings(replies),
+            bases: Context::default(),
+            context: Context::default(),
+        }
+    } else {
+        // A join keeps the first of two versions under one dot. So the replies with all values come
+        // first.
+        let (mut joined, mut others) = (Joined::default(), Vec::new());
+        for reply in replies {
+            if reply.left_out.is_empty() {
+                joined.add(reply);
+            } else {
+                others.push(reply);
+            }
+        }
+        others.into_iter().for_each(|reply| joined.add(reply));
+        joined.finish()
+    };
+    if let Some(until) = &until {
+        // Some replica stopped here, so its missing rows beyond it say nothing.
+        rows.retain(|key, _| match reverse {
+            false => key.as_bytes() <= &until[..],
+            true => key.as_bytes() >= &until[..],
+        });
+    }
+    if let Some(bound) = sampled {
+        rows.retain(|key, _| samples::hash_in(key, map_depth) < bound);
+    }
+    ReadDone {
+        rows,
+        until,
+        sampled,
+        bases,
+        context,
+        answered,
+        seen,
+    }
+}
+
+/// Returns what a session has seen after it is shown the join of these replies. If a single reply
+/// shows everything in the join, only the clock of that reply counts: the session has seen nothing
+/// of what the others had besides.
+fn seen_after(mut seen: DotSet, replies: &BTreeMap<NodeId, RowsRead>) -> DotSet {
+    let mut joined = Joined::default();
+    for reply in replies.values() {
+        joined.add(reply.clone());
+    }
+    let shown: Vec<(&RowKey, Dot)> = joined.rows().flat_map(dots_of).collect();
+    let shows_all = |reply: &RowsRead| dots(reply).eq(shown.iter().copied());
+    let complete = replies.values();
+    let complete = complete.filter(|reply| reply.until.is_none() && shows_all(reply));
+    match complete.min_by_key(|reply| reply.clock.dots().len()) {
+        Some(least) => seen.join(least.clock.dots()),
+        None => replies.values().for_each(|r| seen.join(r.clock.dots())),
+    }
+    seen
+}

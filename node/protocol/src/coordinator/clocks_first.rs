@@ -1,0 +1,149 @@
+//! A read of many rows that asks the other owners only for their clocks.
+//!
+//! ```text
+//!   the clocks of r - 1 peers ──> this node's rows ── it has seen all they have ──> the answer
+//!                                                  └─ otherwise ──> a read of all r owners
+//! ```
+//!
+//! Rows reflect every event in their clock. So the rows of a peer whose clock is covered here would
+//! add nothing to the join. This node reads last, so that a write on its way rarely makes the
+//! difference.
+
+use std::collections::BTreeMap;
+
+use serde_bytes::ByteBuf;
+
+use crate::coordinator::answer::answer;
+use crate::coordinator::node_set::NodeSet;
+use crate::coordinator::outbox::Outbox;
+use crate::coordinator::read::Read;
+use crate::coordinator::{OperationError, ReadDone, ReadOperation};
+use crate::messages::{Range, ReadRows, RowsRead, Selection};
+use crate::time::Time;
+use crdt::Clock;
+use ring::NodeId;
+
+/// A read that waits for clocks, and then for this node's rows.
+#[derive(Debug)]
+pub(crate) struct ClocksFirst {
+    ticket: u64,
+    here: NodeId,
+    operation: ReadOperation,
+    /// The read of all `r` owners, which has asked nobody yet.
+    fallback: Option<Box<Read>>,
+    /// The peers whose clocks have not arrived.
+    awaited: NodeSet,
+    /// The join of those that have.
+    seen: Clock,
+    own: Option<RowsRead>,
+    /// An owner has failed, is catching up, takes too long, or has seen more.
+    has_failed: bool,
+    until: Time,
+}
+
+impl ClocksFirst {
+    /// Asks the peers that `fallback` would ask. It takes over at `until`.
+    pub(super) fn begin(
+        now: Time,
+        ticket: u64,
+        operation: ReadOperation,
+        fallback: Box<Read>,
+        until: Time,
+        out: &mut Outbox,
+    ) -> Self {
+        let peers = fallback.outstanding().filter(|&node| node != out.node());
+        let awaited: NodeSet = peers.collect();
+        let nothing = Range {
+            from: ByteBuf::new(),
+            to: ByteBuf::new(),
+            reverse: false,
+            limit: None,
+        };
+        let request = ReadRows {
+            selection: Selection::Range(nothing),
+            whole_clock: true,
+            ..operation.request(None)
+        };
+        for peer in awaited.iter() {
+            out.read(now, ticket, peer, request.clone(), operation.deadline);
+        }
+        Self {
+            ticket,
+            here: out.node(),
+            until: until.min(operation.deadline),
+            operation,
+            fallback: Some(fallback),
+            has_failed: awaited.is_empty(),
+            awaited,
+            seen: Clock::default(),
+            own: None,
+        }
+    }
+
+    /// Handles an owner's reply, or its failure.
+    pub(super) fn handle_rows(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        rows: Result<RowsRead, OperationError>,
+        out: &mut Outbox,
+    ) {
+        let Some(rows) = rows.ok().filter(|rows| !rows.catching_up) else {
+            self.has_failed = true;
+            return;
+        };
+        if from == self.here {
+            self.has_failed |= !rows.clock.covers(&self.seen);
+            self.own = Some(rows);
+        } else if self.awaited.remove(from) {
+            self.seen.join(rows.clock.dots());
+            if self.awaited.is_empty() {
+                let request = self.operation.request(None);
+                out.read(
+                    now,
+                    self.ticket,
+                    self.here,
+                    request,
+                    self.operation.deadline,
+                );
+            }
+        }
+    }
+
+    /// Handles the time that [`ClocksFirst::poll_timeout`] named.
+    pub(super) fn handle_timeout(&mut self, now: Time) {
+        self.has_failed |= self.until <= now;
+    }
+
+    /// Returns the read that takes over, if the clocks do not help.
+    pub(super) fn poll_fallback(&mut self, now: Time, out: &mut Outbox) -> Option<Box<Read>> {
+        let mut read = self.fallback.take_if(|_| self.has_failed)?;
+        if !self.awaited.is_empty() {
+            // The read would take a late clock without rows for the removal of all of them.
+            out.ignore_replies(self.ticket);
+        }
+        if let Some(own) = self.own.take()
+            // A read asks this node first.
+            && let Some(here) = read.poll_transmit()
+        {
+            read.handle_rows(now, here, Ok(own));
+        }
+        Some(read)
+    }
+
+    /// Returns the answer once there is one.
+    pub(super) fn poll_result(&mut self) -> Option<ReadDone> {
+        let own = self.own.take_if(|_| !self.has_failed)?;
+        let answered = self.operation.r;
+        Some(answer(
+            &mut self.operation,
+            BTreeMap::from([(self.here, own)]),
+            answered,
+        ))
+    }
+
+    /// Returns when to call [`ClocksFirst::handle_timeout`].
+    pub(super) fn poll_timeout(&self) -> Time {
+        self.until
+    }
+}

@@ -1,0 +1,200 @@
+//! The operations in flight. Each is a state machine.
+//!
+//! ```text
+//!   Read ── enough owners have answered ──> the answer
+//!     └──── of a monotonic read ──> Confirmation ── r owners hold what it shows ──> the answer
+//! ```
+
+use std::time::Duration;
+
+use crate::coordinator::clocks_first::ClocksFirst;
+use crate::coordinator::inspect::Inspect;
+use crate::coordinator::monotonic::Confirmation;
+use crate::coordinator::outbox::Outbox;
+use crate::coordinator::read::Read;
+use crate::coordinator::read_repair::Stale;
+use crate::coordinator::write::Write;
+use crate::coordinator::{OperationError, OperationResult};
+use crate::messages::{PeerRequest, Refusal, RowsRead};
+use crate::replica::{Held, Input, WriteError};
+use crate::time::{Moment, Time};
+use crate::vnode::Written;
+use ring::{LayoutId, NodeId};
+
+/// An operation in flight.
+#[derive(Debug)]
+pub(crate) enum InFlight {
+    /// A read that may need only the clocks of the other owners.
+    ClocksFirst(Box<ClocksFirst>),
+    /// A read that waits for its owners.
+    Read(Box<Read>),
+    /// A monotonic read that has its answer and waits for enough owners to hold it.
+    Confirmation(Box<Confirmation>),
+    /// A write.
+    Write(Box<Write>),
+    /// An inspection.
+    Inspect(Inspect),
+}
+
+impl InFlight {
+    /// Handles the rows of an owner, or its failure.
+    pub(crate) fn handle_rows(
+        &mut self,
+        now: Moment,
+        from: NodeId,
+        rows: Result<RowsRead, OperationError>,
+        out: &mut Outbox,
+    ) {
+        match self {
+            Self::ClocksFirst(read) => read.handle_rows(now.time, from, rows, out),
+            Self::Read(read) => read.handle_rows(now.time, from, rows),
+            Self::Confirmation(confirmation) => confirmation.handle_rows(now, from, rows, out),
+            Self::Write(write) => write.handle_rows(from, rows),
+            Self::Inspect(inspect) => inspect.handle_rows(from, rows),
+        }
+    }
+
+    /// Handles a peer's answer whether it has stored, or pulled, what it was sent.
+    pub(crate) fn handle_ack(&mut self, now: Time, from: NodeId, acked: bool, out: &mut Outbox) {
+        match self {
+            Self::Write(write) => write.handle_ack(from, acked, out),
+            Self::Confirmation(confirmation) => confirmation.handle_ack(now, from, acked, out),
+            Self::ClocksFirst(_) | Self::Read(_) | Self::Inspect(_) => {}
+        }
+    }
+
+    /// Handles an owner's refusal. Returns whether that owner is asked again.
+    pub(crate) fn handle_refused(&mut self, now: Time, from: NodeId, refusal: Refusal) -> bool {
+        match self {
+            Self::Write(write) => write.handle_refused(now, from, refusal),
+            Self::ClocksFirst(_) | Self::Read(_) | Self::Confirmation(_) | Self::Inspect(_) => {
+                false
+            }
+        }
+    }
+
+    /// Stops to wait for the owners of layouts that are older than this one.
+    pub(crate) fn forget_before(&mut self, layout: LayoutId) {
+        match self {
+            Self::Write(write) => write.forget_before(layout),
+            Self::Confirmation(confirmation) => confirmation.forget_before(layout),
+            Self::Read(read) => read.forget_before(layout),
+            Self::ClocksFirst(_) | Self::Inspect(_) => {}
+        }
+    }
+
+    /// Handles the answer of this node's replica whether it holds what it was asked to.
+    pub(crate) fn handle_held(&mut self, now: Time, held: Held, out: &mut Outbox) {
+        match self {
+            Self::Write(write) => write.handle_held(now, held, out),
+            Self::Confirmation(confirmation) => confirmation.handle_held(now, held, out),
+            Self::ClocksFirst(_) | Self::Read(_) | Self::Inspect(_) => {}
+        }
+    }
+
+    /// Handles the answer of this node's replica to a write.
+    pub(crate) fn handle_written(&mut self, result: Result<Written, WriteError>, out: &mut Outbox) {
+        if let Self::Write(write) = self {
+            write.handle_written(result, out);
+        }
+    }
+
+    /// Handles the time that [`InFlight::poll_timeout`] named.
+    pub(crate) fn handle_timeout(&mut self, now: Time, out: &mut Outbox) {
+        match self {
+            Self::ClocksFirst(read) => read.handle_timeout(now),
+            Self::Read(read) => {
+                if let Some(next) = read.poll_hedge(now) {
+                    let since_start = now.since_start();
+                    let is_allowed = out.pace.may_hedge(since_start, read.outstanding(), next);
+                    read.handle_hedge(now, is_allowed, &out.pace);
+                    out.hedged += u64::from(is_allowed);
+                }
+                read.handle_timeout(now);
+            }
+            Self::Confirmation(confirmation) => confirmation.handle_timeout(now, out),
+            Self::Write(write) => write.handle_timeout(now, out),
+            Self::Inspect(inspect) => inspect.handle_timeout(now),
+        }
+    }
+
+    /// Sends the requests of a read. Once a read has its answer, it repairs the replicas that
+    /// differ. A monotonic read begins its confirmation instead.
+    pub(crate) fn advance_read(
+        &mut self,
+        now: Moment,
+        ticket: u64,
+        repair_after: Duration,
+        out: &mut Outbox,
+    ) {
+        if let Self::ClocksFirst(first) = self
+            && let Some(read) = first.poll_fallback(now.time, out)
+        {
+            *self = Self::Read(read);
+        }
+        let Self::Read(read) = self else {
+            return;
+        };
+        while let Some(owner) = read.poll_transmit() {
+            out.values_fetched += u64::from(read.is_asked_for_values(owner));
+            let request = read.request(owner);
+            out.read(now.time, ticket, owner, request, read.deadline());
+        }
+        if !read.is_answered() {
+            return;
+        }
+        if let Some(answer) = read.poll_unconfirmed() {
+            let confirmation = Confirmation::new(now, ticket, answer, out);
+            *self = Self::Confirmation(Box::new(confirmation));
+        } else {
+            repair(now, read, repair_after, out);
+        }
+    }
+
+    /// Returns the result once there is one.
+    pub(crate) fn poll_result(&mut self) -> Option<OperationResult> {
+        match self {
+            Self::ClocksFirst(read) => read.poll_result().map(Ok).map(OperationResult::Read),
+            Self::Read(read) => read.poll_event().map(OperationResult::Read),
+            Self::Confirmation(confirmation) => {
+                confirmation.poll_result().map(OperationResult::Read)
+            }
+            Self::Write(write) => write.poll_result().map(OperationResult::Written),
+            Self::Inspect(inspect) => inspect.poll_result().map(OperationResult::Inspected),
+        }
+    }
+
+    /// Returns when to call [`InFlight::handle_timeout`].
+    pub(crate) fn poll_timeout(&self) -> Time {
+        match self {
+            Self::ClocksFirst(read) => read.poll_timeout(),
+            Self::Read(read) => read.poll_timeout(),
+            Self::Confirmation(confirmation) => confirmation.poll_timeout(),
+            Self::Write(write) => write.poll_timeout(),
+            Self::Inspect(inspect) => inspect.poll_timeout(),
+        }
+    }
+}
+
+/// Lets each owner that lacks a version of the key pull it. Versions younger than `repair_after`
+/// are still on their way.
+fn repair(now: Moment, read: &Read, repair_after: Duration, out: &mut Outbox) {
+    let repair_after_ms = u64::try_from(repair_after.as_millis()).unwrap_or(u64::MAX);
+    let young_ms = now.wall_ms.saturating_sub(repair_after_ms);
+    for (peer, side) in read.poll_repairs(out.node(), young_ms) {
+        let Some((vnode, prefix)) = read.key() else {
+            continue;
+        };
+        match side {
+            Stale::Here => out.submit(Input::Repair {
+                from: peer,
+                vnode,
+                prefix,
+            }),
+            Stale::There => {
+                let request = PeerRequest::Repair { vnode, prefix };
+                out.notify(peer, request, read.deadline());
+            }
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! An inspection: asks every owner for the rows that it stores of a key.
+
+use std::collections::BTreeMap;
+
+use crate::coordinator::outbox::Outbox;
+use crate::coordinator::{OperationError, OwnerReplies, ReadOperation};
+use crate::messages::{ReadRows, RowsRead};
+use crate::time::Time;
+use ring::{NodeId, PreferenceList};
+
+/// An inspection in flight.
+#[derive(Debug)]
+pub(crate) struct Inspect {
+    owners: PreferenceList,
+    replies: BTreeMap<NodeId, Result<RowsRead, OperationError>>,
+    deadline: Time,
+}
+
+impl Inspect {
+    /// Asks the reachable owners.
+    pub(crate) fn new(
+        now: Time,
+        ticket: u64,
+        operation: &ReadOperation,
+        owners: &PreferenceList,
+        reachable: &[NodeId],
+        out: &mut Outbox,
+    ) -> Self {
+        for &owner in reachable {
+            let read = ReadRows {
+                vnode: operation.vnode,
+                selection: operation.selection.clone(),
+                whole_clock: true,
+                durable: None,
+                bodies_up_to: None,
+            };
+            out.read(now, ticket, owner, read, operation.deadline);
+        }
+        let unreachable = owners.iter().filter(|node| !reachable.contains(node));
+        Self {
+            owners: *owners,
+            replies: unreachable
+                .map(|node| (node, Err(OperationError::UNREACHABLE)))
+                .collect(),
+            deadline: operation.deadline,
+        }
+    }
+
+    /// Records an owner's reply.
+    pub(crate) fn handle_rows(&mut self, from: NodeId, rows: Result<RowsRead, OperationError>) {
+        self.replies.insert(from, rows);
+    }
+
+    /// Ends the inspection at its deadline: the other owners have not answered.
+    pub(crate) fn handle_timeout(&mut self, now: Time) {
+        if now >= self.deadline {
+            let timed_out = OperationError::TooFewAnswers {
+                answered: 0,
+                required: 1,
+                timed_out: true,
+            };
+            for node in self.owners.iter() {
+                self.replies.entry(node).or_insert(Err(timed_out));
+            }
+        }
+    }
+
+    /// Returns the replies once there is one for every owner.
+    pub(crate) fn poll_result(&mut self) -> Option<OwnerReplies> {
+        let replies = self
+            .owners
+            .iter()
+            .map(|node| Some((node, self.replies.get(&node)?.clone())));
+        replies.collect()
+    }
+
+    /// Returns when to call [`Inspect::handle_timeout`].
+    pub(crate) fn poll_timeout(&self) -> Time {
+        self.deadline
+    }
+}

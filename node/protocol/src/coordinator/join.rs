@@ -1,0 +1,169 @@
+//! Joins the rows that several replicas answered with.
+
+use std::collections::BTreeMap;
+
+use crate::keys::RowKey;
+use crate::messages::{KeyedRow, RowsRead};
+use crate::vnode::clears::Clears;
+use crdt::kinds::Leaf;
+use crdt::{Context, Row};
+
+/// The join of the answers of some replicas.
+///
+/// Each row is filled with the clock of its replica before it is joined. A row that a replica does
+/// not have counts as an empty row filled in the same way: every version of it that the clock has
+/// seen is gone. The clocks that fill the rows are the same for all rows, so they are kept once.
+#[derive(Debug, Default)]
+pub(crate) struct Joined {
+    /// The rows in the order of their keys, not filled.
+    rows: Vec<KeyedRow>,
+    /// The join of the replicas' clocks, which fills all rows.
+    seen: Context,
+}
+
+/// The rows of a join that show a version, and the contexts of their readers.
+pub(crate) struct JoinedRows {
+    pub(crate) rows: BTreeMap<RowKey, Row>,
+    /// The context of a client that has read no row.
+    pub(crate) bases: Context,
+    /// The context of a client that has read all rows.
+    pub(crate) context: Context,
+}
+
+impl Joined {
+    /// Joins the answer of one more replica. Its rows are in the order of their keys.
+    pub(crate) fn add(&mut self, reply: RowsRead) {
+        let clock = Context::of(reply.clock.dots().bases());
+        let (seen, none) = (&self.seen, Row::default());
+        let mut mine = self.rows.iter_mut().peekable();
+        let mut new = reply.rows;
+        new.retain_mut(|theirs| {
+            while let Some(keyed) = mine.next_if(|keyed| keyed.key < theirs.key) {
+                keyed.row.join_filled(seen, &none, &clock);
+            }
+            let same = mine.next_if(|keyed| keyed.key == theirs.key);
+            let is_new = same.is_none();
+            match same {
+                Some(keyed) => keyed.row.join_filled(seen, &theirs.row, &clock),
+                None => theirs.row.join_filled(&clock, &none, seen),
+            }
+            is_new
+        });
+        mine.for_each(|keyed| keyed.row.join_filled(seen, &none, &clock));
+        if self.rows.is_empty() {
+            self.rows = new;
+        } else {
+            self.rows.append(&mut new);
+        }
+        self.rows.sort_by(|a, b| a.key.cmp(&b.key));
+        self.seen.join(&clock);
+    }
+
+    /// Removes the rows that a large removal has cleared, and the rows that record such removals.
+    fn hide_cleared(&mut self) {
+        let mut clears = Clears::default();
+        for KeyedRow { key, row } in &self.rows {
+            clears.observe(key, row);
+        }
+        self.rows.retain_mut(|KeyedRow { key, row }| {
+            clears.hide(key, row);
+            key.leaf() != Leaf::Cleared
+        });
+    }
+
+    /// Returns the joined rows, not filled.
+    pub(crate) fn rows(&self) -> impl Iterator<Item = (&RowKey, &Row)> + Clone {
+        self.rows.iter().map(|keyed| (&keyed.key, &keyed.row))
+    }
+
+    /// Returns what readers see of the join.
+    pub(crate) fn finish(mut self) -> JoinedRows {
+        self.hide_cleared();
+        let rows = self.rows.into_iter().map(|keyed| (keyed.key, keyed.row));
+        let mut rows: BTreeMap<RowKey, Row> = rows.collect();
+        let context = context_of_reader(&self.seen, &rows);
+        rows.retain(|_, row| !row.versions().is_empty());
+        JoinedRows {
+            rows,
+            bases: self.seen,
+            context,
+        }
+    }
+}
+
+/// Returns the context of a client that has read these rows. `bases` is the context of a client
+/// that has read none of them.
+#[must_use]
+pub fn context_of_reader(bases: &Context, rows: &BTreeMap<RowKey, Row>) -> Context {
+    let mut context = bases.clone();
+    for (key, row) in rows {
+        // A row's context may name events of other rows that the sender of this row had seen. It
+        // speaks for this row alone. But a value is the only row of its key.
+        if key.leaf() == Leaf::Value && !key.is_in_field() {
+            context.join(row.context());
+        }
+        row.versions().keys().for_each(|&dot| context.insert(dot));
+    }
+    context
+}
+
+/// Collects the versions that any replica shows in a listing of keys.
+///
+/// A listing has only a few rows of each key, and not the same ones from every replica. So a
+/// missing row says nothing. If one replica has a newer version than another, the listing has both.
+pub(crate) fn join_listings(replies: impl Iterator<Item = RowsRead>) -> BTreeMap<RowKey, Row> {
+    let mut joined: BTreeMap<RowKey, Row> = BTreeMap::new();
+    for keyed in replies.flat_map(|reply| reply.rows) {
+        let row = joined.entry(keyed.key).or_default();
+        for (&dot, version) in keyed.row.versions() {
+            row.join(&Row::write(dot, version.clone(), Context::default()));
+        }
+    }
+    joined
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::{RowsRead, join_listings};
+    use crate::keys::{KeyPrefix, RowKey};
+    use crate::messages::KeyedRow;
+    use crdt::dots::DotSet;
+    use crdt::kinds::Leaf;
+    use crdt::{Actor, Clock, Context, Dot, Hlc, Row, Version};
+    use ring::{BucketId, Token};
+
+    fn key() -> RowKey {
+        KeyPrefix::new(3, Token(1), BucketId(1), b"k", b"").row(Leaf::Value, b"")
+    }
+
+    fn reply(row: Row) -> RowsRead {
+        RowsRead {
+            rows: vec![KeyedRow { key: key(), row }],
+            clock: Clock::default(),
+            catching_up: false,
+            until: None,
+            sampled: None,
+            left_out: DotSet::default(),
+        }
+    }
+
+    #[test]
+    fn a_listing_shows_a_renewed_key_whichever_owner_answers_last() {
+        let dot = |counter| Dot::new(Actor { node: 1, nonce: 1 }, counter);
+        let expiring = |end| Version {
+            expires_ms: Some(end),
+            ..Version::new(Hlc::at(1), None, Bytes::new())
+        };
+        let mut covered = Context::default();
+        covered.insert(dot(1));
+        let old = || reply(Row::write(dot(1), expiring(10), Context::default()));
+        let renewed = || reply(Row::write(dot(2), expiring(99), covered.clone()));
+        for replies in [[old(), renewed()], [renewed(), old()]] {
+            let rows = join_listings(replies.into_iter());
+            let expiries = rows[&key()].versions().values().map(|v| v.expires_ms);
+            assert_eq!(expiries.max(), Some(Some(99)));
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! Owners that refused a write for a reason that passes.
+//!
+//! While the owners of a key change, a new owner may not have heard of the newest layout, or lack
+//! the increments that a write builds on. It is asked again after a short while. Then it pulls what
+//! it lacks from here, and acknowledges that.
+
+use std::time::Duration;
+
+use crate::time::Time;
+use ring::NodeId;
+
+/// The owners that are asked again.
+#[derive(Debug, Default)]
+pub(crate) struct LateOwners {
+    waiting: Vec<NodeId>,
+    ask_at: Option<Time>,
+    asked: u32,
+}
+
+impl LateOwners {
+    /// Adds an owner. Returns whether it will be asked again.
+    pub(super) fn add(&mut self, now: Time, owner: NodeId) -> bool {
+        if self.asked >= MOST_ROUNDS {
+            return false;
+        }
+        self.waiting.push(owner);
+        let pause = FIRST_PAUSE.saturating_mul(1 << self.asked.min(7));
+        self.ask_at.get_or_insert_with(|| now.after(pause));
+        true
+    }
+
+    /// Returns the owners to ask now, if it is time.
+    pub(super) fn take_due(&mut self, now: Time) -> Option<Vec<NodeId>> {
+        self.ask_at.take_if(|at| *at <= now)?;
+        self.asked += 1;
+        Some(std::mem::take(&mut self.waiting))
+    }
+
+    /// Returns when to ask next.
+    pub(super) fn poll_timeout(&self) -> Option<Time> {
+        self.ask_at
+    }
+}
+
+/// The pause before the first round. It doubles with each round.
+const FIRST_PAUSE: Duration = Duration::from_millis(3);
+const MOST_ROUNDS: u32 = 14;
+
+#[cfg(test)]
+mod tests {
+    use super::{Duration, LateOwners, MOST_ROUNDS, NodeId, Time};
+
+    fn at(ms: u64) -> Time {
+        Time::at(Duration::from_millis(ms))
+    }
+
+    #[test]
+    fn a_late_owner_is_asked_again_a_limited_number_of_times() {
+        let mut late = LateOwners::default();
+        let (mut now, mut rounds) = (at(0), 0);
+        while late.add(now, NodeId(4)) {
+            assert_eq!(late.take_due(now), None, "not at once");
+            now = late.poll_timeout().expect("it is asked later");
+            assert_eq!(late.take_due(now), Some(vec![NodeId(4)]));
+            rounds += 1;
+        }
+        assert_eq!((rounds, late.poll_timeout()), (MOST_ROUNDS, None));
+    }
+}

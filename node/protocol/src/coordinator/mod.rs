@@ -1,0 +1,391 @@
+//! Coordinates the reads and writes of clients: which replicas are asked, which answers count, and
+//! what the client gets.
+//!
+//! The event loop hands in the clients' operations ([`Coordinator::handle_operation`]), the outputs
+//! of this node's [`Replica`](crate::replica::Replica) and the replies of peers. Then it
+//! carries out what [`Coordinator::poll_effect`] returns. The operations in flight lie in a table,
+//! so none of them needs a task or a lock.
+
+mod admission;
+mod answer;
+mod clocks_first;
+mod config;
+mod counts;
+mod in_flight;
+mod inspect;
+mod join;
+mod large_values;
+mod late_owners;
+mod live_owners;
+mod map_fields;
+mod monotonic;
+mod node_set;
+mod operation;
+mod outbox;
+mod reachability;
+mod read;
+mod read_repair;
+mod routes;
+mod session;
+mod stand_ins;
+mod tally;
+#[cfg(test)]
+mod tests;
+mod write;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rustc_hash::FxHashMap;
+
+use crate::messages::{PeerReply, RowsRead};
+use crate::replica::Output;
+use crate::time::{Moment, Time};
+use admission::Admission;
+use clocks_first::ClocksFirst;
+pub use config::CoordinatorConfig;
+use in_flight::InFlight;
+use inspect::Inspect;
+pub use join::context_of_reader;
+pub use live_owners::{LiveOwners, majority};
+pub use operation::{
+    ClientOperation, OperationError, OperationResult, OwnerReplies, ReadDone, ReadOperation,
+    WriteDone, WriteOperation,
+};
+pub use outbox::Effect;
+use outbox::Outbox;
+pub(crate) use reachability::MOST_STAND_INS;
+pub use reachability::PeerHealth;
+use reachability::Reachability;
+use read::{ConfirmedBy, Read, ReadParts, ReadTimeouts};
+use ring::latency::LatencyTracker;
+use ring::{NodeId, Ring};
+use routes::Routes;
+use session::MissingEvents;
+pub use tally::Tally;
+use write::Write;
+
+/// Coordinates the operations that clients send to one node.
+#[derive(Debug)]
+pub struct Coordinator {
+    node: NodeId,
+    config: CoordinatorConfig,
+    ring: Option<Ring>,
+    /// The last operation that began before the present ring was set.
+    last_before_ring: u64,
+    last_begun: u64,
+    peers: Reachability,
+    admission: Admission,
+    in_flight: BTreeMap<u64, InFlight>,
+    /// The next timeout of each operation, and the same in the order of time.
+    timeout_of: FxHashMap<u64, Time>,
+    timeouts: BTreeSet<(Time, u64)>,
+    outbox: Outbox,
+}
+
+impl Coordinator {
+    /// Creates the coordinator of `node`. It refuses all operations until it knows the ring.
+    #[must_use]
+    pub fn new(node: NodeId, config: CoordinatorConfig) -> Self {
+        let pace = LatencyTracker::new(config.ask_next_after);
+        Self {
+            node,
+            config,
+            ring: None,
+            last_before_ring: 0,
+            last_begun: 0,
+            peers: Reachability::default(),
+            admission: Admission::default(),
+            in_flight: BTreeMap::new(),
+            timeout_of: FxHashMap::default(),
+            timeouts: BTreeSet::new(),
+            outbox: Outbox::new(node, pace),
+        }
+    }
+
+    /// Replaces the ring. New operations are routed by it. Those in flight no longer wait for the
+    /// owners of layouts that are forgotten. With `None` this node coordinates nothing.
+    pub fn set_ring(&mut self, ring: impl Into<Option<Ring>>) {
+        let ring = ring.into();
+        if let Some(oldest) = ring.as_ref().map(Ring::oldest) {
+            let in_flight = self.in_flight.values_mut();
+            in_flight.for_each(|operation| operation.forget_before(oldest));
+        }
+        self.ring = ring;
+        self.last_before_ring = self.last_begun;
+    }
+
+    /// Returns whether every operation in flight was begun with the present ring.
+    #[must_use]
+    pub fn are_operations_current(&self) -> bool {
+        let first = self.in_flight.first_key_value();
+        first.is_none_or(|(ticket, _)| *ticket > self.last_before_ring)
+    }
+
+    /// Records whether this node's calls reach a peer. The calls in flight still end with a reply
+    /// of their own.
+    pub fn handle_reachable(&mut self, peer: NodeId, reachable: bool) {
+        self.peers.set_connected(peer, reachable);
+    }
+
+    /// Records what the members report of a peer. Before the first report its health is
+    /// [`PeerHealth::Good`].
+    pub fn handle_health(&mut self, peer: NodeId, health: PeerHealth) {
+        self.peers.set_health(peer, health);
+    }
+
+    /// Sets the share of the writes that this node must refuse because its store lags, in
+    /// thousandths: 1,000 for all of them.
+    pub fn set_pressure(&mut self, thousandths: u16) {
+        self.admission.set_pressure(thousandths);
+    }
+
+    /// Begins a client's operation. `ticket` is a new number; it comes back with the result.
+    pub fn handle_operation(&mut self, now: Moment, ticket: u64, operation: ClientOperation) {
+        match self.admit(now, &operation) {
+            Ok(owners) => self.begin(now, ticket, operation, owners),
+            Err(error) => {
+                let result = operation.refused(self.node, error);
+                self.outbox.finish(ticket, result);
+            }
+        }
+    }
+
+    /// Returns the owners of the operation's vnode, if this node may coordinate it now.
+    fn admit(
+        &mut self,
+        now: Moment,
+        operation: &ClientOperation,
+    ) -> Result<LiveOwners, OperationError> {
+        let is_write = matches!(operation, ClientOperation::Write(_));
+        let in_flight = self.in_flight.len();
+        let is_admitted =
+            self.admission
+                .admits(now.time, is_write, in_flight, self.config.operations);
+        if operation.deadline() <= now.time || !is_admitted {
+            return Err(OperationError::Overloaded);
+        }
+        let ring = self.ring.as_ref();
+        let owners = ring.and_then(|ring| LiveOwners::of(ring, operation.vnode()));
+        let may_coordinate = |owners: &LiveOwners| {
+            let owners = owners.read();
+            owners.contains(self.node) || (operation.is_sloppy() && !self.peers.reaches_any(owners))
+        };
+        owners
+            .filter(may_coordinate)
+            .ok_or(OperationError::NotOwner)
+    }
+
+    fn begin(&mut self, now: Moment, ticket: u64, operation: ClientOperation, owners: LiveOwners) {
+        self.last_begun = self.last_begun.max(ticket);
+        let (here, vnode, out) = (self.node, operation.vnode(), &mut self.outbox);
+        let rank = |node| out.pace.rank(now.time.since_start(), node);
+        let asked: Vec<NodeId> = match &operation {
+            ClientOperation::Write(_) => owners.all(),
+            ClientOperation::Read(_) | ClientOperation::Inspect(_) => {
+                owners.read().iter().collect()
+            }
+        };
+        let reachable = self.peers.sort_owners(here, vnode, asked.into_iter(), rank);
+        let in_flight = match operation {
+            ClientOperation::Read(operation) if operation.asks_clocks_first() => {
+                let read = Box::new(self.read(now.time, operation.clone(), reachable, owners));
+                let (until, out) = (now.time.after(self.config.ask_next_after), &mut self.outbox);
+                let first = ClocksFirst::begin(now.time, ticket, operation, read, until, out);
+                InFlight::ClocksFirst(Box::new(first))
+            }
+            ClientOperation::Read(operation) => {
+                InFlight::Read(Box::new(self.read(now.time, operation, reachable, owners)))
+            }
+            ClientOperation::Write(operation) => {
+                self.admission.handle_write_begun();
+                let ring = self.ring.as_ref().filter(|_| operation.sloppy);
+                let routes = Routes {
+                    here,
+                    owners,
+                    reachable: &reachable,
+                    stand_ins: ring.map_or_else(Vec::new, |ring| self.peers.stand_ins(ring, vnode)),
+                };
+                let owners_until = now.time.after(self.config.stand_in_after);
+                let mut write = Write::new(now.time, ticket, operation, routes, owners_until);
+                write.begin(out);
+                InFlight::Write(Box::new(write))
+            }
+            ClientOperation::Inspect(operation) => {
+                let owners = owners.read();
+                let inspect = Inspect::new(now.time, ticket, &operation, owners, &reachable, out);
+                InFlight::Inspect(inspect)
+            }
+        };
+        self.in_flight.insert(ticket, in_flight);
+        self.advance(now, ticket);
+    }
+
+    /// Returns a new read of the reachable owners, which are given best first.
+    fn read(
+        &mut self,
+        now: Time,
+        operation: ReadOperation,
+        reachable: Vec<NodeId>,
+        owners: LiveOwners,
+    ) -> Read {
+        let (here, vnode, pace) = (self.node, operation.vnode, &mut self.outbox.pace);
+        pace.handle_started();
+        let timeouts = ReadTimeouts {
+            hedge_after: pace.hedge_delay(),
+            ask_next_after: self.config.ask_next_after,
+        };
+        let session = MissingEvents::new(now, operation.session.as_ref(), &owners);
+        let confirmed_by = operation.monotonic.map(|_| {
+            let rank = |node| pace.rank(now.since_start(), node);
+            let all = owners.all().into_iter();
+            ConfirmedBy {
+                reachable: self.peers.sort_owners(here, vnode, all, rank),
+                owners,
+            }
+        });
+        let parts = ReadParts {
+            reachable,
+            session,
+            confirmed_by,
+            bodies_up_to: self.config.bodies_up_to,
+        };
+        Read::new(now, here, operation, parts, timeouts)
+    }
+
+    /// Handles an output of this node's replica.
+    pub fn handle_output(&mut self, now: Moment, output: Output) {
+        match output {
+            Output::Written { ticket, result } => {
+                self.update(now, ticket, |operation, out| {
+                    operation.handle_written(result, out);
+                });
+            }
+            Output::RowsRead { ticket, result } => {
+                let rows = result.map_err(OperationError::Refused);
+                self.handle_rows(now, ticket, self.node, rows);
+            }
+            Output::Held { ticket, held } => {
+                self.update(now, ticket, |operation, out| {
+                    operation.handle_held(now.time, held, out);
+                });
+            }
+            Output::Behind { peer, vnodes } => self.peers.set_lagging(peer, vnodes),
+            // Messages between replicas, which the event loop sends itself.
+            Output::Answer { .. } | Output::Call { .. } | Output::PhaseDone(_) => {}
+        }
+    }
+
+    /// Handles a peer's reply to a call. `None` if there is none.
+    pub fn handle_reply(&mut self, now: Moment, call: u64, reply: Option<PeerReply>) {
+        let ended = self.outbox.end_call(now.time, call, reply.is_some());
+        let Some((ticket, from)) = ended else {
+            return;
+        };
+        let failed = match reply {
+            Some(PeerReply::Rows(rows)) => return self.handle_rows(now, ticket, from, Ok(rows)),
+            Some(PeerReply::Acked) => return self.handle_ack(now, ticket, from, true),
+            Some(PeerReply::Refused(refusal)) => {
+                let operation = self.in_flight.get_mut(&ticket);
+                if operation.is_some_and(|op| op.handle_refused(now.time, from, refusal)) {
+                    return self.advance(now, ticket);
+                }
+                OperationError::Refused(refusal)
+            }
+            Some(
+                PeerReply::Differences(_)
+                | PeerReply::Pulled(_)
+                | PeerReply::Page(_)
+                | PeerReply::Examined(_),
+            )
+            | None => OperationError::UNREACHABLE,
+        };
+        self.handle_rows(now, ticket, from, Err(failed));
+        self.handle_ack(now, ticket, from, false);
+    }
+
+    fn handle_rows(
+        &mut self,
+        now: Moment,
+        ticket: u64,
+        from: NodeId,
+        rows: Result<RowsRead, OperationError>,
+    ) {
+        self.update(now, ticket, |operation, out| {
+            operation.handle_rows(now, from, rows, out);
+        });
+    }
+
+    fn handle_ack(&mut self, now: Moment, ticket: u64, from: NodeId, acked: bool) {
+        self.update(now, ticket, |operation, out| {
+            operation.handle_ack(now.time, from, acked, out);
+        });
+    }
+
+    /// Handles the time that [`Coordinator::poll_timeout`] named.
+    pub fn handle_timeout(&mut self, now: Moment) {
+        while let Some(&(time, ticket)) = self.timeouts.first() {
+            if time > now.time {
+                return;
+            }
+            self.timeouts.pop_first();
+            self.timeout_of.remove(&ticket);
+            self.update(now, ticket, |operation, out| {
+                operation.handle_timeout(now.time, out);
+            });
+        }
+    }
+
+    /// Returns what the event loop must do next.
+    pub fn poll_effect(&mut self) -> Option<Effect> {
+        self.outbox.poll_effect()
+    }
+
+    /// Returns when to call [`Coordinator::handle_timeout`].
+    #[must_use]
+    pub fn poll_timeout(&self) -> Option<Time> {
+        self.timeouts.first().map(|&(time, _)| time)
+    }
+
+    /// Tells an operation what has happened, and sends what it wants now.
+    fn update(
+        &mut self,
+        now: Moment,
+        ticket: u64,
+        handle: impl FnOnce(&mut InFlight, &mut Outbox),
+    ) {
+        if let Some(operation) = self.in_flight.get_mut(&ticket) {
+            handle(operation, &mut self.outbox);
+            self.advance(now, ticket);
+        }
+    }
+
+    /// Sends what an operation wants now, and removes it once it has its result.
+    fn advance(&mut self, now: Moment, ticket: u64) {
+        let Some(operation) = self.in_flight.get_mut(&ticket) else {
+            return;
+        };
+        operation.advance_read(now, ticket, self.config.repair_after, &mut self.outbox);
+        if let Some(result) = operation.poll_result() {
+            self.in_flight.remove(&ticket);
+            self.set_timeout(ticket, None);
+            self.admission.handle_end(now.time, &result);
+            self.outbox.finish(ticket, result);
+        } else {
+            let timeout = operation.poll_timeout();
+            self.set_timeout(ticket, Some(timeout));
+        }
+    }
+
+    fn set_timeout(&mut self, ticket: u64, timeout: Option<Time>) {
+        if self.timeout_of.get(&ticket).copied() == timeout {
+            return;
+        }
+        if let Some(before) = self.timeout_of.remove(&ticket) {
+            self.timeouts.remove(&(before, ticket));
+        }
+        if let Some(timeout) = timeout {
+            self.timeout_of.insert(ticket, timeout);
+            self.timeouts.insert((timeout, ticket));
+        }
+    }
+}

@@ -1,0 +1,275 @@
+//! Confirms the answer of a monotonic read: it leaves when `r` owners hold everything that it
+//! shows. While owners change, that holds for the owners in each live layout.
+//!
+//! The answer is the join of several replicas, and perhaps none of them has all of it. If it left
+//! at once, the next read could ask other owners and show less. So every owner that lacks something
+//! pulls it and is read again, until `r` owners show no less than the answer (the write-back of
+//! Attiya, Bar-Noy and Dolev, *Sharing Memory Robustly in Message-Passing Systems*, J. ACM 42,
+//! 1995).
+//!
+//! ```text
+//!   this node lacks something      it pulls from a peer that answered ──> read here again
+//!   then the owners that lack it   Again(events) ──> pull from here ──> Acked ──> read it again
+//! ```
+//!
+//! An owner holds the answer if its clock has every event that any of the joined clocks has, and
+//! its rows show no such event that the answer does not show. Its reply is as durable as the read
+//! asks. Clocks are those of the whole partition, so writes to other keys at the same moment often
+//! cost the extra round trips too.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use crate::coordinator::outbox::Outbox;
+use crate::coordinator::{LiveOwners, OperationError, ReadDone, ReadOperation};
+use crate::messages::{Again, PeerRequest, RowsRead};
+use crate::mutants::mutant;
+use crate::replica::{Held, Input};
+use crate::time::{Moment, Time};
+use crdt::Dot;
+use crdt::dots::DotSet;
+use crdt::kinds::Leaf;
+use ring::{LayoutId, NodeId};
+use wire::Durability;
+
+/// A monotonic read that has its answer and waits for `r` owners to hold it.
+#[derive(Debug)]
+pub(crate) struct Confirmation {
+    ticket: u64,
+    here: NodeId,
+    operation: ReadOperation,
+    done: Option<ReadDone>,
+    /// The events of the vnode that the owners which answered had seen.
+    seen: DotSet,
+    /// The versions that the answer shows.
+    shown: BTreeSet<Dot>,
+    /// The peers that answered. This node pulls from them what it lacks.
+    sources: BTreeSet<NodeId>,
+    /// The other owners. The first one is asked next.
+    peers: VecDeque<NodeId>,
+    /// The owners that hold the answer.
+    holding: BTreeSet<NodeId>,
+    /// All owners.
+    owners: LiveOwners,
+    /// The pulls in flight, by peer, and when each began.
+    pulling: BTreeMap<NodeId, Time>,
+    /// This node's replica refuses reads of the vnode.
+    refuses: bool,
+    /// When the next round begins.
+    next_round_at: Time,
+    pause: Duration,
+    timed_out: bool,
+}
+
+/// The answer of a monotonic read before it is confirmed.
+#[derive(Debug)]
+pub(crate) struct Unconfirmed {
+    pub(crate) operation: ReadOperation,
+    pub(crate) owners: LiveOwners,
+    /// The reachable owners.
+    pub(crate) reachable: Vec<NodeId>,
+    pub(crate) replies: BTreeMap<NodeId, RowsRead>,
+    /// The owners whose replicas refuse reads.
+    pub(crate) refusing: BTreeSet<NodeId>,
+    pub(crate) done: ReadDone,
+}
+
+impl Confirmation {
+    /// Counts the owners that hold the answer already. If they are too few, it begins the first
+    /// round of pulls.
+    pub(crate) fn new(now: Moment, ticket: u64, answer: Unconfirmed, out: &mut Outbox) -> Self {
+        let Unconfirmed {
+            operation,
+            owners,
+            reachable,
+            replies,
+            refusing,
+            done,
+        } = answer;
+        let here = out.node();
+        let mut seen = DotSet::default();
+        replies.values().for_each(|r| seen.join(r.clock.dots()));
+        let shown = done.rows.values().flat_map(|row| row.versions().keys());
+        let mut confirmation = Self {
+            ticket,
+            here,
+            operation,
+            seen,
+            shown: shown.copied().collect(),
+            done: Some(done),
+            sources: replies.keys().copied().filter(|n| *n != here).collect(),
+            peers: reachable.into_iter().filter(|&n| n != here).collect(),
+            holding: BTreeSet::new(),
+            owners,
+            pulling: BTreeMap::new(),
+            refuses: refusing.contains(&here),
+            next_round_at: now.time,
+            pause: FIRST_PAUSE,
+            timed_out: false,
+        };
+        for (&owner, rows) in &replies {
+            if confirmation.is_held(now.wall_ms, rows) {
+                confirmation.holding.insert(owner);
+            }
+        }
+        if !confirmation.is_confirmed() {
+            confirmation.begin_round(now.time, out);
+        }
+        confirmation
+    }
+
+    /// Returns whether an owner with these rows holds the answer.
+    fn is_held(&self, wall_ms: u64, rows: &RowsRead) -> bool {
+        // No owner shows an expired version, and each removes it in its own time.
+        let is_expired = |expires_ms: Option<u64>| expires_ms.is_some_and(|at| at <= wall_ms);
+        let rows_shown = rows.rows.iter();
+        let rows_shown = rows_shown.filter(|keyed| keyed.key.leaf() != Leaf::Cleared);
+        let mut versions = rows_shown.flat_map(|keyed| keyed.row.versions());
+        rows.clock.dots().covers(&self.seen)
+            && versions.all(|(&dot, version)| {
+                is_expired(version.expires_ms)
+                    || self.shown.contains(&dot)
+                    || !self.seen.contains(dot)
+            })
+    }
+
+    /// Handles an owner's answer whether it has pulled what it lacked. If it has, its rows are read
+    /// again.
+    pub(crate) fn handle_ack(&mut self, now: Time, owner: NodeId, acked: bool, out: &mut Outbox) {
+        self.pulling.remove(&owner);
+        if acked && !self.holding.contains(&owner) {
+            self.read(now, owner, out);
+        }
+    }
+
+    /// Handles this replica's answer whether it has pulled what it lacked.
+    pub(crate) fn handle_held(&mut self, now: Time, held: Held, out: &mut Outbox) {
+        if let Some(from) = held.from {
+            self.pulling.remove(&from);
+        }
+        if held.is_held {
+            self.read(now, self.here, out);
+        } else if self.refuses && !held.has_answered {
+            // A vnode that refuses reads pulls nothing either, and the other owners pull from it.
+            // So the read fails at once, and the client can use another coordinator.
+            self.timed_out = true;
+        }
+    }
+
+    /// Handles the rows that an owner has after its pull.
+    pub(crate) fn handle_rows(
+        &mut self,
+        now: Moment,
+        from: NodeId,
+        rows: Result<RowsRead, OperationError>,
+        out: &mut Outbox,
+    ) {
+        let is_held = rows.is_ok_and(|rows| self.is_held(now.wall_ms, &rows));
+        if is_held && self.holding.insert(from) && from == self.here && !self.is_confirmed() {
+            // From now on the other owners can pull from this node.
+            self.pulling.clear();
+            self.begin_round(now.time, out);
+        }
+    }
+
+    /// Handles the time that [`Confirmation::poll_timeout`] named.
+    pub(crate) fn handle_timeout(&mut self, now: Time, out: &mut Outbox) {
+        self.timed_out |= now >= self.operation.deadline;
+        if now >= self.next_round_at {
+            self.begin_round(now, out);
+        }
+    }
+
+    /// Lets this node pull first. Once it holds the answer, it lets as many other owners pull from
+    /// it as are needed, different ones in each round. A pull may bring thousands of events, so no
+    /// peer is asked twice while its pull may still end.
+    fn begin_round(&mut self, now: Time, out: &mut Outbox) {
+        let may_end = |since: &Time| now.since(*since) < LONGEST_PULL;
+        let idle = self.peers.iter().copied();
+        let idle = idle.filter(|peer| !self.pulling.get(peer).is_some_and(may_end));
+        let is_here = self.holding.contains(&self.here);
+        let asked: Vec<NodeId> = if is_here {
+            let needed = if self.owners.are_changing() {
+                // The ones that are asked first may all be in one layout.
+                self.peers.len()
+            } else {
+                usize::from(self.operation.r.saturating_sub(self.holding()))
+            };
+            let lacking = idle.filter(|peer| !self.holding.contains(peer));
+            lacking.take(needed).collect()
+        } else {
+            idle.filter(|peer| self.sources.contains(peer))
+                .take(1)
+                .collect()
+        };
+        for &peer in &asked {
+            self.pulling.insert(peer, now);
+            self.peers.retain(|&other| other != peer);
+            self.peers.push_back(peer);
+        }
+        let (vnode, dots) = (self.operation.vnode, self.seen.clone());
+        if is_here {
+            let again = Again {
+                vnode,
+                durability: Durability::Memory,
+                dots,
+            };
+            let request = PeerRequest::Again(again);
+            out.call(self.ticket, &asked, request, self.operation.deadline);
+        } else if let Some(&from) = asked.first() {
+            out.submit(Input::Hold {
+                ticket: self.ticket,
+                vnode,
+                dots,
+                from: Some(from),
+            });
+        }
+        self.next_round_at = now.after(self.pause);
+        self.pause = self.pause.saturating_mul(2).min(LONGEST_PAUSE);
+    }
+
+    fn read(&self, now: Time, owner: NodeId, out: &mut Outbox) {
+        // The versions show what the owner holds, so it sends no values.
+        let read = self.operation.request(Some(0));
+        out.read(now, self.ticket, owner, read, self.operation.deadline);
+    }
+
+    /// Returns the result once there is one.
+    pub(crate) fn poll_result(&mut self) -> Option<Result<ReadDone, OperationError>> {
+        if self.is_confirmed() {
+            return self.done.take().map(Ok);
+        }
+        self.timed_out.then_some(Err(OperationError::Unconfirmed {
+            holding: self.holding(),
+            required: self.operation.r,
+        }))
+    }
+
+    /// Returns when to call [`Confirmation::handle_timeout`].
+    pub(crate) fn poll_timeout(&self) -> Time {
+        self.next_round_at.min(self.operation.deadline)
+    }
+
+    fn is_confirmed(&self) -> bool {
+        self.holding() >= self.operation.r
+    }
+
+    fn holding(&self) -> u8 {
+        let holds = |node| self.holding.contains(&node);
+        mutant!(ConfirmedInOneLayout => return self.owners.count_readable(holds));
+        self.owners.fewest(self.operation.r, holds)
+    }
+
+    /// Stops to wait for the owners of layouts that are older than this one.
+    pub(crate) fn forget_before(&mut self, layout: LayoutId) {
+        self.owners.forget_before(layout);
+    }
+}
+
+/// The pause before an owner that does not hold the answer is asked again, since a message may be
+/// lost. It doubles with each round.
+const FIRST_PAUSE: Duration = Duration::from_millis(50);
+const LONGEST_PAUSE: Duration = Duration::from_millis(200);
+
+/// A pull that has not ended after this time may be lost.
+const LONGEST_PULL: Duration = Duration::from_secs(1);

@@ -1,0 +1,278 @@
+//! What a client asks of a coordinator, and what the coordinator answers.
+
+use std::collections::BTreeMap;
+
+use serde_bytes::ByteBuf;
+
+use crate::keys::{KeyPrefix, RowKey};
+use crate::messages::{ReadRows, Refusal, RowsRead, Selection};
+use crate::time::Time;
+use crate::vnode::{Command, Rejected};
+use crdt::dots::DotSet;
+use crdt::{Context, Row};
+use ring::{NodeId, VnodeId};
+use wire::Durability;
+
+/// A client's request for data, which the server has checked.
+#[derive(Debug, Clone)]
+pub enum ClientOperation {
+    /// Reads rows.
+    Read(ReadOperation),
+    /// Changes keys.
+    Write(WriteOperation),
+    /// Shows the rows that every owner stores.
+    Inspect(ReadOperation),
+}
+
+impl ClientOperation {
+    /// Returns the vnode of the keys.
+    pub(crate) fn vnode(&self) -> VnodeId {
+        match self {
+            Self::Read(read) | Self::Inspect(read) => read.vnode,
+            Self::Write(write) => write.vnode,
+        }
+    }
+
+    /// Returns the time until which the client waits.
+    #[must_use]
+    pub fn deadline(&self) -> Time {
+        match self {
+            Self::Read(read) | Self::Inspect(read) => read.deadline,
+            Self::Write(write) => write.deadline,
+        }
+    }
+
+    /// Returns whether stand-ins may take the place of unreachable owners.
+    #[must_use]
+    pub fn is_sloppy(&self) -> bool {
+        matches!(self, Self::Write(write) if write.sloppy)
+    }
+
+    /// Returns the result if `node` refuses the operation before it has done anything.
+    pub(crate) fn refused(&self, node: NodeId, error: OperationError) -> OperationResult {
+        match self {
+            Self::Read(_) => OperationResult::Read(Err(error)),
+            Self::Write(_) => OperationResult::Written(Err(error)),
+            Self::Inspect(_) => OperationResult::Inspected(vec![(node, Err(error))]),
+        }
+    }
+}
+
+/// A read of one vnode.
+#[derive(Debug, Clone)]
+pub struct ReadOperation {
+    /// The vnode of the rows.
+    pub vnode: VnodeId,
+    /// The rows to read.
+    pub selection: Selection,
+    /// The number of owners that must answer.
+    pub r: u8,
+    /// Reads this node's replica and no other.
+    pub local: bool,
+    /// The selection may have many rows, so it pays to compare clocks before peers send theirs.
+    pub is_large: bool,
+    /// The key that read repair pulls where replicas differ. `None` leaves that to anti-entropy.
+    pub repair: Option<KeyPrefix>,
+    /// The events of the vnode that the session has seen. The answer must include them.
+    pub session: Option<DotSet>,
+    /// For a monotonic read: how durably `r` owners must hold what the answer shows before the
+    /// answer leaves. `r` is more than half of the owners then.
+    pub monotonic: Option<Durability>,
+    /// The time until which the client waits.
+    pub deadline: Time,
+}
+
+impl ReadOperation {
+    /// Creates a read without read repair, outside of a session.
+    #[must_use]
+    pub fn new(vnode: VnodeId, selection: Selection, r: u8, deadline: Time) -> Self {
+        Self {
+            vnode,
+            selection,
+            r,
+            local: false,
+            is_large: false,
+            repair: None,
+            session: None,
+            monotonic: None,
+            deadline,
+        }
+    }
+
+    /// Does the read compare clocks first? Sessions and monotonic reads need the rows of all.
+    pub(super) fn asks_clocks_first(&self) -> bool {
+        self.is_large && self.session.is_none() && self.monotonic.is_none()
+    }
+
+    /// Returns the request for one owner. The owner leaves out values that are longer than
+    /// `bodies_up_to`; with `None` it sends all of them.
+    pub(crate) fn request(&self, bodies_up_to: Option<u32>) -> ReadRows {
+        // Owners may show different rows of the same field name, so none can send another's values.
+        let is_of_names = matches!(self.selection, Selection::Names { .. });
+        let bodies_up_to = bodies_up_to.filter(|_| !is_of_names);
+        ReadRows {
+            vnode: self.vnode,
+            selection: self.selection.clone(),
+            whole_clock: self.session.is_some() || self.monotonic.is_some(),
+            durable: self.monotonic,
+            bodies_up_to,
+        }
+    }
+}
+
+/// A write to one vnode.
+#[derive(Debug, Clone)]
+pub struct WriteOperation {
+    /// The vnode of the keys.
+    pub vnode: VnodeId,
+    /// The changes.
+    pub command: Command,
+    /// The number of nodes that must have the write: owners, and in a sloppy write stand-ins.
+    pub w: u8,
+    /// The number of owners that must have it. It may be below `w` only in a sloppy write.
+    pub pw: u8,
+    /// Lets stand-ins take the place of unreachable owners.
+    pub sloppy: bool,
+    /// How durable the write must be at each node that counts.
+    pub durability: Durability,
+    /// The rows to answer with, as this node's replica shows them after the write.
+    pub read_back: Option<Selection>,
+    /// The events of the vnode that the session has seen. This node must hold them before it
+    /// writes.
+    pub session: Option<DotSet>,
+    /// The time until which the client waits.
+    pub deadline: Time,
+}
+
+/// The result of an operation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum OperationResult {
+    /// The result of a read.
+    Read(Result<ReadDone, OperationError>),
+    /// The result of a write.
+    Written(Result<WriteDone, OperationError>),
+    /// The result of an inspection.
+    Inspected(OwnerReplies),
+}
+
+impl OperationResult {
+    /// Returns whether the operation did what the client asked.
+    pub(crate) fn is_success(&self) -> bool {
+        match self {
+            Self::Read(done) => done.is_ok(),
+            Self::Written(done) => done.is_ok(),
+            Self::Inspected(_) => true,
+        }
+    }
+}
+
+/// The reply of every owner of a key, in the order of the preference list.
+pub type OwnerReplies = Vec<(NodeId, Result<RowsRead, OperationError>)>;
+
+/// A read that enough owners answered.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReadDone {
+    /// The joined rows.
+    pub rows: BTreeMap<RowKey, Row>,
+    /// The last key up to which the rows are complete. `None` if all of them are here.
+    pub until: Option<ByteBuf>,
+    /// The upper bound of the hashes of a sample. `None` if the rows are no sample.
+    pub sampled: Option<u64>,
+    /// The context of a client that has read none of the rows.
+    pub bases: Context,
+    /// The context of a client that has read all of the rows.
+    pub context: Context,
+    /// The number of owners whose rows are joined.
+    pub answered: u8,
+    /// The events that the session has seen after this read. Empty outside of a session.
+    pub seen: DotSet,
+}
+
+/// A write that enough nodes have.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WriteDone {
+    /// The client's new context of each key, in the order of the command.
+    pub contexts: Vec<Context>,
+    /// The number of owners and stand-ins that have the write.
+    pub acks: u8,
+    /// The number of stand-ins among them.
+    pub stand_ins: u8,
+    /// The number of owners of the key.
+    pub owners: u8,
+    /// The rows that the client asked for, as this node's replica shows them.
+    pub rows: Option<BTreeMap<RowKey, Row>>,
+    /// The operation had been entered before, so this was a retry.
+    pub repeated: bool,
+    /// The events that the session has seen after this write. Empty outside of a session.
+    pub seen: DotSet,
+}
+
+/// Why an operation failed, and what that means for the data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OperationError {
+    /// This node does not own the key. Nothing was done.
+    NotOwner,
+    /// Too many operations are in flight, or this one arrived after its deadline. Nothing was done.
+    Overloaded,
+    /// Too few owners can be reached. Nothing was done.
+    Unavailable {
+        /// The number of reachable owners, this node included.
+        reachable: u8,
+        /// The number of owners that the operation needs.
+        required: u8,
+    },
+    /// Too few owners and stand-ins can be reached. Nothing was done.
+    TooFewStandIns {
+        /// The number of reachable owners.
+        owners: u8,
+        /// The number of reachable stand-ins, this node included.
+        stand_ins: u8,
+        /// The number of nodes that the write needs.
+        required: u8,
+    },
+    /// The vnode rejected the write. Nothing was done.
+    Rejected(Rejected),
+    /// A replica refused the request. Nothing was done, with one exception: if the store failed
+    /// during a write ([`Refusal::Storage`], [`Refusal::DiskFull`]), the write may be in its log.
+    Refused(Refusal),
+    /// Too few owners answered the read.
+    TooFewAnswers {
+        /// The number of owners that answered and count.
+        answered: u8,
+        /// The number of owners that the read needs.
+        required: u8,
+        /// The deadline passed. Otherwise the other owners failed.
+        timed_out: bool,
+    },
+    /// Too few owners confirmed in time that they hold everything a monotonic read would show.
+    Unconfirmed {
+        /// The number of owners that confirmed it.
+        holding: u8,
+        /// The number of owners that the read needs.
+        required: u8,
+    },
+    /// The owners that answered in time do not hold everything that the session has seen. Nothing
+    /// was done.
+    SessionBehind,
+    /// All owners answered, and none holds an event that the session has seen and that an owner
+    /// made. Nothing was done.
+    SessionLost,
+    /// The deadline passed before this node knew whether its replica entered the write. The write
+    /// may be applied.
+    Unknown,
+    /// The write is entered at this node, but too few nodes have it yet. It will reach all owners.
+    BelowQuorum {
+        /// The number of nodes that have the write.
+        acks: u8,
+        /// The number of nodes that the client asked for.
+        required: u8,
+    },
+}
+
+impl OperationError {
+    /// The error for a single owner that cannot be reached.
+    pub(crate) const UNREACHABLE: Self = Self::Unavailable {
+        reachable: 0,
+        required: 1,
+    };
+}

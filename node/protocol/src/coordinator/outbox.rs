@@ -1,0 +1,208 @@
+//! What a coordinator sends: inputs to this node's replica, and calls to peers.
+
+use std::collections::VecDeque;
+
+use rustc_hash::FxHashMap;
+
+use crate::coordinator::OperationResult;
+use crate::messages::{PeerRequest, ReadRows, Selection};
+use crate::replica::Input;
+use crate::time::Time;
+use ring::NodeId;
+use ring::latency::LatencyTracker;
+
+/// What the event loop must do for the coordinator.
+#[derive(Debug)]
+pub enum Effect {
+    /// Hand an input to this node's replica.
+    Submit(Input),
+    /// Send one request to some peers. Each reply comes back through
+    /// [`Coordinator::handle_reply`](super::Coordinator::handle_reply).
+    Call {
+        /// The peers, each with the number of its call.
+        calls: Vec<(NodeId, u64)>,
+        /// The request.
+        request: PeerRequest,
+        /// The time until which the coordinator waits for the replies.
+        until: Time,
+    },
+    /// Answer the client of an operation.
+    Finished {
+        /// The event loop's number of the operation.
+        ticket: u64,
+        /// The result.
+        result: OperationResult,
+    },
+}
+
+/// The effects that wait for the event loop, and the calls that wait for a reply.
+#[derive(Debug)]
+pub(crate) struct Outbox {
+    node: NodeId,
+    effects: VecDeque<Effect>,
+    next_call: u64,
+    calls: FxHashMap<u64, Call>,
+    /// How fast the peers answer.
+    pub(crate) pace: LatencyTracker,
+    /// The number of hedged reads.
+    pub(crate) hedged: u64,
+    /// How often an owner was asked for values that it had left out.
+    pub(crate) values_fetched: u64,
+}
+
+/// A call that waits for its reply.
+#[derive(Debug)]
+struct Call {
+    ticket: u64,
+    to: NodeId,
+    /// When the call was made. `None` if its duration says nothing about the peer.
+    timed_from: Option<Time>,
+}
+
+impl Outbox {
+    /// Creates the outbox of `node`.
+    pub(crate) fn new(node: NodeId, pace: LatencyTracker) -> Self {
+        Self {
+            node,
+            effects: VecDeque::new(),
+            next_call: 0,
+            calls: FxHashMap::default(),
+            pace,
+            hedged: 0,
+            values_fetched: 0,
+        }
+    }
+
+    /// Returns this node.
+    pub(crate) fn node(&self) -> NodeId {
+        self.node
+    }
+
+    /// Hands an input to this node's replica.
+    pub(crate) fn submit(&mut self, input: Input) {
+        self.effects.push_back(Effect::Submit(input));
+    }
+
+    /// Reads rows of one owner, which may be this node.
+    pub(crate) fn read(
+        &mut self,
+        now: Time,
+        ticket: u64,
+        owner: NodeId,
+        read: ReadRows,
+        until: Time,
+    ) {
+        if owner == self.node {
+            return self.submit(Input::Read {
+                ticket,
+                read,
+                until,
+            });
+        }
+        let timed_from = match read.selection {
+            // A read that must be durable also waits for the disk.
+            Selection::Key(_) | Selection::Row(_) => Some(now).filter(|_| read.durable.is_none()),
+            // The duration of a page depends on its size more than on the peer.
+            Selection::Range(_)
+            | Selection::Keys { .. }
+            | Selection::Sample(_)
+            | Selection::Names { .. } => None,
+        };
+        let call = self.begin_call(ticket, owner, timed_from);
+        self.effects.push_back(Effect::Call {
+            calls: vec![(owner, call)],
+            request: PeerRequest::Read(read),
+            until,
+        });
+    }
+
+    /// Sends one request to some peers.
+    pub(crate) fn call(
+        &mut self,
+        ticket: u64,
+        peers: &[NodeId],
+        request: PeerRequest,
+        until: Time,
+    ) {
+        if peers.is_empty() {
+            return;
+        }
+        let calls = peers.iter();
+        let calls = calls.map(|&peer| (peer, self.begin_call(ticket, peer, None)));
+        let calls = calls.collect();
+        self.effects.push_back(Effect::Call {
+            calls,
+            request,
+            until,
+        });
+    }
+
+    /// Sends a request whose reply no operation waits for.
+    pub(crate) fn notify(&mut self, peer: NodeId, request: PeerRequest, until: Time) {
+        self.call(NO_OPERATION, &[peer], request, until);
+    }
+
+    /// Keeps the replies to an operation's calls in flight from reaching it.
+    pub(crate) fn ignore_replies(&mut self, ticket: u64) {
+        let calls = self.calls.values_mut().filter(|call| call.ticket == ticket);
+        calls.for_each(|call| call.ticket = NO_OPERATION);
+    }
+
+    /// Answers the client of an operation.
+    pub(crate) fn finish(&mut self, ticket: u64, result: OperationResult) {
+        self.effects.push_back(Effect::Finished { ticket, result });
+    }
+
+    /// Returns the next effect for the event loop.
+    pub(crate) fn poll_effect(&mut self) -> Option<Effect> {
+        self.effects.pop_front()
+    }
+
+    /// Returns the operation that a call in flight belongs to.
+    pub(crate) fn operation_of(&self, call: u64) -> Option<u64> {
+        self.calls.get(&call).map(|call| call.ticket)
+    }
+
+    /// Removes a call that has ended. Returns its operation and the peer.
+    pub(crate) fn end_call(
+        &mut self,
+        now: Time,
+        call: u64,
+        is_answered: bool,
+    ) -> Option<(u64, NodeId)> {
+        let Call {
+            ticket,
+            to,
+            timed_from,
+        } = self.calls.remove(&call)?;
+        if let Some(begun) = timed_from {
+            let question = (begun.since_start(), call);
+            if is_answered {
+                self.pace.handle_answer(now.since_start(), to, question);
+            } else {
+                self.pace.handle_failure(to, question);
+            }
+        }
+        Some((ticket, to))
+    }
+
+    fn begin_call(&mut self, ticket: u64, to: NodeId, timed_from: Option<Time>) -> u64 {
+        let call = self.next_call;
+        self.next_call += 1;
+        if let Some(begun) = timed_from {
+            self.pace.handle_sent(to, (begun.since_start(), call));
+        }
+        self.calls.insert(
+            call,
+            Call {
+                ticket,
+                to,
+                timed_from,
+            },
+        );
+        call
+    }
+}
+
+/// The number of no operation.
+const NO_OPERATION: u64 = u64::MAX;

@@ -1,0 +1,234 @@
+//! Decides which owners an operation asks, and in which order. Two things count: whether this
+//! node's own calls reach a peer, and what the members have found out together.
+//!
+//! A peer whose calls fail here is avoided at once, whatever the other members report. A peer that
+//! is considered down is avoided too, although its connection may seem to stand for up to five
+//! seconds. A peer that is suspected, or that went down too often lately, is asked last. So is a
+//! peer that leaves this node's reads unanswered. The faster of the other peers come first. Of two
+//! equally fast peers, the one whose vnode lags comes last.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ring::latency::PeerRank;
+use ring::{NodeId, PreferenceList, Ring, VnodeId};
+
+/// The health of a peer as the members report it. The better one is the smaller.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PeerHealth {
+    /// No member suspects it.
+    #[default]
+    Good,
+    /// It is suspected, or went down too often lately. It is asked last.
+    Suspect,
+    /// It is considered down, or was removed. It does not count as reachable.
+    Down,
+}
+
+/// The reachability of all peers.
+#[derive(Debug, Default)]
+pub(crate) struct Reachability {
+    connected: BTreeSet<NodeId>,
+    /// The peers whose health is not good.
+    health: BTreeMap<NodeId, PeerHealth>,
+    /// The vnodes of each peer that lag far behind those of this node.
+    lagging: BTreeMap<NodeId, BTreeSet<VnodeId>>,
+}
+
+impl Reachability {
+    /// Records whether this node's calls reach a peer.
+    pub(crate) fn set_connected(&mut self, peer: NodeId, connected: bool) {
+        if connected {
+            self.connected.insert(peer);
+        } else {
+            self.connected.remove(&peer);
+        }
+    }
+
+    /// Records what the members report of a peer.
+    pub(crate) fn set_health(&mut self, peer: NodeId, health: PeerHealth) {
+        match health {
+            PeerHealth::Good => self.health.remove(&peer),
+            PeerHealth::Suspect | PeerHealth::Down => self.health.insert(peer, health),
+        };
+    }
+
+    /// Records the vnodes of a peer that lag far behind those of this node.
+    pub(crate) fn set_lagging(&mut self, peer: NodeId, vnodes: BTreeSet<VnodeId>) {
+        if vnodes.is_empty() {
+            self.lagging.remove(&peer);
+        } else {
+            self.lagging.insert(peer, vnodes);
+        }
+    }
+
+    /// Returns whether a peer counts as reachable.
+    pub(crate) fn is_reachable(&self, peer: NodeId) -> bool {
+        self.connected.contains(&peer) && self.health_of(peer) != PeerHealth::Down
+    }
+
+    /// Returns the reachable owners of a vnode, best first. This node comes first, and slow peers
+    /// come last. Of equal peers, the one with the next number after this node's is first. So the
+    /// reads of one node share packets, and those of all nodes are still spread evenly.
+    pub(crate) fn sort_owners(
+        &self,
+        here: NodeId,
+        vnode: VnodeId,
+        owners: impl Iterator<Item = NodeId>,
+        rank: impl Fn(NodeId) -> PeerRank,
+    ) -> Vec<NodeId> {
+        let is_reachable = |node: &NodeId| *node == here || self.is_reachable(*node);
+        let mut reachable: Vec<NodeId> = owners.filter(is_reachable).collect();
+        let is_lagging = |node| {
+            self.lagging
+                .get(&node)
+                .is_some_and(|of| of.contains(&vnode))
+        };
+        reachable.sort_by_cached_key(|&node| {
+            let (rank, health) = (rank(node), self.health_of(node));
+            let is_slow = rank.is_stalled();
+            let distance = node.0.wrapping_sub(here.0);
+            (
+                node != here,
+                is_slow,
+                health,
+                rank,
+                is_lagging(node),
+                distance,
+            )
+        });
+        reachable
+    }
+
+    /// Returns whether any of these owners can be reached.
+    pub(crate) fn reaches_any(&self, owners: &PreferenceList) -> bool {
+        let mut owners = owners.iter();
+        owners.any(|owner| self.is_reachable(owner))
+    }
+
+    /// Returns the reachable nodes that may stand in for the owners of a vnode, best first.
+    pub(crate) fn stand_ins(&self, ring: &Ring, vnode: VnodeId) -> Vec<NodeId> {
+        let (token, _) = vnode.partition.range(ring.layout().q_bits());
+        let mut nodes = ring.stand_ins(vnode.n, token, MOST_STAND_INS);
+        nodes.retain(|&node| self.is_reachable(node));
+        nodes.sort_by_key(|&node| self.health_of(node));
+        nodes
+    }
+
+    fn health_of(&self, peer: NodeId) -> PeerHealth {
+        self.health.get(&peer).copied().unwrap_or_default()
+    }
+}
+
+/// The most nodes that may be asked to stand in for the owners of one key.
+pub(crate) const MOST_STAND_INS: usize = 8;
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::{BTreeSet, NodeId, PeerHealth, Reachability, VnodeId};
+    use ring::latency::LatencyTracker;
+    use ring::{PartitionId, ReplicaCount};
+
+    fn vnode(partition: u32) -> VnodeId {
+        VnodeId {
+            n: ReplicaCount::DEFAULT,
+            partition: PartitionId(partition),
+        }
+    }
+
+    /// Returns the order in which node 5 asks the owners 1, 3, 4 and 5.
+    fn order(peers: &Reachability) -> Vec<u64> {
+        order_at(peers, &LatencyTracker::new(Duration::from_millis(50)))
+    }
+
+    /// Returns that order a second after the start.
+    fn order_at(peers: &Reachability, pace: &LatencyTracker) -> Vec<u64> {
+        let owners = [4, 3, 5, 1].map(NodeId).into_iter();
+        let rank = |node| pace.rank(Duration::from_secs(1), node);
+        let order = peers
+            .sort_owners(NodeId(5), vnode(0), owners, rank)
+            .into_iter();
+        order.map(|node| node.0).collect()
+    }
+
+    #[test]
+    fn a_slow_owner_is_asked_last_and_the_fastest_first() {
+        let mut peers = Reachability::default();
+        for peer in [1, 3, 4].map(NodeId) {
+            peers.set_connected(peer, true);
+        }
+        let mut pace = LatencyTracker::new(Duration::from_millis(50));
+        let now = Duration::from_secs(1);
+        pace.handle_sent(NodeId(1), (now - Duration::from_millis(9), 1));
+        pace.handle_answer(now, NodeId(1), (now - Duration::from_millis(9), 1));
+        assert_eq!(order_at(&peers, &pace), [5, 3, 4, 1]);
+        pace.handle_sent(NodeId(3), (Duration::ZERO, 2));
+        assert_eq!(order_at(&peers, &pace), [5, 4, 1, 3]);
+        peers.set_health(NodeId(4), PeerHealth::Suspect);
+        assert_eq!(order_at(&peers, &pace), [5, 1, 4, 3]);
+    }
+
+    #[test]
+    fn each_of_equal_owners_is_asked_first_by_one_other() {
+        let (mut peers, owners) = (Reachability::default(), [7, 2, 5].map(NodeId));
+        owners
+            .iter()
+            .for_each(|&peer| peers.set_connected(peer, true));
+        let pace = LatencyTracker::new(Duration::from_millis(50));
+        let rank = |node| pace.rank(Duration::ZERO, node);
+        let asked = |here| peers.sort_owners(here, vnode(0), owners.into_iter(), rank)[1];
+        assert_eq!(owners.map(asked), [2, 5, 7].map(NodeId));
+    }
+
+    #[test]
+    fn a_lagging_owner_is_asked_after_equally_fast_ones() {
+        let mut peers = Reachability::default();
+        for peer in [1, 3, 4].map(NodeId) {
+            peers.set_connected(peer, true);
+        }
+        peers.set_lagging(NodeId(1), BTreeSet::from([vnode(0)]));
+        peers.set_lagging(NodeId(3), BTreeSet::from([vnode(1)]));
+        assert_eq!(
+            order(&peers),
+            [5, 3, 4, 1],
+            "only node 1 lags with this vnode"
+        );
+        let mut pace = LatencyTracker::new(Duration::from_millis(50));
+        let now = Duration::from_secs(1);
+        for slow in [3, 4].map(NodeId) {
+            pace.handle_sent(slow, (now - Duration::from_millis(9), 1));
+            pace.handle_answer(now, slow, (now - Duration::from_millis(9), 1));
+        }
+        assert_eq!(order_at(&peers, &pace), [5, 1, 3, 4], "node 1 is faster");
+        peers.set_lagging(NodeId(1), BTreeSet::new());
+        assert_eq!(order(&peers), [5, 1, 3, 4]);
+    }
+
+    #[test]
+    fn an_owner_that_is_down_does_not_count_and_a_suspected_one_is_asked_last() {
+        let mut peers = Reachability::default();
+        for peer in [1, 3, 4].map(NodeId) {
+            peers.set_connected(peer, true);
+        }
+        assert_eq!(order(&peers), [5, 1, 3, 4]);
+        peers.set_health(NodeId(1), PeerHealth::Suspect);
+        assert_eq!(order(&peers), [5, 3, 4, 1]);
+        peers.set_health(NodeId(3), PeerHealth::Down);
+        assert_eq!(order(&peers), [5, 4, 1]);
+        assert!(!peers.is_reachable(NodeId(3)) && peers.is_reachable(NodeId(1)));
+        peers.set_connected(NodeId(4), false);
+        assert_eq!(order(&peers), [5, 1]);
+        peers.set_health(NodeId(3), PeerHealth::Good);
+        peers.set_health(NodeId(1), PeerHealth::Good);
+        assert_eq!(order(&peers), [5, 1, 3]);
+    }
+
+    #[test]
+    fn a_peer_without_a_connection_is_unreachable_whatever_the_members_report() {
+        let mut peers = Reachability::default();
+        peers.set_health(NodeId(3), PeerHealth::Good);
+        assert!(!peers.is_reachable(NodeId(3)));
+        assert_eq!(order(&peers), [5]);
+    }
+}

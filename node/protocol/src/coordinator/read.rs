@@ -1,0 +1,390 @@
+//! A quorum read. It asks the `r` best owners and joins their rows. An owner that fails or takes
+//! too long is replaced by the next one. Shortly before that, if the budget allows, the read is
+//! hedged: it asks one more owner, and the first answers count.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::mem;
+use std::time::Duration;
+
+use crate::coordinator::answer::answer;
+use crate::coordinator::large_values;
+use crate::coordinator::monotonic::Unconfirmed;
+use crate::coordinator::node_set::NodeSet;
+use crate::coordinator::read_repair::{Stale, repairs};
+use crate::coordinator::session::MissingEvents;
+use crate::coordinator::{LiveOwners, OperationError, ReadDone, ReadOperation};
+use crate::keys::KeyPrefix;
+use crate::messages::{ReadRows, RowsRead};
+use crate::mutants::mutant;
+use crate::time::Time;
+use ring::latency::LatencyTracker;
+use ring::{LayoutId, NodeId, VnodeId};
+
+/// A read in flight. Feed it with `handle_*`, then drain every `poll_*`.
+#[derive(Debug)]
+pub(crate) struct Read {
+    operation: ReadOperation,
+    /// The owners that may be asked, best first.
+    owners: Vec<NodeId>,
+    /// How many of them have been asked.
+    asked: usize,
+    /// The owners that [`Read::poll_transmit`] returns next.
+    to_ask: VecDeque<NodeId>,
+    /// The owners that have been asked and have not answered.
+    outstanding: NodeSet,
+    replies: BTreeMap<NodeId, RowsRead>,
+    /// The owners whose replicas refuse reads.
+    refusing: BTreeSet<NodeId>,
+    begun: Time,
+    /// When to ask one more owner if the budget allows it.
+    hedge_at: Option<Time>,
+    /// When to ask one more owner in any case.
+    ask_next_at: Time,
+    ask_next_after: Duration,
+    /// The events that the session has seen and the replies lack.
+    session: Option<Box<MissingEvents>>,
+    /// The longest value, in bytes, that owners other than the first one send.
+    bodies_up_to: u32,
+    /// Every owner that is asked from now on sends all values.
+    wants_all_values: bool,
+    /// The owners that were asked again for values that they had left out.
+    asked_for_values: BTreeSet<NodeId>,
+    /// The owners that must hold what a monotonic read shows. `None` for other reads.
+    confirmed_by: Option<Box<ConfirmedBy>>,
+    refused: Option<OperationError>,
+    timed_out: bool,
+}
+
+/// What a read needs beside the operation.
+#[derive(Debug)]
+pub(crate) struct ReadParts {
+    /// The reachable owners, best first.
+    pub(crate) reachable: Vec<NodeId>,
+    pub(crate) session: Option<MissingEvents>,
+    pub(crate) confirmed_by: Option<ConfirmedBy>,
+    /// The longest value, in bytes, that owners other than the first one send.
+    pub(crate) bodies_up_to: u32,
+}
+
+/// The owners that must hold what a monotonic read shows, and which of them can be reached.
+#[derive(Debug)]
+pub(crate) struct ConfirmedBy {
+    pub(crate) owners: LiveOwners,
+    pub(crate) reachable: Vec<NodeId>,
+}
+
+/// How long a read waits for the owners that it has asked.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ReadTimeouts {
+    /// The time before it asks one more owner, if the budget allows it.
+    pub(crate) hedge_after: Duration,
+    /// The time before it asks one more owner in any case, and then another.
+    pub(crate) ask_next_after: Duration,
+}
+
+impl Read {
+    /// Creates a read of the reachable owners.
+    pub(crate) fn new(
+        now: Time,
+        here: NodeId,
+        operation: ReadOperation,
+        parts: ReadParts,
+        timeouts: ReadTimeouts,
+    ) -> Self {
+        let ReadParts {
+            reachable: mut owners,
+            session,
+            confirmed_by,
+            bodies_up_to,
+        } = parts;
+        owners.sort_by_key(|&node| node != here);
+        if operation.local {
+            owners.truncate(1);
+        }
+        let reachable = u8::try_from(owners.len()).unwrap_or(u8::MAX);
+        let required = operation.r;
+        let refused = (reachable < required).then_some(OperationError::Unavailable {
+            reachable,
+            required,
+        });
+        let asked = usize::from(if refused.is_some() { 0 } else { required });
+        let to_ask: VecDeque<NodeId> = owners.iter().copied().take(asked).collect();
+        let ReadTimeouts {
+            hedge_after,
+            ask_next_after,
+        } = timeouts;
+        let hedge_at = (hedge_after < ask_next_after).then(|| now.after(hedge_after));
+        Self {
+            operation,
+            owners,
+            asked,
+            outstanding: to_ask.iter().copied().collect(),
+            to_ask,
+            replies: BTreeMap::new(),
+            refusing: BTreeSet::new(),
+            begun: now,
+            hedge_at,
+            ask_next_at: now.after(ask_next_after),
+            ask_next_after,
+            session: session.map(Box::new),
+            bodies_up_to,
+            wants_all_values: false,
+            asked_for_values: BTreeSet::new(),
+            confirmed_by: confirmed_by.map(Box::new),
+            refused,
+            timed_out: false,
+        }
+    }
+
+    /// Stops to wait for the owners of layouts that are older than this one.
+    pub(crate) fn forget_before(&mut self, layout: LayoutId) {
+        if let Some(confirmed_by) = &mut self.confirmed_by {
+            confirmed_by.owners.forget_before(layout);
+        }
+    }
+
+    /// Handles an owner's reply, or its failure.
+    pub(crate) fn handle_rows(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        rows: Result<RowsRead, OperationError>,
+    ) {
+        let lacks_values = |rows: &RowsRead| !rows.left_out.is_empty();
+        if self.asked_for_values.contains(&from) && rows.as_ref().is_ok_and(lacks_values) {
+            // This is the answer to the first request. The one with all values follows.
+            return;
+        }
+        if !self.outstanding.remove(from) {
+            return;
+        }
+        self.add_reply(from, rows);
+        if self.counted() < self.operation.r {
+            return;
+        }
+        if self.has_session_events() {
+            return self.ask_for_values();
+        }
+        // Enough owners have answered, but they lack what the session has seen: ask the others.
+        if self.outstanding.is_empty() {
+            self.ask_next();
+        }
+        let is_round_over = self.outstanding.is_empty();
+        if let Some(session) = &mut self.session {
+            if is_round_over {
+                session.handle_round_end(now);
+            } else {
+                session.handle_waiting(now);
+            }
+        }
+    }
+
+    /// Asks for the values that the answer needs and that no owner has sent.
+    fn ask_for_values(&mut self) {
+        let missing = large_values::missing_values(&self.replies);
+        for node in large_values::left_out_by(&self.replies, &missing) {
+            self.wants_all_values = true;
+            if self.asked_for_values.insert(node) {
+                self.outstanding.insert(node);
+                self.to_ask.push_back(node);
+            }
+        }
+    }
+
+    fn add_reply(&mut self, from: NodeId, rows: Result<RowsRead, OperationError>) {
+        if let (Ok(rows), Some(session)) = (&rows, &mut self.session) {
+            session.handle_clock(from, rows.clock.dots());
+        }
+        match rows {
+            Ok(rows) => {
+                // A replica that is catching up may lack acknowledged writes. Its rows are joined,
+                // but another owner is asked in its place.
+                let counts = !rows.catching_up || self.operation.local;
+                self.replies.insert(from, rows);
+                if !counts {
+                    self.ask_next();
+                }
+            }
+            Err(failed) => {
+                // An owner that fails to send the values that it left out counts as one that never
+                // answered. In a session its reply stays, since the session relies on its clock.
+                if self.session.is_none() {
+                    self.replies.remove(&from);
+                }
+                let is_refused = matches!(failed, OperationError::Refused(_));
+                if is_refused {
+                    self.refusing.insert(from);
+                }
+                if is_refused && self.asked == self.owners.len() {
+                    self.refused = Some(failed);
+                } else {
+                    self.ask_next();
+                }
+            }
+        }
+    }
+
+    /// Handles the time that [`Read::poll_timeout`] named.
+    pub(crate) fn handle_timeout(&mut self, now: Time) {
+        if now >= self.operation.deadline {
+            self.timed_out = true;
+        } else if self.session.as_mut().is_some_and(|s| s.handle_timeout(now)) {
+            self.to_ask = self.owners.iter().copied().collect();
+            self.outstanding = self.owners.iter().copied().collect();
+        } else if now >= self.ask_next_at {
+            self.ask_next();
+            self.ask_next_at = now.after(self.ask_next_after);
+        }
+    }
+
+    /// Returns the owner that a hedge would ask, if it is time for one.
+    pub(crate) fn poll_hedge(&self, now: Time) -> Option<NodeId> {
+        let next = self.owners.get(self.asked).copied();
+        next.filter(|_| self.hedge_at.is_some_and(|at| at <= now))
+    }
+
+    /// Returns the owners that have been asked and have not answered.
+    pub(crate) fn outstanding(&self) -> impl Iterator<Item = NodeId> {
+        self.outstanding.iter()
+    }
+
+    /// Sends the hedge if the budget allows it. Otherwise the read waits until the owners that it
+    /// has asked count as slow, when a hedge is free.
+    pub(crate) fn handle_hedge(&mut self, now: Time, is_allowed: bool, pace: &LatencyTracker) {
+        let next = if is_allowed {
+            self.ask_next();
+            now.after(pace.hedge_delay())
+        } else {
+            self.begun.after(pace.stall_timeout())
+        };
+        self.hedge_at = (next > now).then_some(next);
+    }
+
+    /// Returns the time until which the client waits.
+    pub(crate) fn deadline(&self) -> Time {
+        self.operation.deadline
+    }
+
+    /// Returns the next owner to ask.
+    pub(crate) fn poll_transmit(&mut self) -> Option<NodeId> {
+        self.to_ask.pop_front()
+    }
+
+    /// Returns the request for an owner. The first owner sends all values. The others mostly have
+    /// the same versions, so they leave out the large values.
+    pub(crate) fn request(&self, to: NodeId) -> ReadRows {
+        let wants_all_values = self.wants_all_values || self.owners.first() == Some(&to);
+        let bodies_up_to = (!wants_all_values).then_some(self.bodies_up_to);
+        self.operation.request(bodies_up_to)
+    }
+
+    /// Returns whether this owner was asked again for values that it had left out.
+    pub(crate) fn is_asked_for_values(&self, owner: NodeId) -> bool {
+        self.asked_for_values.contains(&owner)
+    }
+
+    /// Returns whether the replies are enough for an answer: `r` owners count, together they hold
+    /// what the session has seen, and every value that the answer shows is there.
+    pub(crate) fn is_answered(&self) -> bool {
+        self.counted() >= self.operation.r
+            && self.has_session_events()
+            && large_values::missing_values(&self.replies).is_empty()
+    }
+
+    fn has_session_events(&self) -> bool {
+        self.session
+            .as_ref()
+            .is_none_or(|session| session.is_empty())
+    }
+
+    /// Returns the answer of a monotonic read, which must be confirmed before it leaves. `None` for
+    /// other reads.
+    pub(crate) fn poll_unconfirmed(&mut self) -> Option<Unconfirmed> {
+        mutant!(AnsweredUnconfirmed => return None);
+        self.operation.monotonic?;
+        let ConfirmedBy { owners, reachable } = *self.confirmed_by.take()?;
+        Some(Unconfirmed {
+            replies: self.replies.clone(),
+            refusing: self.refusing.clone(),
+            owners,
+            reachable,
+            done: self.join_replies(self.counted()),
+            operation: self.operation.clone(),
+        })
+    }
+
+    /// Returns the result, once enough owners have answered or no more can. The result takes the
+    /// replies with it.
+    pub(crate) fn poll_event(&mut self) -> Option<Result<ReadDone, OperationError>> {
+        let answered = self.counted();
+        let required = self.operation.r;
+        if self.is_answered() {
+            return Some(Ok(self.join_replies(answered)));
+        }
+        if answered >= required
+            && let Some(session) = self.session.as_ref().filter(|session| !session.is_empty())
+        {
+            return session.failed(self.timed_out).map(Err);
+        }
+        let is_hopeless = self.outstanding.is_empty() && self.to_ask.is_empty();
+        if !self.timed_out && !is_hopeless {
+            return None;
+        }
+        let too_few = OperationError::TooFewAnswers {
+            // If enough owners answered, one of them has not sent the values that it left out.
+            answered: answered.min(required.saturating_sub(1)),
+            required,
+            timed_out: self.timed_out,
+        };
+        Some(Err(self.refused.unwrap_or(too_few)))
+    }
+
+    /// Returns when to call [`Read::handle_timeout`].
+    pub(crate) fn poll_timeout(&self) -> Time {
+        let next_round_at = self.session.as_ref().and_then(|s| s.poll_timeout());
+        let next_owner_at = (self.asked < self.owners.len()).then(|| {
+            self.hedge_at
+                .unwrap_or(self.ask_next_at)
+                .min(self.ask_next_at)
+        });
+        let earlier = next_round_at.into_iter().chain(next_owner_at);
+        earlier.fold(self.operation.deadline, Time::min)
+    }
+
+    /// Returns the sides that must pull after this read. See [`repairs`].
+    pub(crate) fn poll_repairs(&self, here: NodeId, young_ms: u64) -> Vec<(NodeId, Stale)> {
+        repairs(&self.replies, here, young_ms)
+    }
+
+    /// Returns the vnode and the key that this read repairs. `None` if it repairs nothing.
+    pub(crate) fn key(&self) -> Option<(VnodeId, KeyPrefix)> {
+        let prefix = self.operation.repair.clone()?;
+        Some((self.operation.vnode, prefix))
+    }
+
+    fn ask_next(&mut self) {
+        // If no reply has all values, the owner that was to send them has failed or is slow. The
+        // next one sends them instead.
+        let mut replies = self.replies.values();
+        self.wants_all_values |= replies.all(|reply| !reply.left_out.is_empty());
+        if let Some(&next) = self.owners.get(self.asked) {
+            self.asked += 1;
+            self.outstanding.insert(next);
+            self.to_ask.push_back(next);
+        }
+    }
+
+    /// Returns the number of replies that count towards `r`.
+    fn counted(&self) -> u8 {
+        let local = self.operation.local;
+        let counted = self
+            .replies
+            .values()
+            .filter(|reply| !reply.catching_up || local);
+        u8::try_from(counted.count()).unwrap_or(u8::MAX)
+    }
+
+    fn join_replies(&mut self, answered: u8) -> ReadDone {
+        answer(&mut self.operation, mem::take(&mut self.replies), answered)
+    }
+}

@@ -1,0 +1,72 @@
+//! The nodes that a write can go to, and what decides which of them count.
+
+use crate::coordinator::{LiveOwners, OperationError, Tally, WriteOperation};
+use crate::vnode::{Action, Sending};
+use crdt::dots::DotSet;
+use ring::NodeId;
+
+/// The nodes that a write can go to.
+#[derive(Debug)]
+pub(crate) struct Routes<'a> {
+    pub(crate) here: NodeId,
+    pub(crate) owners: LiveOwners,
+    /// The reachable owners in all live layouts. This node is among them if it is an owner.
+    pub(crate) reachable: &'a [NodeId],
+    /// The other reachable nodes that may stand in for owners, best first. Empty in a strict write.
+    pub(crate) stand_ins: Vec<NodeId>,
+}
+
+/// Returns the events of a write.
+pub(crate) fn dots_of(sending: &Sending) -> DotSet {
+    match sending {
+        Sending::Changes(changes) => {
+            let mut dots = DotSet::default();
+            changes.iter().for_each(|c| dots.insert(c.event.dot));
+            dots
+        }
+        Sending::Again(dots) => dots.clone(),
+        // Every owner holds these events, so no session has to wait for them.
+        Sending::Held(_) | Sending::Nothing => DotSet::default(),
+    }
+}
+
+/// Returns whether the write has a condition that its coordinator checks.
+pub(crate) fn is_conditional(operation: &WriteOperation) -> bool {
+    let mut targets = operation.command.targets.iter();
+    targets.any(|target| target.only_if_current)
+}
+
+/// Returns whether the write changes a bounded counter. Stand-ins do not keep such writes.
+pub(crate) fn changes_bounded_counter(operation: &WriteOperation) -> bool {
+    let targets = operation.command.targets.iter();
+    let mut edits = targets.flat_map(|target| &target.edits);
+    edits.any(|edit| matches!(edit.action, Action::Bounded(_)))
+}
+
+/// Returns the error if too few owners, or too few owners and stand-ins, can be reached.
+pub(crate) fn unavailable(
+    operation: &WriteOperation,
+    tally: &Tally,
+    stand_ins: usize,
+    stands_in: bool,
+) -> Option<OperationError> {
+    if tally.is_impossible() {
+        return Some(OperationError::Unavailable {
+            reachable: tally.possible(),
+            required: operation.pw,
+        });
+    }
+    let owners = tally.possible_towards(operation.w);
+    let stand_ins = count(stand_ins + usize::from(stands_in));
+    let is_enough = owners.saturating_add(stand_ins) >= operation.w;
+    (!is_enough).then_some(OperationError::TooFewStandIns {
+        owners,
+        stand_ins,
+        required: operation.w,
+    })
+}
+
+/// Returns a number of nodes as quorums count them.
+pub(crate) fn count(nodes: usize) -> u8 {
+    u8::try_from(nodes).unwrap_or(u8::MAX)
+}

@@ -1,0 +1,220 @@
+//! Sessions: an answer includes at least the events of the vnode that the session has seen.
+//!
+//! A read asks further owners until the clocks of those that answered hold all of these events
+//! together; the join of their rows then reflects them. A write first waits until this node's vnode
+//! holds them, and the vnode pulls what it lacks. Events that are missing are mostly on their way,
+//! so the owners are asked again until the deadline.
+//!
+//! An event is lost if an owner made it and all owners answer repeatedly that they lack it: a disk
+//! or a machine has failed. An event that a stand-in made may still arrive.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
+
+use crate::coordinator::{LiveOwners, OperationError};
+use crate::mutants::mutant;
+use crate::replica::Held;
+use crate::time::Time;
+use crdt::dots::DotSet;
+use ring::{NodeId, PreferenceList};
+
+/// The events that a session has seen and that no owner is known to hold yet.
+#[derive(Debug)]
+pub(crate) struct MissingEvents {
+    dots: DotSet,
+    owners: PreferenceList,
+    /// The makers of these events that were removed from the cluster. They count as owners that
+    /// have answered.
+    removed: Vec<NodeId>,
+    begun: Time,
+    /// The owners that have answered in this round.
+    answered: BTreeSet<NodeId>,
+    rounds: u32,
+    /// When the next round begins. `None` during a round.
+    next_round_at: Option<Time>,
+    is_lost: bool,
+}
+
+impl MissingEvents {
+    /// Creates the check for a session that has seen these events. `None` if it has seen nothing.
+    pub(crate) fn new(now: Time, seen: Option<&DotSet>, owners: &LiveOwners) -> Option<Self> {
+        mutant!(SessionUnchecked => return None);
+        let dots = seen.filter(|seen| !seen.is_empty())?.clone();
+        let makers = dots.actors().map(|actor| NodeId(actor.node));
+        Some(Self {
+            removed: makers.filter(|node| owners.is_removed(*node)).collect(),
+            dots,
+            owners: *owners.read(),
+            begun: now,
+            answered: BTreeSet::new(),
+            rounds: 0,
+            next_round_at: None,
+            is_lost: false,
+        })
+    }
+
+    /// Returns whether the owners that answered hold all events together.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.dots.is_empty()
+    }
+
+    /// Records the events that an owner holds.
+    pub(crate) fn handle_clock(&mut self, owner: NodeId, holds: &DotSet) {
+        self.answered.insert(owner);
+        self.dots = self.dots.difference(holds);
+    }
+
+    /// Ends a round: no owner is left to ask. The next round begins after a pause.
+    pub(crate) fn handle_round_end(&mut self, now: Time) {
+        let have_all_answered = self.owners.iter().all(|node| self.answered.contains(&node));
+        let mut makers = self.dots.actors();
+        let made_by_owners = makers.all(|actor| {
+            let maker = NodeId(actor.node);
+            self.owners.contains(maker) || self.removed.contains(&maker)
+        });
+        self.is_lost |= have_all_answered
+            && made_by_owners
+            && now.since(self.begun) >= LOST_AFTER
+            && !self.is_empty();
+        let pause = FIRST_PAUSE.saturating_mul(1 << self.rounds.min(10));
+        self.rounds = self.rounds.saturating_add(1);
+        self.next_round_at = Some(now.after(pause.min(LONGEST_PAUSE)));
+    }
+
+    /// Limits how long this round waits for the owners that have not answered.
+    pub(crate) fn handle_waiting(&mut self, now: Time) {
+        self.next_round_at
+            .get_or_insert_with(|| now.after(PEER_TIMEOUT));
+    }
+
+    /// Begins the next round if its time has come, and returns whether it did.
+    pub(crate) fn handle_timeout(&mut self, now: Time) -> bool {
+        let begins = self.next_round_at.is_some_and(|at| at <= now);
+        if begins {
+            self.next_round_at = None;
+            self.answered.clear();
+        }
+        begins
+    }
+
+    /// Returns when the next round begins.
+    pub(crate) fn poll_timeout(&self) -> Option<Time> {
+        self.next_round_at
+    }
+
+    /// Returns why the operation cannot succeed any more, if that is so.
+    pub(crate) fn failed(&self, timed_out: bool) -> Option<OperationError> {
+        if self.is_empty() {
+            None
+        } else if self.is_lost {
+            Some(OperationError::SessionLost)
+        } else {
+            timed_out.then_some(OperationError::SessionBehind)
+        }
+    }
+}
+
+/// A write's wait until this node's vnode holds what the session has seen.
+#[derive(Debug)]
+pub(crate) struct CatchUp {
+    missing: MissingEvents,
+    peers: Vec<NodeId>,
+    /// The peers that have not been asked in this round.
+    not_asked: VecDeque<NodeId>,
+    pull: Option<PullFrom>,
+}
+
+/// The pull that the vnode is doing.
+#[derive(Debug, Clone, Copy)]
+struct PullFrom {
+    /// `None` if there was no peer to pull from.
+    peer: Option<NodeId>,
+    /// When the next peer is asked too.
+    until: Time,
+}
+
+impl CatchUp {
+    /// Creates the wait. The vnode may pull from the reachable owners.
+    pub(crate) fn new(missing: MissingEvents, here: NodeId, reachable: &[NodeId]) -> Self {
+        let peers: Vec<NodeId> = reachable.iter().copied().filter(|n| *n != here).collect();
+        Self {
+            missing,
+            not_asked: peers.iter().copied().collect(),
+            peers,
+            pull: None,
+        }
+    }
+
+    /// Returns the events that the vnode must hold.
+    pub(crate) fn missing(&self) -> &DotSet {
+        &self.missing.dots
+    }
+
+    /// Returns whether the vnode holds all of them.
+    pub(crate) fn is_done(&self) -> bool {
+        self.missing.is_empty()
+    }
+
+    /// Chooses the next peer to pull from.
+    pub(crate) fn next_peer(&mut self, now: Time) -> Option<NodeId> {
+        let peer = self.not_asked.pop_front();
+        let until = now.after(PEER_TIMEOUT);
+        self.pull = Some(PullFrom { peer, until });
+        peer
+    }
+
+    /// Handles the vnode's answer. Returns whether to pull from the next peer.
+    pub(crate) fn handle_held(&mut self, now: Time, here: NodeId, held: Held) -> bool {
+        if held.is_held {
+            self.missing.dots = DotSet::default();
+            return false;
+        }
+        self.missing.answered.insert(here);
+        if let Some(peer) = held.from
+            && held.has_answered
+        {
+            self.missing.answered.insert(peer);
+        }
+        if self.pull.is_none_or(|pull| pull.peer != held.from) {
+            return false;
+        }
+        self.end_pull(now)
+    }
+
+    /// Handles the time that [`CatchUp::poll_timeout`] named. Returns whether to pull from the next
+    /// peer.
+    pub(crate) fn handle_timeout(&mut self, now: Time) -> bool {
+        if self.missing.handle_timeout(now) {
+            self.not_asked = self.peers.iter().copied().collect();
+            return true;
+        }
+        self.pull.is_some_and(|pull| pull.until <= now) && self.end_pull(now)
+    }
+
+    fn end_pull(&mut self, now: Time) -> bool {
+        self.pull = None;
+        if self.not_asked.is_empty() {
+            self.missing.handle_round_end(now);
+        }
+        !self.not_asked.is_empty()
+    }
+
+    /// Returns when to call [`CatchUp::handle_timeout`].
+    pub(crate) fn poll_timeout(&self) -> Option<Time> {
+        let until = self.pull.map(|pull| pull.until);
+        until.or_else(|| self.missing.poll_timeout())
+    }
+
+    /// Returns why the write cannot succeed any more, if that is so.
+    pub(crate) fn failed(&self, timed_out: bool) -> Option<OperationError> {
+        self.missing.failed(timed_out)
+    }
+}
+
+/// The pause between two rounds over the owners. It doubles with each round.
+const FIRST_PAUSE: Duration = Duration::from_millis(5);
+const LONGEST_PAUSE: Duration = Duration::from_millis(200);
+/// How long to wait for one peer before the next one is asked too.
+const PEER_TIMEOUT: Duration = Duration::from_millis(50);
+/// How long an event may be on its way between owners before it can count as lost.
+const LOST_AFTER: Duration = Duration::from_secs(1);

@@ -1,0 +1,95 @@
+//! Counts the owners that have a write, in every live layout at once.
+
+use crate::coordinator::live_owners::LiveOwners;
+use crate::coordinator::node_set::NodeSet;
+use crate::mutants::mutant;
+use ring::{LayoutId, NodeId};
+
+/// The owners that have acknowledged a write. The quorum is reached when each layout has at least
+/// `required` of them.
+#[derive(Debug, Clone)]
+pub struct Tally {
+    owners: LiveOwners,
+    required: u8,
+    acked: NodeSet,
+    failed: NodeSet,
+}
+
+impl Tally {
+    /// Creates the tally for the owners in all live layouts.
+    #[must_use]
+    pub fn new(owners: LiveOwners, required: u8) -> Self {
+        Self {
+            owners,
+            required,
+            acked: NodeSet::default(),
+            failed: NodeSet::default(),
+        }
+    }
+
+    /// Stops counting the owners of layouts that are older than this one.
+    pub fn forget_before(&mut self, layout: LayoutId) {
+        self.owners.forget_before(layout);
+    }
+
+    /// Records that an owner has the write.
+    pub fn ack(&mut self, node: NodeId) {
+        self.failed.remove(node);
+        self.acked.insert(node);
+    }
+
+    /// Records that an owner will not have the write in time.
+    pub fn fail(&mut self, node: NodeId) {
+        if !self.acked.contains(node) {
+            self.failed.insert(node);
+        }
+    }
+
+    /// Returns the number of owners that are needed in each layout.
+    #[must_use]
+    pub fn required(&self) -> u8 {
+        self.required
+    }
+
+    /// Returns the number of acks in the layout that has the fewest.
+    #[must_use]
+    pub fn acks(&self) -> u8 {
+        self.acks_towards(self.required)
+    }
+
+    /// Returns the acks that count towards another quorum, such as the w of a sloppy write. That
+    /// differs only while the layouts give a key different numbers of owners.
+    #[must_use]
+    pub fn acks_towards(&self, quorum: u8) -> u8 {
+        self.fewest(quorum, |node| self.acked.contains(node))
+    }
+
+    /// Returns whether the quorum is reached.
+    #[must_use]
+    pub fn is_reached(&self) -> bool {
+        self.acks() >= self.required
+    }
+
+    /// Returns the number of acks that are still possible in the layout that has the fewest.
+    #[must_use]
+    pub fn possible(&self) -> u8 {
+        self.possible_towards(self.required)
+    }
+
+    /// Returns the acks that are still possible towards another quorum.
+    #[must_use]
+    pub fn possible_towards(&self, quorum: u8) -> u8 {
+        self.fewest(quorum, |node| !self.failed.contains(node))
+    }
+
+    /// Returns whether the quorum cannot be reached any more.
+    #[must_use]
+    pub fn is_impossible(&self) -> bool {
+        self.possible() < self.required
+    }
+
+    fn fewest(&self, quorum: u8, counts: impl Fn(NodeId) -> bool) -> u8 {
+        mutant!(QuorumOfUnion => return self.owners.count_in_union(counts));
+        self.owners.fewest(quorum, counts)
+    }
+}

@@ -1,0 +1,186 @@
+//! Which partitions can be read and written. A request succeeds if some owner coordinates it and
+//! reaches a quorum: a read in the layout that this owner reads by, a write in every live layout.
+//!
+//! A stand-in that reaches no owner at all coordinates sloppy writes too. That is not counted on,
+//! because it ends as soon as its own network works again.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::buckets::{BucketGroup, Fraction};
+use super::condition::{Condition, Conditions};
+use super::report::{MemberReport, MemberReports};
+use crate::coordinator::{LiveOwners, MOST_STAND_INS, majority};
+use ring::{ClusterId, NodeId, QBits, Ring, RingState, VnodeId};
+
+/// The number of partitions, by how many of their owners take part.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Coverage {
+    /// All partitions.
+    pub all: u32,
+    /// All owners can be reached, accept writes and count for reads.
+    pub complete: u32,
+    /// Reads and writes reach their quorums, but not all owners.
+    pub below_n: u32,
+    /// An owner serves clients, but reads or writes do not reach their quorum.
+    pub below_quorum: u32,
+    /// No owner serves clients.
+    pub unavailable: u32,
+}
+
+/// The state of a partition, from worst to best.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum PartitionState {
+    Unavailable,
+    BelowQuorum,
+    BelowN,
+    Complete,
+}
+
+/// Who can reach which quorums.
+pub(super) struct Quorums {
+    bits: QBits,
+    /// The ring of the nodes that read by the oldest layout. It has the owners of all layouts.
+    ring: Ring,
+    coordinators: BTreeMap<NodeId, Reach>,
+    conditions: Conditions,
+}
+
+/// The ring that a coordinator works by, and the nodes that it reaches.
+struct Reach {
+    ring: Ring,
+    nodes: BTreeSet<NodeId>,
+}
+
+impl Coverage {
+    /// Returns the share of the partitions in which requests fail, if there are any.
+    #[must_use]
+    pub fn failing(&self) -> Option<Fraction> {
+        Fraction::nonzero(self.unavailable + self.below_quorum, self.all)
+    }
+}
+
+impl FromIterator<PartitionState> for Coverage {
+    fn from_iter<I: IntoIterator<Item = PartitionState>>(states: I) -> Self {
+        let mut coverage = Self::default();
+        for state in states {
+            coverage.all += 1;
+            *match state {
+                PartitionState::Unavailable => &mut coverage.unavailable,
+                PartitionState::BelowQuorum => &mut coverage.below_quorum,
+                PartitionState::BelowN => &mut coverage.below_n,
+                PartitionState::Complete => &mut coverage.complete,
+            } += 1;
+        }
+        coverage
+    }
+}
+
+impl Quorums {
+    pub(super) fn new(state: &RingState, reports: &MemberReports) -> Self {
+        // The id of the cluster only places keys, and no key is placed here.
+        let ring_by = |layout| state.ring(ClusterId(0), layout);
+        let ring = ring_by(state.oldest().id());
+        let condition = |(&node, report): (&u64, &MemberReport)| (NodeId(node), report.condition());
+        let conditions: Conditions = reports.iter().map(condition).collect();
+        let coordinators = reports.iter().filter_map(|(&node, report)| {
+            conditions.get(&NodeId(node)).filter(|it| it.coordinates)?;
+            let mut nodes = reachable_from(report, reports);
+            nodes.retain(|node| !ring.is_removed(*node));
+            let ring = ring_by(report.reads(state).id());
+            Some((NodeId(node), Reach { ring, nodes }))
+        });
+        Self {
+            bits: state.newest().q_bits(),
+            coordinators: coordinators.collect(),
+            ring,
+            conditions,
+        }
+    }
+
+    /// Returns the state of each partition of some buckets.
+    pub(super) fn states(&self, group: &BucketGroup, lacks_nodes: bool) -> Vec<PartitionState> {
+        let best = if lacks_nodes {
+            PartitionState::BelowN
+        } else {
+            PartitionState::Complete
+        };
+        let n = group.n;
+        let vnodes = self
+            .bits
+            .partitions()
+            .map(|partition| VnodeId { n, partition });
+        let states = vnodes.map(|vnode| self.state(vnode, group.is_sloppy).min(best));
+        states.collect()
+    }
+
+    /// A client tries one owner after the other, so the best coordinator counts.
+    fn state(&self, vnode: VnodeId, is_sloppy: bool) -> PartitionState {
+        let (mut reads, mut writes) = (PartitionState::Unavailable, PartitionState::BelowQuorum);
+        for node in self.ring.all_owners(vnode.n, vnode.partition) {
+            let Some(reach) = self.coordinators.get(&node) else {
+                continue;
+            };
+            let owners = LiveOwners::of(&reach.ring, vnode);
+            let Some(owners) = owners.filter(|owners| owners.read().contains(node)) else {
+                continue;
+            };
+            reads = reads.max(self.read(reach, &owners, vnode));
+            if self.condition(node).is_writable(vnode) {
+                writes = writes.max(self.write(reach, &owners, vnode, is_sloppy));
+            }
+        }
+        reads.min(writes)
+    }
+
+    fn read(&self, reach: &Reach, owners: &LiveOwners, vnode: VnodeId) -> PartitionState {
+        let counts =
+            |node: &NodeId| reach.nodes.contains(node) && self.condition(*node).is_intact(vnode);
+        let owners = owners.read();
+        match owners.iter().filter(counts).count() {
+            answers if answers == owners.len() => PartitionState::Complete,
+            answers if answers >= majority(owners.len()) => PartitionState::BelowN,
+            _ => PartitionState::BelowQuorum,
+        }
+    }
+
+    fn write(
+        &self,
+        reach: &Reach,
+        owners: &LiveOwners,
+        vnode: VnodeId,
+        is_sloppy: bool,
+    ) -> PartitionState {
+        let acks = |node| reach.nodes.contains(&node) && self.condition(node).is_writable(vnode);
+        if owners.all().into_iter().all(acks) {
+            return PartitionState::Complete;
+        }
+        let w = majority(owners.read().len());
+        let of_owners = usize::from(owners.fewest(u8::try_from(w).unwrap_or(u8::MAX), acks));
+        let of_stand_ins = || {
+            let (token, _) = vnode.partition.range(self.bits);
+            let stand_ins = reach.ring.stand_ins(vnode.n, token, MOST_STAND_INS);
+            stand_ins.into_iter().filter(|node| acks(*node)).count()
+        };
+        if of_owners >= w || (is_sloppy && of_owners + of_stand_ins() >= w) {
+            PartitionState::BelowN
+        } else {
+            PartitionState::BelowQuorum
+        }
+    }
+
+    /// A node that has not reported but that others reach is taken to be sound.
+    fn condition(&self, node: NodeId) -> &Condition {
+        static SOUND: Condition = Condition::SOUND;
+        self.conditions.get(&node).unwrap_or(&SOUND)
+    }
+}
+
+/// Returns the members that a node can reach. The connection to a node that has just ended may look
+/// alive for some seconds. So a member must also have reported, or send heartbeats to the node.
+fn reachable_from(report: &MemberReport, reports: &MemberReports) -> BTreeSet<NodeId> {
+    let members = report.status.members.iter().filter(|member| {
+        let is_alive = || reports.contains_key(&member.node) || !report.suspects(member.node);
+        member.node == report.status.node || (member.reachable && is_alive())
+    });
+    members.map(|member| NodeId(member.node)).collect()
+}

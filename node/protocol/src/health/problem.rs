@@ -1,0 +1,198 @@
+//! The problems that a node reports of itself, and what to do about each. `/readyz` and `starling
+//! status` show the same list.
+
+use std::fmt;
+
+use super::codes;
+
+/// A problem of this node. The most severe ones come first.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Problem {
+    /// The node is stopping.
+    Stopping,
+    /// Another live process has this node's certificate.
+    Duplicate,
+    /// A certificate in the node's chain has expired.
+    CertificateExpired {
+        /// Which one, and when.
+        what: String,
+        /// How to replace it.
+        next: &'static str,
+    },
+    /// The node belongs to no cluster.
+    NoCluster,
+    /// The store failed for this reason. Vnodes that could not be recovered are not used.
+    StoreFailed(String),
+    /// Every write is refused.
+    DiskFull,
+    /// Writes that grow the store are refused.
+    DiskNearlyFull,
+    /// The node does not know by which layout to read.
+    AwaitingLayout,
+    /// The node has no role, so it gets no data.
+    Guest,
+    /// The node has handed over its data.
+    Left,
+    /// The node was removed for good.
+    Removed,
+    /// The node has no vnode.
+    NoVnodes,
+    /// Some vnodes are catching up and do not count for reads.
+    CatchingUp {
+        /// Their number.
+        vnodes: u64,
+        /// The number of all vnodes that are not damaged.
+        all: u64,
+    },
+    /// This number of vnodes is damaged and not used.
+    Damaged(u64),
+    /// The certificate files cannot be loaded, for this reason.
+    RenewalRefused(String),
+    /// A certificate expires soon that the node or one of its clients depends on.
+    CertificateEnds {
+        /// Which one, and when.
+        what: String,
+        /// How to replace it.
+        next: &'static str,
+    },
+}
+
+impl Problem {
+    /// Returns the code for programs.
+    fn code(&self) -> &'static str {
+        match self {
+            Self::Stopping => codes::STOPPING,
+            Self::Duplicate => codes::DUPLICATE,
+            Self::CertificateExpired { .. } => "certificate_expired",
+            Self::NoCluster => "no_cluster",
+            Self::StoreFailed(_) => "store_failed",
+            Self::DiskFull => "disk_full",
+            Self::DiskNearlyFull => "disk_nearly_full",
+            Self::AwaitingLayout => codes::AWAITING_LAYOUT,
+            Self::Guest => codes::GUEST,
+            Self::Left => codes::LEFT,
+            Self::Removed => codes::REMOVED,
+            Self::NoVnodes => codes::NO_VNODES,
+            Self::CatchingUp { .. } => codes::CATCHING_UP,
+            Self::Damaged(_) => codes::DAMAGED,
+            Self::RenewalRefused(_) | Self::CertificateEnds { .. } => codes::CERTIFICATE_ENDS,
+        }
+    }
+
+    /// Returns what is wrong, and what still holds.
+    fn what(&self) -> String {
+        match self {
+            Self::Stopping => {
+                "this node is stopping, or an operator has drained it: clients use the \
+                               others"
+                    .to_owned()
+            }
+            Self::Duplicate => "another live process uses this node's certificate; both refuse to \
+                                coordinate, and nothing is lost"
+                .to_owned(),
+            Self::NoCluster => "this node belongs to no cluster yet".to_owned(),
+            Self::StoreFailed(why) => format!("the store failed: {why}"),
+            Self::DiskFull => "the disk is full: all writes are refused, reads go on".to_owned(),
+            Self::DiskNearlyFull => "the disk is nearly full: writes that grow the store are \
+                                     refused until there is space, reads and deletes go on"
+                .to_owned(),
+            Self::AwaitingLayout => "this node started with an empty disk during a change of the \
+                                     ring; it stores writes, and clients use the other owners"
+                .to_owned(),
+            Self::Guest => "this node has no share of the data yet".to_owned(),
+            Self::Left => "this node has handed over its data".to_owned(),
+            Self::Removed => "this node was removed for good; its data is still on its disk, and \
+                              nobody reads it"
+                .to_owned(),
+            Self::NoVnodes => "this node owns no part of the ring, or is still starting".to_owned(),
+            Self::CatchingUp { vnodes, all } => format!(
+                "{vnodes} of {all} vnodes are catching up with the other owners; they take writes \
+                 and do not count for reads yet"
+            ),
+            Self::CertificateExpired { what, .. } | Self::CertificateEnds { what, .. } => {
+                what.clone()
+            }
+            Self::RenewalRefused(why) => format!(
+                "the certificate files cannot be used, and the earlier certificates stay in use: \
+                 {why}"
+            ),
+            Self::Damaged(vnodes) => format!(
+                "{vnodes} vnodes are damaged and not used; they are filled again from the other \
+                 owners where those have everything that they held"
+            ),
+        }
+    }
+
+    /// Returns what to do about it.
+    fn next(&self) -> &'static str {
+        match self {
+            Self::Stopping => "restart it, or `starling node drain --undo` with its name",
+            Self::Duplicate => {
+                "stop the process that should not run, and the other one continues within seconds"
+            }
+            Self::NoCluster => "run `starling init` once, on any of its nodes",
+            Self::StoreFailed(_) => {
+                "look at its log, check the disk and how many files the process may open; if it \
+                 does not recover by itself, restart it"
+            }
+            Self::DiskFull | Self::DiskNearlyFull => {
+                "free space on its disk, and it accepts writes again by itself"
+            }
+            Self::NoVnodes => "wait a second; if nothing changes, see `starling ring transfers`",
+            Self::AwaitingLayout => "wait until the current step ends: `starling ring transfers`",
+            Self::Guest => "`starling ring join` with its name gives it one",
+            Self::Left => "stop it, or `starling ring join` with its name gives it a new share",
+            Self::Removed => {
+                "stop it; to use the machine again, give it a new certificate and an empty data \
+                 directory"
+            }
+            Self::CatchingUp { .. } => {
+                "wait; if the number does not fall, check that it reaches the other owners"
+            }
+            Self::CertificateExpired { next, .. } | Self::CertificateEnds { next, .. } => next,
+            Self::RenewalRefused(_) => {
+                "correct the files before you restart the node; it tries them again every second"
+            }
+            Self::Damaged(_) => "see its log for what is damaged, and check its disk",
+        }
+    }
+
+    /// Returns whether the node refuses most or all writes because of this problem.
+    fn refuses_writes(&self) -> bool {
+        match self {
+            Self::CertificateExpired { .. }
+            | Self::StoreFailed(_)
+            | Self::DiskFull
+            | Self::DiskNearlyFull
+            | Self::Guest
+            | Self::Left
+            | Self::Removed
+            | Self::NoVnodes => true,
+            Self::Stopping
+            | Self::Duplicate
+            | Self::NoCluster
+            | Self::AwaitingLayout
+            | Self::CatchingUp { .. }
+            | Self::Damaged(_)
+            | Self::RenewalRefused(_)
+            | Self::CertificateEnds { .. } => false,
+        }
+    }
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}. Next: {}", self.what(), self.next())
+    }
+}
+
+impl From<&Problem> for wire::Reason {
+    fn from(problem: &Problem) -> Self {
+        Self {
+            code: problem.code().to_owned(),
+            what: problem.what(),
+            next: problem.next().to_owned(),
+            refuses_writes: problem.refuses_writes(),
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! What the nodes report about themselves and about each other.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::condition::{Condition, Impairment};
+use ring::{Layout, MemberState, NodeId, RingState, VnodeId};
+use wire::{MemberStatus, Reason, Status};
+
+/// The codes of the problems that affect the verdict in a way of their own.
+pub mod codes {
+    /// The node is stopping, or was drained.
+    pub const STOPPING: &str = "stopping";
+    /// Another process has the node's certificate.
+    pub const DUPLICATE: &str = "duplicate";
+    /// The node does not know by which layout to read.
+    pub const AWAITING_LAYOUT: &str = "awaiting_layout";
+    /// The node was removed for good.
+    pub const REMOVED: &str = "removed";
+    /// The node has no role.
+    pub const GUEST: &str = "guest";
+    /// The node has handed over its data.
+    pub const LEFT: &str = "left";
+    /// The node has a role, but no vnode yet.
+    pub const NO_VNODES: &str = "no_vnodes";
+    /// Some vnodes do not count for reads yet.
+    pub const CATCHING_UP: &str = "catching_up";
+    /// Some vnodes are out of use.
+    pub const DAMAGED: &str = "damaged";
+    /// A certificate expires soon. That does no harm yet.
+    pub const CERTIFICATE_ENDS: &str = "certificate_ends";
+}
+
+/// The reports of the nodes that answered, by node id.
+pub type MemberReports = BTreeMap<u64, MemberReport>;
+
+/// The report of one node.
+#[derive(Debug, Clone)]
+pub struct MemberReport {
+    /// The node's view of the cluster.
+    pub status: Status,
+    /// Whether clients should be sent to the node. Older nodes do not report this.
+    pub ready: Option<bool>,
+    /// The node's own problems, the worst first.
+    pub reasons: Vec<Reason>,
+    /// For each member, how many writes it lacks that this node has had for long. Older nodes do
+    /// not report this.
+    pub overdue: Option<BTreeMap<u64, u64>>,
+    /// As in [`Condition::impaired`].
+    pub impaired: Option<BTreeMap<VnodeId, Impairment>>,
+}
+
+impl MemberReport {
+    /// Returns the node's own numbers.
+    #[must_use]
+    pub fn own(&self) -> Option<&MemberStatus> {
+        self.member(self.status.node)
+    }
+
+    /// Returns the node's view of a member.
+    #[must_use]
+    pub fn member(&self, node: u64) -> Option<&MemberStatus> {
+        let mut members = self.status.members.iter();
+        members.find(|member| member.node == node)
+    }
+
+    /// Whether the node does not reach a member, or does not receive its heartbeats.
+    #[must_use]
+    pub fn suspects(&self, node: u64) -> bool {
+        self.member(node)
+            .is_none_or(|member| !member.reachable || member.view.state != MemberState::Alive)
+    }
+
+    /// Returns whether the node reports a problem with one of these [`codes`].
+    #[must_use]
+    pub fn has(&self, codes: &[&str]) -> bool {
+        let mut reasons = self.reasons.iter();
+        reasons.any(|reason| codes.contains(&reason.code.as_str()))
+    }
+
+    /// Returns the problem of its disk for which the node refuses writes.
+    #[must_use]
+    pub fn disk_problem(&self) -> Option<&Reason> {
+        // A node without vnodes has nothing to write to, but it would take writes.
+        let has_no_share = [codes::GUEST, codes::LEFT, codes::NO_VNODES];
+        let mut reasons = self.reasons.iter();
+        reasons.find(|it| it.refuses_writes && !has_no_share.contains(&it.code.as_str()))
+    }
+
+    /// Returns what the node can do.
+    #[must_use]
+    pub fn condition(&self) -> Condition {
+        let is_starting = self.has(&[codes::NO_VNODES]);
+        Condition {
+            coordinates: !self.has(&[codes::STOPPING, codes::DUPLICATE, codes::AWAITING_LAYOUT]),
+            is_drained: self.has(&[codes::STOPPING]),
+            takes_writes: self.disk_problem().is_none(),
+            keeps_hints: self.own().is_some_and(|own| !own.hints.is_empty()),
+            impaired: self.impaired.clone().filter(|_| !is_starting),
+        }
+    }
+
+    /// Returns the live layout by which the node reads.
+    #[must_use]
+    pub fn reads<'a>(&self, ring: &'a RingState) -> &'a Layout {
+        let mut layouts = ring.layouts();
+        let reads = layouts.find(|layout| layout.id().to_string() == self.status.layout);
+        reads.unwrap_or_else(|| ring.oldest())
+    }
+
+    /// Returns whether the node receives vnodes in a change of the ring, and all others are intact.
+    #[must_use]
+    pub fn only_receives(&self, ring: &RingState) -> bool {
+        let (node, reads) = (NodeId(self.status.node), self.reads(ring));
+        let is_new = |(vnode, impairment): (&VnodeId, &Impairment)| {
+            let owners = reads.owners(vnode.n, vnode.partition);
+            *impairment == Impairment::CatchingUp && owners.is_none_or(|it| !it.contains(node))
+        };
+        let impaired = self.impaired.as_ref();
+        impaired.is_some_and(|impaired| !impaired.is_empty() && impaired.iter().all(is_new))
+    }
+}
+
+/// Returns whether a problem does harm now.
+#[must_use]
+pub fn is_urgent(reason: &Reason) -> bool {
+    reason.code != codes::CERTIFICATE_ENDS
+}
+
+/// Returns how many writes a member lacks that another has had for long, according to the other
+/// that reports most. Nodes of older versions do not report how long. If all are older, every
+/// missing write counts.
+#[must_use]
+pub fn overdue(reports: &MemberReports, node: u64) -> u64 {
+    let reported = reports
+        .values()
+        .filter_map(|report| report.overdue.as_ref())
+        .map(|overdue| overdue.get(&node).copied().unwrap_or_default());
+    reported.max().unwrap_or_else(|| {
+        let missing = reports.values().flat_map(|report| {
+            let is_own = report.status.node == node;
+            let members = report.status.members.iter();
+            members.map(move |member| match (is_own, member.node == node) {
+                (true, _) => member.missing_here,
+                (false, true) => member.missing_there,
+                (false, false) => 0,
+            })
+        });
+        missing.max().unwrap_or_default()
+    })
+}
+
+/// Returns the members that have answered although another node does not reach them, each with one
+/// such node. Of the two ends of a broken link, this is the one that fewer nodes reach.
+#[must_use]
+pub fn unreached_members(reports: &MemberReports) -> BTreeMap<u64, u64> {
+    let unreached_by = |node: u64| {
+        let others = reports.iter().filter(move |(_, report)| {
+            let member = report.member(node);
+            member.is_some_and(|member| !member.reachable)
+        });
+        others.map(|(&by, _)| by).collect()
+    };
+    let mut unreached: BTreeMap<u64, BTreeSet<u64>> = reports
+        .keys()
+        .map(|&node| (node, unreached_by(node)))
+        .collect();
+    let mut members = BTreeMap::new();
+    while let Some((&node, by)) = unreached
+        .iter()
+        .max_by_key(|&(&node, by)| (by.len(), Reverse(node)))
+        && let Some(&by) = by.first()
+    {
+        members.insert(node, by);
+        unreached.remove(&node);
+        for by in unreached.values_mut() {
+            by.remove(&node);
+        }
+    }
+    members
+}

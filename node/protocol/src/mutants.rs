@@ -1,0 +1,236 @@
+//! Deliberate bugs, one at a time, that the test suite must catch.
+//!
+//! The cargo feature `mutants` compiles them in. The build of the tests has it, and that of a node
+//! alone has not: there [`is_active`] is constantly false, and the compiler drops the branches.
+//!
+//! In the code of the product a bug is one line, `mutant!(NAME => return WRONG);`, at the start of
+//! the small function that it breaks. What a bug needs beyond that belongs here.
+
+/// A deliberate bug.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mutant {
+    /// A restarted vnode goes on under its last actor instead of a new one.
+    ActorReused,
+    /// Acknowledgements leave before the batch is as durable as was asked.
+    AckBeforeWrite,
+    /// Reads pair a row with a clock that is newer than it.
+    ClockNewerThanRow,
+    /// A version's own dot goes into the context as a version-vector entry.
+    OwnDotAsVector,
+    /// Operations are not recorded: a retry is not recognised.
+    NoRecord,
+    /// The record of an operation is written some time after the batch of its effect.
+    RecordOutsideBatch,
+    /// A duplicate increment is never cancelled.
+    DuplicateKept,
+    /// A vnode that finds a duplicate increment cancelled subtracts its amount once more.
+    CancelledTwice,
+    /// A context that covers one alias of a version leaves the others.
+    AliasForgotten,
+    /// A list item that a retry inserted elsewhere counts as an alias of the first one.
+    AliasElsewhere,
+    /// An alias goes with another one, although it alone overwrote a version.
+    AliasTakesAll,
+    /// A retry overwrites what others wrote since its first try.
+    RetryCovers,
+    /// A vnode removes a reset share of a counter before every owner has seen the reset.
+    ShareCollectedEarly,
+    /// A join of registers keeps the version with the greatest stamp alone.
+    JoinChooses,
+    /// A clear is forgotten as soon as its rows are gone, although more may be on their way.
+    ClearForgotten,
+    /// The walk over expired rows throws their contexts away.
+    ExpiryDropsContext,
+    /// A vnode that is catching up counts towards r.
+    CatchingUpCounts,
+    /// A row that is damaged is taken for one that is not there.
+    QuarantineSkipped,
+    /// A scrub restores what other owners show although their clocks differ.
+    RestoredUnchecked,
+    /// A stand-in delivers hints under other dots than they have.
+    HintUnderNewDot,
+    /// A stand-in drops a hint while its delivery is in flight.
+    HintDroppedEarly,
+    /// A stand-in drops a hint as soon as one owner holds it durably, and not all.
+    HintForOneOwner,
+    /// What a session has seen is not demanded of who answers it.
+    SessionUnchecked,
+    /// A monotonic read is answered before enough owners hold what it shows.
+    AnsweredUnconfirmed,
+    /// A version whose body was left out, and that nobody sends, is shown with an empty one.
+    LeftOutTakenForEmpty,
+    /// A row that is pulled comes without its context and the clock that explains what it lacks.
+    BareContainer,
+    /// A vnode reports events as durable that are not on its disk yet.
+    TrimmedBeforeDurable,
+    /// A row that is pulled, in a repair or otherwise, is stored in place of the join with it.
+    RepairOverwrites,
+    /// Requests are carried out although their deadline has passed.
+    DeadlineIgnored,
+    /// A node spends rights of a bounded counter before its vnode is fully synced.
+    SpentBeforeSynced,
+    /// A node spends what was added to a bounded counter before it would know of a duplicate.
+    AddedSpendableAtOnce,
+    /// The quorum of a write is counted over the owners in all live layouts together.
+    QuorumOfUnion,
+    /// A monotonic read is confirmed in the layout that it was read by, and in no other one.
+    ConfirmedInOneLayout,
+    /// A new owner is taken for filled when it holds what one of the others had.
+    FilledByOneOwner,
+    /// A node that owns a partition again counts with the copy that it still has.
+    OldCopyCounts,
+    /// A node leaves before the new owners hold durably what it has.
+    LeftTooEarly,
+}
+
+impl Mutant {
+    /// Those that the simulator must catch.
+    pub const ALL: [Self; 29] = [
+        Self::ActorReused,
+        Self::AckBeforeWrite,
+        Self::ClockNewerThanRow,
+        Self::OwnDotAsVector,
+        Self::NoRecord,
+        Self::RecordOutsideBatch,
+        Self::DuplicateKept,
+        Self::CancelledTwice,
+        Self::AliasForgotten,
+        Self::AliasElsewhere,
+        Self::AliasTakesAll,
+        Self::RetryCovers,
+        Self::ShareCollectedEarly,
+        Self::JoinChooses,
+        Self::ClearForgotten,
+        Self::ExpiryDropsContext,
+        Self::CatchingUpCounts,
+        Self::QuarantineSkipped,
+        Self::RestoredUnchecked,
+        Self::HintUnderNewDot,
+        Self::HintDroppedEarly,
+        Self::HintForOneOwner,
+        Self::SessionUnchecked,
+        Self::AnsweredUnconfirmed,
+        Self::LeftOutTakenForEmpty,
+        Self::BareContainer,
+        Self::TrimmedBeforeDurable,
+        Self::RepairOverwrites,
+        Self::DeadlineIgnored,
+    ];
+
+    /// Those of bounded counters, which a model of its own must catch.
+    pub const BOUNDED: [Self; 2] = [Self::SpentBeforeSynced, Self::AddedSpendableAtOnce];
+}
+
+#[cfg(feature = "mutants")]
+mod switch {
+    use std::cell::Cell;
+
+    use super::Mutant;
+
+    thread_local! {
+        static ACTIVE: Cell<Option<Mutant>> = const { Cell::new(None) };
+    }
+
+    /// Is this bug switched on in this thread?
+    #[must_use]
+    pub fn is_active(mutant: Mutant) -> bool {
+        ACTIVE.with(Cell::get) == Some(mutant)
+    }
+
+    /// Switches one bug on in this thread, or none.
+    pub fn activate(mutant: Option<Mutant>) {
+        ACTIVE.with(|active| active.set(mutant));
+    }
+}
+
+#[cfg(not(feature = "mutants"))]
+mod switch {
+    use super::Mutant;
+
+    /// Never: this build has no deliberate bugs.
+    #[must_use]
+    pub const fn is_active(_mutant: Mutant) -> bool {
+        false
+    }
+}
+
+pub use switch::*;
+
+/// Does something else instead while a deliberate bug is switched on. A build without the bugs has
+/// nothing in its place.
+#[cfg(feature = "mutants")]
+macro_rules! mutant {
+    ($bug:ident => $wrong:expr) => {
+        if $crate::mutants::is_active($crate::mutants::Mutant::$bug) {
+            $wrong
+        }
+    };
+}
+#[cfg(not(feature = "mutants"))]
+macro_rules! mutant {
+    ($bug:ident => $wrong:expr) => {};
+}
+pub(crate) use mutant;
+
+/// What some of the bugs do instead.
+#[cfg(feature = "mutants")]
+pub(crate) mod wrong {
+    use crate::keys::RowKey;
+    use crate::messages::Bundle;
+    use crdt::dots::DotSet;
+    use crdt::kinds::Leaf;
+    use crdt::{Actor, Context, Dot, Row};
+
+    /// For `JoinChooses`: leaves only the latest version of a register.
+    pub(crate) fn keep_latest_register(key: &RowKey, row: &mut Row) {
+        let versions = row.versions().iter();
+        let latest = versions.max_by_key(|&(&dot, version)| (version.hlc, dot));
+        if let Some((&dot, version)) = latest.filter(|_| key.leaf() == Leaf::Register) {
+            *row = Row::write(dot, version.clone(), row.context().clone());
+        }
+    }
+
+    /// For `ExpiryDropsContext`: removes expired versions, and the context with them.
+    pub(crate) fn drop_with_context(row: &mut Row, before_ms: u64) -> bool {
+        let has_expired = row.remove_expired(before_ms);
+        if has_expired || row.versions().is_empty() {
+            row.set_context(Context::default());
+        }
+        has_expired
+    }
+
+    /// For `BareContainer`: the versions of a row alone.
+    pub(crate) fn without_context(row: &Row) -> Row {
+        let mut row = row.clone();
+        row.set_context(Context::default());
+        row
+    }
+
+    /// For `OwnDotAsVector`: covers every event of an actor before a dot.
+    pub(crate) fn cover_all_before(context: &mut Context, dot: Dot) {
+        let mut covered = DotSet::default();
+        covered.insert_range(dot.actor, 1, dot.counter - 1);
+        context.join(&Context::of(covered));
+    }
+
+    /// For `HintUnderNewDot`: gives new dots to rows and their events.
+    pub(crate) fn with_new_dots(mut bundle: Bundle) -> Bundle {
+        let renamed = |dot: Dot| {
+            let Actor { node, nonce } = dot.actor;
+            let nonce = !nonce;
+            Dot::new(Actor { node, nonce }, dot.counter)
+        };
+        for event in &mut bundle.events {
+            event.dot = renamed(event.dot);
+        }
+        for keyed in &mut bundle.rows {
+            let context = keyed.row.context().clone();
+            let mut row = Row::delete(context.clone());
+            for (&dot, version) in keyed.row.versions() {
+                row.join(&Row::write(renamed(dot), version.clone(), context.clone()));
+            }
+            keyed.row = row;
+        }
+        bundle
+    }
+}

@@ -1,0 +1,157 @@
+//! Answers to the requests of peers.
+
+use crate::counters::Work;
+use crate::messages::{
+    Differences, Fingerprint, PeerReply, PeerRequest, Pull, PullKey, ReadRows, Refusal, RowsRead,
+    Sync,
+};
+use crate::replica::{Batch, Output, Replica};
+use crate::storage::SourceError;
+use crate::time::Time;
+use ring::NodeId;
+
+impl Replica {
+    /// Answers a peer, at once or, if something must be fetched for it first, later.
+    pub(super) fn handle_request(
+        &mut self,
+        from: NodeId,
+        call: u64,
+        request: PeerRequest,
+        batch: &mut Batch<'_>,
+    ) -> Result<(), SourceError> {
+        if let Some(reply) = self.answer(from, call, request, batch)? {
+            let to = from;
+            batch.outputs.push(Output::Answer { to, call, reply });
+        }
+        Ok(())
+    }
+
+    /// Returns the answer to a peer; `None` if it comes later.
+    fn answer(
+        &mut self,
+        from: NodeId,
+        call: u64,
+        request: PeerRequest,
+        batch: &mut Batch<'_>,
+    ) -> Result<Option<PeerReply>, SourceError> {
+        let reply = match request {
+            PeerRequest::Keep(kept) => return self.keep(from, call, &kept, batch),
+            PeerRequest::Again(again) => {
+                return Ok(self.confirm_for_peer(from, call, &again, batch));
+            }
+            PeerRequest::Grant(grant) => {
+                let vnode = grant.vnode;
+                let work = Work::Grant { from, call, grant };
+                let answered = self.handle_rights_request(vnode, work, Time::NEVER, batch);
+                return answered.map(|()| None);
+            }
+            PeerRequest::Replicate(replicate) => self.replicate(from, &replicate, batch)?,
+            PeerRequest::Absorb(absorb) => self.absorb(from, &absorb, batch)?,
+            PeerRequest::Read(read) => {
+                let rows = self.read(&read, batch)?;
+                rows.map_or_else(PeerReply::Refused, PeerReply::Rows)
+            }
+            PeerRequest::Repair { vnode, prefix } => {
+                self.repair(from, vnode, prefix, batch);
+                PeerReply::Acked
+            }
+            PeerRequest::Compare(prints) => PeerReply::Differences(self.differences(from, &prints)),
+            PeerRequest::Pull(pull) => self.answer_pull(&pull, batch)?,
+            PeerRequest::PullKey(pull) => self.answer_pull_key(&pull, batch)?,
+            PeerRequest::Sync(sync) => self.answer_sync(&sync, batch)?,
+            PeerRequest::Examine(examine) => self.examine(&examine, batch)?,
+        };
+        Ok(Some(reply))
+    }
+
+    /// Returns the rows of a selection, and the clock that belongs to them.
+    pub(super) fn read(
+        &mut self,
+        read: &ReadRows,
+        batch: &mut Batch<'_>,
+    ) -> Result<Result<RowsRead, Refusal>, SourceError> {
+        if let Some(durability) = read.durable {
+            if !self.config.limits.room.takes_writes() {
+                return Ok(Err(Refusal::DiskFull));
+            }
+            batch.barrier = batch.barrier.max(durability);
+        }
+        let Some(vnode) = self.vnodes.get(&read.vnode) else {
+            return Ok(Err(self.unused(read.vnode)));
+        };
+        let rows = vnode.read(read, &self.config.limits, &batch.stage);
+        let rows = self.looked(read.vnode, rows)?;
+        Ok(rows.and_then(|rows| rows))
+    }
+
+    /// Returns the rows behind dots that a peer lacks. If this node is a stand-in for the vnode,
+    /// they come from its hints: another stand-in may build on a write that this one has
+    /// coordinated.
+    fn answer_pull(&mut self, pull: &Pull, batch: &Batch<'_>) -> Result<PeerReply, SourceError> {
+        let limits = &self.config.limits;
+        let pulled = match self.vnodes.get(&pull.vnode) {
+            Some(vnode) => {
+                let pulled = vnode.answer_pull(pull, limits, &batch.stage);
+                self.looked(pull.vnode, pulled)?
+            }
+            None => {
+                let pulled = self.hints.answer_pull(pull, limits, &batch.stage);
+                pulled.unwrap_or_else(|| Err(self.unused(pull.vnode)))
+            }
+        };
+        Ok(pulled
+            .map(Box::new)
+            .map_or_else(PeerReply::Refused, PeerReply::Pulled))
+    }
+
+    /// Returns what a peer lacks of one key, from the vnode or from hints.
+    fn answer_pull_key(
+        &mut self,
+        pull: &PullKey,
+        batch: &Batch<'_>,
+    ) -> Result<PeerReply, SourceError> {
+        let limits = &self.config.limits;
+        let pulled = match self.vnodes.get(&pull.vnode) {
+            Some(vnode) => {
+                let pulled = vnode.answer_pull_key(pull, limits, &batch.stage);
+                self.looked(pull.vnode, pulled)?
+            }
+            None => {
+                let pulled = self.hints.answer_pull_key(pull, limits, &batch.stage);
+                pulled.unwrap_or_else(|| Err(self.unused(pull.vnode)))
+            }
+        };
+        Ok(pulled
+            .map(Box::new)
+            .map_or_else(PeerReply::Refused, PeerReply::Pulled))
+    }
+
+    fn answer_sync(&mut self, sync: &Sync, batch: &Batch<'_>) -> Result<PeerReply, SourceError> {
+        let Some(vnode) = self.vnodes.get(&sync.vnode) else {
+            return Ok(PeerReply::Refused(self.unused(sync.vnode)));
+        };
+        self.pace.handle_page(batch.now.time);
+        let limits = self.background_config(batch.now.time).limits;
+        let page = vnode.answer_sync(sync, &limits, &batch.stage);
+        let page = self.looked(sync.vnode, page)?;
+        Ok(page.map_or_else(PeerReply::Refused, |page| PeerReply::Page(Box::new(page))))
+    }
+
+    /// Returns which of a peer's vnodes differ from those of this node.
+    pub(crate) fn differences(&mut self, from: NodeId, prints: &[Fingerprint]) -> Differences {
+        let mut differences = Differences {
+            wall_ms: self.hlc.own_wall_ms(),
+            ..Differences::default()
+        };
+        for print in prints {
+            match self.vnodes.get_mut(&print.vnode) {
+                Some(vnode) => {
+                    vnode.observe_incarnation(from, print);
+                    differences.differing.extend(vnode.difference(print));
+                }
+                None => differences.unknown.push(print.vnode),
+            }
+        }
+        differences
+    }
+}

@@ -1,0 +1,142 @@
+//! What a replica does as time passes, and when it has to be woken for that.
+
+use std::time::Duration;
+
+use crate::replica::calls::Unanswered;
+use crate::replica::{Batch, Replica};
+use crate::storage::{SourceError, WriteBatch};
+use crate::time::Time;
+
+/// When written batches are synced to the disk that did not ask for it.
+#[derive(Debug, Default)]
+pub(super) struct Syncs {
+    is_needed: bool,
+    /// When the last one began or ended.
+    last: Time,
+    background: Background,
+}
+
+/// The sync that goes on while further batches are written.
+#[derive(Debug, Default, PartialEq, Eq)]
+enum Background {
+    #[default]
+    None,
+    /// It begins when the current batch is written.
+    Begins,
+    UnderWay,
+}
+
+impl Syncs {
+    pub(super) fn handle_changes(&mut self, changes: &WriteBatch) {
+        self.is_needed |= !changes.is_empty();
+    }
+
+    pub(super) fn handle_synced(&mut self, now: Time) {
+        self.is_needed = false;
+        self.last = now;
+    }
+
+    /// Notes that the current batch begins a sync in the background.
+    pub(super) fn begin(&mut self, now: Time) {
+        self.handle_synced(now);
+        self.background = Background::Begins;
+    }
+
+    /// Notes that the current batch is written. Returns whether it begins a sync.
+    pub(super) fn handle_written(&mut self) -> bool {
+        let begins = self.background == Background::Begins;
+        if begins {
+            self.background = Background::UnderWay;
+        }
+        begins
+    }
+
+    /// Notes that the current batch will not be written.
+    pub(super) fn handle_failure(&mut self) {
+        if self.background == Background::Begins {
+            self.end(false);
+        }
+    }
+
+    pub(super) fn end(&mut self, is_done: bool) {
+        self.is_needed |= !is_done;
+        self.background = Background::None;
+    }
+
+    /// Returns when to begin the next sync; `None` if there is nothing to sync, and nobody needs to
+    /// know that.
+    fn next(&self, every: Duration, is_awaited: bool) -> Option<Time> {
+        let may_begin = self.background == Background::None;
+        (may_begin && (self.is_needed || is_awaited)).then(|| self.last.after(every))
+    }
+}
+
+impl Replica {
+    /// Returns when to hand in [`Input::Tick`](crate::replica::Input::Tick).
+    #[must_use]
+    pub fn poll_timeout(&self) -> Option<Time> {
+        let compares = self.peers.values().map(|peer| peer.next_compare);
+        let calls = self.calls.values().map(|call| call.deadline);
+        let others = [
+            self.next_sync(),
+            self.vnodes.next_restart(&self.config.limits),
+            self.hints.poll_timeout(),
+            self.housekeeping.poll_timeout(),
+            self.rights_queue.poll_timeout(),
+            self.next_scrub(),
+            self.ring_work.poll_timeout(),
+            self.pace.poll_timeout(),
+        ];
+        let others = others.into_iter().flatten();
+        let pulls = self.may_pull && self.takes_growth();
+        let next_pull = pulls.then(|| self.last_tick.after(PULL_EVERY));
+        compares.chain(calls).chain(others).chain(next_pull).min()
+    }
+
+    pub(super) fn handle_tick(&mut self, batch: &mut Batch<'_>) -> Result<(), SourceError> {
+        let now = batch.now.time;
+        self.last_tick = now;
+        self.vnodes.restart_unreadable(&self.config.limits, batch);
+        self.end_overdue_calls(now);
+        self.compare(batch);
+        self.pull(batch);
+        self.deliver_hints(batch)?;
+        self.keep_house(batch)?;
+        self.compare_contents(batch)?;
+        self.look_after_ring(batch);
+        batch.sync = self.next_sync().is_some_and(|next| next <= now);
+        Ok(())
+    }
+
+    /// Returns when to sync. That is soon while another node may wait for it, to leave a vnode, or
+    /// for the report that vnodes are filled.
+    fn next_sync(&self) -> Option<Time> {
+        let every = self.config.sync_every;
+        let has_to_report = self.ring_work.needs_sync();
+        if has_to_report || self.vnodes.topology.is_handing_over() {
+            self.syncs.next(every.min(AWAITED_SYNC), has_to_report)
+        } else {
+            self.syncs.next(every, false)
+        }
+    }
+
+    fn end_overdue_calls(&mut self, now: Time) {
+        let overdue = self.calls.iter().filter(|(_, call)| call.deadline <= now);
+        for tag in overdue.map(|(&tag, _)| tag).collect::<Vec<_>>() {
+            if let Some(call) = self.calls.remove(&tag) {
+                self.end_search_call(tag, call.peer, None);
+                self.handle_failed_call(&call, Unanswered::Late, now);
+            }
+        }
+    }
+
+    /// Is there enough free disk space for writes that grow the store?
+    pub(crate) fn takes_growth(&self) -> bool {
+        self.config.limits.room.takes_growth()
+    }
+}
+
+/// How often due pulls are looked for while something is missing.
+const PULL_EVERY: Duration = Duration::from_millis(50);
+/// The time between two syncs while another node waits for them.
+const AWAITED_SYNC: Duration = Duration::from_millis(50);

@@ -1,0 +1,160 @@
+//! Which operations two or more coordinators have applied, and under which dots.
+
+use std::collections::BTreeMap;
+
+use crdt::dots::DotSet;
+use crdt::{Applications, Dot, OpId};
+
+/// The operations that were applied more than once, as the records of a vnode tell.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Duplicates {
+    operations: BTreeMap<OpId, State>,
+    /// The dots of all of their applications.
+    dots: DotSet,
+    /// The operation that was checked last.
+    last_checked: Option<OpId>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum State {
+    /// An increment of the operation may still count twice.
+    Open,
+    /// Everything in it counts once.
+    Resolved,
+}
+
+impl Duplicates {
+    /// Adds an operation. What was resolved of it is checked anew: another application has come.
+    pub(super) fn insert(&mut self, id: OpId, applied: &Applications) {
+        self.operations.insert(id, State::Open);
+        self.dots.join(&dots_of(applied));
+    }
+
+    /// Notes that everything in an operation counts once.
+    pub(crate) fn resolve(&mut self, id: OpId) {
+        self.operations.insert(id, State::Resolved);
+    }
+
+    /// Removes operations whose records are removed.
+    pub(super) fn remove(&mut self, gone: &[(OpId, Applications)]) {
+        let mut dots = DotSet::default();
+        for (id, applied) in gone {
+            if self.operations.remove(id).is_some() {
+                dots.join(&dots_of(applied));
+            }
+        }
+        if !dots.is_empty() {
+            self.dots = self.dots.difference(&dots);
+        }
+    }
+
+    /// Removes an operation that turns out to have no record.
+    pub(crate) fn remove_unrecorded(&mut self, id: OpId) {
+        self.operations.remove(&id);
+    }
+
+    /// Are there none?
+    pub(super) fn is_empty(&self) -> bool {
+        self.operations.is_empty()
+    }
+
+    /// Is this operation among them?
+    pub(crate) fn contains(&self, id: OpId) -> bool {
+        self.operations.contains_key(&id)
+    }
+
+    /// Does this dot belong to one of them?
+    pub(super) fn contains_dot(&self, dot: Dot) -> bool {
+        self.dots.contains(dot)
+    }
+
+    /// May an increment of this operation still count twice?
+    pub(super) fn is_open(&self, id: OpId) -> bool {
+        self.operations.get(&id) == Some(&State::Open)
+    }
+
+    /// Is this operation among them, and does everything in it count once?
+    pub(crate) fn is_resolved(&self, id: OpId) -> bool {
+        self.operations.get(&id) == Some(&State::Resolved)
+    }
+
+    /// All of them, in order.
+    pub(crate) fn operations(&self) -> impl Iterator<Item = OpId> + '_ {
+        self.operations.keys().copied()
+    }
+
+    /// Returns the next operations to check, at most [`PER_PASS`]: those of which an increment may
+    /// still count twice. It continues after those that it returned last, so that none starves.
+    pub(crate) fn next_open(&mut self) -> Vec<OpId> {
+        let open = self.operations.iter();
+        let open = open.filter(|(_, state)| **state == State::Open);
+        let mut open: Vec<OpId> = open.map(|(&id, _)| id).collect();
+        let checked = open.partition_point(|id| Some(*id) <= self.last_checked);
+        open.rotate_left(checked);
+        open.truncate(PER_PASS);
+        self.last_checked = open.last().copied().or(self.last_checked);
+        open
+    }
+}
+
+/// The dots of all applications of an operation.
+fn dots_of(applied: &Applications) -> DotSet {
+    let mut dots = DotSet::default();
+    for (first, last) in applied.spans() {
+        dots.insert_range(first.actor, first.counter, last);
+    }
+    dots
+}
+
+/// Operations that one pass checks.
+const PER_PASS: usize = 256;
+
+#[cfg(test)]
+mod tests {
+    use super::{Duplicates, PER_PASS};
+    use crdt::{Actor, Applications, Dot, OpId};
+
+    fn id(sequence: u64) -> OpId {
+        OpId {
+            client: 1,
+            sequence,
+        }
+    }
+
+    fn applied(counter: u64) -> Applications {
+        let dot = |node| Dot::new(Actor { node, nonce: 1 }, counter);
+        let mut applied = Applications::new(dot(1), counter);
+        applied.insert(dot(2), counter);
+        applied
+    }
+
+    #[test]
+    fn every_open_operation_is_checked_in_turn() {
+        let mut duplicates = Duplicates::default();
+        let count = PER_PASS as u64 + 2;
+        (0..count).for_each(|at| duplicates.insert(id(at), &applied(at + 1)));
+        assert_eq!(duplicates.next_open().len(), PER_PASS);
+        let next = duplicates.next_open();
+        assert_eq!(next[..3], [id(count - 2), id(count - 1), id(0)]);
+        duplicates.resolve(id(5));
+        assert!(duplicates.is_resolved(id(5)) && !duplicates.is_open(id(5)));
+        assert!((0..3).all(|_| !duplicates.next_open().contains(&id(5))));
+    }
+
+    #[test]
+    fn an_operation_whose_record_is_gone_leaves_no_dots() {
+        let mut duplicates = Duplicates::default();
+        let (first, second) = (applied(1), applied(2));
+        duplicates.insert(id(1), &first);
+        duplicates.insert(id(2), &second);
+        duplicates.remove(&[(id(1), first.clone())]);
+        let dots = |applied: &Applications| applied.dots().collect::<Vec<_>>();
+        assert!(!dots(&first).iter().any(|&dot| duplicates.contains_dot(dot)));
+        assert!(
+            dots(&second)
+                .iter()
+                .all(|&dot| duplicates.contains_dot(dot))
+        );
+        assert!(!duplicates.contains(id(1)) && duplicates.contains(id(2)));
+    }
+}

@@ -1,0 +1,34 @@
+//! Retries: each operation counts once, however often and through however many coordinators a
+//! client sends it.
+//!
+//! ```text
+//!   record          what is known of one operation, and the dots under which it was applied
+//!   records         the records of a vnode, from which a retry is recognised
+//!     newest        operations that certainly have none
+//!   duplicates      operations that two coordinators applied, each unaware of the other
+//!     increments    count once: the others are cancelled
+//!     aliases       are one version under several dots: what removes one removes all
+//!   siblings        what a retry must not overwrite
+//!   confirmation    whether another owner holds the events of a repeated operation
+//!   window          how long an operation may be retried
+//! ```
+
+mod aliases;
+mod confirmation;
+mod duplicates;
+mod increments;
+#[cfg(feature = "mutants")]
+mod late_records;
+mod newest;
+mod record;
+mod records;
+mod siblings;
+mod window;
+
+pub(crate) use aliases::RowChange;
+pub(crate) use confirmation::{AnswerTo, WaitingRequest};
+pub(crate) use increments::{Cancellation, duplicate_increments, may_cancel};
+pub(crate) use record::{Increment, Record};
+pub(crate) use records::{RECORDS_PER_SWEEP, Records, operation_of_key};
+pub(crate) use siblings::{Retry, RetrySiblings};
+pub use window::RetryWindow;

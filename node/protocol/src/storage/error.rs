@@ -1,0 +1,113 @@
+//! The errors of reading the store.
+
+use std::error::Error;
+use std::fmt;
+
+use crate::lifecycle::backoff::PERMANENT_AFTER;
+use ring::VnodeId;
+
+/// Why the store could not be read. The current batch is abandoned and nothing in it is
+/// acknowledged. The vnodes restart from the store.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum SourceError {
+    /// Reading failed.
+    Unreadable {
+        /// The error of the store.
+        reason: String,
+    },
+    /// A stored value is damaged.
+    Corrupt {
+        /// The vnode that holds it, if that is known. It goes into quarantine.
+        vnode: Option<VnodeId>,
+        /// Where.
+        key: String,
+        /// How.
+        reason: String,
+    },
+    /// A stored value is intact, but this version does not understand it: another version wrote it,
+    /// or a bug did. The other owners have the same value.
+    Senseless {
+        /// Where.
+        key: String,
+        /// Why.
+        reason: String,
+    },
+}
+
+impl SourceError {
+    /// The error for a value under `key` that cannot be decoded.
+    pub fn corrupt(key: &[u8], reason: impl fmt::Display) -> Self {
+        Self::Corrupt {
+            vnode: None,
+            key: key.escape_ascii().to_string(),
+            reason: reason.to_string(),
+        }
+    }
+
+    pub(crate) fn senseless(key: &[u8], reason: impl fmt::Display) -> Self {
+        Self::Senseless {
+            key: key.escape_ascii().to_string(),
+            reason: reason.to_string(),
+        }
+    }
+
+    /// Turns an error that has lasted too long into damage. The unreadable key is the first one
+    /// `after` the given key.
+    pub(crate) fn lasting(self, after: &[u8]) -> Self {
+        match self {
+            Self::Unreadable { reason } => {
+                let key = match after {
+                    [] => "some key".to_owned(),
+                    _ => format!("some key after {}", after.escape_ascii()),
+                };
+                let seconds = PERMANENT_AFTER.as_secs();
+                Self::Corrupt {
+                    vnode: None,
+                    key,
+                    reason: format!("for {seconds} seconds it could not be read: {reason}"),
+                }
+            }
+            Self::Corrupt { .. } | Self::Senseless { .. } => self,
+        }
+    }
+
+    /// Returns `None` for an error that may pass.
+    ///
+    /// # Errors
+    /// Every other error.
+    pub(crate) fn unless_unreadable<T>(done: Result<T, Self>) -> Result<Option<T>, Self> {
+        match done {
+            Ok(done) => Ok(Some(done)),
+            Err(Self::Unreadable { .. }) => Ok(None),
+            Err(error @ (Self::Corrupt { .. } | Self::Senseless { .. })) => Err(error),
+        }
+    }
+
+    /// Adds the vnode in which the error occurred.
+    pub(crate) fn within(self, id: VnodeId) -> Self {
+        match self {
+            Self::Corrupt { key, reason, .. } => Self::Corrupt {
+                vnode: Some(id),
+                key,
+                reason,
+            },
+            Self::Unreadable { .. } | Self::Senseless { .. } => self,
+        }
+    }
+}
+
+impl fmt::Display for SourceError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unreadable { reason } => write!(f, "the store cannot be read: {reason}"),
+            Self::Corrupt { key, reason, .. } => {
+                write!(f, "the stored value of {key} is damaged: {reason}")
+            }
+            Self::Senseless { key, reason } => {
+                write!(f, "the stored value of {key} makes no sense: {reason}")
+            }
+        }
+    }
+}
+
+impl Error for SourceError {}

@@ -1,0 +1,83 @@
+//! How an event changes a vnode: its row, the clock and the event log change in one batch.
+
+use crate::event::{Event, Operation};
+use crate::keys::RowKey;
+use crate::messages::Change;
+use crate::storage::{SourceError, Stage};
+use crate::vnode::Vnode;
+use crdt::dots::DotSet;
+use crdt::{Dot, Hlc, Row};
+
+impl Vnode {
+    /// Applies a new event: joins its delta into the row, which is given as it was before, and logs
+    /// the event. Its operation must have been recorded. Events that come with a whole row are
+    /// applied by [`Vnode::absorb`] instead.
+    pub(super) fn apply(
+        &mut self,
+        event: &Event,
+        mut row: Row,
+        delta: &Row,
+        stage: &mut Stage<'_>,
+    ) {
+        row.join(delta);
+        self.clock.insert(event.dot);
+        row.strip(&self.clock);
+        self.put_row(&event.row, &mut row, stage);
+        self.log.append(event, !row.context().is_empty(), stage);
+    }
+
+    /// Stages a row that may show new versions.
+    pub(crate) fn put_row(&mut self, key: &RowKey, row: &mut Row, stage: &mut Stage<'_>) {
+        self.rows.put(key, row, stage);
+        self.counters.handle_row(key);
+    }
+
+    /// Adds events to the clock that the rows reflect and that get no entry in the event log.
+    pub(crate) fn add_unlogged(&mut self, dots: &DotSet, stage: &mut Stage<'_>) {
+        if !dots.is_empty() {
+            self.clock.join(dots);
+            self.log.add_unlogged(dots, stage);
+        }
+    }
+
+    /// The dot of the next event that this vnode makes.
+    pub(crate) fn next_dot(&self) -> Dot {
+        self.clock.next(self.actor)
+    }
+
+    /// Makes and applies an event that no client asked for. The delta must be under the next dot.
+    pub(crate) fn own_change(
+        &mut self,
+        hlc: Hlc,
+        row: &RowKey,
+        delta: Row,
+        stage: &mut Stage<'_>,
+    ) -> Result<Change, SourceError> {
+        self.own_change_of(hlc, row, delta, None, stage)
+    }
+
+    /// Does the same as [`Vnode::own_change`] for an event that follows from a client's operation.
+    pub(crate) fn own_change_of(
+        &mut self,
+        hlc: Hlc,
+        row: &RowKey,
+        delta: Row,
+        operation: Option<Operation>,
+        stage: &mut Stage<'_>,
+    ) -> Result<Change, SourceError> {
+        let dot = self.next_dot();
+        let event = Event {
+            dot,
+            row: row.clone(),
+            first: dot.counter,
+            last: dot.counter,
+            hlc,
+            operation,
+            covers: DotSet::default(),
+        };
+        self.record_events(&[&event], stage)?;
+        let before = stage.row(row)?;
+        self.apply(&event, before, &delta, stage);
+        Ok(Change { event, delta })
+    }
+}

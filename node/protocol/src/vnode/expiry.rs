@@ -1,0 +1,123 @@
+//! Removing expired versions.
+//!
+//! The expiry is part of a version, so readers hide it from that moment on, on every owner alike.
+//! What is left to do is to free the disk space: a sweep goes through the rows and removes the
+//! versions that expired a while ago. That takes no event. The dot stays in the clock, and a row
+//! that does not show it says "gone" to every owner that still has the version. The context of the
+//! row stays until the clock explains it, so nothing that the version had overwritten comes back.
+//!
+//! A node sweeps one vnode after the other, a bounded number of rows and bytes at a time. So
+//! expired data may stay on the disk for a while: about twenty minutes with ten million rows, or
+//! with 20 GB of large ones. While it finds some, it goes on without a pause. A vnode in which a
+//! whole sweep found nothing that expires is left alone until such a version is written.
+
+use crate::keys::{Bounds, RowKey};
+use crate::mutants::mutant;
+use crate::storage::{SourceError, Stage, Table, decode_row};
+use crate::vnode::{Limits, Vnode};
+use crdt::{Clock, Row};
+
+/// The sweep for expired versions of one vnode.
+#[derive(Debug)]
+pub(super) struct ExpirySweep {
+    /// Where the next step begins; empty for the first row.
+    next: Vec<u8>,
+    /// This sweep, or a write since it began, has found a version that expires.
+    has_found: bool,
+    is_needed: bool,
+}
+
+impl Default for ExpirySweep {
+    /// A vnode that has just started does not know whether anything in it expires.
+    fn default() -> Self {
+        Self {
+            next: Vec::new(),
+            has_found: false,
+            is_needed: true,
+        }
+    }
+}
+
+impl ExpirySweep {
+    /// Records whether a row that is read or written has versions that expire.
+    pub(super) fn observe(&mut self, row: &Row) {
+        if row.versions().values().any(|v| v.expires_ms.is_some()) {
+            self.has_found = true;
+            self.is_needed = true;
+        }
+    }
+
+    /// Sweeps the next `rows` of a range. Returns how many rows lost a version.
+    fn step(
+        &mut self,
+        (start, end): Bounds,
+        clock: &Clock,
+        now_ms: u64,
+        rows: usize,
+        stage: &mut Stage<'_>,
+    ) -> Result<usize, SourceError> {
+        let from = self.next.clone().max(start);
+        let step = stage.step(Table::Data, &from, &end, rows)?;
+        self.next = Vec::new();
+        let before_ms = now_ms.saturating_sub(GRACE_MS);
+        let mut changed = 0;
+        for (key, stored) in step.entries.iter() {
+            let mut row = decode_row(key, stored)?;
+            self.observe(&row);
+            let removals = row.context().dots().len();
+            let has_expired = remove_expired(&mut row, clock, before_ms);
+            // A row that only waits for the clock to explain its context is looked at again.
+            self.has_found |= row.versions().is_empty() && !row.is_empty();
+            if has_expired || row.context().dots().len() < removals {
+                let key = RowKey::decode(key).map_err(|error| SourceError::corrupt(key, error))?;
+                stage.put_row(&key, &row);
+                changed += usize::from(has_expired);
+            }
+        }
+        if let Some(next) = step.next {
+            self.next = next;
+        } else {
+            self.is_needed = std::mem::take(&mut self.has_found);
+        }
+        Ok(changed)
+    }
+}
+
+impl Vnode {
+    /// May there be versions that expire?
+    #[must_use]
+    pub fn may_expire(&self) -> bool {
+        self.rows.expiry.is_needed
+    }
+
+    /// Removes expired versions from the next rows. `now_ms` is a time that has passed by every
+    /// clock. The next call continues where this one ended. Returns how many rows lost a version.
+    ///
+    /// # Errors
+    /// When the store cannot be read. Nothing has changed, and the next call reads there again.
+    pub fn sweep_expired(
+        &mut self,
+        now_ms: u64,
+        limits: &Limits,
+        stage: &mut Stage<'_>,
+    ) -> Result<usize, SourceError> {
+        let (range, rows) = (self.rows.range(), limits.rows_at_once);
+        let expiry = &mut self.rows.expiry;
+        expiry.step(range, &self.clock, now_ms, rows, stage)
+    }
+}
+
+/// Removes the versions of a row that expired before a time. True if there were any. A row without
+/// versions also loses the part of its context that the clock explains by now.
+fn remove_expired(row: &mut Row, clock: &Clock, before_ms: u64) -> bool {
+    mutant!(ExpiryDropsContext => return crate::mutants::wrong::drop_with_context(row, before_ms));
+    let has_expired = row.remove_expired(before_ms);
+    if has_expired || row.versions().is_empty() {
+        row.strip(clock);
+    }
+    has_expired
+}
+
+/// How long a version is kept after its expiry: longer than any two clocks that agree may differ,
+/// so that no reader with a slower clock would still have shown it.
+const GRACE_MS: u64 = 60_000;

@@ -1,0 +1,179 @@
+//! How a vnode keeps the records of operations, and sees to it that each operation counts once
+//! ([`crate::retries`]).
+
+use crate::event::Event;
+use crate::keys::RowKey;
+use crate::messages::{Change, KeyedRecord};
+use crate::mutants::mutant;
+use crate::retries::{Cancellation, Record, RowChange, duplicate_increments};
+use crate::storage::{SourceError, Stage};
+use crate::vnode::{Limits, Vnode};
+use crdt::kinds::counter;
+use crdt::{Hlc, OpId, Row};
+
+impl Vnode {
+    /// How many operation records the vnode has.
+    #[must_use]
+    pub fn records(&self) -> u64 {
+        self.records.count()
+    }
+
+    /// Has the operation been applied more than once, as far as is known here?
+    pub(crate) fn has_duplicates(&self, id: OpId) -> bool {
+        self.records.duplicates.contains(id)
+    }
+
+    /// Enters events in the records of their operations.
+    pub(crate) fn record_events(
+        &mut self,
+        events: &[&Event],
+        stage: &mut Stage<'_>,
+    ) -> Result<(), SourceError> {
+        let asked_for = events.iter().filter(|event| event.operation.is_some());
+        asked_for.for_each(|event| self.counters.observe(event));
+        let duplicates = self.records.enter(events, stage)?;
+        self.reserve_duplicates(&duplicates);
+        Ok(())
+    }
+
+    /// Does the same for the events of one operation that has no record yet.
+    pub(crate) fn record_first_events(
+        &mut self,
+        id: OpId,
+        events: &[&Event],
+        stage: &mut Stage<'_>,
+    ) {
+        events.iter().for_each(|event| self.counters.observe(event));
+        let duplicate = self.records.enter_first(id, events, stage);
+        self.reserve_duplicates(duplicate.as_slice());
+    }
+
+    /// Joins the records that another owner sent.
+    pub(crate) fn join_records(
+        &mut self,
+        records: &[KeyedRecord],
+        stage: &mut Stage<'_>,
+    ) -> Result<(), SourceError> {
+        let duplicates = self.records.join(records, stage)?;
+        self.reserve_duplicates(&duplicates);
+        Ok(())
+    }
+
+    fn reserve_duplicates(&mut self, records: &[Record]) {
+        let records = records.iter();
+        records.for_each(|record| self.counters.reserve_duplicates(record));
+    }
+
+    /// Cancels increments that count twice, as far as every owner holds both. Checks a bounded
+    /// number of operations; the next call continues. Returns the events that it made.
+    ///
+    /// # Errors
+    /// When the store cannot be read: the batch is given up.
+    pub fn cancel_duplicates(
+        &mut self,
+        hlc: Hlc,
+        limits: &Limits,
+        stage: &mut Stage<'_>,
+    ) -> Result<Vec<Change>, SourceError> {
+        mutant!(RecordOutsideBatch => self.records.write_late(stage));
+        mutant!(DuplicateKept => return Ok(Vec::new()));
+        let mut changes = Vec::new();
+        for id in self.records.duplicates.next_open() {
+            let Some(record) = self.records.get(id, stage)? else {
+                self.records.duplicates.remove_unrecorded(id);
+                continue;
+            };
+            let taken_back =
+                self.take_back_duplicates(id, &record, hlc, limits, stage, &mut changes)?;
+            if self.cancel_increments(hlc, &record, stage, &mut changes)? && taken_back {
+                self.records.duplicates.resolve(id);
+            }
+        }
+        Ok(changes)
+    }
+
+    /// Cancels the duplicate increments of one operation. Returns whether all of them are done
+    /// with.
+    fn cancel_increments(
+        &mut self,
+        hlc: Hlc,
+        record: &Record,
+        stage: &mut Stage<'_>,
+        changes: &mut Vec<Change>,
+    ) -> Result<bool, SourceError> {
+        let mut is_done = true;
+        for duplicate in duplicate_increments(record) {
+            match duplicate.cancel(self.clocks(), stage)? {
+                Cancellation::Done => {}
+                Cancellation::Wait => is_done = false,
+                Cancellation::Write { row, share, over } => {
+                    let version = counter::version(&share, hlc, None);
+                    let delta = Row::write(self.next_dot(), version, over);
+                    changes.push(self.own_change(hlc, &row, delta, stage)?);
+                }
+            }
+        }
+        Ok(is_done)
+    }
+
+    /// Removes the versions that stand in a row although an alias of them is gone. `before` is the
+    /// row before `events` changed it. Returns the removal, if there is one.
+    pub(crate) fn remove_aliases(
+        &mut self,
+        hlc: Hlc,
+        key: &RowKey,
+        before: &Row,
+        events: &[&Event],
+        stage: &mut Stage<'_>,
+    ) -> Result<Option<Change>, SourceError> {
+        if !self.records.may_have_aliases(key) {
+            return Ok(None);
+        }
+        let after = stage.row(key)?;
+        let change = RowChange {
+            key,
+            before,
+            after: &after,
+            events,
+        };
+        let outdated = self.records.outdated_aliases(&change, &self.clock, stage)?;
+        if outdated.is_empty() {
+            return Ok(None);
+        }
+        self.own_change(hlc, key, Row::delete(outdated), stage)
+            .map(Some)
+    }
+
+    /// Is it time to look for expired records?
+    #[must_use]
+    pub fn may_sweep_records(&self, now_ms: u64, limits: &Limits) -> bool {
+        self.records.is_sweep_due(now_ms, limits.retry_window)
+    }
+
+    /// Looks at the next records and removes those that have expired. A record stays while an owner
+    /// may lack one of its events: that owner may hold the same operation under other dots, and
+    /// count it twice. Beyond half of the limit for records it goes all the same. `now_ms` is a
+    /// time that has passed on every node. Returns how many it removed.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn sweep_records(
+        &mut self,
+        now_ms: u64,
+        limits: &Limits,
+        stage: &mut Stage<'_>,
+    ) -> Result<usize, SourceError> {
+        let window = limits.retry_window;
+        let mut expired = self.records.next_expired(now_ms, window, stage)?;
+        let clocks = self.clocks();
+        let has_room = self.records.count() < limits.records / 2;
+        expired.retain(|(_, record)| {
+            let is_logged = record.applied.dots().any(|dot| clocks.is_logged(dot));
+            let is_needed = (has_room && is_logged) || self.counters.needs_record(record, clocks);
+            !is_needed
+        });
+        let removed = expired.len();
+        self.records.remove(expired, stage);
+        Ok(removed)
+    }
+}

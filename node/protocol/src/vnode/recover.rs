@@ -1,0 +1,143 @@
+//! Starting a vnode from the store, under an actor that has never been used.
+
+use std::ops::ControlFlow;
+
+use crate::anti_entropy::owners::Owners;
+use crate::counters::rights::BoundedCounters;
+use crate::event::Event;
+use crate::keys::{catch_up_key, dot_of_event_key, vnode_end, vnode_prefix};
+use crate::mutants::mutant;
+use crate::retries::Records;
+use crate::storage::{Source, SourceError, Table};
+use crate::transfer::catch_up::CatchUp;
+use crate::transfer::full_sync::FullSync;
+use crate::transfer::missing_causes::MissingCauses;
+use crate::vnode::Vnode;
+use crate::vnode::clears::Clears;
+use crate::vnode::event_log::{EventLog, LogEntry};
+use crate::vnode::rows::Rows;
+use crdt::kinds::Leaf;
+use crdt::{Actor, Clock};
+use ring::{NodeId, QBits, VnodeId};
+
+/// What a node tells a vnode that starts.
+#[derive(Debug, Clone, Copy)]
+pub struct VnodeSetup {
+    /// The node.
+    pub node: NodeId,
+    /// Into how many partitions the ring is cut.
+    pub bits: QBits,
+    /// A random number, drawn for this start and used for nothing else.
+    pub nonce: u64,
+    /// The vnode may lack acknowledged writes, after a machine crash or a quarantine, and has to
+    /// catch up. A vnode without a checkpoint is new and catches up in any case.
+    pub may_lack_writes: bool,
+}
+
+impl Vnode {
+    /// Recovers a vnode from the store, or creates an empty one.
+    ///
+    /// The store must have been synced to the disk before: what is in it is taken for durable.
+    ///
+    /// # Errors
+    /// When the store cannot be read or the checkpoint is damaged: the vnode must not serve.
+    pub fn recover(
+        id: VnodeId,
+        setup: VnodeSetup,
+        source: &dyn Source,
+    ) -> Result<Self, SourceError> {
+        let checkpoint = EventLog::read_checkpoint(id, source)?;
+        let must_catch_up = setup.may_lack_writes || checkpoint.is_none();
+        let is_marked = source.get(Table::Meta, &catch_up_key(id))?.is_some();
+        let unlogged = checkpoint.unwrap_or_default();
+        let (clock, own) = recover_clock(id, setup.node, unlogged.clone(), source)?;
+        let records = Records::recover(id, source)?;
+        let counters = BoundedCounters::recover(setup.node, &own, &records, source)?;
+        let full_sync = FullSync::recover(id, &clock, source)?;
+        let catch_up = CatchUp::new(must_catch_up, is_marked);
+        Ok(Self {
+            id,
+            actor: Actor {
+                node: setup.node.0,
+                nonce: nonce(id, setup),
+            },
+            owners: Owners::new(clock.clone(), catch_up),
+            log: EventLog::new(id, unlogged, &clock),
+            clock,
+            rows: Rows::new(id, setup.bits, Clears::recover(id, source)?),
+            full_sync,
+            filling: None,
+            missing_causes: MissingCauses::recover(id, source)?,
+            records,
+            counters,
+        })
+    }
+}
+
+/// Returns the nonce of the new actor.
+#[cfg_attr(
+    not(feature = "mutants"),
+    expect(unused_variables, reason = "only the deliberate bug needs the vnode")
+)]
+fn nonce(id: VnodeId, setup: VnodeSetup) -> u64 {
+    mutant!(ActorReused => return 1 + u64::from(id.partition.0));
+    setup.nonce
+}
+
+/// What can still be read of a damaged vnode.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Remains {
+    /// The events without an entry in the event log: every owner held them durably, or they came by
+    /// a full sync from an owner for which that is true. No-ops are left out, since no other
+    /// owner may ever have had them. `None` if the checkpoint is damaged or missing.
+    pub(crate) settled: Option<Clock>,
+    /// All events that the vnode had seen; `None` if that can no longer be read.
+    pub(crate) seen: Option<Clock>,
+}
+
+impl Remains {
+    /// Reads what is left of a vnode.
+    pub(crate) fn of(id: VnodeId, node: NodeId, source: &dyn Source) -> Self {
+        let Ok(Some(unlogged)) = EventLog::read_checkpoint(id, source) else {
+            return Self::default();
+        };
+        let seen = recover_clock(id, node, unlogged.clone(), source);
+        let causes = MissingCauses::recover(id, source);
+        let settled = match causes {
+            Ok(causes) => unlogged.dots().difference(causes.no_ops()),
+            // Some of them may be no-ops: waiting for too many events loses nothing.
+            Err(_damaged) => unlogged.dots().clone(),
+        };
+        Self {
+            seen: seen.ok().map(|(clock, _)| clock),
+            settled: Some(Clock::of(settled)),
+        }
+    }
+}
+
+/// Adds the dots of the event log to the unlogged ones. Returns the whole clock, and the logged
+/// events of the node's own rows of bounded counters.
+///
+/// The clock must not contain an event whose rows are lost: it would count as removed. That holds
+/// even if a log of the engine is missing, which RocksDB does not notice for the log that it closed
+/// last. Rows and events are in the same batches, so they are lost together, and events are trimmed
+/// only after a sync, which covers all logs before it.
+fn recover_clock(
+    id: VnodeId,
+    node: NodeId,
+    unlogged: Clock,
+    source: &dyn Source,
+) -> Result<(Clock, Vec<Event>), SourceError> {
+    let (mut clock, mut own) = (unlogged, Vec::new());
+    let (from, to) = (vnode_prefix(id), vnode_end(id));
+    source.try_scan(Table::Dotlog, &from, &to, &mut |key, stored| {
+        let dot = dot_of_event_key(key).map_err(|error| SourceError::corrupt(key, error))?;
+        clock.insert(dot);
+        if dot.actor.node == node.0 {
+            let LogEntry { event, .. } = LogEntry::decode(key, stored)?;
+            own.extend(Some(event).filter(|event| event.row.leaf() == Leaf::Rights));
+        }
+        Ok(ControlFlow::Continue(()))
+    })?;
+    Ok((clock, own))
+}

@@ -1,0 +1,76 @@
+//! The rows of a vnode: which keys are its own, what readers see of a row, how a row is stored.
+
+use std::sync::Arc;
+
+use crate::keys::{Bounds, RowKey, data_range};
+use crate::mutants::mutant;
+use crate::storage::{SourceError, Stage};
+use crate::vnode::clears::Clears;
+use crate::vnode::expiry::ExpirySweep;
+use crdt::{Context, Row};
+use ring::{QBits, VnodeId};
+
+/// The rows of one vnode.
+#[derive(Debug)]
+pub(crate) struct Rows {
+    vnode: VnodeId,
+    bits: QBits,
+    pub(super) clears: Arc<Clears>,
+    pub(super) expiry: ExpirySweep,
+}
+
+impl Rows {
+    pub(super) fn new(vnode: VnodeId, bits: QBits, clears: Clears) -> Self {
+        Self {
+            vnode,
+            bits,
+            clears: Arc::new(clears),
+            expiry: ExpirySweep::default(),
+        }
+    }
+
+    /// Into how many partitions the ring is cut.
+    pub(crate) fn bits(&self) -> QBits {
+        self.bits
+    }
+
+    /// The range of their keys.
+    pub(crate) fn range(&self) -> Bounds {
+        data_range(self.vnode, self.bits)
+    }
+
+    /// Does a row belong to this vnode?
+    pub(crate) fn owns(&self, key: &RowKey) -> bool {
+        key.vnode(self.bits) == Some((u8::from(self.vnode.n), self.vnode.partition))
+    }
+
+    /// Reads a row without the versions that a clear has removed.
+    pub(crate) fn get(&self, key: &RowKey, stage: &Stage<'_>) -> Result<Row, SourceError> {
+        Ok(self.without_cleared(key, stage.row(key)?))
+    }
+
+    /// Returns a row from the store without the versions that a clear has removed.
+    pub(crate) fn without_cleared(&self, key: &RowKey, mut row: Row) -> Row {
+        self.clears.hide(key, &mut row);
+        row
+    }
+
+    /// Stages a row that may show new versions, without those that a clear has removed. If the row
+    /// is that of a clear, what it clears is hidden from now on.
+    pub(super) fn put(&mut self, key: &RowKey, row: &mut Row, stage: &mut Stage<'_>) {
+        mutant!(JoinChooses => crate::mutants::wrong::keep_latest_register(key, row));
+        self.clears.hide(key, row);
+        if key.cleared().is_some() && Arc::make_mut(&mut self.clears).observe(key, row) {
+            self.clears.mark(self.vnode, key, stage);
+        }
+        self.expiry.observe(row);
+        stage.put_row(key, row);
+    }
+}
+
+/// Returns the context that covers exactly the versions of a row.
+pub(crate) fn versions_of(row: &Row) -> Context {
+    let mut context = Context::default();
+    row.versions().keys().for_each(|&dot| context.insert(dot));
+    context
+}

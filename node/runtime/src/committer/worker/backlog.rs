@@ -1,0 +1,70 @@
+//! Checks ten times a second how far the engine lags behind with flushing and compaction.
+//!
+//! The node loop reads the result from an atomic number when a client asks. At that moment, the
+//! committer may itself wait for the engine.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use super::Worker;
+use protocol::time::Time;
+use store::Backlog;
+
+/// The last result.
+#[derive(Debug, Default)]
+pub(super) struct Watch {
+    checked: Option<Time>,
+    backlog: Backlog,
+    /// The refusal of writes has been logged.
+    is_told: bool,
+}
+
+impl Watch {
+    pub(super) fn backlog(&self) -> Backlog {
+        self.backlog
+    }
+
+    /// When to check next without a write. Refused clients come back, so the result must stay
+    /// current.
+    pub(super) fn next_check(&self) -> Option<Time> {
+        let checked = self.checked.filter(|_| self.backlog.pressure() > 0);
+        checked.map(|checked| checked.after(CHECK_EVERY))
+    }
+}
+
+impl Worker {
+    /// Checks the engine, if it is time.
+    pub(super) fn check_backlog(&mut self) {
+        let now = self.parts.clock.time();
+        let watch = &mut self.watch;
+        if watch
+            .checked
+            .is_some_and(|checked| now < checked.after(CHECK_EVERY))
+        {
+            return;
+        }
+        watch.checked = Some(now);
+        watch.backlog = self.parts.store.borrow().backlog();
+        let (pressure, Backlog { files, bytes, .. }) = (watch.backlog.pressure(), watch.backlog);
+        self.shared.pressure.store(pressure, Ordering::Relaxed);
+        if !self.parts.replica.shard().is_first() {
+            return;
+        }
+        if pressure >= 1_000 && !watch.is_told {
+            watch.is_told = true;
+            tracing::warn!(
+                files,
+                bytes,
+                "the store cannot keep up: writes of clients are refused until flushes and \
+                 compactions have caught up; they lack processor time or disk bandwidth, so check \
+                 the load of both"
+            );
+        } else if pressure == 0 && watch.is_told {
+            watch.is_told = false;
+            tracing::info!("the store keeps up again");
+        }
+    }
+}
+
+/// The time between two checks.
+const CHECK_EVERY: Duration = Duration::from_millis(100);

@@ -1,0 +1,382 @@
+//! The configuration of a node, which is read once from a TOML file.
+//!
+//! Every key has a default. The file `starling.toml` next to this one documents keys and defaults,
+//! and a test compares it with the code. An unknown key is refused, with a suggestion.
+
+mod error;
+mod memory;
+mod units;
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::num::NonZeroU32;
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+
+use protocol::retries::RetryWindow;
+use ring::{Address, MemberName, Zone};
+
+pub use error::ConfigError;
+pub use units::{RowCount, ShardCount, Size, TimeSpan};
+
+/// The configuration of a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Config {
+    /// The identity of the node.
+    pub node: NodeSection,
+    /// The node's addresses.
+    pub listen: ListenSection,
+    /// The node's certificates.
+    pub tls: TlsSection,
+    /// Storage settings.
+    pub storage: StorageSection,
+    /// Limits of the node.
+    pub limits: LimitsSection,
+    /// Log settings.
+    pub log: LogSection,
+}
+
+/// The identity of the node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct NodeSection {
+    /// The name of the node, for people.
+    pub name: MemberName,
+    /// The data directory.
+    #[serde(deserialize_with = "units::path")]
+    pub data_dir: PathBuf,
+    /// The failure domain.
+    pub zone: Zone,
+    /// Its share of the data, relative to the other nodes' weights.
+    pub weight: u32,
+    /// Nodes to contact if none of the known members can be reached.
+    pub seeds: Vec<Address>,
+    /// Into how many shards the node divides its vnodes, to use more cores.
+    pub shards: ShardCount,
+}
+
+/// The node's addresses.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct ListenSection {
+    /// Address for clients and nodes, over QUIC. Port 0 selects a free one.
+    pub quic: SocketAddr,
+    /// Address for health checks and metrics, over HTTP. Port 0 selects a free one.
+    pub http: SocketAddr,
+    /// Addresses under which others reach the QUIC port, best first. If empty, this is the address
+    /// of `quic`, or if that is unspecified, the address that `starling init` was given.
+    pub advertise: Vec<Address>,
+}
+
+/// The node's certificates.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct TlsSection {
+    /// Certificate of the cluster's authority.
+    #[serde(deserialize_with = "units::path")]
+    pub ca: PathBuf,
+    /// The node's certificate.
+    #[serde(deserialize_with = "units::path")]
+    pub cert: PathBuf,
+    /// The private key of the certificate.
+    #[serde(deserialize_with = "units::path")]
+    pub key: PathBuf,
+    /// Whether clients must show a certificate.
+    pub client_auth: ClientAuth,
+}
+
+/// Whether clients must show a certificate. Nodes always must.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ClientAuth {
+    /// Clients need a certificate of the cluster.
+    #[default]
+    Required,
+    /// Anyone may connect.
+    Optional,
+}
+
+/// Storage settings.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct StorageSection {
+    /// The storage engine.
+    pub engine: EngineKind,
+    /// Size of the caches of rows and blocks.
+    pub cache: Size,
+    /// Size of the memtables, from which new rows are written to files.
+    pub write_buffer: Size,
+    /// Disk space to keep free.
+    pub reserve: Size,
+}
+
+/// A storage engine.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum EngineKind {
+    /// RocksDB, on disk.
+    #[default]
+    Rocksdb,
+    /// Maps in memory, for tests. All data is lost at the end.
+    Memory,
+}
+
+/// Limits of the node, and what happens above them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct LimitsSection {
+    /// Connections at a time. Further ones are refused.
+    pub connections: NonZeroU32,
+    /// Client requests in flight at a time. Further ones are refused as overload.
+    pub requests: NonZeroU32,
+    /// Concurrent values of a key. A write that would add more is refused.
+    pub siblings: NonZeroU32,
+    /// Rows that one operation may change. A larger operation is refused.
+    pub rows_per_operation: RowCount,
+    /// How long an operation may be retried after its first attempt. Later retries are refused.
+    pub retry_window: TimeSpan,
+    /// Hints to store, as a stand-in, for owners that are down. Further ones are refused; 0 refuses
+    /// all.
+    pub hints: u32,
+    /// How long a node that shuts down waits for requests in flight.
+    pub drain: TimeSpan,
+}
+
+/// Log settings.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct LogSection {
+    /// The least severe level to log.
+    pub level: LogLevel,
+    /// The format of the log.
+    pub format: LogFormat,
+    /// Client requests that take at least this long are logged, with the time spent in each step; 0
+    /// logs none.
+    pub slow_request: TimeSpan,
+}
+
+/// The severity of a log entry.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum LogLevel {
+    /// Someone must act.
+    Error,
+    /// Someone should look into it.
+    Warn,
+    /// Changes of state.
+    #[default]
+    Info,
+    /// Single events, for debugging.
+    Debug,
+    /// Everything.
+    Trace,
+}
+
+/// The format of log entries.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum LogFormat {
+    /// For people.
+    #[default]
+    Text,
+    /// For programs: a JSON object on each line.
+    Json,
+}
+
+impl Config {
+    /// Loads a file. Relative paths in it are resolved against the file's directory.
+    ///
+    /// # Errors
+    /// If the file cannot be read, is not TOML, or has unknown keys or invalid values.
+    pub fn load(path: &Path) -> Result<Self, ConfigError> {
+        let text = std::fs::read_to_string(path).map_err(|error| ConfigError::Unreadable {
+            file: path.to_owned(),
+            reason: error.to_string(),
+        })?;
+        let mut config = Self::from_toml(&text).map_err(|error| error.in_file(path.to_owned()))?;
+        let base = path.parent().unwrap_or_else(|| Path::new(""));
+        let tls = &mut config.tls;
+        for path in [
+            &mut config.node.data_dir,
+            &mut tls.ca,
+            &mut tls.cert,
+            &mut tls.key,
+        ] {
+            *path = base.join(&*path);
+        }
+        Ok(config)
+    }
+
+    /// Parses the text of a configuration file.
+    ///
+    /// # Errors
+    /// If the text is not TOML, or has unknown keys or invalid values.
+    pub fn from_toml(text: &str) -> Result<Self, ConfigError> {
+        toml::from_str(text).map_err(|error| ConfigError::of_toml(text, &error))
+    }
+
+    /// Returns an example with comments and all default values.
+    #[must_use]
+    pub const fn example() -> &'static str {
+        EXAMPLE
+    }
+}
+
+impl Default for NodeSection {
+    fn default() -> Self {
+        Self {
+            name: MemberName::default(),
+            data_dir: PathBuf::from("/var/lib/starling"),
+            zone: Zone::default(),
+            weight: 100,
+            seeds: Vec::new(),
+            shards: ShardCount::ONE,
+        }
+    }
+}
+
+impl Default for ListenSection {
+    fn default() -> Self {
+        Self {
+            quic: SocketAddr::from((Ipv4Addr::UNSPECIFIED, 7401)),
+            http: SocketAddr::from((Ipv4Addr::LOCALHOST, 7480)),
+            advertise: Vec::new(),
+        }
+    }
+}
+
+impl Default for TlsSection {
+    fn default() -> Self {
+        Self {
+            ca: PathBuf::from("/etc/starling/ca.pem"),
+            cert: PathBuf::from("/etc/starling/node.pem"),
+            key: PathBuf::from("/etc/starling/node.key"),
+            client_auth: ClientAuth::default(),
+        }
+    }
+}
+
+impl Default for StorageSection {
+    fn default() -> Self {
+        Self {
+            engine: EngineKind::default(),
+            cache: Size::mebibytes(128),
+            write_buffer: Size::mebibytes(8),
+            reserve: Size::mebibytes(256),
+        }
+    }
+}
+
+impl Default for LimitsSection {
+    fn default() -> Self {
+        let count = |count: u32| NonZeroU32::MIN.saturating_add(count - 1);
+        Self {
+            connections: count(4_096),
+            requests: count(16_384),
+            siblings: count(64),
+            rows_per_operation: RowCount::DEFAULT,
+            retry_window: TimeSpan::of_milliseconds(RetryWindow::DEFAULT.milliseconds()),
+            hints: 100_000,
+            drain: TimeSpan::seconds(20),
+        }
+    }
+}
+
+impl Default for LogSection {
+    fn default() -> Self {
+        Self {
+            level: LogLevel::default(),
+            format: LogFormat::default(),
+            slow_request: TimeSpan::of_milliseconds(500),
+        }
+    }
+}
+
+const EXAMPLE: &str = include_str!("starling.toml");
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+    use std::fs;
+    use std::path::Path;
+
+    use super::{Config, ConfigError, EngineKind, Size};
+
+    #[test]
+    fn the_example_contains_exactly_the_default_values() {
+        assert_eq!(Config::from_toml(Config::example()), Ok(Config::default()));
+        let keys = |text: &str| -> BTreeSet<String> {
+            let file: toml::Table = text.parse().expect("TOML");
+            let keys = |(section, keys): (&String, &toml::Value)| -> Vec<String> {
+                let keys = keys.as_table().expect("a section");
+                keys.keys().map(|key| format!("{section}.{key}")).collect()
+            };
+            file.iter().flat_map(keys).collect()
+        };
+        let defaults = toml::to_string(&Config::default()).expect("every value has a form");
+        assert_eq!(keys(Config::example()), keys(&defaults));
+    }
+
+    #[test]
+    fn every_key_is_optional() {
+        assert_eq!(Config::from_toml(""), Ok(Config::default()));
+        let config = Config::from_toml("[storage]\nengine = \"memory\"\ncache = \"1GiB\"\n");
+        let storage = config.expect("a configuration").storage;
+        assert_eq!(storage.engine, EngineKind::Memory);
+        assert_eq!(storage.cache, Size::mebibytes(1024));
+    }
+
+    #[test]
+    fn an_unknown_key_is_refused_with_its_line_and_a_suggestion() {
+        let error = Config::from_toml("[node]\nname = \"a\"\ndatadir = \"/x\"\n");
+        let error = error.expect_err("the key is unknown");
+        let text = error.to_string();
+        assert!(text.contains("line 3"), "{text}");
+        assert!(
+            text.contains("`datadir`") && text.contains("did you mean `data_dir`?"),
+            "{text}"
+        );
+        let error = Config::from_toml("[listne]\n").expect_err("the section is unknown");
+        assert!(
+            error.to_string().contains("did you mean `listen`?"),
+            "{error}"
+        );
+    }
+
+    #[test]
+    fn invalid_values_are_refused_with_their_line() {
+        for text in [
+            "[limits]\nconnections = 0\n",
+            "[limits]\nrows_per_operation = 100001\n",
+            "[node]\nshards = 0\n",
+            "[node]\nshards = 65\n",
+            "[storage]\ncache = \"much\"\n",
+            "[listen]\nquic = \"here\"\n",
+            "[listen]\nadvertise = [\"no-port\"]\n",
+            "[node]\nzone = \"Zone A\"\n",
+            "[node]\ndata_dir = \"~/data\"\n",
+            "[limits]\ndrain = \"1M\"\n",
+            "[tls]\nclient_auth = \"maybe\"\n",
+            "[log]\nlevel = \n",
+        ] {
+            let error = Config::from_toml(text).expect_err(text);
+            assert!(
+                matches!(error, ConfigError::Invalid { line: 2, .. }),
+                "{error}"
+            );
+        }
+    }
+
+    #[test]
+    fn relative_paths_are_relative_to_the_file() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("starling.toml");
+        fs::write(&path, "[node]\ndata_dir = \"data\"\n").expect("a file");
+        let config = Config::load(&path).expect("a configuration");
+        assert_eq!(config.node.data_dir, directory.path().join("data"));
+        assert_eq!(config.tls.ca, Path::new("/etc/starling/ca.pem"));
+        let missing = Config::load(&directory.path().join("no.toml"));
+        assert!(matches!(missing, Err(ConfigError::Unreadable { .. })));
+    }
+}

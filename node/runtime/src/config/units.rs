@@ -1,0 +1,217 @@
+//! Sizes, times and counts in the configuration, in readable units: `"64MiB"`, `"30s"`.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use serde::de::Error;
+use serde::{Deserialize, Deserializer, Serialize};
+
+use protocol::shards::MAX_SHARDS;
+
+/// A number of bytes, written as `"64MiB"` or `"500kB"`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct Size(u64);
+
+impl Size {
+    /// Returns a size of `count` mebibytes.
+    #[must_use]
+    pub const fn mebibytes(count: u32) -> Self {
+        Self((count as u64) << 20)
+    }
+
+    /// Returns the number of bytes, limited to what an address can hold.
+    #[must_use]
+    pub fn bytes(self) -> usize {
+        usize::try_from(self.0).unwrap_or(usize::MAX)
+    }
+}
+
+impl TryFrom<String> for Size {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        match text.parse::<bytesize::ByteSize>() {
+            Ok(size) => Ok(Self(size.as_u64())),
+            Err(_) => Err(format!("`{text}` is not a size such as \"64MiB\"")),
+        }
+    }
+}
+
+impl From<Size> for String {
+    fn from(size: Size) -> Self {
+        size.to_string()
+    }
+}
+
+impl fmt::Display for Size {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            bytes if bytes % (1 << 20) == 0 => write!(f, "{}MiB", bytes >> 20),
+            bytes => write!(f, "{bytes}B"),
+        }
+    }
+}
+
+/// Parses a path. Refuses one that starts with `~`, which would create a directory of that name.
+pub(super) fn path<'de, D: Deserializer<'de>>(source: D) -> Result<PathBuf, D::Error> {
+    let text = String::deserialize(source)?;
+    if text.starts_with('~') {
+        return Err(D::Error::custom(format!(
+            "`{text}` starts with `~`, which only a shell replaces: write the full path"
+        )));
+    }
+    Ok(text.into())
+}
+
+/// How many rows one operation may change: 1 to 100,000.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "u32", into = "u32")]
+pub struct RowCount(u32);
+
+impl RowCount {
+    /// The default limit.
+    pub const DEFAULT: Self = Self(10_000);
+
+    /// Returns the number of rows.
+    #[must_use]
+    pub fn get(self) -> u32 {
+        self.0
+    }
+}
+
+impl TryFrom<u32> for RowCount {
+    type Error = String;
+
+    fn try_from(rows: u32) -> Result<Self, Self::Error> {
+        match rows {
+            1..=MAX_ROWS => Ok(Self(rows)),
+            _ => Err(format!("{rows} is not between 1 and {MAX_ROWS} rows")),
+        }
+    }
+}
+
+impl From<RowCount> for u32 {
+    fn from(rows: RowCount) -> Self {
+        rows.0
+    }
+}
+
+/// Keeps the events of one operation below [`MAX_SPAN`](protocol::event::MAX_SPAN).
+const MAX_ROWS: u32 = 100_000;
+
+/// Into how many shards a node divides its vnodes: 1 to 64.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "u32", into = "u32")]
+pub struct ShardCount(u32);
+
+impl ShardCount {
+    /// A single shard, which is the default.
+    pub const ONE: Self = Self(1);
+
+    /// Returns the number of shards.
+    #[must_use]
+    pub fn get(self) -> usize {
+        usize::try_from(self.0).unwrap_or(1)
+    }
+}
+
+impl TryFrom<u32> for ShardCount {
+    type Error = String;
+
+    fn try_from(shards: u32) -> Result<Self, Self::Error> {
+        let count = Self(shards);
+        if (1..=MAX_SHARDS).contains(&count.get()) {
+            Ok(count)
+        } else {
+            Err(format!("{shards} is not between 1 and {MAX_SHARDS} shards"))
+        }
+    }
+}
+
+impl From<ShardCount> for u32 {
+    fn from(shards: ShardCount) -> Self {
+        shards.0
+    }
+}
+
+/// A length of time, written as `"30s"` or `"1h 30m"`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct TimeSpan(Duration);
+
+impl TimeSpan {
+    /// Returns a time span of `count` seconds.
+    #[must_use]
+    pub const fn seconds(count: u64) -> Self {
+        Self(Duration::from_secs(count))
+    }
+
+    /// Returns a time span of `count` milliseconds.
+    #[must_use]
+    pub const fn of_milliseconds(count: u64) -> Self {
+        Self(Duration::from_millis(count))
+    }
+
+    /// Returns the time span as a [`Duration`].
+    #[must_use]
+    pub const fn duration(self) -> Duration {
+        self.0
+    }
+
+    /// Returns the time span in milliseconds.
+    #[must_use]
+    pub fn milliseconds(self) -> u64 {
+        u64::try_from(self.0.as_millis()).unwrap_or(u64::MAX)
+    }
+}
+
+impl TryFrom<String> for TimeSpan {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let duration = wire::parse_duration(&text);
+        duration.map(Self).map_err(|error| error.to_string())
+    }
+}
+
+impl From<TimeSpan> for String {
+    fn from(span: TimeSpan) -> Self {
+        span.to_string()
+    }
+}
+
+impl fmt::Display for TimeSpan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        humantime::format_duration(self.0).fmt(f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Size, TimeSpan};
+
+    #[test]
+    fn readable_units_are_parsed() {
+        let size = |text: &str| Size::try_from(text.to_owned());
+        assert_eq!(size("64MiB"), Ok(Size::mebibytes(64)));
+        assert_eq!(size("1000").map(Size::bytes), Ok(1000));
+        assert!(size("many").is_err());
+        let span = |text: &str| TimeSpan::try_from(text.to_owned());
+        assert_eq!(span("15m"), Ok(TimeSpan::seconds(900)));
+        assert_eq!(span("250ms").map(TimeSpan::milliseconds), Ok(250));
+        assert!(span("soon").is_err());
+        let ambiguous = span("15M").expect_err("minutes or months");
+        assert!(ambiguous.contains("15months"), "{ambiguous}");
+    }
+
+    #[test]
+    fn formatted_values_can_be_parsed_again() {
+        for size in [Size::mebibytes(3), Size(1234)] {
+            assert_eq!(Size::try_from(size.to_string()), Ok(size));
+        }
+        let span = TimeSpan::seconds(5400);
+        assert_eq!(TimeSpan::try_from(span.to_string()), Ok(span));
+    }
+}

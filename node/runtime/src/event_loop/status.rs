@@ -1,0 +1,166 @@
+//! The status of the cluster as this node sees it: what it knows by itself, and what its peers
+//! report.
+//!
+//! A client's question about this node is answered at once. For a question about the cluster this
+//! node asks its peers first (`surveys`).
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+
+use super::state::EventLoop;
+use crate::admin::Statistics;
+use protocol::api::{NodeReport, PeerStatus, ServingState, StatusInput};
+use protocol::health::{Condition, Impairment};
+use protocol::time::Time;
+use ring::{MemberState, NodeId};
+use wire::{HintStatus, NodeStatus, Overdue, Response, ScrubStatus};
+
+impl EventLoop {
+    /// Returns what this node reports to a peer.
+    pub(super) fn report(&self) -> NodeReport {
+        let statistics = self.health.statistics();
+        let now = self.clock.now();
+        let hints = statistics.hints.iter().map(|(owner, kept)| HintStatus {
+            node: owner.0,
+            events: kept.events,
+            bytes: kept.bytes,
+            age_ms: now.wall_ms.saturating_sub(kept.since_ms),
+        });
+        NodeReport {
+            catching_up: u32::try_from(statistics.catching_up).unwrap_or(u32::MAX),
+            rows: statistics.rows,
+            disk_bytes: statistics.disk_bytes,
+            reads: self.handler.traffic.reads.load(Ordering::Relaxed),
+            writes: self.handler.traffic.writes.load(Ordering::Relaxed),
+            hints: hints.collect(),
+            vnodes_quarantined: u32::try_from(statistics.quarantined.len()).unwrap_or(u32::MAX),
+            scrub: ScrubStatus {
+                walked: statistics.scrub.walked,
+                restored: statistics.scrub.restored,
+                alarms: statistics.scrub.alarms,
+                given_up: statistics.scrub.given_up,
+                unagreed_ms: unagreed_ms(&statistics, now.time),
+            },
+            clock_ahead_ms: statistics.clock_ahead_ms,
+            hints_damaged: u32::try_from(statistics.hints_damaged.len()).unwrap_or(u32::MAX),
+            condition: Some(self.condition(&statistics)),
+        }
+    }
+
+    fn condition(&self, statistics: &Statistics) -> Condition {
+        let catching_up = statistics.each.iter().filter(|it| it.is_catching_up);
+        let catching_up = catching_up.map(|vnode| (vnode.id, Impairment::CatchingUp));
+        let damaged = statistics.quarantined.keys();
+        let damaged = damaged.map(|&id| (id, Impairment::Damaged));
+        // A node that has just started knows nothing about its vnodes yet.
+        let is_known = statistics.vnodes > 0;
+        // Otherwise two nodes that are drained at the same time would each count on the other.
+        let may_drain = self.state.surveys.values().any(|it| it.is_for_drain());
+        Condition {
+            coordinates: self.state.serving == Some(ServingState::Serving) && !may_drain,
+            is_drained: self.state.serving == Some(ServingState::Draining),
+            takes_writes: statistics.room.takes_growth() && statistics.failure.is_none(),
+            keeps_hints: !statistics.hints.is_empty(),
+            impaired: is_known.then(|| catching_up.chain(damaged).collect()),
+        }
+    }
+
+    /// Returns the status that this node knows by itself.
+    pub(super) fn node_status(&self) -> Response {
+        let status = match self.status(None) {
+            Response::Status(status) => status,
+            failed => return failed,
+        };
+        let readiness = self.health.readiness();
+        let statistics = self.health.statistics();
+        let lags = statistics.lags.iter();
+        let overdue = lags.filter(|(_, lag)| lag.overdue_there > 0);
+        Response::NodeStatus(NodeStatus {
+            status,
+            ready: readiness.is_ready,
+            reasons: readiness.problems.iter().map(Into::into).collect(),
+            overdue: overdue
+                .map(|(peer, lag)| Overdue {
+                    node: peer.0,
+                    events: lag.overdue_there,
+                })
+                .collect(),
+        })
+    }
+
+    /// Returns the status of the cluster. `reports` is `None` if the peers were not asked.
+    pub(super) fn status(&self, reports: Option<&BTreeMap<NodeId, NodeReport>>) -> Response {
+        let lags = &self.health.statistics().lags;
+        let peers = self.other_members().map(|peer| {
+            let connection = self.handler.peers.connection(peer);
+            let rtt = connection.map_or(0, |connection| connection.rtt().as_micros());
+            let lag = lags.get(&peer).copied().unwrap_or_default();
+            let report = reports.map(|reports| reports.get(&peer));
+            let mut note = self.handler.peers.note(peer);
+            if note.is_empty() && report == Some(None) {
+                note = "connected, and did not report in time";
+            }
+            let status = PeerStatus {
+                reachable: self.handler.coordinator.is_reachable(peer),
+                note: note.to_owned(),
+                rtt_us: u64::try_from(rtt).unwrap_or(u64::MAX),
+                missing_here: lag.missing_here,
+                missing_there: lag.missing_there,
+                view: self.view_of(peer),
+                report: report.flatten().cloned(),
+            };
+            (peer, status)
+        });
+        let readiness = self.health.readiness();
+        let note = match readiness.problems[..] {
+            [] => String::new(),
+            _ => readiness.to_string(),
+        };
+        self.handler.api.status(&StatusInput {
+            note,
+            here: self.report(),
+            peers: peers.collect(),
+        })
+    }
+
+    /// Returns the members that this node keeps connections to.
+    pub(super) fn other_members(&self) -> impl Iterator<Item = NodeId> {
+        let here = self.here.node;
+        let members = self.gossip.members().iter();
+        let present = members.filter(|member| member.state != MemberState::Removed);
+        present
+            .map(|member| member.id)
+            .filter(move |&id| id != here)
+    }
+}
+
+/// Returns for how long some vnode has not been found equal to all its other owners. The statistics
+/// are up to a second old, so the time since then is added. Before the first statistics no vnode
+/// has been compared since the start.
+fn unagreed_ms(statistics: &Statistics, now: Time) -> u64 {
+    let since = match (statistics.vnodes, statistics.unagreed_ms) {
+        (0, _) => Time::default(),
+        (_, 0) => return 0,
+        (..) => statistics.shown_at,
+    };
+    let passed = u64::try_from(now.since(since).as_millis()).unwrap_or(u64::MAX);
+    statistics.unagreed_ms.saturating_add(passed)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::{Statistics, Time, unagreed_ms};
+
+    #[test]
+    fn the_time_without_agreement_grows_between_two_statistics() {
+        let at = |seconds| Time::at(Duration::from_secs(seconds));
+        let mut shown = Statistics::default();
+        assert_eq!(unagreed_ms(&shown, at(3)), 3_000);
+        (shown.vnodes, shown.shown_at) = (16, at(3));
+        assert_eq!(unagreed_ms(&shown, at(4)), 0, "all vnodes agree");
+        shown.unagreed_ms = 500;
+        assert_eq!(unagreed_ms(&shown, at(4)), 1_500);
+    }
+}

@@ -1,0 +1,245 @@
+//! Views of the vnodes, with which the network thread reads rows and their clock atomically,
+//! without the committer.
+//!
+//! ```text
+//!   committer   number odd | engine.write | clock, catching up, number even
+//!   reader      number ----------- clock, rows ------------ number
+//!               even                                        the same: they belong together
+//! ```
+//!
+//! If the number is odd, or has changed after the read of a small row, the reader tries again a few
+//! times. Then it sends the read to the committer. A clock newer than the row would turn a new
+//! write into a delete. An older one would make a deleted sibling reappear.
+//!
+//! Other reads take too long to be repeated, or to hold up the committer. A reader thread takes a
+//! snapshot of the store for them, and the number has to stay the same only until it has that.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicU64, Ordering, fence};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::thread;
+use std::time::Duration;
+
+use rustc_hash::FxHashMap;
+
+use crdt::Clock;
+use protocol::messages::{ReadRows, Refusal, RowsRead, Selection};
+use protocol::replica::Replica;
+use protocol::storage::{Source, SourceError};
+use protocol::vnode::clears::Clears;
+use protocol::vnode::{Limits, Vnode, select};
+use ring::VnodeId;
+use store::Engine;
+
+/// The views of all vnodes of a node. The committer updates them.
+#[derive(Debug, Default)]
+pub(crate) struct Views {
+    vnodes: RwLock<FxHashMap<VnodeId, Arc<VnodeView>>>,
+}
+
+/// The view of one vnode.
+#[derive(Debug, Default)]
+struct VnodeView {
+    /// Incremented at the beginning and at the end of every commit, so it is odd during a commit.
+    number: AtomicU64,
+    shown: Mutex<Shown>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Shown {
+    bases: Clock,
+    clears: Arc<Clears>,
+    catching_up: bool,
+}
+
+impl VnodeView {
+    fn begin(&self) {
+        // After a failed batch the number is odd already, and stays odd.
+        self.number.fetch_or(1, Ordering::SeqCst);
+    }
+
+    /// Returns the number and what is shown, unless a commit is under way.
+    fn look(&self) -> Option<(u64, Shown)> {
+        let number = self.number.load(Ordering::SeqCst);
+        let shown = || self.shown.lock().unwrap_or_else(PoisonError::into_inner);
+        number.is_multiple_of(2).then(|| (number, shown().clone()))
+    }
+
+    /// Whether no commit has begun since the look that gave this number.
+    fn is_at(&self, number: u64) -> bool {
+        fence(Ordering::SeqCst);
+        self.number.load(Ordering::SeqCst) == number
+    }
+}
+
+impl Shown {
+    fn read(self, read: &ReadRows, limits: &Limits, source: &dyn Source) -> RowsWithClock {
+        let rows = select(source, read, &self.clears, limits)?;
+        Ok(rows.map(|selected| selected.answer(read, self.bases, self.catching_up)))
+    }
+}
+
+impl Views {
+    /// A batch that changes these vnodes is about to be written.
+    pub(crate) fn begin(&self, touched: &[VnodeId]) {
+        let views = self.vnodes.read().unwrap_or_else(PoisonError::into_inner);
+        for view in touched.iter().filter_map(|id| views.get(id)) {
+            view.begin();
+        }
+    }
+
+    /// The store is about to be reopened. It may show older rows then than the published clocks, so
+    /// only the committers read them until their vnodes have restarted.
+    pub(crate) fn begin_all(&self) {
+        let views = self.vnodes.read().unwrap_or_else(PoisonError::into_inner);
+        views.values().for_each(|view| view.begin());
+    }
+
+    /// The batch is written: publishes the new state of a vnode.
+    pub(crate) fn publish(&self, vnode: &Vnode) {
+        let bases = Clock::of(vnode.clock().dots().bases());
+        self.show(
+            vnode.id(),
+            Shown {
+                bases,
+                clears: Arc::clone(vnode.clears()),
+                catching_up: vnode.is_catching_up(),
+            },
+        );
+    }
+
+    /// After a failure: publishes the restarted vnodes, and removes all others of their shard.
+    pub(crate) fn replace(&self, replica: &Replica) {
+        let mut kept = BTreeSet::new();
+        for vnode in replica.vnodes() {
+            self.publish(vnode);
+            kept.insert(vnode.id());
+        }
+        let mut views = self.vnodes.write().unwrap_or_else(PoisonError::into_inner);
+        views.retain(|id, _| kept.contains(id) || !replica.shard().has(*id));
+    }
+
+    /// Publishes whether the vnode is catching up, which can change without a write. Returns it.
+    pub(crate) fn refresh(&self, vnode: &Vnode) -> bool {
+        let catching_up = vnode.is_catching_up();
+        let views = self.vnodes.read().unwrap_or_else(PoisonError::into_inner);
+        if let Some(view) = views.get(&vnode.id()) {
+            view.shown
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .catching_up = catching_up;
+        }
+        catching_up
+    }
+
+    /// Reads rows and the clock that belongs to them. Returns `None` if a write came between, the
+    /// vnode has no view, or the request wants the whole clock or a durable answer.
+    pub(crate) fn read(
+        &self,
+        read: &ReadRows,
+        limits: &Limits,
+        source: &dyn Source,
+    ) -> Option<RowsWithClock> {
+        let view = self.view_for(read)?;
+        for (number, shown) in (0..ATTEMPTS).filter_map(|_| view.look()) {
+            let rows = shown.read(read, limits, source);
+            if view.is_at(number) {
+                return Some(rows);
+            }
+            if may_be_long(read, source) {
+                break;
+            }
+        }
+        None
+    }
+
+    /// Reads as [`Views::read`] does, but is not disturbed by writes. It waits for a commit that is
+    /// under way, so it is not for the network thread.
+    pub(crate) fn read_waiting(
+        &self,
+        read: &ReadRows,
+        limits: &Limits,
+        engine: &dyn Engine,
+    ) -> Option<RowsWithClock> {
+        // A snapshot would not bring the row into the cache.
+        if matches!(read.selection, Selection::Row(_))
+            && let Some(rows) = self.read(read, limits, engine)
+        {
+            return Some(rows);
+        }
+        let view = self.view_for(read)?;
+        for _ in 0..LOOKS {
+            let mut rows = None;
+            if let Some((number, shown)) = view.look() {
+                engine.read_snapshot(&mut |snapshot| {
+                    let is_same = view.is_at(number);
+                    rows = is_same.then(|| shown.clone().read(read, limits, snapshot));
+                });
+            }
+            if rows.is_some() {
+                return rows;
+            }
+            thread::sleep(LOOK_EVERY);
+        }
+        None
+    }
+
+    /// Whether a read that [`Views::read`] has given up is one for [`Views::read_waiting`] rather
+    /// than for the committer.
+    pub(crate) fn is_worth_waiting(&self, read: &ReadRows, source: &dyn Source) -> bool {
+        may_be_long(read, source) && self.view_for(read).is_some()
+    }
+
+    /// Returns the view from which a read can be answered.
+    fn view_for(&self, read: &ReadRows) -> Option<Arc<VnodeView>> {
+        if read.whole_clock || read.durable.is_some() {
+            return None;
+        }
+        let views = self.vnodes.read().unwrap_or_else(PoisonError::into_inner);
+        views.get(&read.vnode).map(Arc::clone)
+    }
+
+    fn show(&self, id: VnodeId, shown: Shown) {
+        let known = {
+            let views = self.vnodes.read().unwrap_or_else(PoisonError::into_inner);
+            views.get(&id).map(Arc::clone)
+        };
+        match known {
+            Some(view) => {
+                let number = view.number.load(Ordering::SeqCst);
+                *view.shown.lock().unwrap_or_else(PoisonError::into_inner) = shown;
+                // The next even number, also if no batch was begun.
+                view.number.store((number | 1) + 1, Ordering::SeqCst);
+            }
+            None => {
+                let view = VnodeView {
+                    number: AtomicU64::new(0),
+                    shown: Mutex::new(shown),
+                };
+                let mut views = self.vnodes.write().unwrap_or_else(PoisonError::into_inner);
+                views.insert(id, Arc::new(view));
+            }
+        }
+    }
+}
+
+/// Whether a read selects many rows, or a large one.
+fn may_be_long(read: &ReadRows, source: &dyn Source) -> bool {
+    match &read.selection {
+        Selection::Row(key) => source
+            .outline(key.as_bytes())
+            .is_some_and(|row| row.length > SMALL_ROW),
+        _ => true,
+    }
+}
+
+/// Rows and their clock. The outer error is that of the store. The inner one refuses the request.
+pub(crate) type RowsWithClock = Result<Result<RowsRead, Refusal>, SourceError>;
+
+/// The attempts of a reader before it turns to the committer.
+const ATTEMPTS: usize = 3;
+/// A row of so many bytes is read in a moment.
+const SMALL_ROW: usize = 64 << 10;
+/// A commit takes less than so many looks, unless it has failed or the store is stopped.
+const LOOKS: usize = 1_000;
+const LOOK_EVERY: Duration = Duration::from_micros(100);

@@ -1,0 +1,65 @@
+//! Lets compactions use mainly the processor time that nothing else needs.
+//!
+//! They last up to seconds, and most of them can wait. At the usual priority, requests of clients
+//! wait instead. If the processor has no time left, the node accepts fewer writes until they have
+//! caught up. Flushes keep the usual priority: a few write buffers are all the slack that they
+//! have, so beside a busy program the node would refuse writes within a second.
+
+use std::fs;
+use std::io;
+
+use rustix::process::{Pid, setpriority_process};
+
+/// Lowers the priority of all threads in this process that compact. RocksDB starts them
+/// when a database is opened. Its own setting has only the lowest priority, at which a busy machine
+/// would hardly ever compact.
+pub(super) fn lower() -> io::Result<()> {
+    for thread in threads_named(COMPACTING)? {
+        // To Linux, a thread is a process too.
+        setpriority_process(Some(thread), NICENESS)?;
+    }
+    Ok(())
+}
+
+/// Returns the threads with a name.
+fn threads_named(wanted: &str) -> io::Result<Vec<Pid>> {
+    let mut found = Vec::new();
+    for thread in fs::read_dir("/proc/self/task")? {
+        let thread = thread?;
+        // Other threads may end in the meantime.
+        let name = fs::read_to_string(thread.path().join("comm")).unwrap_or_default();
+        let id = thread.file_name().to_str().and_then(|id| id.parse().ok());
+        if name.trim_end() == wanted
+            && let Some(id) = id.and_then(Pid::from_raw)
+        {
+            found.push(id);
+        }
+    }
+    Ok(found)
+}
+
+const COMPACTING: &str = "rocksdb:low";
+/// About a tenth of the time that a busy thread with the usual priority gets.
+const NICENESS: i32 = 10;
+
+#[cfg(test)]
+mod tests {
+    use rustix::process::getpriority_process;
+
+    use super::{COMPACTING, NICENESS, threads_named};
+    use crate::{RocksConfig, RocksEngine};
+
+    #[test]
+    fn compactions_have_a_lower_priority_and_flushes_do_not() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let _engine = RocksEngine::open(directory.path(), RocksConfig::default());
+        let usual = getpriority_process(None).expect("a priority");
+        for (name, niceness) in [(COMPACTING, NICENESS), ("rocksdb:high", usual)] {
+            let threads = threads_named(name).expect("its threads");
+            assert!(!threads.is_empty(), "{name}");
+            for thread in threads {
+                assert_eq!(getpriority_process(Some(thread)), Ok(niceness), "{name}");
+            }
+        }
+    }
+}

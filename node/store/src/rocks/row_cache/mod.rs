@@ -1,0 +1,254 @@
+//! A cache of the rows that were read or written last.
+//!
+//! RocksDB searches its memtables and files for every row, and each owner of a key reads the row
+//! before it writes it. Here a row in use is found by one hash.
+//!
+//! A write replaces the cached row once the database has the new one. A read that began before that
+//! cannot bring the old row back: the write has invalidated its place in the cache.
+//!
+//! A write of a large row leaves only its outline here, which is all that the next write needs,
+//! and a read whose value another owner sends. A read caches the whole row and its outline.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{PoisonError, RwLock};
+use std::time::Duration;
+
+use quick_cache::sync::{Cache, DefaultLifecycle, GuardResult, PlaceholderGuard};
+use quick_cache::{DefaultHashBuilder, Weighter};
+use smallvec::SmallVec;
+
+use super::options::LARGE_ROW;
+use protocol::storage::{Keys, Outline, SourceError, Table, WriteBatch, decode_row};
+
+/// Rows in their stored form, by their keys.
+#[derive(Debug)]
+pub(super) struct RowCache {
+    rows: Cache<Key, Cached, Size>,
+    outlines: Cache<Key, Cached, Size>,
+    /// A large row was read or written. Until then, nobody has to look for outlines.
+    has_outlines: AtomicBool,
+    removals: Removals,
+}
+
+/// Most keys fit into their entry, which saves each lookup a cache miss of the processor.
+type Key = SmallVec<[u8; 56]>;
+
+/// A row or an outline in the cache.
+#[derive(Debug, Clone)]
+struct Cached {
+    /// `None` stands for a row that does not exist.
+    row: Option<Box<[u8]>>,
+    /// How many removals there had been when the row was read or written.
+    removals: u64,
+}
+
+/// The result of looking for an entry.
+enum Lookup<'a> {
+    Found(Cached),
+    /// With its place, if this thread may fill it.
+    Missing(Option<Place<'a>>),
+}
+
+/// The reserved place of an entry. A write of the row invalidates it.
+type Place<'a> =
+    PlaceholderGuard<'a, Key, Cached, Size, DefaultHashBuilder, DefaultLifecycle<Key, Cached>>;
+
+/// The ranges of rows that were removed from the database. The cache still has their rows, and
+/// shows none that is older than the removal. To search them all would delay many writes, since the
+/// cache is not sorted.
+#[derive(Debug, Default)]
+struct Removals {
+    /// By their first keys. None overlap.
+    ranges: RwLock<BTreeMap<Vec<u8>, Removal>>,
+    /// The number of the last removal.
+    last: AtomicU64,
+}
+
+/// A range that was removed.
+#[derive(Debug)]
+struct Removal {
+    end: Vec<u8>,
+    number: u64,
+}
+
+impl Removals {
+    fn last(&self) -> u64 {
+        self.last.load(Ordering::SeqCst)
+    }
+
+    /// Notes a removal. Ranges that overlap become one: that hides some rows too many, which are
+    /// read again.
+    fn add(&self, mut removed: Keys) {
+        // No code panics while it holds the lock.
+        let mut ranges = self.ranges.write().unwrap_or_else(PoisonError::into_inner);
+        while let Some((start, earlier)) = ranges.range(..removed.end.clone()).next_back()
+            && earlier.end > removed.start
+        {
+            let (start, end) = (start.clone(), earlier.end.clone());
+            ranges.remove(&start);
+            removed = removed.start.min(start)..removed.end.max(end);
+        }
+        let number = self.last() + 1;
+        let Keys { start, end } = removed;
+        ranges.insert(start, Removal { end, number });
+        self.last.store(number, Ordering::SeqCst);
+    }
+
+    /// Was the row removed after it had come into the cache?
+    fn hide(&self, key: &[u8], cached: &Cached) -> bool {
+        if cached.removals == self.last() {
+            return false;
+        }
+        let ranges = self.ranges.read().unwrap_or_else(PoisonError::into_inner);
+        let up_to_key = (Bound::Unbounded, Bound::Included(key));
+        let removal = ranges.range::<[u8], _>(up_to_key).next_back();
+        removal
+            .is_some_and(|(_, removal)| key < &removal.end[..] && cached.removals < removal.number)
+    }
+}
+
+/// Weighs a row by the memory that it takes.
+#[derive(Debug, Clone)]
+struct Size;
+
+impl Weighter<Key, Cached> for Size {
+    fn weight(&self, key: &Key, cached: &Cached) -> u64 {
+        let bytes = key.len() + cached.row.as_ref().map_or(0, |row| row.len()) + OVERHEAD;
+        u64::try_from(bytes).unwrap_or(u64::MAX)
+    }
+}
+
+impl RowCache {
+    /// Creates an empty cache of at most `bytes` bytes.
+    pub(super) fn new(bytes: usize) -> Self {
+        let capacity = u64::try_from(bytes).unwrap_or(u64::MAX);
+        let for_outlines = capacity / 4;
+        Self {
+            rows: Cache::with_weighter(bytes / TYPICAL_ROW, capacity - for_outlines, Size),
+            outlines: Cache::with_weighter(bytes / 4 / TYPICAL_ROW, for_outlines, Size),
+            has_outlines: AtomicBool::new(false),
+            removals: Removals::default(),
+        }
+    }
+
+    /// Reads a value of any table. Rows come from the cache, if they are there.
+    pub(super) fn get_from(
+        &self,
+        table: Table,
+        key: &[u8],
+        read: impl FnOnce() -> Result<Option<Vec<u8>>, SourceError>,
+    ) -> Result<Option<Vec<u8>>, SourceError> {
+        match table {
+            Table::Data => self.get(key, read),
+            Table::Dotlog | Table::Records | Table::Hints | Table::Meta => read(),
+        }
+    }
+
+    /// Does the cache have this row? It may have been removed since.
+    pub(super) fn contains(&self, key: &[u8]) -> bool {
+        self.rows.contains_key(key)
+    }
+
+    /// Returns the outline of a large row that was read or written lately.
+    pub(super) fn outline(&self, key: &[u8]) -> Option<Outline> {
+        if !self.has_outlines.load(Ordering::Relaxed) {
+            return None;
+        }
+        let cached = self
+            .outlines
+            .get(key)
+            .filter(|cached| !self.removals.hide(key, cached))?;
+        Outline::decode(&cached.row?)
+    }
+
+    /// Records what was written to the database.
+    pub(super) fn handle_write(&self, batch: &WriteBatch) {
+        let removed = batch.removed().filter(|(table, _)| *table == Table::Data);
+        removed.for_each(|(_, keys)| self.removals.add(keys.clone()));
+        let rows = batch.changes_of(Table::Data);
+        rows.for_each(|(key, row)| self.replace(key, row));
+    }
+
+    /// Returns a row from the cache, or reads it and keeps it there.
+    fn get(
+        &self,
+        key: &[u8],
+        read: impl FnOnce() -> Result<Option<Vec<u8>>, SourceError>,
+    ) -> Result<Option<Vec<u8>>, SourceError> {
+        // This comes before the lookup. So a write that overtakes this read sees the flag, too.
+        let has_outlines = self.has_outlines.load(Ordering::Relaxed);
+        let place = match self.look_up(&self.rows, key) {
+            Lookup::Found(cached) => return Ok(cached.row.map(Vec::from)),
+            Lookup::Missing(place) => place,
+        };
+        let outline = has_outlines.then(|| self.look_up(&self.outlines, key));
+        let removals = self.removals.last();
+        let row = read()?;
+        // It fails if the row was written meanwhile.
+        let keep = |place: Place<'_>, row| drop(place.insert(Cached { row, removals }));
+        if let Some(place) = place.filter(|_| is_kept(row.as_deref())) {
+            keep(place, row.as_deref().map(Into::into));
+        }
+        if let Some(large) = row.as_deref().filter(|row| row.len() >= LARGE_ROW) {
+            self.has_outlines.store(true, Ordering::Relaxed);
+            // The outline of a damaged row would hide the damage.
+            if let Some(Lookup::Missing(Some(place))) = outline
+                && decode_row(key, large).is_ok()
+                && let Some(outline) = Outline::of(large)
+            {
+                keep(place, Some(outline.encode().into()));
+            }
+        }
+        Ok(row)
+    }
+
+    /// Finds an entry, or reserves its place.
+    fn look_up<'a>(&self, cache: &'a Cache<Key, Cached, Size>, key: &[u8]) -> Lookup<'a> {
+        // While another thread reads the same row, this one does not wait for it.
+        match cache.get_value_or_guard(&Key::from_slice(key), Some(Duration::ZERO)) {
+            GuardResult::Value(cached) if !self.removals.hide(key, &cached) => {
+                Lookup::Found(cached)
+            }
+            GuardResult::Value(_) => {
+                cache.remove(key);
+                Lookup::Missing(None)
+            }
+            GuardResult::Guard(place) => Lookup::Missing(Some(place)),
+            GuardResult::Timeout => Lookup::Missing(None),
+        }
+    }
+
+    /// Replaces a row. `None` stands for a deletion: that takes no place from rows in use.
+    fn replace(&self, key: &[u8], row: Option<&[u8]>) {
+        let removals = self.removals.last();
+        let set = |cache: &Cache<Key, Cached, Size>, row: Option<&[u8]>| match row.map(Box::from) {
+            None => drop(cache.remove(key)),
+            row => cache.insert(Key::from_slice(key), Cached { row, removals }),
+        };
+        let large = row.filter(|row| row.len() >= LARGE_ROW);
+        set(&self.rows, row.filter(|_| large.is_none()));
+        if large.is_some() {
+            self.has_outlines.store(true, Ordering::Relaxed);
+        }
+        if self.has_outlines.load(Ordering::Relaxed) {
+            let outline = large.and_then(Outline::of).map(|outline| outline.encode());
+            set(&self.outlines, outline.as_deref());
+        }
+    }
+}
+
+fn is_kept(row: Option<&[u8]>) -> bool {
+    row.is_none_or(|row| row.len() <= LARGEST_ROW)
+}
+
+/// A larger row would displace too many others.
+const LARGEST_ROW: usize = 64 << 10;
+/// With its key and what the cache needs for it.
+const TYPICAL_ROW: usize = 400;
+/// What an entry needs beside key and row: an allocation, its place in the list and in the table.
+const OVERHEAD: usize = 128;
+
+#[cfg(test)]
+mod tests;
