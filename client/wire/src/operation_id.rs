@@ -21,7 +21,7 @@ impl FromStr for OperationId {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let is_hex = text.len() == 48 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
         let part = |at: usize| {
-            let digits = text.get(at..at + 16).filter(|_| is_hex);
+            let digits = text.get(at..at.saturating_add(16)).filter(|_| is_hex);
             digits
                 .and_then(|digits| u64::from_str_radix(digits, 16).ok())
                 .ok_or(BadOperationId)
