@@ -4,7 +4,8 @@
 
 pub mod authority;
 pub mod cli;
+pub mod protocol;
 
-pub use protocol::{api as server, mutants};
+pub use ::protocol::{api as server, mutants};
 pub use runtime::{admin, config};
-pub use {protocol, runtime, store};
+pub use {runtime, store};

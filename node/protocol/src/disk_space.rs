@@ -45,7 +45,7 @@ pub(crate) struct Allowance {
 }
 
 impl Allowance {
-    /// The allowance of one of so many shards, if `free` bytes are free.
+    /// The allowance of one of this many shards, if `free` bytes are free.
     pub(crate) fn of(free: u64, shards: usize) -> Self {
         let bytes = usize::try_from(free / 16).unwrap_or(usize::MAX) / shards.max(1);
         Self { bytes: Some(bytes) }

@@ -11,28 +11,47 @@
 //!                        v    │                   v  │
 //!                     other owners' Replicas ─────────
 //! ```
+//!
+//! The modules form layers. None imports from a later layer, and there is no cycle within one.
 
 #![deny(clippy::expect_used, clippy::wildcard_enum_match_arm)]
 
-pub mod anti_entropy;
-pub mod api;
-pub mod cluster;
-pub mod coordinator;
-pub mod counters;
+// Time, keys, messages, and the store as an argument.
 pub mod disk_space;
 pub mod event;
-pub mod health;
-pub mod hints;
 pub mod keys;
-pub mod lifecycle;
+pub mod marks;
 pub mod messages;
 pub mod mutants;
-pub mod replica;
-pub mod retries;
-pub mod samples;
-pub mod scrub;
-pub mod shards;
 pub mod storage;
 pub mod time;
-pub mod transfer;
+
+// One vnode, and its parts.
+mod command;
+mod counters;
+mod owners;
+pub mod retries;
+mod transfer;
 pub mod vnode;
+
+// All vnodes of a node.
+pub mod batch;
+pub mod lifecycle;
+pub mod repair;
+pub mod replica;
+mod replication;
+mod rights_queue;
+pub mod shards;
+
+// Operations across their owners.
+pub mod coordinator;
+pub mod quorum;
+
+// The cluster as a whole, and its clients.
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "most requests concern a few kinds of data, and refuse all others alike"
+)]
+pub mod api;
+pub mod cluster;
+pub mod health;

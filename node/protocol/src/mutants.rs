@@ -4,12 +4,12 @@
 //! alone has not: there [`is_active`] is constantly false, and the compiler drops the branches.
 //!
 //! In the code of the product a bug is one line, `mutant!(NAME => return WRONG);`, at the start of
-//! the small function that it breaks. What a bug needs beyond that belongs here.
+//! the small function that it breaks. What a bug needs beyond that is in `vnode/wrong.rs`.
 
 /// A deliberate bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mutant {
-    /// A restarted vnode goes on under its last actor instead of a new one.
+    /// A restarted vnode continues under its last actor instead of a new one.
     ActorReused,
     /// Acknowledgements leave before the batch is as durable as was asked.
     AckBeforeWrite,
@@ -171,66 +171,3 @@ macro_rules! mutant {
     ($bug:ident => $wrong:expr) => {};
 }
 pub(crate) use mutant;
-
-/// What some of the bugs do instead.
-#[cfg(feature = "mutants")]
-pub(crate) mod wrong {
-    use crate::keys::RowKey;
-    use crate::messages::Bundle;
-    use crdt::dots::DotSet;
-    use crdt::kinds::Leaf;
-    use crdt::{Actor, Context, Dot, Row};
-
-    /// For `JoinChooses`: leaves only the latest version of a register.
-    pub(crate) fn keep_latest_register(key: &RowKey, row: &mut Row) {
-        let versions = row.versions().iter();
-        let latest = versions.max_by_key(|&(&dot, version)| (version.hlc, dot));
-        if let Some((&dot, version)) = latest.filter(|_| key.leaf() == Leaf::Register) {
-            *row = Row::write(dot, version.clone(), row.context().clone());
-        }
-    }
-
-    /// For `ExpiryDropsContext`: removes expired versions, and the context with them.
-    pub(crate) fn drop_with_context(row: &mut Row, before_ms: u64) -> bool {
-        let has_expired = row.remove_expired(before_ms);
-        if has_expired || row.versions().is_empty() {
-            row.set_context(Context::default());
-        }
-        has_expired
-    }
-
-    /// For `BareContainer`: the versions of a row alone.
-    pub(crate) fn without_context(row: &Row) -> Row {
-        let mut row = row.clone();
-        row.set_context(Context::default());
-        row
-    }
-
-    /// For `OwnDotAsVector`: covers every event of an actor before a dot.
-    pub(crate) fn cover_all_before(context: &mut Context, dot: Dot) {
-        let mut covered = DotSet::default();
-        covered.insert_range(dot.actor, 1, dot.counter - 1);
-        context.join(&Context::of(covered));
-    }
-
-    /// For `HintUnderNewDot`: gives new dots to rows and their events.
-    pub(crate) fn with_new_dots(mut bundle: Bundle) -> Bundle {
-        let renamed = |dot: Dot| {
-            let Actor { node, nonce } = dot.actor;
-            let nonce = !nonce;
-            Dot::new(Actor { node, nonce }, dot.counter)
-        };
-        for event in &mut bundle.events {
-            event.dot = renamed(event.dot);
-        }
-        for keyed in &mut bundle.rows {
-            let context = keyed.row.context().clone();
-            let mut row = Row::delete(context.clone());
-            for (&dot, version) in keyed.row.versions() {
-                row.join(&Row::write(renamed(dot), version.clone(), context.clone()));
-            }
-            keyed.row = row;
-        }
-        bundle
-    }
-}

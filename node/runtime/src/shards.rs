@@ -25,7 +25,7 @@ use crate::config::{Config, EngineKind};
 use protocol::api::ClientApi;
 use protocol::cluster::Hello;
 use protocol::coordinator::{Coordinator, CoordinatorConfig};
-use protocol::hints::HintConfig;
+use protocol::repair::hints::HintConfig;
 use protocol::replica::{Replica, ReplicaConfig};
 use protocol::retries::RetryWindow;
 use protocol::shards::Shard;

@@ -7,7 +7,7 @@
 
 use super::Observation;
 use crate::sim::ledger::Ledger;
-use protocol::hints::Hints;
+use protocol::repair::hints::Hints;
 
 pub(super) fn check(observation: &Observation<'_>, _: &Ledger) -> Result<(), String> {
     match observation {

@@ -7,9 +7,9 @@ use std::ops::ControlFlow;
 
 use super::Observation;
 use crate::sim::ledger::Ledger;
-use protocol::counters::in_maps;
 use protocol::keys::RowKey;
-use protocol::samples::{self, fields};
+use protocol::marks::in_maps;
+use protocol::marks::samples::{self, fields};
 use protocol::storage::{Source, SourceError, Table, decode_row};
 
 pub(super) fn check(observation: &Observation<'_>, _ledger: &Ledger) -> Result<(), String> {

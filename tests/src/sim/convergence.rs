@@ -5,7 +5,7 @@ use super::simulation::{InvariantViolation, Simulation};
 use super::trace::Trace;
 use crate::invariants::convergence::{is_converged, is_settled, no_expired_versions};
 use crate::invariants::{Observation, RestingNode};
-use protocol::hints::Hints;
+use protocol::repair::hints::Hints;
 use store::Engine;
 
 impl Simulation {

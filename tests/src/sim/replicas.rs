@@ -1,8 +1,8 @@
 //! The replicas of a simulated node: one, or one for each of its shards. They are used like a
 //! single one, and write their batches together.
 
-use protocol::hints::Hints;
 use protocol::messages::Refusal;
+use protocol::repair::hints::Hints;
 use protocol::replica::{
     Commit, Input, Output, Past, Quarantine, Replica, ReplicaConfig, ScrubCounts, Unreadable,
 };

@@ -5,8 +5,8 @@ use bytes::Bytes;
 
 use crate::five;
 use protocol::coordinator::OperationError;
-use protocol::hints::HintConfig;
 use protocol::messages::{Kept, PeerReply, PeerRequest, Refusal};
+use protocol::repair::hints::HintConfig;
 use protocol::replica::WriteError;
 use protocol::vnode::Action;
 use starling_tests::step_cluster::{StepCluster, command, dots_of, increment, put};

@@ -10,7 +10,7 @@ mod restocks;
 mod ring_changes;
 mod wall_clocks;
 
-use protocol::hints::HintConfig;
+use protocol::repair::hints::HintConfig;
 use protocol::replica::ReplicaConfig;
 use starling_tests::environment::number;
 use starling_tests::step_cluster::StepCluster;

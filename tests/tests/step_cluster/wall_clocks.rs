@@ -6,7 +6,7 @@ use crate::five;
 use crdt::Hlc;
 use crdt::kinds::Leaf;
 use crdt::kinds::rules::Update;
-use protocol::hints::HintConfig;
+use protocol::repair::hints::HintConfig;
 use protocol::storage::Table;
 use protocol::vnode::Action;
 use ring::NodeId;

@@ -14,8 +14,8 @@ use super::selection::Field;
 use super::token::Scope;
 use crate::coordinator::{ClientOperation, OperationError, ReadDone, ReadOperation};
 use crate::keys::RowKey;
+use crate::marks::samples;
 use crate::messages::Selection;
-use crate::samples;
 use crate::time::Moment;
 use wire::{Failure, Kind, Part, ReadRequest, ReadResponse, Response, State};
 

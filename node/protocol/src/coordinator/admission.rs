@@ -1,11 +1,11 @@
-//! Admission control: limits how many operations a node coordinates at one time.
+//! Admission control: limits how many operations a node coordinates at a time.
 //!
 //! The number of operations in flight is the throughput times the latency (Little, *A Proof for the
-//! Queuing Formula L = λW*, 1961). So if a node has no more in flight than it lately finished in a
-//! quarter of a second, no operation waits for much longer than that, whatever the load. It refuses
-//! the others at once, before it has done anything, and the clients retry after a pause. If it
-//! accepted all of them, it would finish none before its client had given up and retried: the node
-//! would only do work that no client waits for, even after the load has fallen.
+//! Queuing Formula L = λW*, 1961). So if a node has no more in flight than it recently finished in
+//! a quarter of a second, no operation waits for much longer than that, whatever the load. It
+//! refuses the others at once, before it has done anything, and the clients retry after a pause. If
+//! it accepted all of them, it would finish none before its client had given up and retried: the
+//! node would only do work that no client waits for, even after the load has fallen.
 //!
 //! While the store lags with its compaction, the node accepts fewer writes. It accepts none before
 //! the store would stall all of them.
@@ -15,7 +15,7 @@ use std::time::Duration;
 use crate::coordinator::OperationResult;
 use crate::time::Time;
 
-/// The operations that lately succeeded, and the writes in flight.
+/// The operations that recently succeeded, and the writes in flight.
 #[derive(Debug, Default)]
 pub(crate) struct Admission {
     /// The number of the current window, counted from the node's start.

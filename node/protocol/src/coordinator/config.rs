@@ -16,7 +16,7 @@ pub struct CoordinatorConfig {
     /// The longest value, in bytes, that every owner sends. A longer one is sent by one owner, and
     /// the others only name its version. Default 4 KiB.
     pub bodies_up_to: u32,
-    /// The most operations in flight; more are refused as overload. Mostly the limit is lower: see
+    /// The most operations in flight; more are refused as overload. Usually the limit is lower: see
     /// the coordinator's admission control. Default 16,384.
     pub operations: usize,
 }

@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use crate::batch::{Held, Input, WriteError};
 use crate::coordinator::clocks_first::ClocksFirst;
 use crate::coordinator::inspect::Inspect;
 use crate::coordinator::monotonic::Confirmation;
@@ -16,7 +17,6 @@ use crate::coordinator::read_repair::Stale;
 use crate::coordinator::write::Write;
 use crate::coordinator::{OperationError, OperationResult};
 use crate::messages::{PeerRequest, Refusal, RowsRead};
-use crate::replica::{Held, Input, WriteError};
 use crate::time::{Moment, Time};
 use crate::vnode::Written;
 use ring::{LayoutId, NodeId};
@@ -73,7 +73,7 @@ impl InFlight {
         }
     }
 
-    /// Stops to wait for the owners of layouts that are older than this one.
+    /// Stops waiting for the owners of layouts that are older than this one.
     pub(crate) fn forget_before(&mut self, layout: LayoutId) {
         match self {
             Self::Write(write) => write.forget_before(layout),

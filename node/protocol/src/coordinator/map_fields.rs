@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::keys::RowKey;
+use crate::marks::fields::name_of;
 use crate::messages::{KeyedRow, RowsRead};
-use crate::samples::fields::name_of;
 use crdt::Row;
 use ring::NodeId;
 

@@ -10,13 +10,11 @@ mod admission;
 mod answer;
 mod clocks_first;
 mod config;
-mod counts;
 mod in_flight;
 mod inspect;
 mod join;
 mod large_values;
 mod late_owners;
-mod live_owners;
 mod map_fields;
 mod monotonic;
 mod node_set;
@@ -37,32 +35,33 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rustc_hash::FxHashMap;
 
+use crate::batch::Output;
 use crate::messages::{PeerReply, RowsRead};
-use crate::replica::Output;
 use crate::time::{Moment, Time};
 use admission::Admission;
 use clocks_first::ClocksFirst;
-pub use config::CoordinatorConfig;
 use in_flight::InFlight;
 use inspect::Inspect;
+use outbox::Outbox;
+use reachability::Reachability;
+use read::{Read, ReadParts, ReadTimeouts};
+use ring::latency::LatencyTracker;
+use ring::{NodeId, Ring};
+use routes::Routes;
+use session::MissingEvents;
+use write::Write;
+
+pub use crate::quorum::{LiveOwners, majority};
+pub use config::CoordinatorConfig;
 pub use join::context_of_reader;
-pub use live_owners::{LiveOwners, majority};
 pub use operation::{
     ClientOperation, OperationError, OperationResult, OwnerReplies, ReadDone, ReadOperation,
     WriteDone, WriteOperation,
 };
 pub use outbox::Effect;
-use outbox::Outbox;
 pub(crate) use reachability::MOST_STAND_INS;
 pub use reachability::PeerHealth;
-use reachability::Reachability;
-use read::{ConfirmedBy, Read, ReadParts, ReadTimeouts};
-use ring::latency::LatencyTracker;
-use ring::{NodeId, Ring};
-use routes::Routes;
-use session::MissingEvents;
 pub use tally::Tally;
-use write::Write;
 
 /// Coordinates the operations that clients send to one node.
 #[derive(Debug)]
@@ -238,12 +237,10 @@ impl Coordinator {
         let confirmed_by = operation.monotonic.map(|_| {
             let rank = |node| pace.rank(now.since_start(), node);
             let all = owners.all().into_iter();
-            ConfirmedBy {
-                reachable: self.peers.sort_owners(here, vnode, all, rank),
-                owners,
-            }
+            self.peers.sort_owners(here, vnode, all, rank)
         });
         let parts = ReadParts {
+            live: owners,
             reachable,
             session,
             confirmed_by,
@@ -387,5 +384,36 @@ impl Coordinator {
             self.timeout_of.insert(ticket, timeout);
             self.timeouts.insert((timeout, ticket));
         }
+    }
+
+    /// Returns whether a peer counts as reachable: calls to it succeed, and it is not considered
+    /// down.
+    #[must_use]
+    pub fn is_reachable(&self, peer: NodeId) -> bool {
+        self.peers.is_reachable(peer)
+    }
+
+    /// Returns the number of operations in flight.
+    #[must_use]
+    pub fn in_flight(&self) -> usize {
+        self.in_flight.len()
+    }
+
+    /// Returns the number of reads that were hedged.
+    #[must_use]
+    pub fn hedged(&self) -> u64 {
+        self.outbox.hedged
+    }
+
+    /// Returns how often an owner was asked for values that it had left out.
+    #[must_use]
+    pub fn values_fetched(&self) -> u64 {
+        self.outbox.values_fetched
+    }
+
+    /// Returns the operation that a call in flight belongs to.
+    #[must_use]
+    pub fn operation_of(&self, call: u64) -> Option<u64> {
+        self.outbox.operation_of(call)
     }
 }

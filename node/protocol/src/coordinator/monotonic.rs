@@ -20,11 +20,12 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use crate::batch::{Held, Input};
 use crate::coordinator::outbox::Outbox;
-use crate::coordinator::{LiveOwners, OperationError, ReadDone, ReadOperation};
+use crate::coordinator::{OperationError, ReadDone, ReadOperation};
 use crate::messages::{Again, PeerRequest, RowsRead};
 use crate::mutants::mutant;
-use crate::replica::{Held, Input};
+use crate::quorum::{LiveOwners, Quorum};
 use crate::time::{Moment, Time};
 use crdt::Dot;
 use crdt::dots::DotSet;
@@ -256,11 +257,12 @@ impl Confirmation {
 
     fn holding(&self) -> u8 {
         let holds = |node| self.holding.contains(&node);
-        mutant!(ConfirmedInOneLayout => return self.owners.count_readable(holds));
-        self.owners.fewest(self.operation.r, holds)
+        let r = self.operation.r;
+        mutant!(ConfirmedInOneLayout => return self.owners.count(Quorum::Read(r), holds));
+        self.owners.count(Quorum::Write(r), holds)
     }
 
-    /// Stops to wait for the owners of layouts that are older than this one.
+    /// Stops waiting for the owners of layouts that are older than this one.
     pub(crate) fn forget_before(&mut self, layout: LayoutId) {
         self.owners.forget_before(layout);
     }

@@ -4,9 +4,9 @@ use std::collections::VecDeque;
 
 use rustc_hash::FxHashMap;
 
+use crate::batch::Input;
 use crate::coordinator::OperationResult;
 use crate::messages::{PeerRequest, ReadRows, Selection};
-use crate::replica::Input;
 use crate::time::Time;
 use ring::NodeId;
 use ring::latency::LatencyTracker;

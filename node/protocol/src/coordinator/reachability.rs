@@ -3,7 +3,7 @@
 //!
 //! A peer whose calls fail here is avoided at once, whatever the other members report. A peer that
 //! is considered down is avoided too, although its connection may seem to stand for up to five
-//! seconds. A peer that is suspected, or that went down too often lately, is asked last. So is a
+//! seconds. A peer that is suspected, or that went down too often recently, is asked last. So is a
 //! peer that leaves this node's reads unanswered. The faster of the other peers come first. Of two
 //! equally fast peers, the one whose vnode lags comes last.
 
@@ -18,7 +18,7 @@ pub enum PeerHealth {
     /// No member suspects it.
     #[default]
     Good,
-    /// It is suspected, or went down too often lately. It is asked last.
+    /// It is suspected, or went down too often recently. It is asked last.
     Suspect,
     /// It is considered down, or was removed. It does not count as reachable.
     Down,

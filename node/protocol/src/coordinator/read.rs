@@ -7,15 +7,15 @@ use std::mem;
 use std::time::Duration;
 
 use crate::coordinator::answer::answer;
-use crate::coordinator::large_values;
 use crate::coordinator::monotonic::Unconfirmed;
 use crate::coordinator::node_set::NodeSet;
 use crate::coordinator::read_repair::{Stale, repairs};
 use crate::coordinator::session::MissingEvents;
-use crate::coordinator::{LiveOwners, OperationError, ReadDone, ReadOperation};
+use crate::coordinator::{OperationError, ReadDone, ReadOperation, large_values};
 use crate::keys::KeyPrefix;
 use crate::messages::{ReadRows, RowsRead};
 use crate::mutants::mutant;
+use crate::quorum::{LiveOwners, Quorum};
 use crate::time::Time;
 use ring::latency::LatencyTracker;
 use ring::{LayoutId, NodeId, VnodeId};
@@ -24,6 +24,7 @@ use ring::{LayoutId, NodeId, VnodeId};
 #[derive(Debug)]
 pub(crate) struct Read {
     operation: ReadOperation,
+    live: LiveOwners,
     /// The owners that may be asked, best first.
     owners: Vec<NodeId>,
     /// How many of them have been asked.
@@ -49,8 +50,9 @@ pub(crate) struct Read {
     wants_all_values: bool,
     /// The owners that were asked again for values that they had left out.
     asked_for_values: BTreeSet<NodeId>,
-    /// The owners that must hold what a monotonic read shows. `None` for other reads.
-    confirmed_by: Option<Box<ConfirmedBy>>,
+    /// The reachable owners of all live layouts, which confirm what a monotonic read shows. `None`
+    /// for other reads.
+    confirmed_by: Option<Vec<NodeId>>,
     refused: Option<OperationError>,
     timed_out: bool,
 }
@@ -58,19 +60,13 @@ pub(crate) struct Read {
 /// What a read needs beside the operation.
 #[derive(Debug)]
 pub(crate) struct ReadParts {
+    pub(crate) live: LiveOwners,
     /// The reachable owners, best first.
     pub(crate) reachable: Vec<NodeId>,
     pub(crate) session: Option<MissingEvents>,
-    pub(crate) confirmed_by: Option<ConfirmedBy>,
+    pub(crate) confirmed_by: Option<Vec<NodeId>>,
     /// The longest value, in bytes, that owners other than the first one send.
     pub(crate) bodies_up_to: u32,
-}
-
-/// The owners that must hold what a monotonic read shows, and which of them can be reached.
-#[derive(Debug)]
-pub(crate) struct ConfirmedBy {
-    pub(crate) owners: LiveOwners,
-    pub(crate) reachable: Vec<NodeId>,
 }
 
 /// How long a read waits for the owners that it has asked.
@@ -92,6 +88,7 @@ impl Read {
         timeouts: ReadTimeouts,
     ) -> Self {
         let ReadParts {
+            live,
             reachable: mut owners,
             session,
             confirmed_by,
@@ -101,8 +98,8 @@ impl Read {
         if operation.local {
             owners.truncate(1);
         }
-        let reachable = u8::try_from(owners.len()).unwrap_or(u8::MAX);
         let required = operation.r;
+        let reachable = live.count(Quorum::Read(required), |node| owners.contains(&node));
         let refused = (reachable < required).then_some(OperationError::Unavailable {
             reachable,
             required,
@@ -116,6 +113,7 @@ impl Read {
         let hedge_at = (hedge_after < ask_next_after).then(|| now.after(hedge_after));
         Self {
             operation,
+            live,
             owners,
             asked,
             outstanding: to_ask.iter().copied().collect(),
@@ -130,17 +128,15 @@ impl Read {
             bodies_up_to,
             wants_all_values: false,
             asked_for_values: BTreeSet::new(),
-            confirmed_by: confirmed_by.map(Box::new),
+            confirmed_by,
             refused,
             timed_out: false,
         }
     }
 
-    /// Stops to wait for the owners of layouts that are older than this one.
+    /// Stops waiting for the owners of layouts that are older than this one.
     pub(crate) fn forget_before(&mut self, layout: LayoutId) {
-        if let Some(confirmed_by) = &mut self.confirmed_by {
-            confirmed_by.owners.forget_before(layout);
-        }
+        self.live.forget_before(layout);
     }
 
     /// Handles an owner's reply, or its failure.
@@ -270,7 +266,7 @@ impl Read {
         self.to_ask.pop_front()
     }
 
-    /// Returns the request for an owner. The first owner sends all values. The others mostly have
+    /// Returns the request for an owner. The first owner sends all values. The others usually have
     /// the same versions, so they leave out the large values.
     pub(crate) fn request(&self, to: NodeId) -> ReadRows {
         let wants_all_values = self.wants_all_values || self.owners.first() == Some(&to);
@@ -302,11 +298,11 @@ impl Read {
     pub(crate) fn poll_unconfirmed(&mut self) -> Option<Unconfirmed> {
         mutant!(AnsweredUnconfirmed => return None);
         self.operation.monotonic?;
-        let ConfirmedBy { owners, reachable } = *self.confirmed_by.take()?;
+        let reachable = self.confirmed_by.take()?;
         Some(Unconfirmed {
             replies: self.replies.clone(),
             refusing: self.refusing.clone(),
-            owners,
+            owners: self.live.clone(),
             reachable,
             done: self.join_replies(self.counted()),
             operation: self.operation.clone(),
@@ -376,12 +372,10 @@ impl Read {
 
     /// Returns the number of replies that count towards `r`.
     fn counted(&self) -> u8 {
-        let local = self.operation.local;
-        let counted = self
-            .replies
-            .values()
-            .filter(|reply| !reply.catching_up || local);
-        u8::try_from(counted.count()).unwrap_or(u8::MAX)
+        let counts = |reply: &RowsRead| !reply.catching_up || self.operation.local;
+        let has_answered = |node| self.replies.get(&node).is_some_and(counts);
+        self.live
+            .count(Quorum::Read(self.operation.r), has_answered)
     }
 
     fn join_replies(&mut self, answered: u8) -> ReadDone {

@@ -1,6 +1,7 @@
 //! The nodes that a write can go to, and what decides which of them count.
 
-use crate::coordinator::{LiveOwners, OperationError, Tally, WriteOperation};
+use crate::coordinator::{OperationError, Tally, WriteOperation};
+use crate::quorum::LiveOwners;
 use crate::vnode::{Action, Sending};
 use crdt::dots::DotSet;
 use ring::NodeId;

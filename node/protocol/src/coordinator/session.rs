@@ -2,7 +2,7 @@
 //!
 //! A read asks further owners until the clocks of those that answered hold all of these events
 //! together; the join of their rows then reflects them. A write first waits until this node's vnode
-//! holds them, and the vnode pulls what it lacks. Events that are missing are mostly on their way,
+//! holds them, and the vnode pulls what it lacks. Events that are missing are usually on their way,
 //! so the owners are asked again until the deadline.
 //!
 //! An event is lost if an owner made it and all owners answer repeatedly that they lack it: a disk
@@ -11,9 +11,10 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use crate::coordinator::{LiveOwners, OperationError};
+use crate::batch::Held;
+use crate::coordinator::OperationError;
 use crate::mutants::mutant;
-use crate::replica::Held;
+use crate::quorum::LiveOwners;
 use crate::time::Time;
 use crdt::dots::DotSet;
 use ring::{NodeId, PreferenceList};

@@ -1,8 +1,8 @@
 //! Counts the owners that have a write, in every live layout at once.
 
-use crate::coordinator::live_owners::LiveOwners;
 use crate::coordinator::node_set::NodeSet;
 use crate::mutants::mutant;
+use crate::quorum::{LiveOwners, Quorum};
 use ring::{LayoutId, NodeId};
 
 /// The owners that have acknowledged a write. The quorum is reached when each layout has at least
@@ -90,6 +90,6 @@ impl Tally {
 
     fn fewest(&self, quorum: u8, counts: impl Fn(NodeId) -> bool) -> u8 {
         mutant!(QuorumOfUnion => return self.owners.count_in_union(counts));
-        self.owners.fewest(quorum, counts)
+        self.owners.count(Quorum::Write(quorum), counts)
     }
 }

@@ -9,7 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::buckets::{BucketGroup, Fraction};
 use super::condition::{Condition, Conditions};
 use super::report::{MemberReport, MemberReports};
-use crate::coordinator::{LiveOwners, MOST_STAND_INS, majority};
+use crate::coordinator::MOST_STAND_INS;
+use crate::quorum::{LiveOwners, Quorum};
 use ring::{ClusterId, NodeId, QBits, Ring, RingState, VnodeId};
 
 /// The number of partitions, by how many of their owners take part.
@@ -133,13 +134,14 @@ impl Quorums {
     }
 
     fn read(&self, reach: &Reach, owners: &LiveOwners, vnode: VnodeId) -> PartitionState {
-        let counts =
-            |node: &NodeId| reach.nodes.contains(node) && self.condition(*node).is_intact(vnode);
-        let owners = owners.read();
-        match owners.iter().filter(counts).count() {
-            answers if answers == owners.len() => PartitionState::Complete,
-            answers if answers >= majority(owners.len()) => PartitionState::BelowN,
-            _ => PartitionState::BelowQuorum,
+        let counts = |node| reach.nodes.contains(&node) && self.condition(node).is_intact(vnode);
+        let r = owners.majority();
+        if owners.read().iter().all(counts) {
+            PartitionState::Complete
+        } else if owners.count(Quorum::Read(r), counts) >= r {
+            PartitionState::BelowN
+        } else {
+            PartitionState::BelowQuorum
         }
     }
 
@@ -154,14 +156,14 @@ impl Quorums {
         if owners.all().into_iter().all(acks) {
             return PartitionState::Complete;
         }
-        let w = majority(owners.read().len());
-        let of_owners = usize::from(owners.fewest(u8::try_from(w).unwrap_or(u8::MAX), acks));
+        let w = owners.majority();
+        let lacking = usize::from(w.saturating_sub(owners.count(Quorum::Write(w), acks)));
         let of_stand_ins = || {
             let (token, _) = vnode.partition.range(self.bits);
             let stand_ins = reach.ring.stand_ins(vnode.n, token, MOST_STAND_INS);
             stand_ins.into_iter().filter(|node| acks(*node)).count()
         };
-        if of_owners >= w || (is_sloppy && of_owners + of_stand_ins() >= w) {
+        if lacking == 0 || (is_sloppy && of_stand_ins() >= lacking) {
             PartitionState::BelowN
         } else {
             PartitionState::BelowQuorum

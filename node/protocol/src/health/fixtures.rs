@@ -1,12 +1,9 @@
 //! Reports of imagined clusters, for the tests of this crate and of those that show its verdict.
 
-#![cfg_attr(
-    not(test),
-    expect(
-        clippy::unwrap_used,
-        clippy::missing_panics_doc,
-        reason = "only tests call this"
-    )
+#![expect(
+    clippy::unwrap_used,
+    clippy::missing_panics_doc,
+    reason = "only tests call this"
 )]
 
 use super::{BucketGroup, MemberReport, MemberReports};

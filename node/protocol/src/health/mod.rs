@@ -62,7 +62,7 @@ pub struct BucketHealth {
     pub partitions: Coverage,
     /// How many owners each key has, in the live layout that gives it the fewest.
     pub copies: usize,
-    /// So many nodes have left that the buckets tolerate less than they were created for.
+    /// This many nodes have left that the buckets tolerate less than they were created for.
     pub lacks_nodes: bool,
 }
 

@@ -7,8 +7,8 @@
 //!   records  n u8 | partition u32 | operation id 24 B
 //!   meta     "vnode" | n u8 | partition u32          "behind" | n u8 | partition u32
 //!            "cleared" | n u8 | partition u32 | row key of a clear
-//!            "sampled" | row key but its part | hash u64 | part     (`samples`)
-//!            "names" | row key up to a map | hash u64 | the rest of it   (`samples::names`)
+//!            "sampled" | row key but its part | hash u64 | part     (`marks`)
+//!            "names" | row key up to a map | hash u64 | the rest of it   (`marks`)
 //!            "shares" | row key of a share               (`shares`)
 //!            "damaged" | n u8 | partition u32        "borrowed" | n u8 | partition u32
 //!            "syncing" | n u8 | partition u32        "settling" | n u8 | partition u32

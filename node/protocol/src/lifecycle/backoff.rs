@@ -11,10 +11,11 @@
 //!              as long again from the start, up to a minute
 //! ```
 //!
-//! Restarts are rarer because each of them adds an actor to the vnode's clock for ever.
+//! Restarts are rarer because each of them adds an actor to the vnode's clock forever.
 
 use std::time::Duration;
 
+use crate::storage::PERMANENT_AFTER;
 use crate::time::Time;
 
 /// Failed attempts in a row.
@@ -81,8 +82,6 @@ impl Backoff {
     }
 }
 
-/// After so long without a success a failure counts as permanent.
-pub(crate) const PERMANENT_AFTER: Duration = Duration::from_secs(10);
 const SHORTEST_PAUSE: Duration = Duration::from_millis(500);
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 /// Attempts that must have failed before a failure counts as permanent.

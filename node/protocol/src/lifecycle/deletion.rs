@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
+use crate::batch::Batch;
 use crate::keys::{checkpoint_range, damaged_key, successor, vnode_of_checkpoint};
-use crate::lifecycle::vnodes::Vnodes;
-use crate::replica::Batch;
-use crate::scrub::verify::{Position, everything_of};
+use crate::lifecycle::Vnodes;
+use crate::lifecycle::verify::{Position, everything_of};
 use crate::storage::{Budget, Source, SourceError, Stage, Table};
 use ring::{QBits, VnodeId};
 
@@ -42,7 +42,7 @@ fn stored(source: &dyn Source) -> Vec<VnodeId> {
     if scanned.is_ok() { found } else { Vec::new() }
 }
 
-/// Deletes all that the store has of a vnode. All writes wait for the batch at hand, so hardly
+/// Deletes all that the store has of a vnode. All writes wait for the current batch, so hardly
 /// anything is read for that.
 pub(super) fn delete_all(id: VnodeId, bits: QBits, stage: &mut Stage<'_>) {
     stage.delete(Table::Meta, damaged_key(id));

@@ -1,7 +1,7 @@
 //! Which vnodes of this node can be used, and how the others come back.
 //!
 //! Every vnode that this node owns has a slot, and so has every hint store. A read error or damaged
-//! bytes cost the vnode that they belong to; all other vnodes go on.
+//! bytes cost the vnode that they belong to; all other vnodes continue.
 //!
 //! ```text
 //!              a read fails                   it fails for ten seconds
@@ -11,13 +11,21 @@
 //!    └─────────── emptied, restarted, filled by the other owners ──────────────┘
 //! ```
 //!
-//! The last way is for owners: a damaged hint store stays as it is.
+//! The last way is for owners: a damaged hint store stays as it is. The scrub pass finds damaged
+//! bytes before a request needs them.
 
-pub(crate) mod backoff;
+mod backoff;
 mod deletion;
 mod quarantine;
-pub(crate) mod slots;
-pub(crate) mod vnodes;
+mod scrub_pass;
+mod slots;
+mod topology;
+mod verify;
+mod vnodes;
 
+pub(crate) use backoff::Backoff;
 pub use quarantine::Quarantine;
+pub(crate) use slots::Slots;
 pub use slots::Unreadable;
+pub(crate) use topology::Need;
+pub(crate) use vnodes::Vnodes;

@@ -16,12 +16,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::batch::Batch;
 use crate::keys::damaged_key;
-use crate::lifecycle::backoff::Backoff;
 use crate::lifecycle::deletion::{Inspection, delete_all};
-use crate::lifecycle::vnodes::Vnodes;
+use crate::lifecycle::{Backoff, Vnodes};
 use crate::messages::Fingerprint;
-use crate::replica::Batch;
 use crate::storage::{Budget, Source, SourceError, Table};
 use crate::vnode::{Remains, fingerprint_of_nothing};
 use crdt::Clock;

@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use crate::lifecycle::backoff::Backoff;
+use crate::lifecycle::Backoff;
 use ring::VnodeId;
 
 /// A slot for each vnode of one kind: `T` is the vnode in use, `D` what is known of a damaged one.
 #[derive(Debug)]
 pub(crate) struct Slots<T, D> {
     slots: BTreeMap<VnodeId, Slot<T, D>>,
-    /// The vnodes that could not be read. Mostly there is none, and each batch looks for them.
+    /// The vnodes that could not be read. Usually there is none, and each batch looks for them.
     unreadable: BTreeSet<VnodeId>,
 }
 

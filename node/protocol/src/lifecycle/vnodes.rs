@@ -6,9 +6,9 @@
 //! | a change | the request is refused, and the vnode restarts: it remembers half of the change |
 //! | the restart | the vnode is out of use until it can be read |
 //!
-//! A disk mostly fails for a moment or for a few blocks, so a restart follows at once. Each restart
-//! adds an actor to the vnode's clock for ever: a vnode that keeps failing restarts more and more
-//! rarely ([`Backoff`](crate::lifecycle::backoff::Backoff)).
+//! A disk usually fails for a moment or for a few blocks, so a restart follows at once. Each
+//! restart adds an actor to the vnode's clock forever: a vnode that keeps failing restarts more and
+//! more rarely ([`Backoff`](crate::lifecycle::backoff::Backoff)).
 //!
 //! While a vnode is out of use its bytes stay as they are, and peers are told that its store
 //! failed, not that it belongs to another node. The scrub pass finds out whether the error is
@@ -17,15 +17,16 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
+use crate::batch::Batch;
 use crate::keys::damaged_key;
+use crate::lifecycle::Slots;
 use crate::lifecycle::quarantine::Quarantine;
-use crate::lifecycle::slots::{Slots, Unreadable};
+use crate::lifecycle::scrub_pass::Pass;
+use crate::lifecycle::slots::Unreadable;
+use crate::lifecycle::topology::Topology;
 use crate::messages::Refusal;
-use crate::replica::topology::Topology;
-use crate::replica::{Batch, ReadAhead};
-use crate::scrub::pass::Pass;
 use crate::shards::Shard;
-use crate::storage::{Source, SourceError, Stage, Table};
+use crate::storage::{ReadAhead, Source, SourceError, Stage, Table};
 use crate::time::Time;
 use crate::vnode::{Limits, Vnode, VnodeSetup};
 use crdt::Clock;
@@ -170,7 +171,8 @@ impl Vnodes {
         }
     }
 
-    /// Turns a read error of a vnode into a refusal. A read changes nothing, so the vnode goes on.
+    /// Turns a read error of a vnode into a refusal. A read changes nothing, so the vnode
+    /// continues.
     ///
     /// # Errors
     /// The vnode is damaged, which fails the batch.
@@ -264,7 +266,8 @@ impl Vnodes {
         next.filter(|_| limits.room.takes_writes())
     }
 
-    /// The vnodes in use, and those out of use: they go on from where they are when they restart.
+    /// The vnodes in use, and those out of use: they continue from where they are when they
+    /// restart.
     pub(crate) fn known_mut(&mut self) -> impl Iterator<Item = &mut Vnode> {
         self.slots.known_mut()
     }
@@ -380,5 +383,10 @@ impl Vnodes {
         self.read_error = Some(reason.clone());
         self.slots.set_unreadable(id, reason, before);
         self.suspect(id);
+    }
+
+    /// Returns the other nodes that own a vnode.
+    pub(crate) fn other_owners(&self, id: VnodeId) -> Vec<NodeId> {
+        self.topology.other_owners(id)
     }
 }

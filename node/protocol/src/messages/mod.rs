@@ -18,20 +18,18 @@
 pub mod codec;
 mod encoded;
 mod reading;
-mod scrubbing;
-mod storing;
 
 use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
 
 use crate::event::Event;
 use crate::keys::{KeyPrefix, RowKey};
 use crdt::dots::DotSet;
-use crdt::{Clock, Row};
-pub use reading::{Range, ReadRows, RowsRead, Selection};
+use crdt::{Clock, Dot, Row};
 use ring::VnodeId;
-pub use scrubbing::{Examine, Examined, MAX_BOUNDS};
-pub use storing::{Absorb, Again, Kept};
 use wire::Durability;
+
+pub use reading::{Range, ReadRows, RowsRead, Selection};
 
 /// A request from one replica to another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -122,6 +120,13 @@ pub struct Change {
     /// The delta.
     #[serde(with = "encoded")]
     pub delta: Row,
+}
+
+impl Change {
+    /// Does the delta remove the version with this dot from its row?
+    pub(crate) fn overwrites(&self, dot: Dot) -> bool {
+        self.delta.context().contains(dot) && !self.delta.versions().contains_key(&dot)
+    }
 }
 
 /// New deltas for a vnode. The events of one atomic batch are sent together.
@@ -312,20 +317,20 @@ pub enum Cursor {
     /// At the first row.
     Rows,
     /// After the row with this key.
-    RowsAfter(serde_bytes::ByteBuf),
+    RowsAfter(ByteBuf),
     /// At the first record.
     Records,
     /// After the record with this key.
-    RecordsAfter(serde_bytes::ByteBuf),
+    RecordsAfter(ByteBuf),
 }
 
 /// The record of an operation, as it is stored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyedRecord {
     /// Its key.
-    pub key: serde_bytes::ByteBuf,
+    pub key: ByteBuf,
     /// Its value.
-    pub value: serde_bytes::ByteBuf,
+    pub value: ByteBuf,
 }
 
 impl KeyedRecord {
@@ -368,3 +373,57 @@ impl Page {
 
 /// The bytes of a version beside its body.
 const VERSION: usize = 32;
+
+/// The events of a repeated operation. The sender has all of them.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Again {
+    /// The vnode.
+    pub vnode: VnodeId,
+    /// How durable they must be before the acknowledgement.
+    pub durability: Durability,
+    /// Their dots.
+    #[serde(with = "encoded")]
+    pub dots: DotSet,
+}
+
+/// Rows with their events, for a vnode.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Absorb {
+    /// The vnode.
+    pub vnode: VnodeId,
+    /// How durable they must be before the acknowledgement.
+    pub durability: Durability,
+    /// The rows and events.
+    pub bundle: Bundle,
+}
+
+/// What a stand-in keeps for the owners of a vnode: the request that an owner would get.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Kept {
+    /// New deltas.
+    Changes(Replicate),
+    /// The events of a repeated operation.
+    Again(Again),
+}
+
+/// Asks for digests of some ranges.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Examine {
+    /// The vnode.
+    pub vnode: VnodeId,
+    /// The beginning of each range, in order, and the end of the last one. At most [`MAX_BOUNDS`].
+    pub bounds: Vec<ByteBuf>,
+}
+
+/// The digests, read atomically with the clock.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Examined {
+    /// A hash of the clock.
+    pub clock: u64,
+    /// The digest of each range. `None` for the first range that exceeds the cost of one answer,
+    /// and for those after it.
+    pub digests: Vec<Option<u64>>,
+}
+
+/// One more than the most ranges in one request.
+pub const MAX_BOUNDS: usize = 17;

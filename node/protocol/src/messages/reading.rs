@@ -28,11 +28,11 @@ pub enum Selection {
         range: Range,
     },
     /// The rows of a set or a list. If there are more than the limit of the range, a sample of
-    /// them: see [`samples`](crate::samples).
+    /// them: see [`samples`](crate::marks::samples).
     Sample(Range),
     /// For each field of a map, a few rows that tell whether it exists. If there are more fields
     /// than the limit of the range, a sample of them: see
-    /// [`fields`](crate::samples::fields).
+    /// [`fields`](crate::marks::fields).
     Names {
         /// All rows of the map and its fields.
         range: Range,

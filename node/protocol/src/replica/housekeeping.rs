@@ -8,17 +8,18 @@
 //!   a sweep     every 500 ms: reads the next rows, removes expired versions, and finds damage
 //! ```
 //!
-//! While clients write, each of them reads an eighth as much at one time, and a sweep comes every
+//! While clients write, each of them reads an eighth as much at a time, and a sweep comes every
 //! 62 ms, unless the node transfers a vnode.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::time::Duration;
 
-use crate::counters::log_rights;
+use crate::batch::Batch;
 use crate::disk_space::Allowance;
 use crate::messages::Change;
-use crate::replica::{Batch, Replica, ReplicaConfig};
+use crate::replica::Replica;
+use crate::replication::{ReplicaConfig, log_rights};
 use crate::retries::RECORDS_PER_SWEEP;
 use crate::storage::{SourceError, Stage};
 use crate::time::Time;
@@ -38,7 +39,7 @@ pub(super) struct Housekeeping {
     has_more: bool,
     /// When to sweep further.
     next_sweep: Time,
-    /// The sweep goes on in small parts.
+    /// The sweep continues in small parts.
     is_in_parts: bool,
     /// The vnode that was searched last for expired versions.
     expired_in: Option<VnodeId>,
@@ -48,7 +49,7 @@ pub(super) struct Housekeeping {
 }
 
 impl Housekeeping {
-    /// Returns when to go on, if ticks for other reasons would come too late.
+    /// Returns when to continue, if ticks for other reasons would come too late.
     pub(super) fn poll_timeout(&self) -> Option<Time> {
         let round = (self.has_more || self.last.is_some()).then_some(self.next);
         let sweep = self.is_in_parts.then_some(self.next_sweep);
@@ -78,7 +79,7 @@ impl Housekeeping {
         }
     }
 
-    /// Ends a step at this vnode; the round goes on behind it.
+    /// Ends a step at this vnode; the round continues behind it.
     fn end_step(&mut self, now: Time, last: VnodeId) {
         self.last = Some(last);
         self.next = now.after(NEXT_STEP);
@@ -98,7 +99,7 @@ impl Replica {
 
     /// Takes the next step of housekeeping, if it is due and the disk has room for it.
     pub(super) fn keep_house(&mut self, batch: &mut Batch<'_>) -> Result<(), SourceError> {
-        let mut config = self.background_config(batch.now.time);
+        let mut config = self.pace.background(&self.config, batch.now.time);
         let limits = &mut config.limits;
         limits.rows_at_once = self.housekeeping.allowance.rows(limits.rows_at_once);
         if !limits.room.takes_writes() || limits.rows_at_once == 0 {
@@ -140,14 +141,8 @@ impl Replica {
         let most = config.limits.rows_at_once / 2;
         self.housekeeping.has_more |= self.vnodes.repair_damaged(most, batch);
         self.housekeeping.end_round(now);
-        self.retry_hints(batch);
+        self.stand_in().retry_hints(batch);
         Ok(())
-    }
-
-    /// Returns how much background work one batch may do.
-    pub(crate) fn background_config(&self, now: Time) -> ReplicaConfig {
-        let (parts, per_round) = (self.pace.parts(now), self.pace.parts_per_round(now));
-        self.config.in_parts(parts, per_round)
     }
 
     /// Cleans the vnodes that are left in this round. Returns the last one if the step ends early.
@@ -158,8 +153,8 @@ impl Replica {
     ) -> Result<Option<VnodeId>, SourceError> {
         let hlc = self.hlc.stamp(batch.now.wall_ms);
         let passed_ms = self.hlc.passed_ms();
-        let peers = self.peers.keys().copied();
-        let reachable: BTreeSet<NodeId> = peers.filter(|&peer| self.is_responsive(peer)).collect();
+        let is_responsive = |peer: &NodeId| self.rights_queue.is_responsive(*peer, &self.peers);
+        let reachable: BTreeSet<NodeId> = self.peers.reachable().filter(is_responsive).collect();
         let mut made = Vec::new();
         let (mut entries, mut last) = (0, None);
         // The more requests a batch has, the more events follow, and the longer it takes anyway.
@@ -168,14 +163,16 @@ impl Replica {
         for id in self.vnodes.range(left).collect::<Vec<_>>() {
             // What has come for a waiting request must not be granted away before it has enough.
             let may_even_out = !self.rights_queue.is_waiting_in(id);
-            let cleaned = self.work(id, batch, |vnode, _, stage| {
-                let mut cleaned = clean(vnode, hlc, passed_ms, limits, stage)?;
-                if may_even_out {
-                    cleaned.add(vnode.even_out_rights(hlc, &reachable, stage)?);
-                    cleaned.has_more |= vnode.has_uneven_rights();
-                }
-                Ok(cleaned)
-            })?;
+            let cleaned =
+                self.vnodes
+                    .change(id, &self.config.limits, batch, |vnode, _, stage| {
+                        let mut cleaned = clean(vnode, hlc, passed_ms, limits, stage)?;
+                        if may_even_out {
+                            cleaned.add(vnode.even_out_rights(hlc, &reachable, stage)?);
+                            cleaned.has_more |= vnode.has_uneven_rights();
+                        }
+                        Ok(cleaned)
+                    })?;
             // To look at a vnode takes about as long as to trim an entry, even if it has none.
             entries += 1;
             let Ok(cleaned) = cleaned else {
@@ -197,7 +194,7 @@ impl Replica {
         }
         for (id, changes) in made {
             log_rights(&changes, batch);
-            self.spread(id, &changes, batch);
+            self.replication().spread(id, &changes, batch);
         }
         Ok(last)
     }
@@ -222,7 +219,11 @@ impl Replica {
         let removed = vnode.map_or(Ok(0), |vnode| {
             vnode.sweep_expired(now_ms, limits, &mut batch.stage)
         });
-        if self.looked(id, removed)?.is_ok_and(|removed| removed > 0) {
+        if self
+            .vnodes
+            .checked(id, removed)?
+            .is_ok_and(|removed| removed > 0)
+        {
             self.housekeeping.is_expiring = true;
             batch.touched.push(id);
         }
@@ -284,7 +285,7 @@ fn clean(
     Ok(Cleaned {
         entries: purged.rows + trimmed.entries + swept + settled + made.len(),
         is_changed,
-        has_more: purged.has_more || trimmed.has_more || vnode.lacks_contexts(),
+        has_more: purged.has_more || trimmed.has_more || vnode.full_sync().lacks_contexts(),
         is_marked,
         made,
     })
@@ -296,7 +297,7 @@ const ROUND: Duration = Duration::from_millis(500);
 const BUSY_ROUND: Duration = Duration::from_millis(20);
 /// The time between two steps of a round, in which requests are served.
 const NEXT_STEP: Duration = Duration::from_millis(2);
-/// Entries after which a step ends, with the vnode at hand: about half a millisecond.
+/// Entries after which a step ends, with the current vnode: about half a millisecond.
 const STEP_ENTRIES: usize = 64;
 
 #[cfg(test)]

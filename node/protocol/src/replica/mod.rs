@@ -6,102 +6,66 @@
 //! written, [`Replica::handle_failure`] returns the answers instead, and every vnode restarts from
 //! the store.
 //!
-//! This type hands each input to the module that it concerns. What concerns all vnodes is here: the
-//! topology, calls to peers, deadlines, stamps, and the schedule of housekeeping.
+//! This type owns all state and hands each input to the part that it concerns. That part borrows
+//! only the fields that it needs (`handlers`).
 
-pub(crate) mod calls;
-mod config;
-mod deadlines;
+mod handlers;
 mod housekeeping;
-mod io;
-mod pending;
-mod read_ahead;
-mod replication;
+mod replies;
+mod report;
 mod requests;
-mod stamps;
 mod timers;
-pub(crate) mod topology;
-mod wall_clock;
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
-pub use crate::anti_entropy::lag::Lag;
-use crate::anti_entropy::pull_order::PullOrder;
-use crate::counters::{RightsQueue, Work};
+use crate::batch::{Batch, Pending};
+use crate::command::{Command, Rejected};
 use crate::disk_space::Room;
-use crate::hints::Hints;
-use crate::lifecycle::vnodes::Vnodes;
-pub use crate::lifecycle::{Quarantine, Unreadable};
-use crate::messages::{Again, Refusal};
-use crate::mutants::mutant;
-use crate::scrub::Scrub;
-pub use crate::scrub::ScrubCounts;
-use crate::shards::Shard;
-use crate::storage::{Source, SourceError, Stage};
+use crate::lifecycle::Vnodes;
+use crate::messages::Refusal;
+use crate::repair::anti_entropy::Pulls;
+use crate::repair::hints::Hints;
+use crate::repair::ring_change::RingWork;
+use crate::repair::scrub::Scrub;
+use crate::replication::{Pace, Peers, Stamps};
+use crate::rights_queue::{RightsQueue, Spend};
+use crate::storage::{Source, SourceError};
 use crate::time::{Moment, Time};
-use crate::transfer::pace::Pace;
-use crate::transfer::ring_change::RingWork;
-use crate::vnode::{Limits, Vnode};
-use calls::{Call, PeerState};
-pub use config::ReplicaConfig;
+use crate::vnode::Vnode;
 use housekeeping::Housekeeping;
-pub use io::{Commit, Held, Input, Output, WriteError};
-pub(crate) use pending::Pending;
-pub use read_ahead::ReadAhead;
-use ring::{NodeId, VnodeId};
-pub use stamps::Past;
-use stamps::Stamps;
+use ring::{NodeId, ReplicaCount, Ring, VnodeId};
 use timers::Syncs;
 use wire::Durability;
 
-/// All vnodes of a node, or those of one of its [`Shard`]s.
+pub use crate::batch::{Commit, Held, Input, Output, WriteError};
+pub use crate::lifecycle::{Quarantine, Unreadable};
+pub use crate::owners::Lag;
+pub use crate::repair::scrub::ScrubCounts;
+pub use crate::replication::{Past, ReplicaConfig};
+pub use crate::storage::ReadAhead;
+
+/// All vnodes of a node, or those of one of its [`Shard`](crate::shards::Shard)s.
 #[derive(Debug)]
 pub struct Replica {
-    pub(crate) config: ReplicaConfig,
-    pub(crate) random: fastrand::Rng,
-    pub(crate) hlc: Stamps,
-    pub(crate) vnodes: Vnodes,
-    pub(crate) hints: Hints,
-    pub(crate) scrub: Scrub,
-    pub(crate) peers: BTreeMap<NodeId, PeerState>,
-    /// Calls that have not been answered yet, by their tags.
-    pub(crate) calls: BTreeMap<u64, Call>,
-    pub(crate) next_tag: u64,
-    /// Requests that wait for rights of bounded counters.
-    pub(crate) rights_queue: RightsQueue,
+    config: ReplicaConfig,
+    hlc: Stamps,
+    vnodes: Vnodes,
+    peers: Peers,
+    pace: Pace,
+    pulls: Pulls,
     /// What a change of the ring asks of the vnodes.
-    pub(crate) ring_work: RingWork,
-    pub(crate) pace: Pace,
-    /// Some vnode may lack what another owner has.
-    pub(crate) may_pull: bool,
-    pub(crate) pull_order: PullOrder,
+    ring_work: RingWork,
+    scrub: Scrub,
+    hints: Hints,
+    /// Requests that wait for rights of bounded counters.
+    rights_queue: RightsQueue,
     /// Requests that wait for the current batch.
-    pub(crate) pending: Vec<Pending>,
+    pending: Vec<Pending>,
     housekeeping: Housekeeping,
     syncs: Syncs,
     last_tick: Time,
     /// Inputs that were refused because their deadline had passed.
     expired: u64,
-}
-
-/// The current batch, until it is written.
-pub(crate) struct Batch<'a> {
-    pub(crate) now: Moment,
-    pub(crate) stage: Stage<'a>,
-    pub(crate) barrier: Durability,
-    /// A sync in the background is due.
-    sync: bool,
-    pub(crate) outputs: Vec<Output>,
-    pub(crate) touched: Vec<VnodeId>,
-    pub(crate) read_ahead: Vec<ReadAhead>,
-}
-
-impl Batch<'_> {
-    /// Returns how durable the batch must be before its outputs are sent.
-    fn required_barrier(&self) -> Durability {
-        mutant!(AckBeforeWrite => return Durability::Memory);
-        self.barrier
-    }
 }
 
 impl Replica {
@@ -123,17 +87,13 @@ impl Replica {
             hlc: Stamps::new(past, config.max_drift_ms),
             vnodes: Vnodes::new(node, config.shard, may_lack_writes, random.fork()),
             hints: Hints::new(&config.hints, config.shard),
+            peers: Peers::new(config.call_timeout),
             config,
-            random,
+            pulls: Pulls::new(random),
             scrub: Scrub::default(),
-            peers: BTreeMap::new(),
-            calls: BTreeMap::new(),
-            next_tag: 0,
             rights_queue: RightsQueue::default(),
             ring_work: RingWork::default(),
             pace: Pace::default(),
-            may_pull: false,
-            pull_order: PullOrder::default(),
             pending: Vec::new(),
             housekeeping: Housekeeping::default(),
             syncs: Syncs::default(),
@@ -153,15 +113,7 @@ impl Replica {
         inputs: Vec<Input>,
         source: &dyn Source,
     ) -> Result<Commit, SourceError> {
-        let mut batch = Batch {
-            now: self.hlc.correct(now),
-            stage: Stage::new(source),
-            barrier: Durability::Memory,
-            sync: false,
-            outputs: Vec::with_capacity(inputs.len()),
-            touched: Vec::with_capacity(inputs.len()),
-            read_ahead: Vec::new(),
-        };
+        let mut batch = Batch::new(self.hlc.correct(now), inputs.len(), source);
         self.hints.handle_time(batch.now.time);
         if inputs.iter().any(Input::serves_client) {
             self.pace.handle_client(batch.now.time);
@@ -173,23 +125,13 @@ impl Replica {
             self.vnodes.note_damage(&error);
             return Err(error);
         }
-        batch.touched.sort_unstable();
-        batch.touched.dedup();
-        let barrier = batch.required_barrier();
-        let changes = batch.stage.into_changes();
-        self.syncs.handle_changes(&changes);
-        let sync = batch.sync && barrier < Durability::Synced;
-        if sync {
-            self.syncs.begin(batch.now.time);
+        let now = batch.now.time;
+        let commit = batch.finish();
+        self.syncs.handle_changes(&commit.changes);
+        if commit.sync {
+            self.syncs.begin(now);
         }
-        Ok(Commit {
-            changes,
-            barrier,
-            outputs: batch.outputs,
-            touched: batch.touched,
-            sync,
-            read_ahead: batch.read_ahead,
-        })
+        Ok(commit)
     }
 
     /// Notes that the batch is written and its barrier raised.
@@ -224,7 +166,7 @@ impl Replica {
     /// Every vnode restarts from the store, since what it remembers may not be there.
     pub fn handle_failure(&mut self, refusal: Refusal, source: &dyn Source) -> Vec<Output> {
         self.vnodes.restart_all(self.last_tick, source);
-        self.load_hints(source);
+        self.stand_in().load_hints(source);
         self.ring_work.handle_failure();
         self.syncs.handle_failure();
         let mut pending = std::mem::take(&mut self.pending);
@@ -240,61 +182,11 @@ impl Replica {
         self.config.limits.room = room;
     }
 
-    /// Returns which of the node's vnodes this replica has.
-    #[must_use]
-    pub fn shard(&self) -> Shard {
-        self.config.shard
-    }
-
-    /// Returns a vnode that serves.
-    #[must_use]
-    pub fn vnode(&self, id: VnodeId) -> Option<&Vnode> {
-        self.vnodes.get(&id)
-    }
-
-    /// Returns all vnodes that serve, in the order of their ids.
-    pub fn vnodes(&self) -> impl Iterator<Item = &Vnode> {
-        self.vnodes.values()
-    }
-
-    /// Returns how many vnodes this node owns, in use or not.
-    #[must_use]
-    pub fn owned(&self) -> usize {
-        self.vnodes.count()
-    }
-
-    /// Returns the vnodes that are out of use until they can be read.
-    pub fn unreadable(&self) -> impl Iterator<Item = (VnodeId, &Unreadable<Vnode>)> {
-        self.vnodes.unreadable()
-    }
-
-    /// Returns the damaged vnodes: they are out of use.
-    pub fn quarantined(&self) -> impl Iterator<Item = (VnodeId, &Quarantine)> {
-        self.vnodes.quarantined()
-    }
-
-    /// Returns how many vnodes have been put into quarantine since the node started.
-    #[must_use]
-    pub fn quarantines(&self) -> u64 {
-        self.vnodes.quarantines()
-    }
-
-    /// Returns the last read error, once: a request was refused because of it.
-    pub fn take_read_error(&mut self) -> Option<String> {
-        self.vnodes.take_read_error()
-    }
-
-    /// Returns what this node keeps for others as a stand-in.
-    #[must_use]
-    pub fn hints(&self) -> &Hints {
-        &self.hints
-    }
-
     fn handle_all(&mut self, inputs: Vec<Input>, batch: &mut Batch<'_>) -> Result<(), SourceError> {
         for input in inputs {
             self.handle(input, batch)?;
         }
-        self.retry_rights_requests(batch)
+        self.rights().retry(batch)
     }
 
     fn handle(&mut self, input: Input, batch: &mut Batch<'_>) -> Result<(), SourceError> {
@@ -307,17 +199,11 @@ impl Replica {
                 stands_in,
                 until,
             } => {
-                if stands_in {
-                    let result = self.write_as_stand_in(vnode, &command, durability, batch)?;
-                    batch.outputs.push(Output::Written { ticket, result });
-                } else {
-                    let work = Work::Write {
-                        ticket,
-                        command,
-                        durability,
-                    };
-                    self.handle_rights_request(vnode, work, until, batch)?;
+                if !stands_in {
+                    return self.handle_write(ticket, vnode, command, durability, until, batch);
                 }
+                let result = self.stand_in().write(vnode, &command, durability, batch)?;
+                batch.outputs.push(Output::Written { ticket, result });
             }
             Input::Read { ticket, read, .. } => {
                 let result = self.read(&read, batch)?;
@@ -329,13 +215,8 @@ impl Replica {
                 dots,
                 from,
             } => {
-                let durability = Durability::Memory;
-                let again = Again {
-                    vnode,
-                    durability,
-                    dots,
-                };
-                self.confirm_for_write(ticket, from, &again, batch);
+                self.replication()
+                    .confirm_for_write(ticket, from, vnode, dots, batch);
             }
             Input::Request {
                 from,
@@ -348,48 +229,83 @@ impl Replica {
                 from,
                 vnode,
                 prefix,
-            } => self.repair(from, vnode, prefix, batch),
-            Input::Scrub => self.begin_scrub(batch.now.time),
+            } => {
+                self.replication().repair(from, vnode, prefix, batch);
+            }
+            Input::Scrub => self.scrubber().request_all(batch.now.time),
             Input::Unreadable(id) => self.vnodes.suspect(id),
             Input::Served(at) => self.pace.handle_client(at),
             Input::Tick => self.handle_tick(batch)?,
-            Input::Phase(phase) => self.begin_phase(phase, batch),
+            Input::Phase(phase) => {
+                let (vnodes, peers) = (&mut self.vnodes, &mut self.peers);
+                self.ring_work.begin(phase, vnodes, peers, batch);
+            }
             Input::TransferLimit(bytes_per_second) => self.pace.set(bytes_per_second),
             Input::Topology { ring, counts } => self.handle_topology(*ring, &counts, batch),
         }
         Ok(())
     }
 
-    fn begin_scrub(&mut self, now: Time) {
-        self.scrub.request(self.vnodes.keys().copied(), now);
-    }
-
-    /// Lets a vnode change what is stored: see [`Vnodes::change`].
-    pub(crate) fn work<T>(
+    /// Stores a client's write and answers it, unless it has to wait for rights.
+    fn handle_write(
         &mut self,
+        ticket: u64,
         id: VnodeId,
+        command: Command,
+        durability: Durability,
+        until: Time,
         batch: &mut Batch<'_>,
-        work: impl FnOnce(&mut Vnode, &Limits, &mut Stage<'_>) -> Result<T, SourceError>,
-    ) -> Result<Result<T, Refusal>, SourceError> {
-        self.vnodes.change(id, &self.config.limits, batch, work)
+    ) -> Result<(), SourceError> {
+        let result = self.replication().write(id, &command, durability, batch)?;
+        if let Err(WriteError::Rejected(refusal @ Rejected::Insufficient { .. })) = result {
+            let spend = Spend {
+                ticket,
+                command,
+                durability,
+            };
+            let mut rights = self.rights();
+            return rights.handle_refused_spend(id, spend, refusal, until, batch);
+        }
+        batch.outputs.push(Output::Written { ticket, result });
+        Ok(())
     }
 
-    /// Turns a read error into a refusal: see [`Vnodes::checked`].
-    pub(crate) fn looked<T>(
-        &mut self,
-        id: VnodeId,
-        looked: Result<T, SourceError>,
-    ) -> Result<Result<T, Refusal>, SourceError> {
-        self.vnodes.checked(id, looked)
+    /// Refuses the inputs whose deadline has passed, and returns the others.
+    fn refuse_overdue(&mut self, mut inputs: Vec<Input>, batch: &mut Batch<'_>) -> Vec<Input> {
+        let now = batch.now.time;
+        for overdue in inputs.extract_if(.., |input| input.is_overdue(now)) {
+            self.expired += 1;
+            batch.outputs.extend(overdue.refused());
+        }
+        inputs
     }
 
-    /// Returns why a vnode does not serve: see [`Vnodes::refusal`].
-    pub(crate) fn unused(&self, id: VnodeId) -> Refusal {
-        self.vnodes.refusal(id)
-    }
-
-    /// Returns the nodes beside this one that own a vnode.
-    pub(crate) fn other_owners(&self, id: VnodeId) -> Vec<NodeId> {
-        self.vnodes.topology.other_owners(id)
+    /// Starts the vnodes that this node owns and does not have yet, drops those that it does not
+    /// own any more, and tells all vnodes who else owns them.
+    fn handle_topology(&mut self, ring: Ring, counts: &[ReplicaCount], batch: &mut Batch<'_>) {
+        let mut owned = ring.vnodes_of(self.vnodes.topology.node(), counts);
+        owned.retain(|id| self.config.shard.has(*id));
+        // A vnode that did not know of the other owners would not wait to catch up from them.
+        self.vnodes.topology.set_ring(ring);
+        self.vnodes.drop_unowned(batch);
+        self.vnodes.start_new(&owned, batch);
+        let mut peers = BTreeSet::new();
+        for id in owned {
+            let others = self.vnodes.other_owners(id);
+            peers.extend(&others);
+            let heir = self.vnodes.topology.heir(id);
+            if let Some(vnode) = self.vnodes.get_mut(&id) {
+                vnode.set_owners(others);
+                vnode.set_heir(heir);
+            }
+        }
+        self.peers.set(&peers, batch.now.time);
+        self.hlc.expect_peers(&peers);
+        if self.hints.are_loaded() {
+            let topology = &self.vnodes.topology;
+            self.hints.set_owners(|id| topology.all_owners(id));
+        } else {
+            self.stand_in().load_hints(batch.stage.source());
+        }
     }
 }

@@ -1,13 +1,9 @@
 //! Answers to the requests of peers.
 
-use crate::counters::Work;
-use crate::messages::{
-    Differences, Fingerprint, PeerReply, PeerRequest, Pull, PullKey, ReadRows, Refusal, RowsRead,
-    Sync,
-};
-use crate::replica::{Batch, Output, Replica};
+use crate::batch::{Batch, Output};
+use crate::messages::{PeerReply, PeerRequest, Pull, PullKey, ReadRows, Refusal, RowsRead, Sync};
+use crate::replica::Replica;
 use crate::storage::SourceError;
-use crate::time::Time;
 use ring::NodeId;
 
 impl Replica {
@@ -35,31 +31,35 @@ impl Replica {
         batch: &mut Batch<'_>,
     ) -> Result<Option<PeerReply>, SourceError> {
         let reply = match request {
-            PeerRequest::Keep(kept) => return self.keep(from, call, &kept, batch),
+            PeerRequest::Keep(kept) => return self.stand_in().keep(from, call, &kept, batch),
             PeerRequest::Again(again) => {
-                return Ok(self.confirm_for_peer(from, call, &again, batch));
+                return Ok(self
+                    .replication()
+                    .confirm_for_peer(from, call, &again, batch));
             }
             PeerRequest::Grant(grant) => {
-                let vnode = grant.vnode;
-                let work = Work::Grant { from, call, grant };
-                let answered = self.handle_rights_request(vnode, work, Time::NEVER, batch);
-                return answered.map(|()| None);
+                self.rights().handle_grant(from, call, grant, batch)?;
+                return Ok(None);
             }
-            PeerRequest::Replicate(replicate) => self.replicate(from, &replicate, batch)?,
-            PeerRequest::Absorb(absorb) => self.absorb(from, &absorb, batch)?,
+            PeerRequest::Replicate(replicate) => {
+                self.replication().replicate(from, &replicate, batch)?
+            }
+            PeerRequest::Absorb(absorb) => self.replication().absorb(from, &absorb, batch)?,
             PeerRequest::Read(read) => {
                 let rows = self.read(&read, batch)?;
                 rows.map_or_else(PeerReply::Refused, PeerReply::Rows)
             }
             PeerRequest::Repair { vnode, prefix } => {
-                self.repair(from, vnode, prefix, batch);
+                self.replication().repair(from, vnode, prefix, batch);
                 PeerReply::Acked
             }
-            PeerRequest::Compare(prints) => PeerReply::Differences(self.differences(from, &prints)),
+            PeerRequest::Compare(prints) => {
+                PeerReply::Differences(self.replication().differences(from, &prints))
+            }
             PeerRequest::Pull(pull) => self.answer_pull(&pull, batch)?,
             PeerRequest::PullKey(pull) => self.answer_pull_key(&pull, batch)?,
             PeerRequest::Sync(sync) => self.answer_sync(&sync, batch)?,
-            PeerRequest::Examine(examine) => self.examine(&examine, batch)?,
+            PeerRequest::Examine(examine) => self.scrubber().examine(&examine, batch)?,
         };
         Ok(Some(reply))
     }
@@ -77,10 +77,10 @@ impl Replica {
             batch.barrier = batch.barrier.max(durability);
         }
         let Some(vnode) = self.vnodes.get(&read.vnode) else {
-            return Ok(Err(self.unused(read.vnode)));
+            return Ok(Err(self.vnodes.refusal(read.vnode)));
         };
         let rows = vnode.read(read, &self.config.limits, &batch.stage);
-        let rows = self.looked(read.vnode, rows)?;
+        let rows = self.vnodes.checked(read.vnode, rows)?;
         Ok(rows.and_then(|rows| rows))
     }
 
@@ -92,11 +92,11 @@ impl Replica {
         let pulled = match self.vnodes.get(&pull.vnode) {
             Some(vnode) => {
                 let pulled = vnode.answer_pull(pull, limits, &batch.stage);
-                self.looked(pull.vnode, pulled)?
+                self.vnodes.checked(pull.vnode, pulled)?
             }
             None => {
                 let pulled = self.hints.answer_pull(pull, limits, &batch.stage);
-                pulled.unwrap_or_else(|| Err(self.unused(pull.vnode)))
+                pulled.unwrap_or_else(|| Err(self.vnodes.refusal(pull.vnode)))
             }
         };
         Ok(pulled
@@ -114,11 +114,11 @@ impl Replica {
         let pulled = match self.vnodes.get(&pull.vnode) {
             Some(vnode) => {
                 let pulled = vnode.answer_pull_key(pull, limits, &batch.stage);
-                self.looked(pull.vnode, pulled)?
+                self.vnodes.checked(pull.vnode, pulled)?
             }
             None => {
                 let pulled = self.hints.answer_pull_key(pull, limits, &batch.stage);
-                pulled.unwrap_or_else(|| Err(self.unused(pull.vnode)))
+                pulled.unwrap_or_else(|| Err(self.vnodes.refusal(pull.vnode)))
             }
         };
         Ok(pulled
@@ -128,30 +128,12 @@ impl Replica {
 
     fn answer_sync(&mut self, sync: &Sync, batch: &Batch<'_>) -> Result<PeerReply, SourceError> {
         let Some(vnode) = self.vnodes.get(&sync.vnode) else {
-            return Ok(PeerReply::Refused(self.unused(sync.vnode)));
+            return Ok(PeerReply::Refused(self.vnodes.refusal(sync.vnode)));
         };
         self.pace.handle_page(batch.now.time);
-        let limits = self.background_config(batch.now.time).limits;
+        let limits = self.pace.background(&self.config, batch.now.time).limits;
         let page = vnode.answer_sync(sync, &limits, &batch.stage);
-        let page = self.looked(sync.vnode, page)?;
+        let page = self.vnodes.checked(sync.vnode, page)?;
         Ok(page.map_or_else(PeerReply::Refused, |page| PeerReply::Page(Box::new(page))))
-    }
-
-    /// Returns which of a peer's vnodes differ from those of this node.
-    pub(crate) fn differences(&mut self, from: NodeId, prints: &[Fingerprint]) -> Differences {
-        let mut differences = Differences {
-            wall_ms: self.hlc.own_wall_ms(),
-            ..Differences::default()
-        };
-        for print in prints {
-            match self.vnodes.get_mut(&print.vnode) {
-                Some(vnode) => {
-                    vnode.observe_incarnation(from, print);
-                    differences.differing.extend(vnode.difference(print));
-                }
-                None => differences.unknown.push(print.vnode),
-            }
-        }
-        differences
     }
 }

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use crate::replica::calls::Unanswered;
-use crate::replica::{Batch, Replica};
+use crate::batch::Batch;
+use crate::replica::Replica;
+use crate::replication::Unanswered;
 use crate::storage::{SourceError, WriteBatch};
 use crate::time::Time;
 
@@ -16,7 +17,7 @@ pub(super) struct Syncs {
     background: Background,
 }
 
-/// The sync that goes on while further batches are written.
+/// The sync that continues while further batches are written.
 #[derive(Debug, Default, PartialEq, Eq)]
 enum Background {
     #[default]
@@ -75,35 +76,37 @@ impl Replica {
     /// Returns when to hand in [`Input::Tick`](crate::replica::Input::Tick).
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Time> {
-        let compares = self.peers.values().map(|peer| peer.next_compare);
-        let calls = self.calls.values().map(|call| call.deadline);
-        let others = [
+        let pulls = self.pulls.may_be_due() && self.config.takes_growth();
+        let times = [
+            self.peers.poll_timeout(),
+            pulls.then(|| self.last_tick.after(PULL_EVERY)),
             self.next_sync(),
             self.vnodes.next_restart(&self.config.limits),
             self.hints.poll_timeout(),
             self.housekeeping.poll_timeout(),
             self.rights_queue.poll_timeout(),
-            self.next_scrub(),
+            self.scrub.poll_timeout(&self.config, &self.peers),
             self.ring_work.poll_timeout(),
             self.pace.poll_timeout(),
         ];
-        let others = others.into_iter().flatten();
-        let pulls = self.may_pull && self.takes_growth();
-        let next_pull = pulls.then(|| self.last_tick.after(PULL_EVERY));
-        compares.chain(calls).chain(others).chain(next_pull).min()
+        times.into_iter().flatten().min()
     }
 
     pub(super) fn handle_tick(&mut self, batch: &mut Batch<'_>) -> Result<(), SourceError> {
         let now = batch.now.time;
         self.last_tick = now;
         self.vnodes.restart_unreadable(&self.config.limits, batch);
-        self.end_overdue_calls(now);
-        self.compare(batch);
-        self.pull(batch);
-        self.deliver_hints(batch)?;
+        for (tag, call) in self.peers.end_overdue_calls(now) {
+            self.rights_queue.end_call(tag, call.peer, None);
+            self.handle_failed_call(&call, Unanswered::Late, now);
+        }
+        self.anti_entropy().compare(batch);
+        self.anti_entropy().pull(batch);
+        self.stand_in().deliver_hints(batch)?;
         self.keep_house(batch)?;
-        self.compare_contents(batch)?;
-        self.look_after_ring(batch);
+        self.scrubber().compare_contents(batch)?;
+        self.ring_work
+            .check(&mut self.vnodes, &mut self.peers, batch);
         batch.sync = self.next_sync().is_some_and(|next| next <= now);
         Ok(())
     }
@@ -118,21 +121,6 @@ impl Replica {
         } else {
             self.syncs.next(every, false)
         }
-    }
-
-    fn end_overdue_calls(&mut self, now: Time) {
-        let overdue = self.calls.iter().filter(|(_, call)| call.deadline <= now);
-        for tag in overdue.map(|(&tag, _)| tag).collect::<Vec<_>>() {
-            if let Some(call) = self.calls.remove(&tag) {
-                self.end_search_call(tag, call.peer, None);
-                self.handle_failed_call(&call, Unanswered::Late, now);
-            }
-        }
-    }
-
-    /// Is there enough free disk space for writes that grow the store?
-    pub(crate) fn takes_growth(&self) -> bool {
-        self.config.limits.room.takes_growth()
     }
 }
 

@@ -17,9 +17,9 @@
 
 use crate::keys::RowKey;
 use crate::mutants::mutant;
+use crate::owners::Clocks;
 use crate::retries::Record;
 use crate::storage::{SourceError, Stage};
-use crate::vnode::clocks::Clocks;
 use crdt::codec::DecodeError;
 use crdt::kinds::Leaf;
 use crdt::kinds::counter::Share;

@@ -9,12 +9,10 @@
 //!     increments    count once: the others are cancelled
 //!     aliases       are one version under several dots: what removes one removes all
 //!   siblings        what a retry must not overwrite
-//!   confirmation    whether another owner holds the events of a repeated operation
 //!   window          how long an operation may be retried
 //! ```
 
 mod aliases;
-mod confirmation;
 mod duplicates;
 mod increments;
 #[cfg(feature = "mutants")]
@@ -26,7 +24,6 @@ mod siblings;
 mod window;
 
 pub(crate) use aliases::RowChange;
-pub(crate) use confirmation::{AnswerTo, WaitingRequest};
 pub(crate) use increments::{Cancellation, duplicate_increments, may_cancel};
 pub(crate) use record::{Increment, Record};
 pub(crate) use records::{RECORDS_PER_SWEEP, Records, operation_of_key};

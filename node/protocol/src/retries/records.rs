@@ -100,7 +100,7 @@ impl Records {
         stage.get(Table::Records, key)
     }
 
-    /// Enters events in the records of their operations. Reads and writes each record once, and
+    /// Stores events in the records of their operations. Reads and writes each record once, and
     /// returns those of operations that were applied more than once.
     pub(crate) fn enter(
         &mut self,

@@ -4,10 +4,9 @@
 //! standing beside it: they may have written over its first try, which is not here, or the first
 //! try may have been made without them. The next write covers both.
 
+use crate::command::{Command, PENDING};
 use crate::keys::RowKey;
 use crate::mutants::mutant;
-use crate::vnode::Command;
-use crate::vnode::plan::PENDING;
 use crdt::dots::DotSet;
 use crdt::kinds::rules::Duplicates;
 use crdt::{OpId, Row};

@@ -12,7 +12,7 @@ impl RetryWindow {
     /// 15 minutes.
     pub const DEFAULT: Self = Self::of_milliseconds(15 * 60 * 1_000);
 
-    /// A window of so many milliseconds.
+    /// A window of this many milliseconds.
     #[must_use]
     pub const fn of_milliseconds(milliseconds: u64) -> Self {
         Self { milliseconds }

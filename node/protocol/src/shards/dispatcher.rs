@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::batch::{Input, Output};
 use crate::messages::{Fingerprint, Kept, PeerReply, PeerRequest};
-use crate::replica::{Input, Output};
 use crate::shards::{part_of, shard_of};
 use ring::change::Phase;
 use ring::{NodeId, VnodeId};
@@ -29,7 +29,7 @@ struct Comparison {
 }
 
 impl Dispatcher {
-    /// Creates the dispatcher of a node with so many shards, of which there is at least one.
+    /// Creates the dispatcher of a node with this many shards, of which there is at least one.
     #[must_use]
     pub fn new(shards: usize) -> Self {
         Self {

@@ -26,7 +26,7 @@ impl Shard {
     /// The shard of a node that has only one.
     pub const ONLY: Self = Self { index: 0, count: 1 };
 
-    /// Returns all shards of a node with so many.
+    /// Returns all shards of a node with this many.
     pub fn all(count: usize) -> impl Iterator<Item = Self> {
         (0..count).map(move |index| Self { index, count })
     }

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::{Dispatcher, Shard};
+use crate::batch::{Input, Output};
 use crate::messages::{Differences, Fingerprint, PeerReply, PeerRequest, Refusal};
-use crate::replica::{Input, Output};
 use crate::time::Time;
 use ring::change::Phase;
 use ring::{Layout, NodeId, NodeRole, PartitionId, QBits, ReplicaCount, Roles, VnodeId, Zone};

@@ -1,4 +1,4 @@
-//! How much a pass over rows reads at one time. All such bounds are here.
+//! How much a pass over rows reads at a time. All such bounds are here.
 //!
 //! A row has a few bytes or megabytes, and a store reads the value of every key that a scan meets,
 //! needed or not. So a number of rows bounds neither the time of a step nor its memory, and every

@@ -2,8 +2,8 @@
 
 use std::error::Error;
 use std::fmt;
+use std::time::Duration;
 
-use crate::lifecycle::backoff::PERMANENT_AFTER;
 use ring::VnodeId;
 
 /// Why the store could not be read. The current batch is abandoned and nothing in it is
@@ -111,3 +111,6 @@ impl fmt::Display for SourceError {
 }
 
 impl Error for SourceError {}
+
+/// After this long without a success a read error counts as permanent.
+pub(crate) const PERMANENT_AFTER: Duration = Duration::from_secs(10);

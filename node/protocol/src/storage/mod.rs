@@ -9,6 +9,7 @@ mod budget;
 pub(super) mod empty;
 mod error;
 mod outline;
+mod read_ahead;
 mod rows;
 mod stage;
 mod table;
@@ -17,10 +18,14 @@ mod write_batch;
 
 use std::ops::ControlFlow;
 
-pub use budget::Budget;
 use crdt::{Dot, Row};
+
+pub use budget::Budget;
+pub(crate) use error::PERMANENT_AFTER;
 pub use error::SourceError;
 pub use outline::Outline;
+pub use read_ahead::ReadAhead;
+pub(crate) use rows::versions_of;
 pub use rows::{decode_keyed, decode_row, encode_row};
 pub use stage::{Stage, Step};
 pub use table::Table;
@@ -41,13 +46,13 @@ impl KeyRange<'_> {
     /// Every key of a table.
     pub const ALL: Self = Self {
         from: &[],
-        // No key of any table begins with so many of these.
+        // No key of any table begins with this many of these.
         to: &[u8::MAX; 32],
         reverse: false,
     };
 }
 
-/// Receives each key and value of a scan, and says whether to go on.
+/// Receives each key and value of a scan, and says whether to continue.
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 
 /// Does the same as [`Visit`], and may fail.

@@ -6,8 +6,8 @@ use super::SourceError;
 use crate::keys::RowKey;
 use crate::messages::KeyedRow;
 use crate::mutants::mutant;
-use crdt::Row;
 use crdt::codec::DecodeError;
+use crdt::{Context, Row};
 
 /// Encodes a row as it is stored: its canonical bytes, and a checksum of key and bytes, big endian.
 /// The checksum finds damage wherever it happened, on the disk, in memory or on the way.
@@ -48,4 +48,11 @@ pub fn decode_keyed(key: &[u8], stored: &[u8]) -> Result<KeyedRow, SourceError> 
 
 fn checksum(key: &[u8], bytes: &[u8]) -> u64 {
     xxh3_64_with_seed(bytes, xxh3_64_with_seed(key, 0))
+}
+
+/// Returns the context that covers exactly the versions of a row.
+pub(crate) fn versions_of(row: &Row) -> Context {
+    let mut context = Context::default();
+    row.versions().keys().for_each(|&dot| context.insert(dot));
+    context
 }

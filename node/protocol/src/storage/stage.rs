@@ -9,9 +9,8 @@ use super::{
     Budget, KeyRange, Keys, Outline, Source, SourceError, Table, Visit, WriteBatch, decode_row,
     encode_row, is_in,
 };
-use crate::counters::in_maps;
 use crate::keys::{RowKey, successor};
-use crate::samples::{self, fields};
+use crate::marks::{fields, in_maps, samples};
 use crdt::Row;
 
 /// A write batch in the making. Reads see its changes, then the store.

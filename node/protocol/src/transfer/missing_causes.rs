@@ -29,10 +29,9 @@
 //!   meta "borrowed"   the missing causes | the no-ops, left out if there are none
 //! ```
 
-use crate::anti_entropy::owners::Owners;
 use crate::keys::missing_causes_key;
+use crate::owners::Owners;
 use crate::storage::{Source, SourceError, Stage, Table};
-use crate::vnode::Vnode;
 use crdt::codec::{DecodeError, Decoder, Encoder};
 use crdt::dots::DotSet;
 use crdt::{Clock, Dot};
@@ -87,7 +86,7 @@ impl MissingCauses {
     /// has any of them, and `have_all_told` says that every owner has told what it has. In the
     /// latter case `next` becomes a no-op for them: the caller must add that dot to the clock.
     /// True if it must.
-    fn resolve(
+    pub(crate) fn resolve(
         &mut self,
         next: Dot,
         clock: &Clock,
@@ -140,32 +139,6 @@ impl MissingCauses {
     }
 }
 
-impl Vnode {
-    /// Returns the events that are not here and whose effects rows here may show.
-    #[must_use]
-    pub fn missing_causes(&self) -> DotSet {
-        self.missing_causes.missing(&self.clock)
-    }
-
-    /// Deletes missing causes that have arrived, and puts a no-op into the clock for those
-    /// that are lost. True if it put one.
-    pub fn resolve_missing_causes(&mut self, stage: &mut Stage<'_>) -> bool {
-        if self.lacks_contexts() {
-            // The rows that have come may still show some of them.
-            return false;
-        }
-        let (next, have_all_told) = (self.next_dot(), self.awaited().is_none());
-        let causes = &mut self.missing_causes;
-        let is_needed = causes.resolve(next, &self.clock, &self.owners, have_all_told, stage);
-        if is_needed {
-            let mut no_op = DotSet::default();
-            no_op.insert(next);
-            self.add_unlogged(&no_op, stage);
-        }
-        is_needed
-    }
-}
-
 /// Decodes the missing causes and the no-ops.
 fn decode(stored: &[u8]) -> Result<(DotSet, DotSet), DecodeError> {
     let mut decoder = Decoder::new(stored);
@@ -183,10 +156,9 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::MissingCauses;
-    use crate::anti_entropy::owners::Owners;
+    use crate::owners::{CatchUp, Owners};
     use crate::storage::Stage;
     use crate::storage::empty::EmptyStore;
-    use crate::transfer::catch_up::CatchUp;
     use crdt::{Actor, Clock, Dot};
     use ring::{PartitionId, ReplicaCount, VnodeId};
 

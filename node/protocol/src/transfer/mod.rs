@@ -1,8 +1,10 @@
-//! Transfer: fills a vnode that is empty or lags behind.
+//! What a vnode remembers while it copies all rows of another owner, and afterwards.
 
-pub(super) mod catch_up;
-pub(super) mod full_sync;
-pub(super) mod missing_causes;
-pub(super) mod pace;
-pub(super) mod ring_change;
+mod full_sync;
+mod missing_causes;
+mod progress;
 mod settle;
+
+pub(crate) use full_sync::{FullSync, with_more_context};
+pub(crate) use missing_causes::MissingCauses;
+pub(crate) use progress::Unexplained;

@@ -11,13 +11,12 @@
 
 use crate::keys::{Bounds, RowKey, settling_key};
 use crate::storage::{Source, SourceError, Stage, Table, decode_row};
-use crate::vnode::{Limits, Vnode};
 use crdt::Clock;
 use ring::VnodeId;
 
 /// The pass over all rows after a full sync.
 #[derive(Debug, Default)]
-pub(super) struct SettlePass {
+pub(crate) struct SettlePass {
     /// Where the next step begins, empty for the first row; `None` when no pass is under way.
     next: Option<Vec<u8>>,
     /// The contexts name these events. Some of them may still have to be pulled.
@@ -44,8 +43,13 @@ impl SettlePass {
         self.named = named;
     }
 
+    /// Returns the events that the contexts name.
+    pub(crate) fn named(&self) -> &Clock {
+        &self.named
+    }
+
     /// Settles the next `rows` of a range. Returns how many it has read.
-    fn step(
+    pub(crate) fn step(
         &mut self,
         vnode: VnodeId,
         (start, end): Bounds,
@@ -70,26 +74,5 @@ impl SettlePass {
             stage.delete(Table::Meta, settling_key(vnode));
         }
         Ok(step.entries.len())
-    }
-}
-
-impl Vnode {
-    /// Settles the next rows after a full sync. Returns how many it has read.
-    ///
-    /// # Errors
-    /// When the store cannot be read: the batch is given up.
-    pub fn settle_rows(
-        &mut self,
-        limits: &Limits,
-        stage: &mut Stage<'_>,
-    ) -> Result<usize, SourceError> {
-        // Before that the clock does not explain the contexts yet.
-        let named = &self.full_sync.settle_pass.named;
-        if !self.owners.are_covered_by(&self.clock) || !self.clock.covers(named) {
-            return Ok(0);
-        }
-        let (range, rows) = (self.rows.range(), limits.rows_at_once / 4);
-        let pass = &mut self.full_sync.settle_pass;
-        pass.step(self.id, range, &self.clock, rows, stage)
     }
 }

@@ -6,10 +6,9 @@ use crate::event::Event;
 use crate::keys::RowKey;
 use crate::messages::{Bundle, Change, KeyedRow};
 use crate::mutants::mutant;
-use crate::storage::{SourceError, Stage};
+use crate::storage::{SourceError, Stage, versions_of};
 use crate::vnode::Vnode;
 use crate::vnode::clears::purge::kept_clear;
-use crate::vnode::rows::versions_of;
 use crdt::dots::DotSet;
 use crdt::{Context, Hlc, Row};
 
@@ -124,7 +123,7 @@ impl Vnode {
             let of_row = by_row.remove(key).unwrap_or_default();
             let has_context = rows.get(key).is_some_and(|row| !row.context().is_empty());
             if has_context && of_row.is_empty() {
-                self.note_context();
+                self.full_sync.note_context();
             }
             own_changes.extend(self.remove_aliases(hlc, key, before, &of_row, stage)?);
         }
@@ -166,11 +165,25 @@ impl Vnode {
         joined.join(&kept);
         Ok(joined)
     }
+
+    /// Joins a version into its row that only this owner had lost. The vnode has seen its event.
+    pub(crate) fn restore(
+        &mut self,
+        key: &RowKey,
+        version: &Row,
+        stage: &mut Stage<'_>,
+    ) -> Result<(), SourceError> {
+        let mut row = stage.row(key)?;
+        row.join(version);
+        row.strip(&self.clock);
+        self.put_row(key, &mut row, stage);
+        Ok(())
+    }
 }
 
 /// Returns a row of a bundle filled with the clock of its sender.
 fn filled(row: &Row, bundle: &Bundle) -> Row {
-    mutant!(BareContainer => return crate::mutants::wrong::without_context(row));
+    mutant!(BareContainer => return crate::vnode::wrong::without_context(row));
     let mut row = row.clone();
     row.fill(&bundle.bases);
     row

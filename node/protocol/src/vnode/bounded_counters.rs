@@ -8,15 +8,14 @@ use crate::event::{Effect, Operation};
 use crate::keys::{KeyPrefix, RowKey};
 use crate::messages::{Bundle, Change};
 use crate::mutants::mutant;
+use crate::owners::Filling;
 use crate::retries::Record;
-use crate::storage::{SourceError, Stage};
-use crate::transfer::ring_change::Filling;
-use crate::vnode::rows::versions_of;
+use crate::storage::{SourceError, Stage, versions_of};
 use crate::vnode::{Limits, Vnode};
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::kinds::bounded::{Rights, part};
-use crdt::{Clock, Hlc, OpId, Row, Version};
+use crdt::{Hlc, OpId, Row, Version};
 use ring::NodeId;
 
 impl Vnode {
@@ -27,17 +26,6 @@ impl Vnode {
         mutant!(SpentBeforeSynced => return None);
         let owners = self.owners.peers().map(|(node, _)| node);
         self.counters.first_clocks.awaited(owners, &self.clock)
-    }
-
-    /// Another owner has told its clock; `None` if it equals the clock of this vnode.
-    pub(crate) fn hear(&mut self, owner: NodeId, incarnation: u64, clock: Option<&Clock>) {
-        let first_clocks = &mut self.counters.first_clocks;
-        first_clocks.hear(owner, incarnation, clock, &self.clock);
-        let heard = &mut self.counters.heard_as_heir;
-        heard.hear(owner, incarnation, clock, &self.clock);
-        if let Some(filling) = &mut self.filling {
-            filling.hear(owner, incarnation, clock, &self.clock);
-        }
     }
 
     /// This node's rights, as the store and the clocks say now.
@@ -209,21 +197,14 @@ impl Vnode {
     pub fn are_outdated(&self, changes: &[Change]) -> bool {
         let rights = changes.iter().filter(|change| is_right(&change.event.row));
         let mut actors = rights.map(|change| change.event.dot.actor);
-        actors.any(|actor| self.has_restarted(NodeId(actor.node), actor.nonce))
+        actors.any(|actor| self.owners.has_restarted(NodeId(actor.node), actor.nonce))
     }
 
     /// The same for rows, by the incarnation of their sender.
     #[must_use]
     pub fn is_bundle_outdated(&self, from: NodeId, bundle: &Bundle) -> bool {
         let mut rows = bundle.rows.iter();
-        rows.any(|keyed| is_right(&keyed.key)) && self.has_restarted(from, bundle.sender)
-    }
-
-    /// Has the vnode of an owner compared clocks under another incarnation since this one?
-    fn has_restarted(&self, owner: NodeId, incarnation: u64) -> bool {
-        let peer = self.owners.peer(owner);
-        let known = peer.and_then(|peer| peer.incarnations.latest());
-        known.is_some_and(|known| known != incarnation)
+        rows.any(|keyed| is_right(&keyed.key)) && self.owners.has_restarted(from, bundle.sender)
     }
 }
 

@@ -260,9 +260,9 @@ impl LogEntry {
     }
 }
 
-/// So many entries are trimmed at once.
+/// This many entries are trimmed at once.
 const ENOUGH: u64 = 64;
-/// Fewer are trimmed after so many rounds of housekeeping, which takes about five seconds.
+/// Fewer are trimmed after this many rounds of housekeeping, which takes about five seconds.
 const MOST_POSTPONED: u8 = 9;
 
 #[cfg(test)]

@@ -8,7 +8,7 @@
 //!
 //! A node sweeps one vnode after the other, a bounded number of rows and bytes at a time. So
 //! expired data may stay on the disk for a while: about twenty minutes with ten million rows, or
-//! with 20 GB of large ones. While it finds some, it goes on without a pause. A vnode in which a
+//! with 20 GB of large ones. While it finds some, it continues without a pause. A vnode in which a
 //! whole sweep found nothing that expires is left alone until such a version is written.
 
 use crate::keys::{Bounds, RowKey};
@@ -110,7 +110,7 @@ impl Vnode {
 /// Removes the versions of a row that expired before a time. True if there were any. A row without
 /// versions also loses the part of its context that the clock explains by now.
 fn remove_expired(row: &mut Row, clock: &Clock, before_ms: u64) -> bool {
-    mutant!(ExpiryDropsContext => return crate::mutants::wrong::drop_with_context(row, before_ms));
+    mutant!(ExpiryDropsContext => return crate::vnode::wrong::drop_with_context(row, before_ms));
     let has_expired = row.remove_expired(before_ms);
     if has_expired || row.versions().is_empty() {
         row.strip(clock);

@@ -25,13 +25,13 @@ pub struct Limits {
     /// Rows of one page of a full sync, and twice as many KiB. While a node reads or enters a page,
     /// its clients wait: a few milliseconds for 512 rows. Default 256.
     pub rows_per_page: usize,
-    /// Rows that housekeeping reads at one time, while all writes wait. Default 4,096.
+    /// Rows that housekeeping reads at a time, while all writes wait. Default 4,096.
     pub rows_at_once: usize,
     /// Events that one pull reads from the event log. Default 4,096.
     pub events_per_pull: usize,
     /// Events trimmed from the event log in one batch. Default 4,096.
     pub events_per_trim: usize,
-    /// So many consecutive events are trimmed as one range. Each removed range slows reads of the
+    /// This many consecutive events are trimmed as one range. Each removed range slows reads of the
     /// log down until it is compacted. Default 16.
     pub events_per_range: u64,
     /// How long after its first try an operation may be retried. A later retry is refused. Default

@@ -14,39 +14,46 @@
 //! Invariants: I1 and I2 of [`crdt`]; an actor's own dots have no gaps; one dot names one row;
 //! rows, event log, records and checkpoint change in one batch.
 //!
-//! This folder is about the partition itself. How it is filled from other owners is in `transfer`,
-//! how it is compared with them in `anti_entropy`.
+//! Only this folder sees the fields of a vnode. Its parts with rules of their own do not know it:
+//! `owners`, `retries`, `counters` and `transfer`. When it talks to whom is decided in `repair`.
 
 mod absorb;
 mod bounded_counters;
 mod change;
 pub mod clears;
-pub(super) mod clocks;
-mod command;
-pub(super) mod event_log;
+mod comparison;
+mod donor;
+mod event_log;
 mod expiry;
+mod full_sync;
 mod limits;
 mod operations;
-pub(super) mod plan;
+mod plan;
 mod read;
 mod receive;
 mod recover;
-pub(super) mod rows;
+mod rows;
 mod trim;
 mod write;
+#[cfg(feature = "mutants")]
+pub(crate) mod wrong;
 
-pub(crate) use crate::anti_entropy::comparison::fingerprint_of_nothing;
-pub use crate::anti_entropy::owners::{Owners, PeerView};
+pub use crate::command::{
+    Action, Command, FieldEdit, PartUpdate, Rejected, Sending, Target, Written,
+};
 use crate::counters::rights::BoundedCounters;
+use crate::messages::{Page, Pull, PullKey, Pulled, Sync};
+use crate::owners::{Clocks, Filling};
+pub use crate::owners::{Owners, PeerView, mark_all_catching_up};
 use crate::retries::Records;
-use crate::storage::Stage;
-pub use crate::transfer::catch_up::mark_all_catching_up;
-use crate::transfer::full_sync::FullSync;
-use crate::transfer::missing_causes::MissingCauses;
-use crate::transfer::ring_change::Filling;
-pub use command::{Action, Command, FieldEdit, PartUpdate, Rejected, Sending, Target, Written};
+use crate::storage::{SourceError, Stage};
+use crate::transfer::{FullSync, MissingCauses};
+pub(crate) use comparison::{fingerprint_of_nothing, hash};
 use crdt::{Actor, Clock};
+use donor::Donor;
+pub(crate) use donor::is_short;
 use event_log::EventLog;
+pub(crate) use event_log::LogEntry;
 pub use limits::Limits;
 pub use read::{Selected, read_rows, select};
 pub(crate) use recover::Remains;
@@ -58,24 +65,24 @@ pub use trim::Trimmed;
 /// The replica of one partition on this node.
 #[derive(Debug)]
 pub struct Vnode {
-    pub(super) id: VnodeId,
-    /// The name under which it makes events, drawn anew at each start.
-    pub(super) actor: Actor,
+    id: VnodeId,
+    /// The name under which it makes events, drawn again at each start.
+    actor: Actor,
     /// The events that the rows reflect.
-    pub(super) clock: Clock,
-    pub(super) rows: Rows,
-    pub(super) log: EventLog,
+    clock: Clock,
+    rows: Rows,
+    log: EventLog,
     /// What is known of the clocks of the other owners.
-    pub(super) owners: Owners,
-    pub(super) full_sync: FullSync,
+    owners: Owners,
+    full_sync: FullSync,
     /// What it has heard since this node was given the partition. `None` before and afterwards.
-    pub(super) filling: Option<Filling>,
+    filling: Option<Filling>,
     /// Events that are not here although the rows may show their effects.
-    pub(super) missing_causes: MissingCauses,
+    missing_causes: MissingCauses,
     /// The records of operations, by which each counts once.
     records: Records,
     /// Who may spend from bounded counters, and when.
-    pub(super) counters: BoundedCounters,
+    counters: BoundedCounters,
 }
 
 impl Vnode {
@@ -125,13 +132,81 @@ impl Vnode {
         let lost = durable.missing_from(&self.clock);
         let durable = Clock::of(durable.dots().difference(&lost));
         self.owners.set_durable(&durable);
-        self.keep_incarnations_of(before);
+        self.owners.keep_incarnations_of(&before.owners);
     }
 
     /// Writes the dots that have no entry in the event log. For a new vnode this says that it
     /// exists.
     pub fn checkpoint(&self, stage: &mut Stage<'_>) {
         self.log.checkpoint(stage);
+    }
+
+    /// The clocks of this vnode and of the other owners.
+    fn clocks(&self) -> Clocks<'_> {
+        Clocks {
+            actor: self.actor,
+            seen: &self.clock,
+            unlogged: self.log.unlogged(),
+            owners: &self.owners,
+        }
+    }
+
+    /// Its rows.
+    pub(crate) fn rows(&self) -> &Rows {
+        &self.rows
+    }
+
+    /// Returns the rows that the wanted events changed, as many as fit into a message.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn answer_pull(
+        &self,
+        pull: &Pull,
+        limits: &Limits,
+        stage: &Stage<'_>,
+    ) -> Result<Pulled, SourceError> {
+        self.donor().answer_pull(pull, limits, stage)
+    }
+
+    /// Returns what the asker lacks of one key. The search is bounded, and the answer says if it
+    /// ended early. The next pull brings what it did not reach.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn answer_pull_key(
+        &self,
+        pull: &PullKey,
+        limits: &Limits,
+        stage: &Stage<'_>,
+    ) -> Result<Pulled, SourceError> {
+        self.donor().answer_pull_key(pull, limits, stage)
+    }
+
+    /// Returns a page of this vnode for another owner.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn answer_sync(
+        &self,
+        sync: &Sync,
+        limits: &Limits,
+        stage: &Stage<'_>,
+    ) -> Result<Page, SourceError> {
+        self.donor().answer_sync(sync, limits, stage)
+    }
+
+    fn donor(&self) -> Donor<'_> {
+        Donor {
+            id: self.id,
+            incarnation: self.actor.nonce,
+            clock: &self.clock,
+            rows: &self.rows,
+            log: &self.log,
+            records: &self.records,
+            full_sync: &self.full_sync,
+            missing_causes: &self.missing_causes,
+        }
     }
 }
 

@@ -18,12 +18,7 @@ impl Vnode {
         self.records.count()
     }
 
-    /// Has the operation been applied more than once, as far as is known here?
-    pub(crate) fn has_duplicates(&self, id: OpId) -> bool {
-        self.records.duplicates.contains(id)
-    }
-
-    /// Enters events in the records of their operations.
+    /// Stores events in the records of their operations.
     pub(crate) fn record_events(
         &mut self,
         events: &[&Event],

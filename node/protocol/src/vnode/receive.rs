@@ -5,15 +5,8 @@ use crate::keys::KeyPrefix;
 use crate::messages::Change;
 use crate::storage::{Source, SourceError, Stage};
 use crate::vnode::Vnode;
+use crdt::Hlc;
 use crdt::dots::DotSet;
-use crdt::{Dot, Hlc};
-
-impl Change {
-    /// Does the delta remove the version with this dot from its row?
-    pub(crate) fn overwrites(&self, dot: Dot) -> bool {
-        self.delta.context().contains(dot) && !self.delta.versions().contains_key(&dot)
-    }
-}
 
 impl Vnode {
     /// Applies the deltas that are new here and ignores the others. Returns the events that this

@@ -2,20 +2,18 @@
 
 use std::ops::ControlFlow;
 
-use crate::anti_entropy::owners::Owners;
 use crate::counters::rights::BoundedCounters;
 use crate::event::Event;
 use crate::keys::{catch_up_key, dot_of_event_key, vnode_end, vnode_prefix};
 use crate::mutants::mutant;
+use crate::owners::{CatchUp, Owners};
 use crate::retries::Records;
 use crate::storage::{Source, SourceError, Table};
-use crate::transfer::catch_up::CatchUp;
-use crate::transfer::full_sync::FullSync;
-use crate::transfer::missing_causes::MissingCauses;
-use crate::vnode::Vnode;
+use crate::transfer::{FullSync, MissingCauses};
 use crate::vnode::clears::Clears;
-use crate::vnode::event_log::{EventLog, LogEntry};
+use crate::vnode::event_log::EventLog;
 use crate::vnode::rows::Rows;
+use crate::vnode::{LogEntry, Vnode};
 use crdt::kinds::Leaf;
 use crdt::{Actor, Clock};
 use ring::{NodeId, QBits, VnodeId};

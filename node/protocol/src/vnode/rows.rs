@@ -7,7 +7,7 @@ use crate::mutants::mutant;
 use crate::storage::{SourceError, Stage};
 use crate::vnode::clears::Clears;
 use crate::vnode::expiry::ExpirySweep;
-use crdt::{Context, Row};
+use crdt::Row;
 use ring::{QBits, VnodeId};
 
 /// The rows of one vnode.
@@ -58,7 +58,7 @@ impl Rows {
     /// Stages a row that may show new versions, without those that a clear has removed. If the row
     /// is that of a clear, what it clears is hidden from now on.
     pub(super) fn put(&mut self, key: &RowKey, row: &mut Row, stage: &mut Stage<'_>) {
-        mutant!(JoinChooses => crate::mutants::wrong::keep_latest_register(key, row));
+        mutant!(JoinChooses => crate::vnode::wrong::keep_latest_register(key, row));
         self.clears.hide(key, row);
         if key.cleared().is_some() && Arc::make_mut(&mut self.clears).observe(key, row) {
             self.clears.mark(self.vnode, key, stage);
@@ -66,11 +66,4 @@ impl Rows {
         self.expiry.observe(row);
         stage.put_row(key, row);
     }
-}
-
-/// Returns the context that covers exactly the versions of a row.
-pub(crate) fn versions_of(row: &Row) -> Context {
-    let mut context = Context::default();
-    row.versions().keys().for_each(|&dot| context.insert(dot));
-    context
 }

@@ -1,11 +1,11 @@
 //! Coordinating a write: the vnode gives it dots, applies it, and returns what the other owners
 //! must store.
 
+use crate::command::{Action, Command, FieldEdit, Rejected, Sending, Written};
 use crate::event::{Event, Operation};
 use crate::keys::RowKey;
 use crate::messages::Change;
 use crate::storage::{SourceError, Stage};
-use crate::vnode::command::{Action, Command, FieldEdit, Rejected, Sending, Written};
 use crate::vnode::plan::{Body, Plan, Planner};
 use crate::vnode::{Limits, Vnode};
 use crdt::dots::DotSet;

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use super::statistics::Statistics;
 use crdt::clock::ClockSize;
-use protocol::hints::KeptFor;
+use protocol::repair::hints::KeptFor;
 use protocol::replica::ScrubCounts;
 
 /// The latest statistics. The committers publish them, and any thread may read them.

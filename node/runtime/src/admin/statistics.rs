@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crdt::clock::ClockSize;
 use protocol::disk_space::Room;
-use protocol::hints::{Hints, KeptFor};
+use protocol::repair::hints::{Hints, KeptFor};
 use protocol::replica::{Lag, Quarantine, Replica, ScrubCounts, Unreadable};
 use protocol::storage::Table;
 use protocol::time::Time;

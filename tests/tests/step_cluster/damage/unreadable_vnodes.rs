@@ -7,9 +7,9 @@ use bytes::Bytes;
 
 use crate::five;
 use crdt::{Actor, Context, OpId};
-use protocol::hints::HintConfig;
 use protocol::keys::{checkpoint_key, vnode_end, vnode_prefix};
 use protocol::messages::Refusal;
+use protocol::repair::hints::HintConfig;
 use protocol::replica::{ReplicaConfig, WriteError};
 use protocol::storage::Table;
 use protocol::vnode::{Action, Command};

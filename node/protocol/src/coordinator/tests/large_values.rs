@@ -5,10 +5,11 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::coordinator::read::{Read, ReadParts, ReadTimeouts};
-use crate::coordinator::tests::{moment, vnode};
+use crate::coordinator::tests::{moment, ring, vnode};
 use crate::coordinator::{OperationError, ReadOperation};
 use crate::keys::{KeyPrefix, RowKey};
 use crate::messages::{KeyedRow, RowsRead, Selection};
+use crate::quorum::LiveOwners;
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::{Actor, Clock, Context, Dot, Hlc, Row, Version};
@@ -35,6 +36,7 @@ fn begun() -> Read {
         ask_next_after: Duration::from_millis(50),
     };
     let parts = ReadParts {
+        live: LiveOwners::of(&ring(), vnode()).unwrap(),
         reachable: vec![FIRST, SECOND, THIRD],
         session: None,
         confirmed_by: None,

@@ -8,13 +8,13 @@ mod sessions;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use crate::batch::{Input, Output};
 use crate::coordinator::{
     ClientOperation, Coordinator, CoordinatorConfig, Effect, OperationError, OperationResult,
     ReadOperation,
 };
 use crate::keys::KeyPrefix;
 use crate::messages::{KeyedRow, PeerReply, PeerRequest, Refusal, RowsRead, Selection};
-use crate::replica::{Input, Output};
 use crate::time::{Moment, Time};
 use crdt::Clock;
 use crdt::dots::DotSet;

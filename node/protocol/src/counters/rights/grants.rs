@@ -1,9 +1,9 @@
 //! Grants: a node that has too few rights asks, and another owner grants some by its own row.
 
+use crate::command::{Action, Command, FieldEdit};
 use crate::counters::rights::OwnRights;
 use crate::keys::KeyPrefix;
 use crate::storage::SourceError;
-use crate::vnode::{Action, Command, FieldEdit};
 use crdt::kinds::bounded::Rights;
 use ring::NodeId;
 

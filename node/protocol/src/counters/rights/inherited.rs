@@ -2,7 +2,7 @@
 //!
 //! Such a node spends nothing more, so another one may write its row: the **heir**, which is the
 //! first owner. It grants itself what the row still has, and evens it out. There is no heir while
-//! the owners change. So no two nodes are heirs at one time, and each knows what the one before it
+//! the owners change. So no two nodes are heirs at a time, and each knows what the one before it
 //! has done: it was fully synced before it became an owner. An heir first hears every other owner,
 //! because one of them may be the only one that knows the last spend of the former owner.
 //!

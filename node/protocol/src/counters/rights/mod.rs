@@ -4,7 +4,7 @@
 //! That needs two things: a node knows all of its own row, and no right is made twice. Both must
 //! survive lost and restored disks, late messages and retries.
 //!
-//! *A vnode is fully synced before it acts* (`anti_entropy/first_clocks`). It adds, spends, grants
+//! *A vnode is fully synced before it acts* (`owners/first_clocks`). It adds, spends, grants
 //! and takes back only when it has heard from every other owner since it started, and has all that
 //! each of them had seen then. What a lost disk knew of the node's own row is then known again, if
 //! any disk still has it. An owner that has compared clocks with a new incarnation of a vnode
@@ -12,7 +12,7 @@
 //! later.
 //!
 //! *No total without its events.* The value of a row is a running total. A vnode enters a total
-//! only if it has the version that the total was written over ([`Vnode::lacks_increments`]). So an
+//! only if it has the version that the total was written over (`Vnode::lacks_increments`). So an
 //! owner that has a total has all events that it sums up, and their records.
 //!
 //! *What was added is reserved at first* (`reserved`). An add that was retried through another
@@ -42,7 +42,7 @@
 //! *Reserved rights are released early when a spend waits for them.* Otherwise they are released
 //! when the entry of the add is trimmed, within about 3 s. For a waiting spend the replica has
 //! every owner sync the add and tell its clock; then the same rules release it
-//! ([`Vnode::release_added`]).
+//! (`Vnode::release_added`).
 //!
 //! So at every moment the spends (duplicates too, less those taken back) are at most the released
 //! adds, each counted once: the counter is never below 0 by what disks hold. What was only on lost
@@ -57,23 +57,20 @@ mod reserved;
 
 use std::collections::BTreeSet;
 
-use crate::anti_entropy::first_clocks::FirstClocks;
 use crate::event::{Effect, Event};
 use crate::keys::{KeyPrefix, RowKey};
+use crate::owners::{Clocks, Filling, FirstClocks};
 use crate::retries::{Increment, Record, Records};
 use crate::storage::{Source, SourceError, Stage};
-use crate::transfer::ring_change::Filling;
-#[cfg(doc)]
-use crate::vnode::Vnode;
-use crate::vnode::clocks::Clocks;
 use crdt::kinds::{Leaf, bounded};
 use crdt::{Dot, OpId};
 use even_out::Uneven;
+use reserved::Reserved;
+use ring::NodeId;
+
 pub(crate) use grants::{Holder, Shortage};
 pub(crate) use inherited::Inheritance;
 pub(crate) use own::OwnRights;
-use reserved::Reserved;
-use ring::NodeId;
 
 /// What a vnode remembers of bounded counters. The rights themselves are rows.
 #[derive(Debug)]

@@ -2,14 +2,14 @@
 //! clocks say now. Nothing here changes anything: the vnode writes the rights that are returned
 //! into the node's row.
 
+use crate::command::Rejected;
 use crate::counters::rights::BoundedCounters;
 use crate::event::{Effect, Event};
 use crate::keys::{KeyPrefix, RowKey};
 use crate::mutants::mutant;
+use crate::owners::Clocks;
 use crate::retries::Records;
 use crate::storage::{SourceError, Stage, Table, decode_keyed};
-use crate::vnode::Rejected;
-use crate::vnode::clocks::Clocks;
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::kinds::bounded::{self, Ledger, Rights, RightsError};

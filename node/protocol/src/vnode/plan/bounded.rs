@@ -1,8 +1,8 @@
 //! Changes of bounded counters: additions and spends.
 
-use crate::vnode::command::{Rejected, Target};
+use crate::command::{Rejected, Target};
+use crate::storage::versions_of;
 use crate::vnode::plan::{Body, Checked, Planner};
-use crate::vnode::rows::versions_of;
 
 impl Planner<'_> {
     /// Plans an addition, or with a negative amount a spend. Several in one command count as their

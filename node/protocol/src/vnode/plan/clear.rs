@@ -2,15 +2,14 @@
 //!
 //! A few rows are removed one by one, each by an event that names exactly the versions that were
 //! seen. Many or large rows are removed by one clear ([`crdt::kinds::cleared`]). Only the counters
-//! among them are still reset one by one; marks tell where they are (`counters/in_maps`).
+//! among them are still reset one by one; marks tell where they are (`marks/in_maps`).
 
-use crate::counters::in_maps;
+use crate::command::Target;
 use crate::keys::{Bounds, RowKey};
+use crate::marks::in_maps;
 use crate::messages::KeyedRow;
-use crate::storage::{SourceError, Step, Table, decode_keyed};
-use crate::vnode::command::Target;
+use crate::storage::{SourceError, Step, Table, decode_keyed, versions_of};
 use crate::vnode::plan::{Body, Checked, Planner};
-use crate::vnode::rows::versions_of;
 use crdt::Row;
 use crdt::kinds::cleared::{self, ClearScope};
 use crdt::kinds::map::{self, Path};

@@ -16,14 +16,13 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
+use crate::command::{Action, Command, FieldEdit, PENDING, Rejected, Target};
 use crate::event::Effect;
 use crate::keys::RowKey;
 use crate::messages::KeyedRow;
 use crate::mutants::mutant;
 use crate::retries::{Retry, RetrySiblings};
-use crate::storage::{Source, SourceError, Stage, Table, decode_keyed};
-use crate::vnode::command::{Action, Command, FieldEdit, Rejected, Target};
-use crate::vnode::rows::versions_of;
+use crate::storage::{Source, SourceError, Stage, Table, decode_keyed, versions_of};
 use crate::vnode::write::share_of;
 use crate::vnode::{Limits, Vnode};
 use crdt::dots::DotSet;
@@ -31,7 +30,7 @@ use crdt::kinds::counter::Share;
 use crdt::kinds::map::Path;
 use crdt::kinds::rules::{Duplicates, Update, UpdateError};
 use crdt::kinds::{Edit, Leaf};
-use crdt::{Actor, Context, Dot, Hlc, Row, Version};
+use crdt::{Context, Hlc, Row, Version};
 use wire::Siblings;
 
 /// The change of one row.
@@ -201,7 +200,7 @@ impl<'a> Planner<'a> {
             }
         }
         mutant!(OwnDotAsVector => {
-            crate::mutants::wrong::cover_all_before(&mut context, self.vnode.next_dot());
+            crate::vnode::wrong::cover_all_before(&mut context, self.vnode.next_dot());
         });
         self.push(key.clone(), current, Body::Bytes(value.clone()), context);
         self.leave_beside(key, &siblings);
@@ -359,13 +358,3 @@ fn planned(row: &Row) -> Row {
         Row::write(PENDING, version, Context::default())
     })
 }
-
-/// Stands for the dot that a planned version does not have yet. No actor has this name: the numbers
-/// of nodes and the nonces are random.
-pub(crate) const PENDING: Dot = Dot {
-    actor: Actor {
-        node: u64::MAX,
-        nonce: u64::MAX,
-    },
-    counter: u64::MAX,
-};

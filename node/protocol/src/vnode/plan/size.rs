@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::vnode::command::Rejected;
+use crate::command::Rejected;
 use crate::vnode::plan::Planner;
 use crdt::{Context, Row};
 

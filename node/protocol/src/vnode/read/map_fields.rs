@@ -11,8 +11,8 @@ use std::borrow::Cow;
 use std::ops::ControlFlow;
 
 use crate::keys::{Bounds, RowKey};
+use crate::marks::{fields, samples};
 use crate::messages::{KeyedRow, Range};
-use crate::samples::{self, fields};
 use crate::storage::{Budget, Source, SourceError, Table, decode_row};
 use crate::vnode::Limits;
 use crate::vnode::clears::Clears;

@@ -2,8 +2,8 @@
 
 use std::ops::ControlFlow;
 
+use crate::marks::samples;
 use crate::messages::{Range, Refusal};
-use crate::samples;
 use crate::storage::{Source, SourceError, Table, decode_keyed};
 use crate::vnode::Limits;
 use crate::vnode::clears::Clears;

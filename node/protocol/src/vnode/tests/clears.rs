@@ -277,7 +277,7 @@ fn a_clear_resets_counters_and_they_stay_reset() {
     assert_eq!(one.counter_at(&key(), &["b"]), 1);
 }
 
-/// Assigns registers in so many fields of a map, a thousand in each write.
+/// Assigns registers in this many fields of a map, a thousand in each write.
 fn fill(owner: &mut Owner, fields: usize) {
     for first in (0..fields).step_by(1_000) {
         let numbers = first..fields.min(first + 1_000);
@@ -307,7 +307,7 @@ fn a_map_with_more_fields_than_one_write_may_change_is_cleared_by_one_event() {
     assert!(!shown.iter().any(|keyed| is_left(keyed.key.leaf())));
     // Shares that are reset already need no event: there is only the clear.
     assert_eq!(changes(&one.run(&clear(3)).unwrap()).len(), 1);
-    // So many log entries take several passes of trimming. Then the shares are removed.
+    // This many log entries take several passes of trimming. Then the shares are removed.
     (0..2).for_each(|_| settle(&mut owners));
     for owner in &owners {
         for names in counters {

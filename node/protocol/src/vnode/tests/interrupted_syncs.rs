@@ -1,4 +1,4 @@
-//! Full syncs that are interrupted: they go on, begin again, or are given up.
+//! Full syncs that are interrupted: they continue, begin again, or are given up.
 
 use crate::messages::{Bundle, Cursor, KeyedRow};
 use crate::storage::{Stage, Table};
@@ -98,10 +98,13 @@ fn a_full_sync_that_no_owner_can_go_on_with_begins_again() {
     let difference = owners[0].vnode.difference(&fingerprint).unwrap();
     let vnode = &mut owners[1].vnode;
     vnode.handle_difference(Time::default(), NODES[0], difference);
-    assert!(vnode.is_syncing(), "the third owner may have all of it");
+    assert!(
+        vnode.full_sync.is_under_way(),
+        "the third owner may have all of it"
+    );
     vnode.handle_unreachable(NODES[2]);
     owners[1].add_contexts();
-    assert!(!owners[1].vnode.is_syncing());
+    assert!(!owners[1].vnode.full_sync.is_under_way());
     owners[1].vnode.begin_sync(NODES[2]);
     assert_eq!(next_page(&mut owners, 1), Some(Cursor::Rows));
 }
@@ -117,7 +120,7 @@ fn a_full_sync_begins_again_if_an_event_has_come_by_another_way_since() {
     });
     owners[1].restart(100);
     owners[1].add_contexts();
-    assert!(!owners[1].vnode.is_syncing());
+    assert!(!owners[1].vnode.full_sync.is_under_way());
 }
 
 #[test]
@@ -176,7 +179,7 @@ fn a_row_that_is_sent_on_during_a_full_sync_says_what_it_has_overwritten() {
     owners[1].vnode.begin_sync(NODES[0]);
     assert_eq!(next_page(&mut owners, 1), Some(Cursor::Rows));
     let [_, owner, other] = &mut owners;
-    assert!(owner.vnode.is_syncing());
+    assert!(owner.vnode.full_sync.is_under_way());
     sync(other, owner);
     assert_eq!(other.values(), ["new"]);
 }

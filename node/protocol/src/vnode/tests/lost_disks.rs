@@ -60,7 +60,7 @@ fn all_available(owners: &mut [Owner; 3]) -> u64 {
 }
 
 /// The first owner has a new disk with the second owner's add, and not yet its own duplicate of it.
-/// Only the third owner has that, and it told its clock before.
+/// Only the third owner has that, and it reported its clock before.
 #[test]
 fn what_was_added_waits_for_owners_that_have_lost_a_duplicate_of_it() {
     let mut owners = synced();

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use crate::marks::{fields, samples};
 use crate::messages::Selection;
-use crate::samples::{self, fields};
 use crate::storage::Table;
 use crate::vnode::tests::{Owner, command, key, range};
 use crate::vnode::{Action, FieldEdit, Selected};
@@ -49,7 +49,7 @@ fn run(owner: &mut Owner, op: u32, edits: Vec<(Vec<String>, Action)>) {
     owner.run(&command).unwrap();
 }
 
-/// An owner of a map with so many registers, nested below a path.
+/// An owner of a map with this many registers, nested below a path.
 fn owner_of(count: u32, below: &[String]) -> Owner {
     let mut owner = Owner::new(NodeId(1));
     for from in (0..count).step_by(1_000) {

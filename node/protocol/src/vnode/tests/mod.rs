@@ -156,7 +156,7 @@ impl Owner {
 
     /// Gives the rows of a full sync their contexts, if they need any, and ends the sync.
     fn add_contexts(&mut self) {
-        while self.vnode.lacks_contexts() {
+        while self.vnode.full_sync.lacks_contexts() {
             self.commit(|vnode, stage, limits| vnode.add_contexts(limits, stage).unwrap());
         }
     }

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 
 use crate::keys::{KeyPrefix, RowKey, data_range};
+use crate::marks::samples;
 use crate::messages::{Range, Refusal, Selection};
-use crate::samples;
 use crate::storage::Table;
 use crate::vnode::tests::{Owner, batch, command, edit, key, key_of, put, range};
 use crate::vnode::{Action, Command, Selected, read_rows};
@@ -252,7 +252,7 @@ fn sample(owner: &Owner) -> Selected {
     owner.select(&Selection::Sample(range(from, to, Some(samples::COUNTED))))
 }
 
-/// An owner of a set of so many elements.
+/// An owner of a set of this many elements.
 fn owner_of(count: u32) -> Owner {
     let mut owner = Owner::new(NodeId(1));
     for from in (0..count).step_by(1_000) {

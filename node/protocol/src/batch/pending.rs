@@ -1,0 +1,62 @@
+//! Who waits for the current batch, and what they are told if it fails.
+
+use crate::batch::{Held, Input, Output, WriteError};
+use crate::messages::{PeerReply, Refusal};
+use ring::NodeId;
+
+/// A request that is answered when the current batch is written.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Pending {
+    /// A client's write, by its ticket.
+    Write(u64),
+    /// A client's read, by its ticket.
+    Read(u64),
+    /// An [`Input::Hold`], by its ticket, and the peer to pull from.
+    Hold(u64, Option<NodeId>),
+    /// A peer's request, by its call.
+    Request(NodeId, u64),
+}
+
+impl Pending {
+    /// Returns who waits for the answer to an input, if anybody does.
+    pub(crate) fn of(input: &Input) -> Option<Self> {
+        match input {
+            Input::Write { ticket, .. } => Some(Self::Write(*ticket)),
+            Input::Read { ticket, .. } => Some(Self::Read(*ticket)),
+            Input::Hold { ticket, from, .. } => Some(Self::Hold(*ticket, *from)),
+            Input::Request { from, call, .. } => Some(Self::Request(*from, *call)),
+            Input::Reply { .. }
+            | Input::Repair { .. }
+            | Input::Scrub
+            | Input::Unreadable(_)
+            | Input::Served(_)
+            | Input::Tick
+            | Input::Phase(_)
+            | Input::TransferLimit(_)
+            | Input::Topology { .. } => None,
+        }
+    }
+
+    /// Returns the answer if the batch has failed.
+    pub(crate) fn refused(self, refusal: Refusal) -> Output {
+        match self {
+            Self::Write(ticket) => Output::Written {
+                ticket,
+                result: Err(WriteError::Refused(refusal)),
+            },
+            Self::Read(ticket) => Output::RowsRead {
+                ticket,
+                result: Err(refusal),
+            },
+            Self::Hold(ticket, from) => Output::Held {
+                ticket,
+                held: Held::refused(from),
+            },
+            Self::Request(to, call) => Output::Answer {
+                to,
+                call,
+                reply: PeerReply::Refused(refusal),
+            },
+        }
+    }
+}

@@ -1,0 +1,331 @@
+//! What a vnode is asked to write, and what it answers.
+
+use bytes::Bytes;
+
+use crate::keys::{KeyPrefix, RowKey};
+use crate::messages::Change;
+use crdt::dots::DotSet;
+use crdt::kinds::Leaf;
+use crdt::kinds::map::Path;
+use crdt::kinds::rules::{Duplicates, Update};
+use crdt::{Actor, Context, Dot, OpId};
+use ring::NodeId;
+use wire::Siblings;
+
+/// A client's write. The server has checked it and decoded its contexts. All of it is applied in
+/// one atomic batch.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Command {
+    /// The keys to change. Each key is there once, and all belong to this vnode.
+    pub targets: Vec<Target>,
+    /// The id of the operation, the same in every retry.
+    pub operation: OpId,
+    /// A hash of everything that was asked for.
+    pub digest: u32,
+    /// Milliseconds since the first try.
+    pub age_ms: u64,
+    /// The time to live of what is written, in milliseconds, from the first try on; `None` for
+    /// ever.
+    pub ttl_ms: Option<u64>,
+}
+
+/// A key to change.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Target {
+    /// The key.
+    pub prefix: KeyPrefix,
+    /// What the client has seen of it.
+    pub context: Context,
+    /// The client sent a context, perhaps an empty one: it has seen that there is nothing. A
+    /// removal without any context is *blind*, and removes what this vnode has seen.
+    pub has_context: bool,
+    /// Write only if the context covers everything that the key shows here.
+    pub only_if_current: bool,
+    /// What becomes of values that were written concurrently.
+    pub siblings: Siblings,
+    /// The changes, in order.
+    pub edits: Vec<FieldEdit>,
+}
+
+/// A change of one field of a map, or of the key itself if the path is empty.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FieldEdit {
+    /// The field.
+    pub path: Path,
+    /// The change.
+    pub action: Action,
+}
+
+/// A change of a field.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Action {
+    /// Writes a value over the versions that the context covers.
+    Put(Bytes),
+    /// Adds to a counter.
+    Increment(i64),
+    /// Adds to a bounded counter, or spends from it if the amount is negative.
+    Bounded(i64),
+    /// Updates rows of one leaf of the field.
+    Update(Leaf, Vec<PartUpdate>),
+    /// Removes one leaf of the field, or with `None` the field and all below it: the versions that
+    /// the context covers, or without a context those that this vnode has seen. Counters are reset.
+    Clear(Option<Leaf>),
+}
+
+/// The part of a row, and the update of the row.
+pub type PartUpdate = (Bytes, Update);
+
+impl Command {
+    /// Returns a command with one change of a key that is not a map, without a time to live.
+    #[must_use]
+    pub fn single(prefix: KeyPrefix, action: Action, context: Context, operation: OpId) -> Self {
+        let edit = FieldEdit {
+            path: Path::root(),
+            action,
+        };
+        let target = Target {
+            prefix,
+            context,
+            has_context: false,
+            only_if_current: false,
+            siblings: Siblings::default(),
+            edits: vec![edit],
+        };
+        Self {
+            targets: vec![target],
+            operation,
+            digest: 0,
+            age_ms: 0,
+            ttl_ms: None,
+        }
+    }
+
+    /// Does it write versions, so that the store grows? Removals do not, except those from a
+    /// remove-wins set and turning off a flag that prefers off.
+    #[must_use]
+    pub fn grows(&self) -> bool {
+        let mut edits = self.targets.iter().flat_map(|target| &target.edits);
+        edits.any(|edit| edit.action.grows())
+    }
+
+    /// What is left of the time to live. A retry expires when its first try would have.
+    pub(super) fn remaining_ttl_ms(&self) -> Option<u64> {
+        self.ttl_ms.map(|ttl| ttl.saturating_sub(self.age_ms))
+    }
+
+    /// Returns the rows in which it writes versions that carry the operation's id.
+    pub(super) fn rows_with_id(&self) -> Vec<RowKey> {
+        let has_id = |leaf: Leaf, update: &Update| {
+            leaf.rules().duplicates == Duplicates::Aliases && leaf.rules().writes(update)
+        };
+        let mut rows = Vec::new();
+        self.visit_rows(has_id, |_, row| rows.push(row));
+        rows
+    }
+
+    /// Visits the rows to which it writes values, and those that it updates in a way that
+    /// `includes` accepts.
+    pub(crate) fn visit_rows(
+        &self,
+        includes: impl Fn(Leaf, &Update) -> bool,
+        mut visit: impl FnMut(&Target, RowKey),
+    ) {
+        for target in &self.targets {
+            for FieldEdit { path, action } in &target.edits {
+                let row = |leaf, part: &[u8]| target.prefix.row_at(path, leaf, part);
+                match action {
+                    Action::Put(_) => visit(target, row(Leaf::Value, &[])),
+                    Action::Update(leaf, updates) => {
+                        let included = updates.iter().filter(|(_, update)| includes(*leaf, update));
+                        included.for_each(|(part, _)| visit(target, row(*leaf, part)));
+                    }
+                    Action::Increment(_) | Action::Bounded(_) | Action::Clear(_) => {}
+                }
+            }
+        }
+    }
+}
+
+impl Target {
+    /// About how many bytes it holds.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        let payloads = self.edits.iter().map(|edit| edit.action.size());
+        self.prefix.as_bytes().len() + payloads.sum::<usize>()
+    }
+
+    /// Is it certain that a put overwrites the version with this dot?
+    pub(crate) fn put_overwrites(&self, dot: Dot, is_retry: bool) -> bool {
+        // What a retry leaves standing depends on the size of the bodies.
+        !is_retry && (self.siblings == Siblings::Latest || self.context.contains(dot))
+    }
+
+    /// Did the client send no context at all?
+    pub(super) fn is_blind(&self) -> bool {
+        self.context.is_empty() && !self.has_context
+    }
+
+    /// Returns what a removal covers: the client's context, or without one what this vnode has
+    /// `seen`.
+    pub(super) fn removal_context(&self, seen: Context) -> Context {
+        if self.is_blind() {
+            seen
+        } else {
+            self.context.clone()
+        }
+    }
+}
+
+impl Action {
+    /// Returns the update of the only row of a leaf.
+    #[must_use]
+    pub fn one(leaf: Leaf, update: Update) -> Self {
+        Self::Update(leaf, vec![(Bytes::new(), update)])
+    }
+
+    /// Returns the same update of several rows of a leaf.
+    #[must_use]
+    pub fn each(leaf: Leaf, parts: Vec<Bytes>, update: &Update) -> Self {
+        let updates = parts.into_iter().map(|part| (part, update.clone()));
+        Self::Update(leaf, updates.collect())
+    }
+
+    /// Does the kind of the leaf have such an update? All updates of an action are of one sort.
+    #[must_use]
+    pub fn is_of_kind(&self) -> bool {
+        match self {
+            Self::Update(leaf, updates) => {
+                let first = updates.first();
+                first.is_none_or(|(_, update)| leaf.rules().takes(update))
+            }
+            Self::Put(_) | Self::Increment(_) | Self::Bounded(_) | Self::Clear(_) => true,
+        }
+    }
+
+    fn size(&self) -> usize {
+        match self {
+            Self::Put(value) => value.len(),
+            Self::Update(_, updates) => {
+                let sizes = updates
+                    .iter()
+                    .map(|(part, update)| part.len() + update.size());
+                sizes.sum()
+            }
+            Self::Increment(_) | Self::Bounded(_) | Self::Clear(_) => 0,
+        }
+    }
+
+    fn grows(&self) -> bool {
+        match self {
+            Self::Put(_) | Self::Increment(_) | Self::Bounded(_) => true,
+            Self::Update(leaf, updates) => {
+                let rules = leaf.rules();
+                updates.iter().any(|(_, update)| rules.writes(update))
+            }
+            Self::Clear(_) => false,
+        }
+    }
+}
+
+/// A write that this vnode has applied.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Written {
+    /// What the other owners must store.
+    pub sending: Sending,
+    /// For each key the client's context and the exact dots of the write.
+    pub contexts: Vec<Context>,
+    /// The operation had been applied before: this is a retry, and it counts once.
+    pub repeated: bool,
+}
+
+/// What a coordinator sends to the other owners.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Sending {
+    /// New deltas.
+    Changes(Vec<Change>),
+    /// The question whether they hold these events of a repeated operation.
+    Again(DotSet),
+    /// Nothing: every owner held the repeated operation durably, so it is trimmed. These owners are
+    /// known to hold it still. Another one may have lost its disk and has to catch up first.
+    Held(Vec<NodeId>),
+    /// Nothing: there was nothing to change, and every owner holds durably what is there.
+    Nothing,
+}
+
+/// Why a vnode refused a write. Nothing was changed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Rejected {
+    /// The row has as many siblings as it may: the client has to read them and write over them.
+    TooManySiblings {
+        /// The limit.
+        limit: usize,
+    },
+    /// The operation changes more rows than one batch may.
+    TooManyRows {
+        /// The limit.
+        limit: usize,
+    },
+    /// The operation would write more bytes of other values again than one batch may.
+    RewritesTooMuch {
+        /// The limit in bytes.
+        limit: usize,
+    },
+    /// The first try was too long ago to know whether it was applied.
+    TooLate {
+        /// The retry window in milliseconds.
+        window_ms: u64,
+    },
+    /// The operation id was used for another change.
+    OperationReused,
+    /// The counter would leave the range of 64 bits.
+    CounterOverflow,
+    /// The vnode keeps too many operation records: the client may retry when the oldest have
+    /// expired.
+    TooManyRecords {
+        /// The limit.
+        limit: u64,
+    },
+    /// The key shows something here that the context does not cover.
+    NotCurrent,
+    /// The kind has no such change.
+    NotOfKind,
+    /// There is too little free disk space: see [`Room`](crate::disk_space::Room).
+    DiskFull,
+    /// This node holds too few rights of a bounded counter to spend that much now.
+    Insufficient {
+        /// The amount to spend.
+        asked: u64,
+        /// The amount that this node may spend now.
+        available: u64,
+        /// The value of the counter as this node knows it.
+        value: u64,
+    },
+    /// This node holds too few rights, and the owners with the missing rights are unreachable. So
+    /// may be owners that must first confirm what was added.
+    OutOfReach {
+        /// The amount to spend.
+        asked: u64,
+        /// The value of the counter as this node knows it.
+        value: u64,
+        /// The part of it that unreachable owners hold.
+        away: u64,
+        /// One of these owners.
+        waits_for: NodeId,
+    },
+    /// This node may have lost what it did with a bounded counter. It first has to hear from this
+    /// owner, and take over what that owner has seen.
+    NotWhole {
+        /// An owner that it waits for.
+        waits_for: NodeId,
+    },
+}
+
+/// Stands for the dot that a planned version does not have yet. No actor has this name: the numbers
+/// of nodes and the nonces are random.
+pub(crate) const PENDING: Dot = Dot {
+    actor: Actor {
+        node: u64::MAX,
+        nonce: u64::MAX,
+    },
+    counter: u64::MAX,
+};

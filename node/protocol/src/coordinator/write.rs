@@ -1,0 +1,441 @@
+//! A quorum write. This node's replica enters the write first. Then every other owner gets it at
+//! once, and the client is answered when enough of them have it as durably as it asked. A write is
+//! never rolled back.
+//!
+//! A sloppy write uses stand-ins for the copies that the reachable owners cannot provide. If no
+//! owner can be reached, this node enters the write as a stand-in itself. It sees nothing that the
+//! owners hold. So a put without a context becomes a sibling, and a removal without a context is
+//! refused, as are conditional writes.
+
+use std::collections::BTreeMap;
+
+use crate::batch::{Held, Input, WriteError};
+use crate::coordinator::join::Joined;
+use crate::coordinator::late_owners::LateOwners;
+use crate::coordinator::outbox::Outbox;
+use crate::coordinator::routes::{
+    Routes, changes_bounded_counter, count, dots_of, is_conditional, unavailable,
+};
+use crate::coordinator::session::{CatchUp, MissingEvents};
+use crate::coordinator::stand_ins::StandIns;
+use crate::coordinator::{OperationError, Tally, WriteDone, WriteOperation};
+use crate::keys::RowKey;
+use crate::messages::{Again, Kept, PeerRequest, ReadRows, Refusal, Replicate, RowsRead};
+use crate::time::Time;
+use crate::vnode::{Command, Sending, Written};
+use crdt::dots::DotSet;
+use crdt::{Context, Row};
+use ring::{LayoutId, NodeId};
+
+/// A write in flight.
+#[derive(Debug)]
+pub(crate) struct Write {
+    ticket: u64,
+    here: NodeId,
+    operation: WriteOperation,
+    /// The number of owners of the key.
+    owners: u8,
+    /// The owners in all live layouts beside this node.
+    other_owners: Vec<NodeId>,
+    /// Owners that do not know yet that they are, or lack what the write builds on. `None` while
+    /// the owners of the key do not change.
+    late_owners: Option<LateOwners>,
+    /// This node owns nothing of the key and enters the write as a stand-in.
+    stands_in: bool,
+    tally: Tally,
+    stand_ins: StandIns,
+    /// What stand-ins are asked to keep. `None` in a strict write, and until the write is entered.
+    kept: Option<Kept>,
+    /// Until then a sloppy write waits for owners that have not answered. `None` afterwards.
+    owners_until: Option<Time>,
+    /// Waits until this node holds what the session has seen. `None` once it does.
+    catch_up: Option<CatchUp>,
+    entered: Option<Entered>,
+    /// The rows that the client wants to see after the write, once they are read.
+    rows: Option<BTreeMap<RowKey, Row>>,
+    failed: Option<OperationError>,
+    timed_out: bool,
+}
+
+/// What this node's replica answered when it entered the write.
+#[derive(Debug)]
+struct Entered {
+    contexts: Vec<Context>,
+    dots: DotSet,
+    repeated: bool,
+}
+
+impl Write {
+    /// Creates a write, which fails at once if too few nodes can be reached. From `owners_until` on
+    /// stand-ins take the place of owners that have not answered.
+    pub(crate) fn new(
+        now: Time,
+        ticket: u64,
+        mut operation: WriteOperation,
+        routes: Routes<'_>,
+        owners_until: Time,
+    ) -> Self {
+        let Routes {
+            here,
+            owners,
+            reachable,
+            mut stand_ins,
+        } = routes;
+        let stands_in = !owners.read().contains(here);
+        stand_ins.retain(|&node| node != here);
+        if changes_bounded_counter(&operation) {
+            operation.sloppy = false;
+            stand_ins.clear();
+        }
+        operation.w = operation.w.max(operation.pw);
+        // A condition is checked against what the coordinator has. A stand-in has almost nothing.
+        if !operation.sloppy || (stands_in && is_conditional(&operation)) {
+            operation.pw = operation.w;
+        }
+        if stands_in {
+            operation.read_back = None;
+        }
+        let mut tally = Tally::new(owners.clone(), operation.pw);
+        let all = owners.all();
+        let is_lost = |node: &&NodeId| owners.is_removed(**node) || !reachable.contains(node);
+        for &node in all.iter().filter(is_lost) {
+            tally.fail(node);
+        }
+        let mut failed = unavailable(&operation, &tally, stand_ins.len(), stands_in);
+        let missing = MissingEvents::new(now, operation.session.as_ref(), &owners);
+        if stands_in && missing.is_some() {
+            failed = failed.or(Some(OperationError::SessionBehind));
+        }
+        let is_other = |node: &NodeId| *node != here && !stands_in && !owners.is_removed(*node);
+        Self {
+            ticket,
+            here,
+            owners: count(owners.read().len()),
+            other_owners: all.into_iter().filter(is_other).collect(),
+            late_owners: owners.are_changing().then(LateOwners::default),
+            stands_in,
+            tally,
+            stand_ins: StandIns::new(stand_ins),
+            kept: None,
+            owners_until: operation.sloppy.then_some(owners_until),
+            catch_up: missing.map(|missing| CatchUp::new(missing, here, reachable)),
+            entered: None,
+            rows: None,
+            failed,
+            timed_out: false,
+            operation,
+        }
+    }
+
+    /// Sends the write to this node's replica. In a session it first asks the replica whether it
+    /// holds what the session has seen.
+    pub(crate) fn begin(&mut self, out: &mut Outbox) {
+        if self.failed.is_some() {
+            return;
+        }
+        if self.catch_up.is_some() {
+            self.hold(None, out);
+        } else {
+            self.enter(out);
+        }
+    }
+
+    /// Hands the command to this node's replica. That happens once, so it takes the targets along.
+    fn enter(&mut self, out: &mut Outbox) {
+        let targets = std::mem::take(&mut self.operation.command.targets);
+        out.submit(Input::Write {
+            ticket: self.ticket,
+            vnode: self.operation.vnode,
+            command: Command {
+                targets,
+                ..self.operation.command
+            },
+            durability: self.operation.durability,
+            stands_in: self.stands_in,
+            until: self.operation.deadline,
+        });
+    }
+
+    /// Asks this node's replica to hold what the session has seen, and to pull the rest from a
+    /// peer.
+    fn hold(&self, from: Option<NodeId>, out: &mut Outbox) {
+        if let Some(catch_up) = &self.catch_up {
+            out.submit(Input::Hold {
+                ticket: self.ticket,
+                vnode: self.operation.vnode,
+                dots: catch_up.missing().clone(),
+                from,
+            });
+        }
+    }
+
+    /// Handles the replica's answer whether it holds what the session has seen.
+    pub(crate) fn handle_held(&mut self, now: Time, held: Held, out: &mut Outbox) {
+        let Some(catch_up) = &mut self.catch_up else {
+            return;
+        };
+        if catch_up.handle_held(now, self.here, held) {
+            let from = catch_up.next_peer(now);
+            self.hold(from, out);
+        } else if catch_up.is_done() {
+            self.catch_up = None;
+            self.enter(out);
+        }
+    }
+
+    /// Handles the replica's answer to the write, and sends the write to the other owners.
+    pub(crate) fn handle_written(&mut self, result: Result<Written, WriteError>, out: &mut Outbox) {
+        let Written {
+            sending,
+            contexts,
+            repeated,
+        } = match result {
+            Ok(written) => written,
+            Err(WriteError::Rejected(rejected)) => {
+                self.failed = Some(OperationError::Rejected(rejected));
+                return;
+            }
+            Err(WriteError::Refused(refusal)) => {
+                self.failed = Some(OperationError::Refused(refusal));
+                return;
+            }
+        };
+        let dots = dots_of(&sending);
+        if let Some(seen) = &mut self.operation.session {
+            seen.join(&dots);
+        }
+        self.entered = Some(Entered {
+            contexts,
+            dots,
+            repeated,
+        });
+        if self.stands_in {
+            self.stand_ins.ack(self.here);
+        } else {
+            self.tally.ack(self.here);
+        }
+        self.send(sending, out);
+        if self.failed.is_none() {
+            self.read_back(out);
+        }
+    }
+
+    fn send(&mut self, sending: Sending, out: &mut Outbox) {
+        let (vnode, durability) = (self.operation.vnode, self.operation.durability);
+        match sending {
+            Sending::Changes(changes) => {
+                let replicate = Replicate {
+                    vnode,
+                    durability,
+                    changes,
+                };
+                self.kept = self
+                    .operation
+                    .sloppy
+                    .then(|| Kept::Changes(replicate.clone()));
+                self.send_to_owners(PeerRequest::Replicate(replicate), out);
+            }
+            Sending::Again(dots) => {
+                let again = Again {
+                    vnode,
+                    durability,
+                    dots,
+                };
+                self.kept = self.operation.sloppy.then(|| Kept::Again(again.clone()));
+                self.send_to_owners(PeerRequest::Again(again), out);
+            }
+            Sending::Held(holders) => {
+                // An owner that lacks it has to pull it, which takes too long to wait for.
+                for &node in &self.other_owners {
+                    if holders.contains(&node) {
+                        self.tally.ack(node);
+                    } else {
+                        self.tally.fail(node);
+                    }
+                }
+            }
+            Sending::Nothing if self.stands_in => {
+                // A stand-in that finds nothing to change does not know what the owners hold.
+                self.failed = Some(OperationError::Unavailable {
+                    reachable: 0,
+                    required: self.operation.w,
+                });
+            }
+            Sending::Nothing => {
+                for &node in &self.other_owners {
+                    self.tally.ack(node);
+                }
+            }
+        }
+    }
+
+    fn send_to_owners(&mut self, request: PeerRequest, out: &mut Outbox) {
+        out.call(
+            self.ticket,
+            &self.other_owners,
+            request,
+            self.operation.deadline,
+        );
+        self.ask_stand_ins(out);
+    }
+
+    /// Handles a node's answer whether it has the write.
+    pub(crate) fn handle_ack(&mut self, from: NodeId, acked: bool, out: &mut Outbox) {
+        let is_stand_in = self.stand_ins.is_asked(from);
+        match (is_stand_in, acked) {
+            (true, true) => self.stand_ins.ack(from),
+            (true, false) => self.stand_ins.fail(from),
+            (false, true) => self.tally.ack(from),
+            (false, false) => self.tally.fail(from),
+        }
+        self.ask_stand_ins(out);
+    }
+
+    /// Reads the rows that the client wants to see.
+    fn read_back(&self, out: &mut Outbox) {
+        if let Some(selection) = &self.operation.read_back {
+            let read = ReadRows {
+                vnode: self.operation.vnode,
+                selection: selection.clone(),
+                whole_clock: self.operation.session.is_some(),
+                durable: None,
+                bodies_up_to: None,
+            };
+            out.submit(Input::Read {
+                ticket: self.ticket,
+                read,
+                until: self.operation.deadline,
+            });
+        }
+    }
+
+    /// Handles the rows that this node's replica has read back.
+    pub(crate) fn handle_rows(&mut self, from: NodeId, rows: Result<RowsRead, OperationError>) {
+        if from == self.here
+            && let Ok(rows) = rows
+        {
+            if let Some(seen) = &mut self.operation.session {
+                seen.join(rows.clock.dots());
+            }
+            let mut joined = Joined::default();
+            joined.add(rows);
+            self.rows = Some(joined.finish().rows);
+        }
+    }
+
+    /// Handles the time that [`Write::poll_timeout`] named.
+    pub(crate) fn handle_timeout(&mut self, now: Time, out: &mut Outbox) {
+        self.timed_out |= now >= self.operation.deadline;
+        if self.owners_until.is_some_and(|until| until <= now) {
+            self.owners_until = None;
+            self.ask_stand_ins(out);
+        }
+        self.ask_late_owners(now, out);
+        if let Some(catch_up) = &mut self.catch_up
+            && catch_up.handle_timeout(now)
+        {
+            let from = catch_up.next_peer(now);
+            self.hold(from, out);
+        }
+    }
+
+    /// Returns the result once there is one.
+    pub(crate) fn poll_result(&mut self) -> Option<Result<WriteDone, OperationError>> {
+        if let Some(failed) = self.failed {
+            return Some(Err(failed));
+        }
+        if let Some(catch_up) = &self.catch_up {
+            return catch_up.failed(self.timed_out).map(Err);
+        }
+        let Some(entered) = &mut self.entered else {
+            return self.timed_out.then_some(Err(OperationError::Unknown));
+        };
+        let WriteOperation { w, pw, .. } = self.operation;
+        let (owners, stand_ins) = (self.tally.acks(), self.stand_ins.acks());
+        let acks = self.tally.acks_towards(w) + stand_ins;
+        if owners < pw || acks < w {
+            let possible = self.tally.possible_towards(w) + self.stand_ins.possible();
+            let is_impossible = self.tally.is_impossible() || possible < w;
+            let (acks, required) = if acks < w { (acks, w) } else { (owners, pw) };
+            let below = OperationError::BelowQuorum { acks, required };
+            return (self.timed_out || is_impossible).then_some(Err(below));
+        }
+        if self.operation.read_back.is_some() && self.rows.is_none() {
+            return self.timed_out.then_some(Err(OperationError::Unknown));
+        }
+        Some(Ok(WriteDone {
+            contexts: std::mem::take(&mut entered.contexts),
+            acks,
+            stand_ins,
+            owners: self.owners,
+            rows: self.rows.take(),
+            repeated: entered.repeated,
+            seen: self.operation.session.take().unwrap_or_default(),
+        }))
+    }
+
+    /// Returns when to call [`Write::handle_timeout`].
+    pub(crate) fn poll_timeout(&self) -> Time {
+        let owners_until = self.owners_until.filter(|_| !self.stand_ins.is_exhausted());
+        let catch_up = self.catch_up.as_ref().and_then(CatchUp::poll_timeout);
+        let late = self.late_owners.as_ref().and_then(LateOwners::poll_timeout);
+        let earlier = owners_until.into_iter().chain(catch_up).chain(late);
+        earlier.fold(self.operation.deadline, Time::min)
+    }
+
+    /// Handles an owner's refusal. Returns whether that owner is asked again: it does not know the
+    /// newest layout yet, or lacks what the write builds on.
+    pub(crate) fn handle_refused(&mut self, now: Time, from: NodeId, refusal: Refusal) -> bool {
+        let may_pass = matches!(
+            refusal,
+            Refusal::NotOwner | Refusal::Behind | Refusal::Starting
+        );
+        let late = self.late_owners.as_mut().filter(|_| may_pass);
+        let late = late.filter(|_| self.other_owners.contains(&from));
+        late.is_some_and(|late| late.add(now, from))
+    }
+
+    /// Lets late owners pull the write, if it is time for that.
+    fn ask_late_owners(&mut self, now: Time, out: &mut Outbox) {
+        if let (Some(late), Some(entered)) = (&mut self.late_owners, &self.entered)
+            && let Some(owners) = late.take_due(now)
+        {
+            let again = Again {
+                vnode: self.operation.vnode,
+                durability: self.operation.durability,
+                dots: entered.dots.clone(),
+            };
+            let request = PeerRequest::Again(again);
+            out.call(self.ticket, &owners, request, self.operation.deadline);
+        }
+    }
+
+    /// Stops waiting for the owners of layouts that are older than this one.
+    pub(crate) fn forget_before(&mut self, layout: LayoutId) {
+        self.tally.forget_before(layout);
+    }
+
+    /// Asks one stand-in for each missing copy: at first for the owners that have failed, later for
+    /// all owners that have not answered.
+    fn ask_stand_ins(&mut self, out: &mut Outbox) {
+        let Some(kept) = &self.kept else {
+            return;
+        };
+        let owners = if self.owners_until.is_some() {
+            self.tally.possible_towards(self.operation.w)
+        } else {
+            self.tally.acks_towards(self.operation.w)
+        };
+        let mut asked = Vec::new();
+        while owners + self.stand_ins.expected() < self.operation.w {
+            let Some(next) = self.stand_ins.ask_next() else {
+                break;
+            };
+            asked.push(next);
+        }
+        if !asked.is_empty() {
+            let request = PeerRequest::Keep(kept.clone());
+            out.call(self.ticket, &asked, request, self.operation.deadline);
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! What a replica tells about itself, for readers, metrics and operators.
+
+use std::collections::BTreeMap;
+
+use crate::lifecycle::{Quarantine, Unreadable};
+use crate::owners::Lag;
+use crate::repair::hints::Hints;
+use crate::repair::scrub::ScrubCounts;
+use crate::replica::Replica;
+use crate::replication::Past;
+use crate::shards::Shard;
+use crate::time::Time;
+use crate::vnode::Vnode;
+use ring::{NodeId, VnodeId};
+
+impl Replica {
+    /// Returns which of the node's vnodes this replica has.
+    #[must_use]
+    pub fn shard(&self) -> Shard {
+        self.config.shard
+    }
+
+    /// Returns a vnode that serves.
+    #[must_use]
+    pub fn vnode(&self, id: VnodeId) -> Option<&Vnode> {
+        self.vnodes.get(&id)
+    }
+
+    /// Returns all vnodes that serve, in the order of their ids.
+    pub fn vnodes(&self) -> impl Iterator<Item = &Vnode> {
+        self.vnodes.values()
+    }
+
+    /// Returns how many vnodes this node owns, in use or not.
+    #[must_use]
+    pub fn owned(&self) -> usize {
+        self.vnodes.count()
+    }
+
+    /// Returns the vnodes that are out of use until they can be read.
+    pub fn unreadable(&self) -> impl Iterator<Item = (VnodeId, &Unreadable<Vnode>)> {
+        self.vnodes.unreadable()
+    }
+
+    /// Returns the damaged vnodes: they are out of use.
+    pub fn quarantined(&self) -> impl Iterator<Item = (VnodeId, &Quarantine)> {
+        self.vnodes.quarantined()
+    }
+
+    /// Returns how many vnodes have been put into quarantine since the node started.
+    #[must_use]
+    pub fn quarantines(&self) -> u64 {
+        self.vnodes.quarantines()
+    }
+
+    /// Returns the last read error, once: a request was refused because of it.
+    pub fn take_read_error(&mut self) -> Option<String> {
+        self.vnodes.take_read_error()
+    }
+
+    /// Returns what this node keeps for others as a stand-in.
+    #[must_use]
+    pub fn hints(&self) -> &Hints {
+        &self.hints
+    }
+
+    /// Returns how many inputs were refused because their deadline had passed.
+    #[must_use]
+    pub fn expired(&self) -> u64 {
+        self.expired
+    }
+
+    /// Returns how far each peer and this node are apart.
+    #[must_use]
+    pub fn lags(&self, now: Time) -> BTreeMap<NodeId, Lag> {
+        let mut lags: BTreeMap<NodeId, Lag> = BTreeMap::new();
+        for (peer, lag) in self
+            .vnodes
+            .values()
+            .flat_map(|vnode| vnode.owners().lags(now, vnode.clock()))
+        {
+            lags.entry(peer).or_default().add(lag);
+        }
+        lags
+    }
+
+    /// Returns what comparisons with the other owners have found.
+    #[must_use]
+    pub fn scrub_counts(&self) -> ScrubCounts {
+        self.scrub.counts()
+    }
+
+    /// Returns when the last comparison of a vnode began that found it equal to all other owners;
+    /// `None` if there was none since the node started.
+    #[must_use]
+    pub fn agreed(&self, id: VnodeId) -> Option<Time> {
+        self.scrub.agreed(id)
+    }
+
+    /// Returns by how many milliseconds this node's wall clock is ahead of most nodes, and is
+    /// corrected. 0 if it agrees with them as far as drift allows, or nobody can tell.
+    #[must_use]
+    pub fn wall_ahead_ms(&self) -> i64 {
+        self.hlc.wall_ahead_ms()
+    }
+
+    /// Returns how many stamps of peers were too far ahead to be followed: some node's clock is
+    /// wrong.
+    #[must_use]
+    pub fn stamps_ahead(&self) -> u64 {
+        self.hlc.rejected()
+    }
+
+    /// Returns what this node knows of time. It is stored with the batches, for the next process.
+    #[must_use]
+    pub fn past(&self) -> Past {
+        self.hlc.past()
+    }
+}
