@@ -9,7 +9,7 @@ use super::Observation;
 use crate::sim::ledger::Ledger;
 use protocol::keys::RowKey;
 use protocol::marks::in_maps;
-use protocol::marks::samples::{self, fields};
+use protocol::marks::{fields, samples};
 use protocol::storage::{Source, SourceError, Table, decode_row};
 
 pub(super) fn check(observation: &Observation<'_>, _ledger: &Ledger) -> Result<(), String> {
