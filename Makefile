@@ -91,7 +91,7 @@ format:
 # Every step selects the workspace as a whole, so that cargo chooses the same features for the crates
 # beneath each time, and compiles them once.
 tidy: setup ## The numbered rules of CONTRIBUTING.md, and the licences of all dependencies.
-	$(call step,tidy,cargo test --workspace --locked --quiet --test tidy --test licences)
+	$(call step,tidy,cargo test --workspace --locked --quiet --test repository)
 
 lint: setup
 	$(call step,lint,cargo clippy --workspace --all-targets --locked -- -D warnings)
@@ -129,19 +129,19 @@ mutants: setup ## Shows that the suite catches each of the deliberate bugs that 
 	$(call step,mutants,$(ASIDE) cargo test --workspace --locked --tests $(MUTANTS))
 
 sim: ## The simulator alone, optimised, on SEEDS=n fresh seeds.
-	$(call step,simulation,STARLING_SEEDS=$(SEEDS) cargo test --package starling-tests --locked --no-default-features \
-		--release --test simulation -- --nocapture)
+	$(call step,simulation,STARLING_SEEDS=$(SEEDS) cargo test --package starling-simulator --locked \
+		--release --test simulation stable_ring -- --nocapture)
 
 chaos: setup test-programs ## Five real nodes under cuts, kills, full disks, wrong clocks, for MINUTES=n.
 	$(call step,chaos,STARLING_CHAOS_SECONDS=$$(($(MINUTES) * 60)) cargo test \
-		--package starling-tests --locked --test chaos -- --nocapture)
+		--workspace --locked --test processes chaos:: -- --nocapture)
 
 newest: setup ## Lints with the newest versions of all dependencies.
 	$(call step,newest dependencies,$(ASIDE) deploy/newest.sh)
 
 upgrade: setup ## A rolling upgrade from the first release and back, under load; builds that release.
 	$(call step,upgrade,STARLING_PREDECESSOR=$$(deploy/predecessor.sh) && export STARLING_PREDECESSOR \
-		&& cargo test --workspace --locked --test upgrade -- --ignored --nocapture)
+		&& cargo test --workspace --locked --test processes upgrade:: -- --ignored --nocapture)
 
 fix: setup ## Applies what clippy and rustfmt can repair.
 	$(call step,fix lints,cargo clippy --fix --allow-dirty --allow-staged --workspace \
@@ -150,7 +150,7 @@ fix: setup ## Applies what clippy and rustfmt can repair.
 
 reference: setup ## Generates docs/reference from the code; `make test` checks that it is current.
 	$(call step,reference,STARLING_WRITE_REFERENCE=yes cargo test --workspace --locked --quiet \
-		--test reference)
+		--test processes reference::)
 
 bench-help: setup ## How to measure a cluster.
 	@$(STARLING) bench --help $(ARGS)

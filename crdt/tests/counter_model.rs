@@ -15,10 +15,7 @@
 //!
 //! `STARLING_MODEL_SEEDS` sets the number of seeds for each setting (default 150).
 
-mod common;
-mod counters;
-
-use counters::{History, Mutant, Node, Setting, Tally, run};
+use crate::counters::{History, Mutant, Node, Setting, Tally, run};
 
 fn seeds() -> u64 {
     let asked = std::env::var("STARLING_MODEL_SEEDS").ok();

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde_bytes::ByteBuf;
 
-use crate::fake::{Action, FakeCluster, mutation, read, written};
+use crate::api::fake::{Action, FakeCluster, mutation, read, written};
 use starling::wire::{Mutation, Part, Request, State};
 use starling::{Client, Context, Durability, ErrorKind, OperationId, Outcome, Profile};
 

@@ -2,7 +2,7 @@
 
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, SanType};
 
-use crate::fake::CLUSTER;
+use crate::api::fake::CLUSTER;
 use starling::transport::SERVER_NAME;
 
 pub(crate) struct Authority {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_bytes::ByteBuf;
 
-use crate::fake::{Action, FakeCluster, failed, read, written, written_all};
+use crate::api::fake::{Action, FakeCluster, failed, read, written, written_all};
 use starling::wire::{FailureKind, Kind, Mutation, Request, State};
 use starling::{ErrorKind, Key, Outcome};
 

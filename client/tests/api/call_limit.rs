@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::fake::{Action, FakeCluster};
+use crate::api::fake::{Action, FakeCluster};
 use starling::{Client, ErrorKind, Outcome, Profile};
 
 /// Returns a client with as many calls in flight as its only node may have. The node does not

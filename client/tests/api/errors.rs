@@ -3,8 +3,8 @@
 use std::net::UdpSocket;
 use std::time::Duration;
 
-use crate::authority::Authority;
-use crate::fake::{Action, FakeCluster};
+use crate::api::authority::Authority;
+use crate::api::fake::{Action, FakeCluster};
 use starling::transport::Limits;
 use starling::{Client, ErrorKind, Outcome, Tls};
 

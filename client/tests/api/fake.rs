@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::{Bytes, BytesMut};
 use serde_bytes::ByteBuf;
 
-use crate::authority::Authority;
-use crate::sessions::{in_session, without_session};
+use crate::api::authority::Authority;
+use crate::api::sessions::{in_session, without_session};
 use ring::{
     ClusterId, Layout, NodeId, NodeRole, NodeState, QBits, ReplicaCount, RoleStamp, Roles, Zone,
 };
@@ -65,7 +65,7 @@ impl FakeCluster {
         count: u64,
         respond: impl Fn(NodeId, &Request) -> Action + Clone + Send + 'static,
     ) -> Self {
-        crate::slow_clock::slow_down();
+        crate::api::slow_clock::slow_down();
         let authority = Authority::new();
         let mut nodes: Vec<FakeNode> = Vec::new();
         for id in (1..=count).map(NodeId) {

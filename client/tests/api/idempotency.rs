@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use crate::fake::{Action, FakeCluster, written};
+use crate::api::fake::{Action, FakeCluster, written};
 use starling::wire::{OperationId, Request, Response};
 use starling::{Client, Written};
 

@@ -6,7 +6,7 @@ use std::error::Error as StdError;
 use bytes::{Bytes, BytesMut};
 use serde_bytes::ByteBuf;
 
-use crate::fake::{FakeCluster, mutation, read, written};
+use crate::api::fake::{FakeCluster, mutation, read, written};
 use starling::wire::{Mutation, Request, State};
 use starling::{Bucket, Client, Conflict, Context, ErrorKind, Gap, IntoBytes, Key};
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde_bytes::ByteBuf;
 
-use crate::fake::{FakeCluster, mutation, page, read, written};
+use crate::api::fake::{FakeCluster, mutation, page, read, written};
 use starling::wire::{Edit, Field, Item, Kind, Mutation, Page, Part, Request, State, WriteRequest};
 use starling::{Bucket, ErrorKind, Gap, Outcome, Position};
 
@@ -380,7 +380,7 @@ async fn a_simple_put_is_one_change_of_one_key() {
 
 #[tokio::test]
 async fn an_answer_without_a_context_for_each_key_is_refused() {
-    let fake = FakeCluster::start(1, |_, _| crate::fake::written_all(&[]));
+    let fake = FakeCluster::start(1, |_, _| crate::api::fake::written_all(&[]));
     let error = bucket(&fake, "values")
         .await
         .put("k", "x")

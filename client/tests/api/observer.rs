@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use tracing_subscriber::fmt::format::FmtSpan;
 
-use crate::fake::{Action, FakeCluster, failed, read, written};
+use crate::api::fake::{Action, FakeCluster, failed, read, written};
 use starling::wire::{FailureKind, Request, State};
 use starling::{Observation, Observer, Outcome};
 

@@ -1,7 +1,7 @@
 //! Tests of the age of an operation. It counts from the first attempt that may have been applied.
 
-use crate::fake::Action;
-use crate::retries::troubled;
+use crate::api::fake::Action;
+use crate::api::retries::troubled;
 use ring::NodeId;
 use starling::Outcome;
 use starling::wire::{Failure, FailureKind, Response};

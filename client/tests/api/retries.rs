@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::fake::{Action, FakeCluster, failed, read, written};
+use crate::api::fake::{Action, FakeCluster, failed, read, written};
 use ring::NodeId;
 use starling::wire::{FailureKind, Request, State};
 use starling::{ErrorKind, Outcome, Profile};

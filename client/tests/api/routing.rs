@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::fake::{Action, FakeCluster, failed, layout, read, roles, written};
+use crate::api::fake::{Action, FakeCluster, failed, layout, read, roles, written};
 use ring::NodeId;
 use starling::wire::{FailureKind, Request, State};
 use starling::{ErrorKind, Outcome, Profile};
@@ -77,7 +77,7 @@ async fn after_not_owner_the_client_refreshes_the_map_and_continues() {
 
 /// Returns the first owner of a key in the bucket `values` in a layout.
 fn first_owner(layout: &ring::Layout, key: &str) -> NodeId {
-    let ring = ring::Ring::new(crate::fake::CLUSTER, layout.clone());
+    let ring = ring::Ring::new(crate::api::fake::CLUSTER, layout.clone());
     let token = ring.token(ring::BucketId::of_name("values"), key.as_bytes());
     ring.preference(ring::ReplicaCount::DEFAULT, token).first()
 }

@@ -2,8 +2,8 @@
 
 use serde_bytes::ByteBuf;
 
-use crate::fake::{Action, FakeCluster};
-use crate::scans::{cluster, sorts};
+use crate::api::fake::{Action, FakeCluster};
+use crate::api::scans::{cluster, sorts};
 use starling::wire::{Field, Item, Kind, Request, Response, ScanResponse, ScannedKey, State};
 use starling::{Bucket, ErrorKind};
 

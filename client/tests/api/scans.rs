@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde_bytes::ByteBuf;
 
-use crate::fake::{Action, FakeCluster, failed, page};
+use crate::api::fake::{Action, FakeCluster, failed, page};
 use starling::wire::{
     FailureKind, Item, Key, KeysResponse, Page, Part, Request, Response, ScanResponse, ScannedKey,
     State,
@@ -82,7 +82,7 @@ pub(crate) fn cluster() -> FakeCluster {
             };
             page(state, b"", next.as_ref().map(|next| &next[..]))
         }
-        _ => crate::fake::written(b""),
+        _ => crate::api::fake::written(b""),
     })
 }
 

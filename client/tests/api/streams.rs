@@ -2,8 +2,8 @@
 
 use futures_util::{StreamExt, TryStreamExt};
 
-use crate::fake::{FakeCluster, failed, read};
-use crate::scans::{cluster, full, sorts};
+use crate::api::fake::{FakeCluster, failed, read};
+use crate::api::scans::{cluster, full, sorts};
 use starling::wire::{FailureKind, Request, State};
 use starling::{Error, ErrorKind, Key, Outcome};
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
-use crate::fake::{Action, FakeCluster, failed, mutation, read, written};
+use crate::api::fake::{Action, FakeCluster, failed, mutation, read, written};
 use starling::wire::{FailureKind, Item, Mutation, Part, Request, State};
 use starling::{ErrorKind, Gap, Kind, Outcome};
 

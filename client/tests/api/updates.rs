@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde_bytes::ByteBuf;
 
-use crate::fake::{Action, FakeCluster, failed, mutation, read};
+use crate::api::fake::{Action, FakeCluster, failed, mutation, read};
 use starling::wire::{
     Durability, FailureKind, Mutation, Request, Response, State, WriteRequest, WriteResponse,
 };

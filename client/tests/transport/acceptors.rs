@@ -7,7 +7,9 @@ use bytes::Bytes;
 use tokio::runtime::Builder;
 use tokio::sync::oneshot;
 
-use crate::support::{Authority, LONG, client, connect, patiently, serve, server_config};
+use crate::transport::support::{
+    Authority, LONG, client, connect, patiently, serve, server_config,
+};
 use starling::transport::{ClientAuth, CloseCode, Incoming, Limits};
 
 /// Answers with the name of the thread.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::support::{
+use crate::transport::support::{
     Authority, CLUSTER, LONG, NODE, OTHER_CLUSTER, assert_still_serves, client, client_config,
     connect, echo, loopback, patiently, quick, refusal, serve, server_config,
 };

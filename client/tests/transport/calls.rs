@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::mpsc::unbounded_channel;
 
-use crate::support::{
+use crate::transport::support::{
     Authority, LONG, client, connect, echo, eventually, loopback, patiently, serve, server_config,
 };
 use starling::transport::{

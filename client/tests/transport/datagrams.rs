@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 
-use crate::support::{
+use crate::transport::support::{
     Authority, assert_still_serves, client, connect, echo, eventually, loopback, patiently, quick,
     server_config,
 };

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use quinn::crypto::rustls::QuicClientConfig;
 use quinn::{ApplicationClose, ConnectionError, SendStream, VarInt};
 
-use crate::support::{
+use crate::transport::support::{
     Authority, LONG, Pems, assert_still_serves, client, connect, echo, loopback, patiently, quick,
 };
 use starling::transport::{Alpn, CloseCode, SERVER_NAME, TransportError};

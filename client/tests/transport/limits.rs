@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use tokio::sync::mpsc::unbounded_channel;
 
-use crate::garbage::Raw;
-use crate::support::{
+use crate::transport::garbage::Raw;
+use crate::transport::support::{
     Authority, LONG, assert_still_serves, client, connect, echo, eventually, loopback, patiently,
     quick, refusal, serve, server_config,
 };

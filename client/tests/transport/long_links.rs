@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::net::UdpSocket;
 
-use crate::support::{Authority, client, connect, loopback, serve, server_config};
+use crate::transport::support::{Authority, client, connect, loopback, serve, server_config};
 use starling::transport::{ClientAuth, Limits};
 
 /// A relay between one client and a node.

@@ -10,7 +10,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::mpsc::unbounded_channel;
 use tokio::sync::oneshot;
 
-use crate::support::{
+use crate::transport::support::{
     Authority, LONG, client, connect, loopback, patiently, quick, serve, server_config,
 };
 use starling::transport::{

@@ -4,7 +4,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
-use crate::support::{Authority, client_config, loopback, patiently, quick, server_config};
+use crate::transport::support::{
+    Authority, client_config, loopback, patiently, quick, server_config,
+};
 use starling::transport::{
     Alpn, ConnectError, Connector, Endpoint, Identity, Limits, TransportError,
 };

@@ -8,7 +8,9 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, Issuer, KeyPair, SanType,
 };
 
-use crate::support::{CLUSTER, LONG, NODE, client_config, eventually, loopback, patiently, serve};
+use crate::transport::support::{
+    CLUSTER, LONG, NODE, client_config, eventually, loopback, patiently, serve,
+};
 use starling::transport::{
     AcceptConfig, Alpn, ChainPart, ClientAuth, Connection, Connector, Endpoint, EndpointConfig,
     Identity, Limits, Principal, Role, SERVER_NAME, TrustRoots,

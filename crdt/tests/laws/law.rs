@@ -6,8 +6,8 @@ use bytes::Bytes;
 use fastrand::Rng;
 
 use crate::common::Replica;
-use crate::kind_model::{KindModel, Rows};
-use crate::replicas::{World, filled, live_dots};
+use crate::laws::kind_model::{KindModel, Rows};
+use crate::laws::replicas::{World, filled, live_dots};
 use crdt::Row;
 
 fn seeds() -> u64 {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use fastrand::Rng;
 
-use crate::kind_model::{Edits, KindModel, Rows};
+use crate::laws::kind_model::{Edits, KindModel, Rows};
 use crdt::kinds::Edit;
 use crdt::kinds::list::{Position, item};
 use crdt::{Dot, Row};

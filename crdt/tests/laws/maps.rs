@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use fastrand::Rng;
 
-use crate::kind_model::{Edits, KindModel, Rows, row};
-use crate::numbers::share_part;
+use crate::laws::kind_model::{Edits, KindModel, Rows, row};
+use crate::laws::numbers::share_part;
 use crdt::Dot;
 use crdt::kinds::counter::{self, Share};
 use crdt::kinds::map::{Path, decode_suffix, encode_suffix, erase, range};

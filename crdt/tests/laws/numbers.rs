@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use fastrand::Rng;
 
-use crate::kind_model::{Edits, KindModel, Rows, row};
+use crate::laws::kind_model::{Edits, KindModel, Rows, row};
 use crdt::codec::Encoder;
 use crdt::kinds::counter::{self, Share};
 use crdt::kinds::{Edit, Leaf, bounded, extremum, map};

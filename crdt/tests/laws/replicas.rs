@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use fastrand::Rng;
 
 use crate::common::{Delta, Replica};
-use crate::kind_model::{KindModel, Rows};
+use crate::laws::kind_model::{KindModel, Rows};
 use crdt::{Dot, Hlc, OpId, Version};
 
 /// A run of random operations and deliveries.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use fastrand::Rng;
 
-use crate::kind_model::{Edits, KindModel, Rows, row};
+use crate::laws::kind_model::{Edits, KindModel, Rows, row};
 use crdt::kinds::{Edit, hll, remove_wins, set};
 use crdt::{Dot, Row};
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use fastrand::Rng;
 
-use crate::kind_model::{Edits, KindModel, Rows, row};
+use crate::laws::kind_model::{Edits, KindModel, Rows, row};
 use crdt::Dot;
 use crdt::kinds::flag::{Wins, disable, enable, is_enabled};
 use crdt::kinds::{Edit, value};

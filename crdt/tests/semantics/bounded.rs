@@ -1,7 +1,7 @@
 //! `bounded-counter`: the results of concurrent additions, spending and grants.
 
 use crate::common::{Delta, Replica};
-use crate::{apply, observers};
+use crate::semantics::{apply, observers};
 use crdt::kinds::Edit;
 use crdt::kinds::bounded::{Ledger, Rights, RightsError, ledger, node_of, part};
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::common::{Delta, Replica};
-use crate::{observers, permutations};
+use crate::semantics::{observers, permutations};
 use crdt::codec::Encoder;
 use crdt::kinds::counter::{Share, value, version};
 use crdt::{Actor, Applications, Dot, Hlc, Row};

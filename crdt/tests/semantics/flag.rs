@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::common::{Delta, Replica};
-use crate::{apply, observers};
+use crate::semantics::{apply, observers};
 use crdt::kinds::Edit;
 use crdt::kinds::flag::{Wins, disable, enable, is_enabled};
 

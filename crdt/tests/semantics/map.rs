@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::common::{Delta, Replica};
-use crate::{apply, observers};
+use crate::semantics::{apply, observers};
 use crdt::codec::Encoder;
 use crdt::kinds::counter::{self, Share};
 use crdt::kinds::map::{Path, decode_suffix, encode_suffix, erase, leaf_range, range};

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::common::{Delta, Replica};
-use crate::{apply, observers, op};
+use crate::semantics::{apply, observers, op};
 use crdt::kinds::Edit;
 use crdt::kinds::value::latest;
 use crdt::{Hlc, Version};

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::common::{Delta, Replica};
-use crate::{apply, observers};
+use crate::semantics::{apply, observers};
 use crdt::Row;
 use crdt::kinds::Edit;
 use crdt::kinds::remove_wins::{add, contains, remove};

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::common::{Delta, Replica};
-use crate::{apply, observers};
+use crate::semantics::{apply, observers};
 use crdt::kinds::set::{self as kind, contains};
 
 const E: Bytes = Bytes::from_static(b"e");

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::common::{Delta, Replica};
-use crate::{observers, op, version};
+use crate::semantics::{observers, op, version};
 use crdt::kinds::value::{latest, siblings};
 use crdt::{Context, Hlc, OpId, Version};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::world::{World, env_number, id, seconds};
+use crate::gossip::world::{World, env_number, id, seconds};
 use ring::MemberState;
 
 /// Returns how long it takes until all nodes know of a crash, at most over some victims.

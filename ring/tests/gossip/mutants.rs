@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::world::{World, seconds};
+use crate::gossip::world::{World, seconds};
 use ring::MemberState;
 use ring::mutants::{self, Mutant};
 

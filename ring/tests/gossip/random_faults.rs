@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::world::{World, env_number, id, seconds};
+use crate::gossip::world::{World, env_number, id, seconds};
 use ring::MemberState;
 
 /// Runs one seed. Only the nodes that faults are injected into may be declared down.

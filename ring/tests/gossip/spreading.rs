@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::world::{Node, World, id, record, seconds};
+use crate::gossip::world::{Node, World, id, record, seconds};
 use ring::gossip::Gossip;
 use ring::{Address, Member, MemberMap, MemberState};
 

@@ -1,0 +1,14 @@
+//! The product as users get it: real `starling` processes, and the manual that describes them.
+
+mod bad_input;
+mod chaos;
+mod cluster_basic;
+mod cluster_kill_loop;
+mod commands;
+mod examples;
+mod import;
+mod membership;
+mod real_data;
+mod reference;
+mod ring_under_load;
+mod upgrade;

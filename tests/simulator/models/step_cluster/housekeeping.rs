@@ -1,0 +1,131 @@
+//! Housekeeping is divided into small steps, so that no write waits for a whole round.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crdt::{Context, OpId};
+use protocol::keys::KeyPrefix;
+use protocol::replica::{Input, Past, Replica, ReplicaConfig};
+use protocol::storage::Table;
+use protocol::time::{Moment, Time};
+use protocol::vnode::{Action, Command};
+use ring::{BucketId, ClusterId, NodeId, QBits, ReplicaCount, Token, VnodeId};
+use simulator::rings::of_equal_nodes;
+use store::{Engine, MemoryEngine};
+use wire::Durability;
+
+#[test]
+fn housekeeping_trims_only_a_part_of_all_vnodes_in_one_batch() {
+    let mut config = ReplicaConfig::default();
+    config.limits.events_per_range = u64::MAX;
+    let batches = write_and_trim(config);
+    let all = usize::from(PARTITIONS) * WRITES;
+    assert_eq!(batches.iter().sum::<usize>(), all);
+    let most = batches.iter().max().copied().unwrap_or(0);
+    assert!(most <= 2 * WRITES, "{most} of {all} entries in one batch");
+}
+
+#[test]
+fn housekeeping_trims_many_puts_without_deleting_each() {
+    let batches = write_and_trim(ReplicaConfig::default());
+    assert_eq!(batches.iter().sum::<usize>(), 0);
+}
+
+/// Writes to all vnodes and lets their logs become empty. Returns how many single entries each
+/// batch deleted.
+fn write_and_trim(config: ReplicaConfig) -> Vec<usize> {
+    let mut node = SingleNode::new(config);
+    let all = usize::from(PARTITIONS) * WRITES;
+    (0..all).for_each(|sequence| node.put(sequence as u64));
+    let mut batches = Vec::new();
+    for _ in 0..3_000 {
+        node.ms += 1;
+        if node.replica.poll_timeout() <= Some(node.now().time) {
+            batches.push(node.handle(Input::Tick));
+        }
+    }
+    assert_eq!(node.engine.statistics().rows_of(Table::Dotlog), 0);
+    batches
+}
+
+/// The only node of a cluster, which owns all partitions.
+struct SingleNode {
+    engine: MemoryEngine,
+    replica: Replica,
+    ms: u64,
+}
+
+impl SingleNode {
+    fn new(config: ReplicaConfig) -> Self {
+        let replica = Replica::new(HERE, config, false, 1, Past::default());
+        let mut node = Self {
+            engine: MemoryEngine::new(),
+            replica,
+            ms: 0,
+        };
+        let bits = QBits::new(PARTITION_BITS).expect("a valid number of partitions");
+        node.handle(Input::Topology {
+            ring: Box::new(of_equal_nodes(ClusterId(1), 1, bits, ALONE)),
+            counts: vec![ALONE],
+        });
+        node
+    }
+
+    /// Writes a new key. Consecutive writes go to different partitions.
+    fn put(&mut self, sequence: u64) {
+        let partition = sequence % u64::from(PARTITIONS);
+        let token = Token(partition << (64 - PARTITION_BITS));
+        let name = sequence.to_be_bytes();
+        let prefix = KeyPrefix::new(1, token, BucketId(1), &name, b"");
+        let id = OpId {
+            client: 1,
+            sequence,
+        };
+        let value = Action::Put(Bytes::from_static(b"value"));
+        let bits = QBits::new(PARTITION_BITS).expect("a valid number of partitions");
+        self.handle(Input::Write {
+            ticket: sequence,
+            vnode: VnodeId {
+                n: ALONE,
+                partition: bits.partition(token),
+            },
+            command: Command::single(prefix, value, Context::default(), id),
+            durability: Durability::Wal,
+            stands_in: false,
+            until: Time::NEVER,
+        });
+    }
+
+    /// Commits a batch and returns how many dotlog entries it removed.
+    fn handle(&mut self, input: Input) -> usize {
+        let now = self.now();
+        let source = &self.engine;
+        let commit = self.replica.handle_batch(now, vec![input], source);
+        let commit = commit.expect("the memory engine can be read");
+        let written = self.engine.write(&commit.changes);
+        written.expect("the memory engine can be written");
+        self.replica.handle_committed(now.time, commit.barrier);
+        if commit.sync {
+            self.replica.handle_sync(true);
+        }
+        let changes = commit.changes.iter();
+        let trimmed =
+            changes.filter(|(table, _, value)| *table == Table::Dotlog && value.is_none());
+        trimmed.count()
+    }
+
+    fn now(&self) -> Moment {
+        Moment {
+            time: Time::at(Duration::from_millis(self.ms)),
+            wall_ms: 1_700_000_000_000 + self.ms,
+        }
+    }
+}
+
+const HERE: NodeId = NodeId(1);
+const ALONE: ReplicaCount = ReplicaCount::MIN;
+const PARTITION_BITS: u8 = 4;
+const PARTITIONS: u8 = 1 << PARTITION_BITS;
+/// The number of writes to each partition, which is the most that one step handles.
+const WRITES: usize = 256;

@@ -1,0 +1,30 @@
+//! Tests of single mechanisms with a few nodes, step by step. The simulator tests all of them
+//! together.
+
+mod catching_up;
+mod damage;
+mod health;
+mod hints;
+mod housekeeping;
+mod restocks;
+mod ring_changes;
+mod wall_clocks;
+
+use protocol::repair::hints::HintConfig;
+use protocol::replica::ReplicaConfig;
+use simulator::environment::number;
+use simulator::step_cluster::StepCluster;
+
+/// Returns three owners of a partition and two possible stand-ins, with these limits for hints.
+fn five(hints: HintConfig) -> StepCluster {
+    let config = ReplicaConfig {
+        hints,
+        ..ReplicaConfig::default()
+    };
+    StepCluster::new(5, 3, config)
+}
+
+/// Returns the number of rows for tests whose result must not depend on it.
+fn rows() -> u64 {
+    number("STARLING_ROWS").unwrap_or(100_000)
+}

@@ -1,0 +1,6 @@
+//! Whole clusters in virtual time, one seed after the other.
+
+mod mutants;
+mod over_quic;
+mod ring_changes;
+mod stable_ring;

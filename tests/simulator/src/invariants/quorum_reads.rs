@@ -1,0 +1,124 @@
+//! If `r + w > n`, a read sees every acknowledged write, or what replaced it.
+//!
+//! This is guaranteed while at least `w` of the nodes that acknowledged the write are still bound
+//! by their acknowledgement when the read begins. A crash releases a node from it if the crash
+//! destroys more than the write's durability level survives. Replacing or restoring a disk releases
+//! the node from all of its acknowledgements.
+//!
+//! One bound node is enough for a write at `wal` or `synced`, in runs where a vnode that is
+//! catching up waits for every other owner and no disk was silently replaced by an older copy. A
+//! node that lost the write then knows it, and does not count towards `r` until it has caught up.
+//! This does not hold for `memory`: a restarted process does not know that it lost such a write.
+
+use std::collections::BTreeSet;
+
+use super::{AnsweredRead, Observation};
+use crate::sim::N;
+use crate::sim::ledger::{Acked, Ledger};
+use crdt::Dot;
+use crdt::kinds::Leaf;
+use crdt::kinds::counter::Share;
+use protocol::coordinator::ReadDone;
+use protocol::event::{Effect, Operation};
+use protocol::keys::RowKey;
+use wire::Durability;
+
+pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<(), String> {
+    let Observation::Read(answered) = observation else {
+        return Ok(());
+    };
+    for acked in ledger.acked(answered.subject) {
+        if must_see(answered, acked, ledger) {
+            let prefix = &ledger.subjects[answered.subject].prefix;
+            let of_key = |dot: &&Dot| {
+                ledger
+                    .entry(**dot)
+                    .is_some_and(|e| e.event.row.is_of(prefix))
+            };
+            for &dot in acked.dots.iter().filter(of_key) {
+                is_seen(dot, answered.done, ledger).map_err(|what| {
+                    let (w, r) = (acked.w, answered.r);
+                    format!("a read with r = {r} missed a write with w = {w}: {what}")
+                })?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether this read must see this write.
+pub(crate) fn must_see(answered: &AnsweredRead<'_>, acked: &Acked, ledger: &Ledger) -> bool {
+    let overlaps = usize::from(answered.r) + usize::from(acked.w) > N;
+    let is_logged = ledger.operations[acked.operation].durability >= Durability::Wal;
+    let is_strict = is_logged && ledger.plan.waits_for_all && !ledger.has_unknown_loss;
+    let needed = if is_strict { 1 } else { usize::from(acked.w) };
+    let holding = |dot| ledger.owners_holding(dot, answered.subject, answered.began);
+    let is_held = acked.dots.iter().all(|&dot| holding(dot) >= needed);
+    acked.at <= answered.began && overlaps && is_held
+}
+
+/// Returns whether the actor of an increment later removed its share because all of it was reset.
+/// No other event of a vnode covers its own dot.
+fn was_collected(increment: Dot, share: &RowKey, ledger: &Ledger) -> bool {
+    let prefix = share.prefix();
+    let of_key = ledger.entries_of(&prefix);
+    let mut of_row = of_key.filter(|entry| entry.event.row == *share);
+    of_row.any(|entry| {
+        let dot = entry.event.dot;
+        let is_removal = entry.operation.is_none() && entry.covers.contains(dot);
+        is_removal && dot.actor == increment.actor && dot.counter > increment.counter
+    })
+}
+
+/// Checks that a read shows an event, or one that covers it.
+pub(super) fn is_seen(dot: Dot, done: &ReadDone, ledger: &Ledger) -> Result<(), String> {
+    let Some(entry) = ledger.entry(dot) else {
+        return Ok(());
+    };
+    let key = &entry.event.row;
+    if let Some(Operation {
+        effect: Effect::Increment(_),
+        ..
+    }) = entry.event.operation
+    {
+        let share = done.rows.get(key).map(Share::of);
+        let share = share.and_then(Result::ok).unwrap_or_default();
+        let upto = share.added().upto;
+        let is_gone = share.is_reset() && was_collected(dot, key, ledger);
+        return if upto >= dot.counter || is_gone {
+            Ok(())
+        } else {
+            Err(format!(
+                "{key} holds increments up to {upto}, but not {dot}"
+            ))
+        };
+    }
+    if key.leaf() == Leaf::Cleared {
+        let rows = done.rows.iter().filter(|(row, _)| entry.is_about(row));
+        let mut shown = rows.flat_map(|(_, row)| row.versions().keys());
+        return match shown.find(|&&shown| entry.covers.contains(shown)) {
+            Some(back) => Err(format!("{back} is shown although {dot} cleared it")),
+            None => Ok(()),
+        };
+    }
+    if entry.body.is_some() {
+        // A version that a replica has seen is shown or covered. The context of a key with many
+        // rows need not contain a version that was covered in one of them.
+        let is_alone = key.leaf() == Leaf::Value && key.path().names().is_empty();
+        let is_covered = !is_alone && !entry.covered_by.is_empty();
+        return if done.context.contains(dot) || is_covered {
+            Ok(())
+        } else {
+            Err(format!("{key} neither shows nor covers {dot}"))
+        };
+    }
+    let shown = done.rows.get(key).map(|row| row.versions().keys().copied());
+    let shown: BTreeSet<Dot> = shown.into_iter().flatten().collect();
+    match shown
+        .into_iter()
+        .find(|&shown| entry.covers.contains(shown))
+    {
+        Some(back) => Err(format!("{key} shows {back}, which {dot} removed")),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,376 @@
+//! The committer of a simulated node: take a batch, handle it, write it, sync it, release its
+//! outputs. Each step is an event of its own, so that a crash can happen between any two of them.
+
+use std::collections::BTreeSet;
+
+use super::ledger::Crash;
+use super::node::InFlight;
+use super::queue::{Instant, MS};
+use super::simulation::{InvariantViolation, SimEvent, Simulation, Step};
+use protocol::messages::Refusal;
+use protocol::replica::{Commit, Input, Output};
+use protocol::storage::Stage;
+use protocol::vnode::Limits;
+use store::{Engine, StoreError};
+use wire::Durability;
+
+impl Simulation {
+    /// Schedules a step of a node's process.
+    pub(crate) fn schedule_step(&mut self, node: usize, delay: Instant, step: Step) {
+        let incarnation = self.nodes[node].incarnation;
+        self.queue.after(
+            delay,
+            SimEvent::ProcessStep {
+                node,
+                incarnation,
+                step,
+            },
+        );
+    }
+
+    /// Passes an input to the committer.
+    pub(crate) fn submit_input(&mut self, node: usize, input: Input) {
+        let Some(process) = &mut self.nodes[node].process else {
+            return;
+        };
+        process.inbox.push(input);
+        if !process.is_busy {
+            process.is_busy = true;
+            let delay = self.up_to(MS / 2);
+            self.schedule_step(node, delay, Step::TakeBatch);
+        }
+    }
+
+    /// Handles all waiting inputs as one batch.
+    pub(crate) fn take_batch(&mut self, node: usize) -> Result<(), InvariantViolation> {
+        let process = self.nodes[node].process.as_mut();
+        if let Some(synced) = process.and_then(|process| process.synced.take()) {
+            let has_failed = synced.is_err();
+            self.finish_sync(node, synced);
+            if has_failed {
+                return Ok(());
+            }
+        }
+        let now = self.queue.now();
+        let known = self.known_operations(node);
+        let here = &mut self.nodes[node];
+        let moment = here.moment(now);
+        let Some(process) = &mut here.process else {
+            return Ok(());
+        };
+        process.has_tick = false;
+        let inputs = std::mem::take(&mut process.inbox);
+        self.trace
+            .note(now, format_args!("n{node} takes {} inputs", inputs.len()));
+        let expired = process.replica.expired();
+        let handled = process.replica.handle_batch(moment, inputs, &here.engine);
+        let commit = match handled {
+            Ok(commit) => commit,
+            Err(_unreadable) => {
+                self.handle_store_failure(node, Refusal::Storage);
+                return Ok(());
+            }
+        };
+        let expired = self.expired(node) - expired;
+        self.coverage.add("an expired request was refused", expired);
+        self.record_quarantines(node);
+        let Commit {
+            changes,
+            barrier,
+            outputs,
+            sync,
+            ..
+        } = commit;
+        let (events, rows) = self.record_batch(node, &outputs, &changes)?;
+        self.observe_writes(node, &outputs, &known)?;
+        self.observe_deadlines(node, &outputs)?;
+        let batch = changes;
+        let in_flight = InFlight {
+            batch,
+            barrier,
+            sync,
+            outputs,
+            events,
+            rows,
+        };
+        if let Some(process) = &mut self.nodes[node].process {
+            process.batch = Some(in_flight);
+        }
+        self.schedule_disk_step(node, Step::WriteBatch);
+        Ok(())
+    }
+
+    /// Returns the tickets of waiting writes of whose operation this node already holds events.
+    fn known_operations(&self, node: usize) -> BTreeSet<u64> {
+        let process = self.nodes[node].process.iter();
+        let inbox = process.flat_map(|process| {
+            let inbox = process.inbox.iter();
+            inbox.map(move |input| (&process.replica, input))
+        });
+        let known = inbox.filter_map(|(replica, input)| {
+            let Input::Write { ticket, vnode, .. } = input else {
+                return None;
+            };
+            let operation = self.attempts.get(ticket)?.operation;
+            let clock = replica.vnode(*vnode)?.clock();
+            let mut dots = self.ledger.dots_of(operation);
+            dots.any(|dot| clock.contains(dot)).then_some(*ticket)
+        });
+        known.collect()
+    }
+
+    /// Writes the batch. Its outputs are still held back.
+    pub(crate) fn write_batch(&mut self, node: usize) {
+        let here = &self.nodes[node];
+        let batch = here
+            .process
+            .as_ref()
+            .and_then(|process| process.batch.as_ref());
+        match batch.map(|in_flight| here.engine.write(&in_flight.batch)) {
+            Some(Ok(())) => self.schedule_disk_step(node, Step::SyncBatch),
+            Some(Err(error)) => self.handle_store_failure(node, refusal_of(&error)),
+            None => {}
+        }
+    }
+
+    /// Makes the batch as durable as it has to be.
+    pub(crate) fn sync_batch(&mut self, node: usize) {
+        let here = &self.nodes[node];
+        let batch = here
+            .process
+            .as_ref()
+            .and_then(|process| process.batch.as_ref());
+        let Some(barrier) = batch.map(|in_flight| in_flight.barrier) else {
+            return;
+        };
+        match here.engine.barrier(barrier) {
+            Ok(()) => self.schedule_disk_step(node, Step::ReleaseOutputs),
+            // The real node aborts here, because it is unknown what a failed sync has written.
+            Err(error) if error.must_abort() => self.crash(node, Crash::Process),
+            Err(error) => self.handle_store_failure(node, refusal_of(&error)),
+        }
+    }
+
+    /// Releases the outputs of the batch, which is now as durable as promised.
+    pub(crate) fn release_batch(&mut self, node: usize) -> Result<(), InvariantViolation> {
+        let now = self.queue.now();
+        let here = &mut self.nodes[node];
+        let moment = here.moment(now);
+        let Some(process) = &mut here.process else {
+            return Ok(());
+        };
+        let Some(batch) = process.batch.take() else {
+            return Ok(());
+        };
+        process.replica.handle_committed(moment.time, batch.barrier);
+        let (rows, events) = (batch.rows.len(), batch.events.len());
+        self.trace.note(
+            now,
+            format_args!("n{node} wrote {rows} vnodes, {events} with events"),
+        );
+        if batch.sync {
+            self.begin_sync(node);
+        }
+        self.observe_commit(node, &batch.events, &batch.rows)?;
+        self.observe_start(node)?;
+        self.continue_committer(node);
+        for output in batch.outputs {
+            self.release_output(node, output);
+        }
+        self.schedule_timeout(node);
+        Ok(())
+    }
+
+    /// Begins to sync everything written so far, while the committer goes on. The disk does that at
+    /// once or at the end, so what is written meanwhile may be synced or not.
+    fn begin_sync(&mut self, node: usize) {
+        let is_done = self.random.bool() && self.sync(node).is_ok();
+        self.schedule_disk_step(node, Step::EndSync { is_done });
+    }
+
+    /// Ends a sync in the background. The committer notices it between two batches.
+    pub(crate) fn end_sync(&mut self, node: usize, is_done: bool) {
+        let synced = if is_done { Ok(()) } else { self.sync(node) };
+        match &mut self.nodes[node].process {
+            Some(_) if synced.as_ref().is_err_and(StoreError::must_abort) => {
+                self.crash(node, Crash::Process);
+            }
+            Some(process) if process.is_busy => process.synced = Some(synced),
+            Some(_) => self.finish_sync(node, synced),
+            None => {}
+        }
+    }
+
+    fn finish_sync(&mut self, node: usize, synced: Result<(), StoreError>) {
+        if let Some(process) = &mut self.nodes[node].process {
+            process.replica.handle_sync(synced.is_ok());
+        }
+        match synced {
+            Ok(()) => self.schedule_timeout(node),
+            Err(error) => self.handle_store_failure(node, refusal_of(&error)),
+        }
+    }
+
+    fn sync(&self, node: usize) -> Result<(), StoreError> {
+        self.nodes[node].engine.barrier(Durability::Synced)
+    }
+
+    /// Handles a batch that could not be created or written: the replica refuses its inputs and
+    /// recovers its vnodes from the store.
+    fn handle_store_failure(&mut self, node: usize, refusal: Refusal) {
+        let now = self.queue.now();
+        self.coverage.count("a store failed");
+        self.trace
+            .note(now, format_args!("n{node}'s store failed: {refusal:?}"));
+        let here = &mut self.nodes[node];
+        let Some(process) = &mut here.process else {
+            return;
+        };
+        process.batch = None;
+        let outputs = process.replica.handle_failure(refusal, &here.engine);
+        let n = self.ring.layout().n();
+        let ring = self.rings.get(node).map_or(&self.ring, |here| &here.ring);
+        let owned = ring.vnodes_of(here.id, &[n]).len();
+        let known = process.replica.owned();
+        self.record_quarantines(node);
+        if known < owned {
+            // The layout was not applied, so the node has to restart.
+            self.crash(node, Crash::Process);
+            return;
+        }
+        self.continue_committer(node);
+        for output in outputs {
+            self.release_output(node, output);
+        }
+        self.schedule_timeout(node);
+    }
+
+    /// Lets the committer take the next batch if inputs are waiting.
+    fn continue_committer(&mut self, node: usize) {
+        let Some(process) = &mut self.nodes[node].process else {
+            return;
+        };
+        process.is_busy = !process.inbox.is_empty();
+        if process.is_busy {
+            let delay = self.up_to(MS / 2);
+            self.schedule_step(node, delay, Step::TakeBatch);
+        } else if let Some(synced) = process.synced.take() {
+            self.finish_sync(node, synced);
+        }
+    }
+
+    fn release_output(&mut self, node: usize, output: Output) {
+        match &output {
+            Output::Written { ticket, result } => {
+                if let Ok(written) = result {
+                    self.promise_written(node, *ticket, &written.sending);
+                }
+                self.pass_to_coordinator(node, output);
+            }
+            Output::RowsRead { .. } | Output::Held { .. } | Output::Behind { .. } => {
+                self.record_local_output(node, &output);
+                self.pass_to_coordinator(node, output);
+            }
+            Output::Answer { .. } => self.send_answer(node, output),
+            Output::Call { .. } => self.send_call(node, output),
+            Output::PhaseDone(phase) => self.finish_phase(node, *phase),
+        }
+    }
+
+    /// Passes the result of the node's own replica to its coordinator.
+    pub(crate) fn pass_to_coordinator(&mut self, node: usize, output: Output) {
+        let now = self.queue.now();
+        let moment = self.nodes[node].moment(now);
+        if let Some(process) = &mut self.nodes[node].process {
+            process.coordinator.handle_output(moment, output);
+        }
+        self.handle_effects(node);
+    }
+
+    /// Answers a read without the committer while that is idle, so that rows and clocks match.
+    pub(crate) fn read_inline(&mut self, node: usize, input: &Input) -> Option<Output> {
+        let here = &self.nodes[node];
+        let process = here.process.as_ref().filter(|process| !process.is_busy)?;
+        let Input::Read { ticket, read, .. } = input else {
+            return None;
+        };
+        let now = self.queue.now();
+        if read.durable.is_some() || input.is_overdue(here.moment(now).time) {
+            return None;
+        }
+        let disk = &here.engine;
+        let vnode = process.replica.vnode(read.vnode)?;
+        let limits = Limits::default();
+        let rows = vnode.read(read, &limits, &Stage::new(disk)).ok()?;
+        Some(Output::RowsRead {
+            ticket: *ticket,
+            result: rows,
+        })
+    }
+
+    fn schedule_disk_step(&mut self, node: usize, step: Step) {
+        let delay = if self.is_healed {
+            MS
+        } else {
+            self.plan.slow_disk
+        };
+        let delay = self.up_to(delay);
+        self.schedule_step(node, delay, step);
+    }
+
+    /// Schedules the next timeout of the node's machines.
+    pub(crate) fn schedule_timeout(&mut self, node: usize) {
+        let now = self.queue.now();
+        let here = &mut self.nodes[node];
+        let Some(process) = &here.process else { return };
+        let tick = process.replica.poll_timeout().filter(|_| !process.has_tick);
+        let timeouts = [tick, process.coordinator.poll_timeout()];
+        let next = timeouts
+            .into_iter()
+            .flatten()
+            .min()
+            .map(|time| here.virtual_time(time));
+        let Some(next) = next.map(|next| next.max(now + 1)) else {
+            return;
+        };
+        let Some(process) = &mut here.process else {
+            return;
+        };
+        if process.wake_at.is_none_or(|at| next < at || at <= now) {
+            process.wake_at = Some(next);
+            self.schedule_step(node, next - now, Step::HandleTimeout);
+        }
+    }
+
+    /// Handles a timeout of the node's machines.
+    pub(crate) fn handle_timeout(&mut self, node: usize) {
+        let now = self.queue.now();
+        let here = &mut self.nodes[node];
+        let moment = here.moment(now);
+        let Some(process) = &mut here.process else {
+            return;
+        };
+        if process.wake_at.is_some_and(|at| at <= now) {
+            process.wake_at = None;
+        }
+        let is_due = process
+            .replica
+            .poll_timeout()
+            .is_some_and(|at| at <= moment.time);
+        let ticks = is_due && !process.has_tick && process.has_recovered;
+        process.coordinator.handle_timeout(moment);
+        if ticks {
+            process.has_tick = true;
+            self.submit_input(node, Input::Tick);
+        }
+        self.handle_effects(node);
+    }
+}
+
+fn refusal_of(error: &StoreError) -> Refusal {
+    if error.is_disk_full() {
+        Refusal::DiskFull
+    } else {
+        Refusal::Storage
+    }
+}

@@ -1,0 +1,261 @@
+//! Generates the operations of clients.
+
+use bytes::Bytes;
+
+use super::N;
+use super::ledger::{KeyChange, SimOperation};
+use super::simulation::Simulation;
+use crdt::kinds::map::Path;
+use crdt::kinds::rules::Update;
+use crdt::kinds::{Leaf, hll};
+use crdt::{Context, OpId};
+use protocol::vnode::{Action, FieldEdit};
+use wire::{Durability, Kind};
+
+impl Simulation {
+    /// Returns a random operation for a client.
+    pub(crate) fn generate_operation(&mut self, client: usize) -> SimOperation {
+        let (subject, reads) = self.choose_subject();
+        self.clients[client].sequence += 1;
+        let id = OpId {
+            client: self.clients[client].id,
+            sequence: self.clients[client].sequence,
+        };
+        let mut changes = Vec::new();
+        if !self.chance(reads) {
+            changes.extend(self.change(client, subject, id));
+            if self.plan.batches && self.chance(0.2) {
+                changes.extend(self.change_other_key(client, subject, id));
+            }
+        }
+        let has_ttl = self.plan.expires && self.chance(0.3) && can_expire(&changes);
+        let ttl_ms = has_ttl.then(|| self.random.u64(500..=20_000));
+        let quorum = match self.random.u32(..10) {
+            0..2 => 1,
+            2..9 => 2,
+            _ => 3,
+        };
+        let may_be_sloppy = self.plan.sloppy_writes && self.nodes.len() > N && !changes.is_empty();
+        let min_owners = if may_be_sloppy && self.chance(0.6) {
+            Some(self.random.u8(0..=1))
+        } else {
+            None
+        };
+        let durability = match self.random.u32(..10) {
+            0..2 => Durability::Memory,
+            2..7 => Durability::Wal,
+            _ => Durability::Synced,
+        };
+        let is_monotonic = self.is_monotonic(changes.is_empty(), id.sequence);
+        let (quorum, durability) = if is_monotonic {
+            (quorum.max(2), durability.max(Durability::Wal))
+        } else {
+            (quorum, durability)
+        };
+        let invoked = self.queue.now();
+        SimOperation {
+            id,
+            subject,
+            changes,
+            ttl_ms,
+            quorum,
+            min_owners,
+            durability,
+            is_monotonic,
+            invoked,
+            ended: None,
+        }
+    }
+
+    /// Returns a change to another key of the same partition, for the same atomic batch.
+    fn change_other_key(&mut self, client: usize, subject: usize, id: OpId) -> Option<KeyChange> {
+        let other = self.random.usize(..self.ledger.subjects.len());
+        let subjects = &self.ledger.subjects;
+        if other == subject || subjects[other].vnode != subjects[subject].vnode {
+            return None;
+        }
+        self.change(client, other, id)
+    }
+
+    /// Returns a change to a key, with the context that the client passes.
+    fn change(&mut self, client: usize, subject: usize, id: OpId) -> Option<KeyChange> {
+        let known = self.clients[client].contexts.get(&subject).cloned();
+        let mut context = known.filter(|_| self.chance(0.75)).unwrap_or_default();
+        let kind = self.ledger.subjects[subject].kind;
+        let edits = if kind == Kind::Map {
+            self.change_fields(subject, id)
+        } else {
+            let action = self.action(subject, &Path::root(), kind, id)?;
+            vec![FieldEdit {
+                path: Path::root(),
+                action,
+            }]
+        };
+        if kind == Kind::Counter {
+            context = Context::default();
+        }
+        let key_change = KeyChange {
+            subject,
+            context,
+            edits,
+        };
+        Some(key_change).filter(|key_change| !key_change.edits.is_empty())
+    }
+
+    /// Returns changes to several fields of a map, sometimes with the removal of another field, or
+    /// the removal of the whole map.
+    fn change_fields(&mut self, subject: usize, id: OpId) -> Vec<FieldEdit> {
+        if self.chance(0.05) {
+            return vec![removal(&[])];
+        }
+        let mut fields = FIELDS.to_vec();
+        self.random.shuffle(&mut fields);
+        fields.truncate(self.random.usize(1..=4));
+        let mut edits = Vec::new();
+        for (names, kind) in fields {
+            let path = path(names);
+            if let Some(action) = self.action(subject, &path, kind, id) {
+                edits.push(FieldEdit { path, action });
+            }
+        }
+        if self.chance(0.25) {
+            let removed = REMOVED[self.random.usize(..REMOVED.len())];
+            let is_apart = |edit: &FieldEdit| !edit.path.names().starts_with(path(removed).names());
+            if edits.iter().all(is_apart) {
+                edits.push(removal(removed));
+            }
+        }
+        edits
+    }
+
+    /// Returns a change to a field, or to a key that is not a map. Returns `None` if a counter has
+    /// no digits left.
+    fn action(&mut self, subject: usize, at: &Path, kind: Kind, id: OpId) -> Option<Action> {
+        let name = Bytes::from(format!("{}.{}", id.client, id.sequence));
+        let elements = |simulation: &mut Self| simulation.elements();
+        Some(match kind {
+            Kind::Value if self.chance(0.75) => Action::Put(self.padded(name)),
+            Kind::Value => Action::Clear(Some(Leaf::Value)),
+            Kind::Counter => return self.change_counter(subject, at),
+            Kind::Set => match self.random.u32(..20) {
+                0..11 => Action::each(Leaf::Element, elements(self), &Update::Add),
+                11..18 => Action::each(Leaf::Element, elements(self), &Update::Remove),
+                _ => Action::Clear(Some(Leaf::Element)),
+            },
+            Kind::RemoveSet => match self.random.u32(..20) {
+                0..11 => Action::each(Leaf::RemoveWinsElement, elements(self), &Update::Add),
+                11..19 => Action::each(Leaf::RemoveWinsElement, elements(self), &Update::Remove),
+                _ => Action::Clear(Some(Leaf::RemoveWinsElement)),
+            },
+            Kind::GrowSet => Action::each(Leaf::GrowElement, elements(self), &Update::Add),
+            Kind::Register if self.chance(0.85) => {
+                Action::one(Leaf::Register, Update::Assign(name))
+            }
+            Kind::Register => Action::Clear(Some(Leaf::Register)),
+            Kind::Max => Action::one(Leaf::Max, Update::Offer(self.random.i64(0..1_000))),
+            Kind::Min => Action::one(Leaf::Min, Update::Offer(self.random.i64(0..1_000))),
+            Kind::Flag => Action::one(Leaf::Flag, Update::Switch(self.chance(0.5))),
+            Kind::DisableFlag => Action::one(Leaf::DisableFlag, Update::Switch(self.chance(0.5))),
+            Kind::Sketch => Action::Update(Leaf::Sketch, hll::updates([self.random.u64(..)])),
+            Kind::List if self.chance(0.6) => {
+                let mut places = elements(self);
+                places.truncate(2);
+                Action::each(Leaf::Item, places, &Update::Insert(name))
+            }
+            Kind::List => Action::each(Leaf::Item, elements(self), &Update::Remove),
+            Kind::Map => removal(&[]).action,
+            // Bounded counters have their own model in `tests/bounded.rs`.
+            Kind::BoundedCounter => return None,
+        })
+    }
+
+    /// Increments by powers of eight, so that the digits of the sum show how often each one
+    /// counted.
+    fn change_counter(&mut self, subject: usize, at: &Path) -> Option<Action> {
+        if self.ledger.subjects[subject].is_reset && self.chance(0.15) {
+            return Some(Action::Clear(Some(Leaf::Share)));
+        }
+        let operations = self.ledger.operations.iter();
+        let earlier = operations.flat_map(|operation| operation.increments_of(subject));
+        let power = earlier.filter(|(path, _)| *path == at).count();
+        let amount = 8_i64.checked_pow(u32::try_from(power).unwrap_or(u32::MAX))?;
+        Some(Action::Increment(if self.chance(0.3) {
+            -amount
+        } else {
+            amount
+        }))
+    }
+
+    /// Makes some values large in runs over real connections, so that they take many packets or a
+    /// stream of their own.
+    fn padded(&mut self, name: Bytes) -> Bytes {
+        if !self.plan.over_wire || self.chance(0.8) {
+            return name;
+        }
+        let size = self.random.usize(1_000..=100_000);
+        let mut padded = name.to_vec();
+        padded.resize(size.max(name.len()), b'.');
+        Bytes::from(padded)
+    }
+
+    /// Returns one to three of four element names.
+    fn elements(&mut self) -> Vec<Bytes> {
+        let mut names = vec!["e0", "e1", "e2", "e3"];
+        self.random.shuffle(&mut names);
+        names.truncate(self.random.usize(1..=3));
+        names.into_iter().map(Bytes::from).collect()
+    }
+}
+
+/// Returns whether all changes accept a time to live. Numbers do not: their sum would be lost with
+/// the last version.
+fn can_expire(changes: &[KeyChange]) -> bool {
+    let mut edits = changes.iter().flat_map(|key_change| &key_change.edits);
+    edits.all(|edit| match &edit.action {
+        Action::Put(_) => true,
+        Action::Update(_, updates) => updates.iter().all(|(_, update)| {
+            matches!(update, Update::Assign(_) | Update::Add | Update::Insert(_))
+        }),
+        Action::Increment(_) | Action::Bounded(_) | Action::Clear(_) => false,
+    })
+}
+
+fn path(names: &[&'static str]) -> Path {
+    let names = names.iter().map(|name| Bytes::from(*name));
+    Path::new(names.collect()).expect("the names are short")
+}
+
+fn removal(names: &[&'static str]) -> FieldEdit {
+    FieldEdit {
+        path: path(names),
+        action: Action::Clear(None),
+    }
+}
+
+/// The path of a field in a map.
+type Names = &'static [&'static str];
+
+/// The fields of every map, with their kinds.
+const FIELDS: &[(Names, Kind)] = &[
+    (&["counter"], Kind::Counter),
+    (&["set"], Kind::Set),
+    (&["register"], Kind::Register),
+    (&["deep", "counter"], Kind::Counter),
+    (&["deep", "set"], Kind::Set),
+    (&["deep", "list"], Kind::List),
+    (&["flag"], Kind::Flag),
+    (&["off"], Kind::DisableFlag),
+    (&["max"], Kind::Max),
+    (&["removed"], Kind::RemoveSet),
+    (&["value"], Kind::Value),
+];
+/// The fields that are sometimes removed as a whole.
+const REMOVED: &[Names] = &[
+    &["counter"],
+    &["set"],
+    &["register"],
+    &["deep"],
+    &["deep", "counter"],
+    &["removed"],
+    &["value"],
+];

@@ -1,0 +1,383 @@
+//! The ledger: every event that a vnode created, every operation of a client, and every promise of
+//! a node to keep an event. The invariants compare it with what the nodes store and answer.
+
+mod ownership;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use crate::sim::monotonic::MonotonicResult;
+use crate::sim::plan::Plan;
+use crate::sim::queue::Instant;
+use crdt::kinds::cleared;
+use crdt::kinds::map::Path;
+use crdt::{Context, Dot, OpId};
+use protocol::event::Event;
+use protocol::keys::{KeyPrefix, RowKey};
+use protocol::vnode::{Action, FieldEdit};
+use ring::VnodeId;
+use wire::{Durability, Kind};
+
+/// The record of a run.
+#[derive(Debug)]
+pub(crate) struct Ledger {
+    /// The plan of the run.
+    pub(crate) plan: Plan,
+    /// The keys that clients use.
+    pub(crate) subjects: Vec<TestKey>,
+    /// The operations of all clients, ordered by their start.
+    pub(crate) operations: Vec<SimOperation>,
+    /// Whether a node has lost acknowledged writes without knowing it, and still answers reads.
+    pub(crate) has_unknown_loss: bool,
+    /// Whether an event may be lost for good, because a crash took a batch or a disk was replaced.
+    pub(crate) has_loss: bool,
+    /// The nodes whose disk was replaced by an empty one or an older copy.
+    pub(crate) new_disks: BTreeSet<usize>,
+    /// The nodes that were removed from the cluster.
+    removed: BTreeSet<usize>,
+    /// The vnodes that nodes have left. What they acknowledge of them from then on binds nobody.
+    left: BTreeSet<(usize, VnodeId)>,
+    /// When nodes got vnodes that they had not owned.
+    got: BTreeMap<(usize, VnodeId), Instant>,
+    /// The true time, in milliseconds since the Unix epoch.
+    pub(crate) wall_ms: u64,
+    /// The events that owners have trimmed from their dotlogs.
+    trimmed: BTreeSet<(VnodeId, Dot)>,
+    entries: Vec<LedgerEntry>,
+    by_dot: BTreeMap<Dot, usize>,
+    by_key: BTreeMap<KeyPrefix, Vec<usize>>,
+    promises: BTreeMap<Dot, BTreeMap<usize, Promise>>,
+    acked: BTreeMap<usize, Vec<Acked>>,
+    revoked: u64,
+    /// The results of monotonic reads, by key.
+    shown: BTreeMap<usize, Vec<MonotonicResult>>,
+    /// The hints that stand-ins keep, and since when.
+    hints: BTreeMap<(usize, Dot), Instant>,
+    /// The hints that stand-ins have dropped.
+    dropped_hints: BTreeSet<(usize, Dot)>,
+}
+
+/// A key that clients use.
+#[derive(Debug, Clone)]
+pub(crate) struct TestKey {
+    pub(crate) kind: Kind,
+    pub(crate) prefix: KeyPrefix,
+    pub(crate) vnode: VnodeId,
+    pub(crate) owners: Vec<usize>,
+    /// Whether clients reset this counter.
+    pub(crate) is_reset: bool,
+}
+
+/// An operation of a client, including all its attempts.
+#[derive(Debug, Clone)]
+pub(crate) struct SimOperation {
+    pub(crate) id: OpId,
+    /// The key that it reads, or the first that it changes.
+    pub(crate) subject: usize,
+    /// The changes to each key; empty for a read.
+    pub(crate) changes: Vec<KeyChange>,
+    /// The time to live of the written versions.
+    pub(crate) ttl_ms: Option<u64>,
+    pub(crate) quorum: u8,
+    /// For a sloppy write: how many owners must acknowledge it. Stand-ins may replace the others.
+    pub(crate) min_owners: Option<u8>,
+    pub(crate) durability: Durability,
+    pub(crate) is_monotonic: bool,
+    pub(crate) invoked: Instant,
+    pub(crate) ended: Option<(Instant, ClientOutcome)>,
+}
+
+/// The changes of an operation to one key.
+#[derive(Debug, Clone)]
+pub(crate) struct KeyChange {
+    pub(crate) subject: usize,
+    /// The context that the client passes.
+    pub(crate) context: Context,
+    pub(crate) edits: Vec<FieldEdit>,
+}
+
+impl SimOperation {
+    /// Returns the paths and amounts of the operation's increments of one key.
+    pub(crate) fn increments_of(&self, subject: usize) -> impl Iterator<Item = (&Path, i64)> {
+        let of_key = self
+            .changes
+            .iter()
+            .filter(move |key_change| key_change.subject == subject);
+        let edits = of_key.flat_map(|key_change| &key_change.edits);
+        edits.filter_map(|edit| match edit.action {
+            Action::Increment(amount) => Some((&edit.path, amount)),
+            _ => None,
+        })
+    }
+}
+
+/// The outcome of an operation, as far as its client knows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ClientOutcome {
+    /// It succeeded.
+    Succeeded,
+    /// No attempt was applied anywhere.
+    NotApplied,
+    /// An attempt may have been applied.
+    Unknown,
+}
+
+/// An event that a vnode created.
+#[derive(Debug)]
+pub(crate) struct LedgerEntry {
+    pub(crate) event: Event,
+    /// The operation that caused it; `None` if the vnode created it by itself.
+    pub(crate) operation: Option<usize>,
+    /// The value of the version that it wrote; `None` for removals.
+    pub(crate) body: Option<Bytes>,
+    /// The expiry of that version, in milliseconds since the Unix epoch.
+    pub(crate) expires_ms: Option<u64>,
+    /// The events that it may remove: those that its client had seen, or, without a context, its
+    /// coordinator.
+    pub(crate) covers: Context,
+    /// The events recorded so far that cover this one.
+    pub(crate) covered_by: Vec<Dot>,
+}
+
+impl LedgerEntry {
+    /// Returns whether it removes what another event wrote.
+    fn takes(&self, other: &Event) -> bool {
+        self.covers.contains(other.dot) && self.is_about(&other.row)
+    }
+
+    /// Returns whether it is an event of this row, or a clear of a range that contains the row.
+    pub(crate) fn is_about(&self, row: &RowKey) -> bool {
+        match self.event.row.cleared() {
+            None => self.event.row == *row,
+            Some((from, to)) => {
+                let range = &from[..]..&to[..];
+                range.contains(&row.as_bytes()) && !cleared::is_exempt(row.leaf())
+            }
+        }
+    }
+}
+
+/// A write that a coordinator acknowledged.
+#[derive(Debug, Clone)]
+pub(crate) struct Acked {
+    pub(crate) operation: usize,
+    pub(crate) dots: Vec<Dot>,
+    pub(crate) w: u8,
+    pub(crate) at: Instant,
+}
+
+/// What a crash destroys.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Crash {
+    /// Everything that no barrier covered.
+    Process,
+    /// Everything that was not synced.
+    Machine,
+    /// The whole disk, or everything since a backup.
+    Disk,
+}
+
+/// A node's promise to keep an event.
+#[derive(Debug, Clone, Copy)]
+struct Promise {
+    level: Durability,
+    /// Since when the node has held the event without interruption.
+    since: Instant,
+}
+
+impl Ledger {
+    pub(crate) fn new(plan: Plan, subjects: Vec<TestKey>) -> Self {
+        Self {
+            plan,
+            subjects,
+            operations: Vec::new(),
+            has_unknown_loss: false,
+            has_loss: false,
+            new_disks: BTreeSet::new(),
+            removed: BTreeSet::new(),
+            left: BTreeSet::new(),
+            got: BTreeMap::new(),
+            wall_ms: 0,
+            trimmed: BTreeSet::new(),
+            entries: Vec::new(),
+            by_dot: BTreeMap::new(),
+            by_key: BTreeMap::new(),
+            promises: BTreeMap::new(),
+            acked: BTreeMap::new(),
+            revoked: 0,
+            shown: BTreeMap::new(),
+            hints: BTreeMap::new(),
+            dropped_hints: BTreeSet::new(),
+        }
+    }
+
+    /// Records an event that a vnode has just created.
+    pub(crate) fn enter(&mut self, mut entry: LedgerEntry) {
+        let index = self.entries.len();
+        let dot = entry.event.dot;
+        let of_key = self.by_key.entry(entry.event.row.prefix()).or_default();
+        for &earlier in of_key.iter() {
+            let earlier = &mut self.entries[earlier];
+            if entry.takes(&earlier.event) {
+                earlier.covered_by.push(dot);
+            }
+            if earlier.takes(&entry.event) {
+                entry.covered_by.push(earlier.event.dot);
+            }
+        }
+        of_key.push(index);
+        self.by_dot.insert(dot, index);
+        self.entries.push(entry);
+    }
+
+    pub(crate) fn entry(&self, dot: Dot) -> Option<&LedgerEntry> {
+        self.by_dot.get(&dot).map(|&index| &self.entries[index])
+    }
+
+    pub(crate) fn entries(&self) -> &[LedgerEntry] {
+        &self.entries
+    }
+
+    /// Returns all events of a key.
+    pub(crate) fn entries_of(&self, prefix: &KeyPrefix) -> impl Iterator<Item = &LedgerEntry> {
+        let of_key = self.by_key.get(prefix);
+        of_key
+            .into_iter()
+            .flatten()
+            .map(|&index| &self.entries[index])
+    }
+
+    /// Returns the events of one operation.
+    pub(crate) fn dots_of(&self, operation: usize) -> impl Iterator<Item = Dot> {
+        let changes = self.operations[operation].changes.iter();
+        let prefixes = changes.map(move |key_change| &self.subjects[key_change.subject].prefix);
+        let events = prefixes.flat_map(move |prefix| self.entries_of(prefix));
+        let own = events.filter(move |entry| entry.operation == Some(operation));
+        own.map(|entry| entry.event.dot)
+    }
+
+    /// Returns the key with this prefix.
+    pub(crate) fn subject_of(&self, prefix: &KeyPrefix) -> Option<&TestKey> {
+        self.subjects
+            .iter()
+            .find(|subject| subject.prefix == *prefix)
+    }
+
+    /// Records a node's promise to keep an event at a durability level. A stand-in may acknowledge
+    /// a hint that it drops in the same batch; this makes no promise, because every owner holds the
+    /// event.
+    pub(crate) fn promise(&mut self, dot: Dot, node: usize, level: Durability, now: Instant) {
+        let is_dropped = self.dropped_hints.contains(&(node, dot));
+        if is_dropped || self.removed.contains(&node) || self.has_left(node, dot) {
+            return;
+        }
+        let holders = self.promises.entry(dot).or_default();
+        let promise = holders.entry(node).or_insert(Promise { level, since: now });
+        promise.level = level.max(promise.level);
+    }
+
+    /// Revokes the promises of a node that do not survive this kind of crash.
+    pub(crate) fn crash(&mut self, node: usize, crash: Crash) {
+        let survives = |level: Durability| match crash {
+            Crash::Process => level >= Durability::Wal,
+            Crash::Machine => level >= Durability::Synced,
+            Crash::Disk => false,
+        };
+        for holders in self.promises.values_mut() {
+            let before = holders.len();
+            holders.retain(|&holder, promise| holder != node || survives(promise.level));
+            self.revoked += u64::from(holders.len() < before);
+        }
+    }
+
+    /// Revokes all promises of a node for one vnode, which it has lost.
+    pub(crate) fn lose_vnode(&mut self, node: usize, vnode: VnodeId) {
+        let subjects = self
+            .subjects
+            .iter()
+            .filter(|subject| subject.vnode == vnode);
+        let entries = subjects.filter_map(|subject| self.by_key.get(&subject.prefix));
+        for &entry in entries.flatten() {
+            if let Some(holders) = self.promises.get_mut(&self.entries[entry].event.dot) {
+                self.revoked += u64::from(holders.remove(&node).is_some());
+            }
+        }
+    }
+
+    /// Returns how many promises have been revoked so far.
+    pub(crate) fn revoked(&self) -> u64 {
+        self.revoked
+    }
+
+    /// Returns how many nodes are bound by a promise to keep an event.
+    pub(crate) fn holders(&self, dot: Dot) -> usize {
+        self.promises.get(&dot).map_or(0, BTreeMap::len)
+    }
+
+    /// Returns how many owners of a key have held an event without interruption since `since`.
+    pub(crate) fn owners_holding(&self, dot: Dot, subject: usize, since: Instant) -> usize {
+        let owners = &self.subjects[subject].owners;
+        let holders = self.promises.get(&dot).into_iter().flatten();
+        let holders = holders.filter(|(node, promise)| {
+            // An owner that lost the event and received it again may have answered in between.
+            owners.contains(node) && promise.since <= since
+        });
+        holders.count()
+    }
+
+    /// Records that an owner has trimmed an event.
+    pub(crate) fn trim(&mut self, vnode: VnodeId, dot: Dot) {
+        self.trimmed.insert((vnode, dot));
+    }
+
+    /// Returns the events that owners of a vnode have trimmed.
+    pub(crate) fn trimmed_of(&self, vnode: VnodeId) -> impl Iterator<Item = Dot> {
+        let trimmed = self.trimmed.iter().filter(move |(id, _)| *id == vnode);
+        trimmed.map(|&(_, dot)| dot)
+    }
+
+    /// Records that a stand-in keeps a hint.
+    pub(crate) fn keep_hint(&mut self, node: usize, dot: Dot, now: Instant) {
+        self.dropped_hints.remove(&(node, dot));
+        self.hints.entry((node, dot)).or_insert(now);
+    }
+
+    /// Records that a stand-in has dropped a hint. Returns since when it had kept it.
+    pub(crate) fn drop_hint(&mut self, node: usize, dot: Dot) -> Option<Instant> {
+        self.dropped_hints.insert((node, dot));
+        if let Some(holders) = self.promises.get_mut(&dot) {
+            holders.remove(&node);
+        }
+        self.hints.remove(&(node, dot))
+    }
+
+    /// Returns the events that a node has promised to keep, with their durability levels.
+    pub(crate) fn promised_by(&self, node: usize) -> impl Iterator<Item = (Dot, Durability)> {
+        let held = self.promises.iter();
+        held.filter_map(move |(&dot, holders)| Some((dot, holders.get(&node)?.level)))
+    }
+
+    /// Records a write that a coordinator acknowledged.
+    pub(crate) fn ack(&mut self, acked: Acked) {
+        for key_change in &self.operations[acked.operation].changes {
+            let of_key = self.acked.entry(key_change.subject).or_default();
+            of_key.push(acked.clone());
+        }
+    }
+
+    /// Returns the acknowledged writes of a key.
+    pub(crate) fn acked(&self, subject: usize) -> &[Acked] {
+        self.acked.get(&subject).map_or(&[], Vec::as_slice)
+    }
+
+    /// Records the result of a monotonic read.
+    pub(crate) fn show(&mut self, subject: usize, shown: MonotonicResult) {
+        self.shown.entry(subject).or_default().push(shown);
+    }
+
+    /// Returns the results of the monotonic reads of a key.
+    pub(crate) fn shown(&self, subject: usize) -> &[MonotonicResult] {
+        self.shown.get(&subject).map_or(&[], Vec::as_slice)
+    }
+}

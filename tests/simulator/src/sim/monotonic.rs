@@ -1,0 +1,114 @@
+//! Monotonic reads. In runs that have them, three of four reads are monotonic. Their results are
+//! recorded, because no later one may return an older state.
+
+use std::collections::BTreeSet;
+
+use super::attempts::Attempt;
+use super::queue::Instant;
+use super::simulation::Simulation;
+use crate::invariants::monotonic_reads;
+use crdt::Dot;
+use protocol::coordinator::ReadDone;
+use protocol::keys::KeyPrefix;
+use protocol::messages::{RowsRead, Selection};
+use wire::Durability;
+
+/// The result of a monotonic read of a key.
+#[derive(Debug)]
+pub(crate) struct MonotonicResult {
+    /// When it was answered.
+    pub(crate) at: Instant,
+    /// How many promises had been revoked when it began. If that number has grown, a node may have
+    /// lost data that this read relied on.
+    pub(crate) revoked: u64,
+    /// The versions that it showed.
+    pub(crate) versions: BTreeSet<Dot>,
+    /// The versions that earlier reads had shown, but neither this one nor an intermediate one.
+    pub(crate) gone: BTreeSet<Dot>,
+}
+
+/// A read that a node must answer from durable data. The answer is a promise to keep everything
+/// that the node has seen of the key.
+#[derive(Debug, Clone)]
+pub(crate) struct DurableRead {
+    pub(crate) prefix: KeyPrefix,
+    pub(crate) durability: Durability,
+}
+
+impl DurableRead {
+    pub(crate) fn of(selection: &Selection, durability: Durability) -> Option<Self> {
+        let Selection::Key(prefix) = selection else {
+            return None;
+        };
+        let prefix = prefix.clone();
+        Some(Self { prefix, durability })
+    }
+}
+
+impl Simulation {
+    /// Chooses a key, and the probability of reading it. Monotonic reads mostly use the key of the
+    /// last operation, so that they follow each other and the writes of that key closely.
+    pub(crate) fn choose_subject(&mut self) -> (usize, f64) {
+        let any = self.random.usize(..self.ledger.subjects.len());
+        if !self.plan.monotonic {
+            return (any, 0.35);
+        }
+        let last = self.ledger.operations.last().map(|last| last.subject);
+        let same = last.filter(|_| self.chance(0.7));
+        (same.unwrap_or(any), 0.6)
+    }
+
+    /// Returns whether an operation is a monotonic read.
+    pub(crate) fn is_monotonic(&self, is_read: bool, sequence: u64) -> bool {
+        self.plan.monotonic && is_read && !sequence.is_multiple_of(4)
+    }
+
+    /// Records the promise of a node that has answered a durable read.
+    pub(crate) fn promise_rows(&mut self, node: usize, read: &DurableRead, rows: &RowsRead) {
+        let entries = self.ledger.entries_of(&read.prefix);
+        let seen = entries.map(|entry| entry.event.dot);
+        let seen: Vec<Dot> = seen.filter(|&dot| rows.clock.contains(dot)).collect();
+        let now = self.queue.now();
+        for dot in seen {
+            self.ledger.promise(dot, node, read.durability, now);
+        }
+    }
+
+    /// Records the same promise for a read by the node's own coordinator.
+    pub(crate) fn promise_own_rows(&mut self, node: usize, ticket: u64, rows: &RowsRead) {
+        let operation = self.attempts.get(&ticket).map(|attempt| attempt.operation);
+        let operation = operation.map(|operation| &self.ledger.operations[operation]);
+        let Some(asked) = operation.filter(|operation| operation.is_monotonic) else {
+            return;
+        };
+        let read = DurableRead {
+            prefix: self.ledger.subjects[asked.subject].prefix.clone(),
+            durability: asked.durability,
+        };
+        self.promise_rows(node, &read, rows);
+    }
+
+    /// Records the result of a monotonic read.
+    pub(crate) fn record_monotonic_read(
+        &mut self,
+        attempt: &Attempt,
+        subject: usize,
+        done: &ReadDone,
+    ) {
+        let versions = done.rows.values().flat_map(|row| row.versions().keys());
+        let versions: BTreeSet<Dot> = versions.copied().collect();
+        let mut gone = BTreeSet::new();
+        for earlier in monotonic_reads::earlier_reads(&self.ledger, subject, attempt.began) {
+            self.coverage.count("a monotonic read was checked");
+            gone.extend(earlier.versions.difference(&versions));
+            gone.extend(earlier.gone.difference(&versions));
+        }
+        let shown = MonotonicResult {
+            at: self.queue.now(),
+            revoked: attempt.revoked,
+            versions,
+            gone,
+        };
+        self.ledger.show(subject, shown);
+    }
+}

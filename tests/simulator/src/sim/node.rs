@@ -1,0 +1,189 @@
+//! A node: its disk, two clocks, and the process with the machines while it runs.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::disk::Image;
+use super::monotonic::DurableRead;
+use super::queue::Instant;
+use super::replicas::Replicas;
+use crdt::Dot;
+use protocol::coordinator::{Coordinator, CoordinatorConfig};
+use protocol::event::Event;
+use protocol::keys::RowKey;
+use protocol::replica::{Input, Output, Past, ReplicaConfig};
+use protocol::storage::WriteBatch;
+use protocol::time::{Moment, Time};
+use ring::{NodeId, Ring, VnodeId};
+use store::{MemoryEngine, StoreError};
+use wire::Durability;
+
+/// A simulated node.
+#[derive(Debug)]
+pub(crate) struct SimNode {
+    pub(crate) id: NodeId,
+    pub(crate) engine: MemoryEngine,
+    /// When the disk was last replaced or lost data to damage.
+    pub(crate) disk_since: Instant,
+    pub(crate) process: Option<SimProcess>,
+    /// The number of the current process. Events for earlier processes are dropped.
+    pub(crate) incarnation: u32,
+    /// When the process started. Its monotonic clock counts from here.
+    pub(crate) started_at: Instant,
+    /// How far the wall clock is ahead, in milliseconds.
+    pub(crate) wall_ahead: i64,
+    pub(crate) paused_until: Instant,
+    /// The last known state of the clock, which a real node stores on its disk.
+    pub(crate) past: Past,
+    /// Copies of the disk, oldest first.
+    pub(crate) backups: Vec<Backup>,
+}
+
+/// A copy of a disk.
+#[derive(Debug, Clone)]
+pub(crate) struct Backup {
+    pub(crate) image: Image,
+    pub(crate) past: Past,
+}
+
+/// The running process of a node.
+#[derive(Debug)]
+pub(crate) struct SimProcess {
+    pub(crate) replica: Replicas,
+    pub(crate) coordinator: Coordinator,
+    /// Inputs that wait for the committer.
+    pub(crate) inbox: Vec<Input>,
+    /// Whether a tick is among them.
+    pub(crate) has_tick: bool,
+    /// Whether the committer is working or scheduled.
+    pub(crate) is_busy: bool,
+    /// The current batch.
+    pub(crate) batch: Option<InFlight>,
+    /// The result of a sync in the background that the committer has not noticed yet.
+    pub(crate) synced: Option<Result<(), StoreError>>,
+    pub(crate) has_recovered: bool,
+    /// Whether the recovered state has been checked.
+    pub(crate) is_checked: bool,
+    /// How often a vnode had been quarantined when this was last checked.
+    pub(crate) quarantines: u64,
+    /// How many vnodes were in quarantine then.
+    pub(crate) quarantined: usize,
+    /// The next scheduled timeout of the machines.
+    pub(crate) wake_at: Option<Instant>,
+    /// The events and durability levels of the writes that peers sent. They say what an ack
+    /// promises.
+    pub(crate) peer_writes: BTreeMap<u64, (Vec<Dot>, Durability)>,
+    /// The calls of peers that are durable reads.
+    pub(crate) durable_reads: BTreeMap<u64, DurableRead>,
+    /// The deadlines of the calls of peers.
+    pub(crate) deadlines: BTreeMap<u64, Instant>,
+}
+
+/// A batch that is being written.
+#[derive(Debug)]
+pub(crate) struct InFlight {
+    pub(crate) batch: WriteBatch,
+    pub(crate) barrier: Durability,
+    /// A sync in the background begins when the batch is written.
+    pub(crate) sync: bool,
+    pub(crate) outputs: Vec<Output>,
+    pub(crate) events: BTreeMap<VnodeId, Vec<Event>>,
+    pub(crate) rows: BTreeMap<VnodeId, Vec<RowKey>>,
+}
+
+impl SimNode {
+    pub(crate) fn new(id: NodeId) -> Self {
+        Self {
+            id,
+            engine: MemoryEngine::new(),
+            disk_since: 0,
+            process: None,
+            incarnation: 0,
+            started_at: 0,
+            wall_ahead: 0,
+            paused_until: 0,
+            past: Past::default(),
+            backups: Vec::new(),
+        }
+    }
+
+    /// Starts a process on the current disk.
+    pub(crate) fn start(
+        &mut self,
+        now: Instant,
+        (replica, shards): (&ReplicaConfig, usize),
+        coordinator: CoordinatorConfig,
+        has_lost_data: bool,
+        seed: u64,
+    ) {
+        self.incarnation += 1;
+        self.started_at = now;
+        self.paused_until = now;
+        self.process = Some(SimProcess {
+            replica: Replicas::new(self.id, shards, replica, has_lost_data, seed, self.past),
+            coordinator: Coordinator::new(self.id, coordinator),
+            inbox: Vec::new(),
+            has_tick: false,
+            is_busy: false,
+            batch: None,
+            synced: None,
+            has_recovered: false,
+            is_checked: false,
+            quarantines: 0,
+            quarantined: 0,
+            wake_at: None,
+            peer_writes: BTreeMap::new(),
+            durable_reads: BTreeMap::new(),
+            deadlines: BTreeMap::new(),
+        });
+    }
+
+    /// Ends the process at any point of its work.
+    pub(crate) fn stop(&mut self) {
+        self.past = self.known_past();
+        self.process = None;
+        self.incarnation += 1;
+    }
+
+    /// Returns the latest state of the clock that a process of this node has known.
+    pub(crate) fn known_past(&self) -> Past {
+        self.process.as_ref().map_or(self.past, |process| {
+            let past = process.replica.past();
+            let stamp = self.past.stamp.max(past.stamp);
+            Past { stamp, ..past }
+        })
+    }
+
+    /// Returns the monotonic time and the wall clock of the node.
+    pub(crate) fn moment(&self, now: Instant) -> Moment {
+        let time = Time::at(Duration::from_micros(now.saturating_sub(self.started_at)));
+        let wall_ms = wall_ms(now).saturating_add_signed(self.wall_ahead);
+        Moment { time, wall_ms }
+    }
+
+    /// Converts a time of the process's monotonic clock to virtual time.
+    pub(crate) fn virtual_time(&self, time: Time) -> Instant {
+        let since_start = u64::try_from(time.since_start().as_micros()).unwrap_or(u64::MAX);
+        self.started_at.saturating_add(since_start)
+    }
+}
+
+impl SimProcess {
+    /// Passes the ring to both machines.
+    pub(crate) fn set_ring(&mut self, ring: &Ring) {
+        self.coordinator.set_ring(ring.clone());
+        let counts = vec![ring.layout().n()];
+        self.inbox.push(Input::Topology {
+            ring: Box::new(ring.clone()),
+            counts,
+        });
+    }
+}
+
+/// Returns the true wall clock time, in milliseconds since the Unix epoch.
+pub(crate) fn wall_ms(now: Instant) -> u64 {
+    EPOCH_MS + now / 1_000
+}
+
+/// The true wall clock time at the start of a run.
+const EPOCH_MS: u64 = 1_700_000_000_000;

@@ -1,0 +1,383 @@
+//! Updates the ledger: records the events that a batch creates, and what its outputs promise.
+
+use std::collections::BTreeMap;
+
+use super::bits;
+use super::ledger::{KeyChange, LedgerEntry};
+use super::monotonic::DurableRead;
+use super::queue::{Instant, SECOND};
+use super::simulation::{InvariantViolation, Simulation};
+use super::summaries::EventSummary;
+use crate::invariants::Observation;
+use crdt::kinds::{Leaf, cleared};
+use crdt::{Context, Dot};
+use protocol::event::{Effect, Event};
+use protocol::keys::{RowKey, dot_of_event_key};
+use protocol::messages::{Change, Kept, PeerReply, PeerRequest};
+use protocol::repair::hints::kept_dot;
+use protocol::replica::Output;
+use protocol::storage::{Table, WriteBatch};
+use protocol::vnode::{FieldEdit, Sending, Vnode, Written};
+use ring::VnodeId;
+use wire::Durability;
+
+type LoggedEvents = BTreeMap<VnodeId, Vec<Event>>;
+type ChangedRows = BTreeMap<VnodeId, Vec<RowKey>>;
+
+impl Simulation {
+    /// Records the changes of a batch. Returns the events that it logs and the rows that it
+    /// changes.
+    pub(crate) fn record_batch(
+        &mut self,
+        node: usize,
+        outputs: &[Output],
+        changes: &WriteBatch,
+    ) -> Result<(LoggedEvents, ChangedRows), InvariantViolation> {
+        for output in outputs {
+            match output {
+                Output::Written {
+                    ticket,
+                    result: Ok(written),
+                } => {
+                    self.record_write(*ticket, written)?;
+                }
+                Output::Call {
+                    request: PeerRequest::Replicate(replicate),
+                    ..
+                } => {
+                    replicate
+                        .changes
+                        .iter()
+                        .for_each(|change| self.record_internal_event(change));
+                }
+                _ => {}
+            }
+        }
+        self.record_trimmed_ranges(node, changes);
+        let (mut events, mut rows) = (LoggedEvents::new(), ChangedRows::new());
+        for (table, key, value) in changes.iter() {
+            match (table, value) {
+                (Table::Dotlog, Some(value)) => {
+                    let event = decode(key, value)?;
+                    if let Some(vnode) = self.vnode_of(&event.row) {
+                        events.entry(vnode).or_default().push(event);
+                    }
+                }
+                (Table::Dotlog, None) => {
+                    let dot = dot_of_event_key(key).map_err(|error| naming(&error))?;
+                    self.record_trimmed(node, dot);
+                }
+                (Table::Data, _) => {
+                    let row = RowKey::decode(key).map_err(|error| naming(&error))?;
+                    if let Some(vnode) = self.vnode_of(&row) {
+                        rows.entry(vnode).or_default().push(row);
+                    }
+                }
+                (Table::Hints, value) => self.record_hint(node, key, value.is_some())?,
+                (Table::Records | Table::Meta, _) => {}
+            }
+        }
+        Ok((events, rows))
+    }
+
+    /// Records the events of a client's write.
+    fn record_write(&mut self, ticket: u64, written: &Written) -> Result<(), InvariantViolation> {
+        let Some(attempt) = self.attempts.get(&ticket) else {
+            return Ok(());
+        };
+        let operation = attempt.operation;
+        if let Sending::Changes(changes) = &written.sending {
+            for change in changes {
+                self.record_change(operation, change)?;
+            }
+        } else if written.repeated {
+            self.coverage.count("a vnode recognised a retry");
+        }
+        let dots = self.ledger.dots_of(operation);
+        let dots: Vec<Dot> = dots
+            .filter(|&dot| written.contexts.iter().any(|c| c.contains(dot)))
+            .collect();
+        if let Some(attempt) = self.attempts.get_mut(&ticket) {
+            attempt.dots = dots;
+        }
+        Ok(())
+    }
+
+    fn record_change(
+        &mut self,
+        operation: usize,
+        change: &Change,
+    ) -> Result<(), InvariantViolation> {
+        let Change { event, delta } = change;
+        if event.operation.is_none() {
+            self.record_internal_event(change);
+            return Ok(());
+        }
+        if let Some(earlier) = self.ledger.entry(event.dot) {
+            let earlier = &earlier.event;
+            return Err(("naming", format!("{event:?} reuses the dot of {earlier:?}")));
+        }
+        let covers = self.removable_by(operation, change);
+        if event.row.leaf() == Leaf::Share && is_removal(event) {
+            self.coverage.count("a counter was reset");
+        }
+        if event.row.leaf() == Leaf::Cleared {
+            self.coverage.count("a collection was removed by a clear");
+        }
+        let version = delta.versions().get(&event.dot);
+        let body = version.map(|version| version.body.clone());
+        let expires_ms = version.and_then(|version| version.expires_ms);
+        let (event, operation) = (event.clone(), Some(operation));
+        self.trace.say(
+            self.queue.now(),
+            format_args!("created {}", EventSummary(&event)),
+        );
+        self.ledger.enter(LedgerEntry {
+            event,
+            operation,
+            body,
+            expires_ms,
+            covers,
+            covered_by: Vec::new(),
+        });
+        Ok(())
+    }
+
+    /// Returns what an event of a client's write may remove. If the client passed a context, that
+    /// decides, whatever the vnode computed; otherwise it is what the vnode saw.
+    fn removable_by(&self, operation: usize, change: &Change) -> Context {
+        let Change { event, delta } = change;
+        let (prefix, path, leaf) = (event.row.prefix(), event.row.path(), event.row.leaf());
+        let changes = self.ledger.operations[operation].changes.iter();
+        let mut of_key = changes.filter(|w| self.ledger.subjects[w.subject].prefix == prefix);
+        let mut by_vnode = delta.context().clone();
+        if leaf == Leaf::Cleared {
+            by_vnode.join(&Context::of(cleared::removed(delta).unwrap_or_default()));
+            return by_vnode;
+        }
+        let Some(KeyChange { context, edits, .. }) = of_key.next() else {
+            return by_vnode;
+        };
+        let is_of_row = |edit: &&FieldEdit| path.names().starts_with(edit.path.names());
+        let is_put = leaf == Leaf::Value && !is_removal(event);
+        // Disabling a flag and resetting a counter remove what the vnode sees.
+        let is_by_context = is_removal(event)
+            && !matches!(leaf, Leaf::Share | Leaf::Flag)
+            && edits.iter().filter(is_of_row).count() == 1
+            && !context.is_empty();
+        if is_put || is_by_context {
+            context.clone()
+        } else {
+            by_vnode
+        }
+    }
+
+    /// Records an event that a vnode created by itself: it cancelled a duplicate increment, removed
+    /// a share that had been reset, or removed an alias.
+    fn record_internal_event(&mut self, change: &Change) {
+        if self.ledger.entry(change.event.dot).is_none() {
+            let is_share = change.event.row.leaf() == Leaf::Share;
+            let is_removal = change.delta.versions().is_empty();
+            self.coverage.count(match (is_share, is_removal) {
+                (true, true) => "a reset counter share was removed",
+                (true, false) => "a duplicate increment was cancelled",
+                (false, _) => "an alias was removed",
+            });
+            self.trace.say(
+                self.queue.now(),
+                format_args!("created {}", EventSummary(&change.event)),
+            );
+            self.ledger.enter(LedgerEntry {
+                event: change.event.clone(),
+                operation: None,
+                body: None,
+                expires_ms: None,
+                covers: change.delta.context().clone(),
+                covered_by: Vec::new(),
+            });
+        }
+    }
+
+    /// Records the promises of an acknowledged write: those of this node, and of the owners that it
+    /// reports as holding the write.
+    pub(crate) fn promise_written(&mut self, node: usize, ticket: u64, sending: &Sending) {
+        let Some(attempt) = self.attempts.get(&ticket) else {
+            return;
+        };
+        let durability = self.ledger.operations[attempt.operation].durability;
+        let now = self.queue.now();
+        for dot in attempt.dots.clone() {
+            self.ledger.promise(dot, node, durability, now);
+            let Sending::Held(holders) = sending else {
+                continue;
+            };
+            for &holder in holders {
+                let holder = self.index_of(holder);
+                // The report may be older than the copy of that owner.
+                let disk_since = self.nodes[holder].disk_since;
+                let before = now.saturating_sub(STALE_REPORTS);
+                if disk_since < before && !self.ledger.has_got_since(holder, dot, before) {
+                    self.ledger.promise(dot, holder, Durability::Synced, now);
+                }
+            }
+        }
+    }
+
+    /// Records what a peer's request asks this node to store or to answer durably. The answer is a
+    /// promise to keep that.
+    pub(crate) fn record_request(&mut self, node: usize, call: u64, request: &PeerRequest) {
+        if let PeerRequest::Read(read) = request
+            && let Some(durability) = read.durable
+            && let Some(read) = DurableRead::of(&read.selection, durability)
+            && let Some(process) = &mut self.nodes[node].process
+        {
+            process.durable_reads.insert(call, read);
+        }
+        let (dots, durability): (Vec<Dot>, _) = match request {
+            PeerRequest::Replicate(replicate) | PeerRequest::Keep(Kept::Changes(replicate)) => {
+                let changes = replicate.changes.iter();
+                (
+                    changes.map(|change| change.event.dot).collect(),
+                    replicate.durability,
+                )
+            }
+            PeerRequest::Again(again) | PeerRequest::Keep(Kept::Again(again)) => {
+                (again.dots.iter().collect(), again.durability)
+            }
+            PeerRequest::Absorb(absorb) => {
+                let events = absorb.bundle.events.iter();
+                (events.map(|event| event.dot).collect(), absorb.durability)
+            }
+            _ => return,
+        };
+        if let Some(process) = &mut self.nodes[node].process {
+            process.peer_writes.insert(call, (dots, durability));
+        }
+    }
+
+    /// Records the promises and the coverage of an answer to a peer.
+    pub(crate) fn promise_answer(&mut self, node: usize, call: u64, reply: &PeerReply) {
+        match reply {
+            PeerReply::Acked => {
+                let process = self.nodes[node].process.as_ref();
+                let stored = process.and_then(|process| process.peer_writes.get(&call).cloned());
+                let now = self.queue.now();
+                if let Some((dots, durability)) = stored {
+                    for dot in dots {
+                        self.ledger.promise(dot, node, durability, now);
+                    }
+                }
+            }
+            PeerReply::Rows(rows) => {
+                if rows.catching_up {
+                    self.coverage.count("a replica answered while catching up");
+                }
+                if !rows.left_out.is_empty() {
+                    self.coverage
+                        .count("a large value was left out of an answer");
+                }
+                let process = self.nodes[node].process.as_ref();
+                if let Some(read) = process.and_then(|process| process.durable_reads.get(&call)) {
+                    self.promise_rows(node, &read.clone(), rows);
+                }
+            }
+            PeerReply::Pulled(pulled) if !pulled.bundle.rows.is_empty() => {
+                self.coverage.count("a pull transferred rows");
+            }
+            PeerReply::Page(page) => self.full_syncs.observe(page, &mut self.coverage),
+            _ => {}
+        }
+    }
+
+    /// Records an output of a replica to its own coordinator.
+    pub(crate) fn record_local_output(&mut self, node: usize, output: &Output) {
+        match output {
+            Output::RowsRead {
+                ticket,
+                result: Ok(rows),
+            } => self.promise_own_rows(node, *ticket, rows),
+            Output::Behind { .. } => self.coverage.count("a peer was reported as far behind"),
+            _ => {}
+        }
+    }
+
+    /// Records that a stand-in keeps or drops a hint. Once it is dropped, the owners are bound by
+    /// its promise instead.
+    fn record_hint(
+        &mut self,
+        node: usize,
+        key: &[u8],
+        is_kept: bool,
+    ) -> Result<(), InvariantViolation> {
+        let kept = kept_dot(key).map_err(|error| ("naming", format!("{error:?}")))?;
+        let Some((vnode, dot)) = kept else {
+            return Ok(());
+        };
+        let now = self.queue.now();
+        if is_kept {
+            self.coverage.count("a hint was kept");
+            self.ledger.keep_hint(node, dot, now);
+            return Ok(());
+        }
+        self.coverage.count("a hint was dropped");
+        let Some(since) = self.ledger.drop_hint(node, dot) else {
+            return Ok(());
+        };
+        let subjects = &self.ledger.subjects;
+        let owners = subjects.iter().find(|subject| subject.vnode == vnode);
+        let owners = owners.map_or_else(Vec::new, |subject| subject.owners.clone());
+        for owner in owners {
+            let there = &self.nodes[owner];
+            // The stand-in may have compared clocks with a disk that has been replaced since.
+            let is_new_disk = there.disk_since > 0 && there.disk_since + STALE_REPORTS > since;
+            let Some(process) = there.process.as_ref().filter(|_| !is_new_disk) else {
+                continue;
+            };
+            let clock = process.replica.vnode(vnode).map(Vnode::clock);
+            let Some(clock) = clock else {
+                // The owner has not loaded its vnode yet, or cannot read it.
+                continue;
+            };
+            let dropped = Observation::HintDropped {
+                node,
+                dot,
+                owner,
+                holds: clock.contains(dot),
+            };
+            Self::check(&self.ledger, &dropped)?;
+            let now = self.queue.now();
+            self.ledger.promise(dot, owner, Durability::Synced, now);
+        }
+        Ok(())
+    }
+
+    pub(super) fn vnode_of(&self, row: &RowKey) -> Option<VnodeId> {
+        let (_, partition) = row.vnode(bits())?;
+        Some(VnodeId {
+            n: self.ring.layout().n(),
+            partition,
+        })
+    }
+}
+
+fn is_removal(event: &Event) -> bool {
+    let effect = event.operation.map(|operation| operation.effect);
+    effect == Some(Effect::Removal)
+}
+
+/// Decodes the event in a dotlog entry. The first byte of the value says whether its row needs to
+/// be settled.
+fn decode(key: &[u8], value: &[u8]) -> Result<Event, InvariantViolation> {
+    let dot = dot_of_event_key(key).map_err(|error| naming(&error))?;
+    Event::decode_value(dot, value.get(1..).unwrap_or_default()).map_err(|error| naming(&error))
+}
+
+fn naming(error: &crdt::codec::DecodeError) -> InvariantViolation {
+    (
+        "naming",
+        format!("a batch contains undecodable bytes: {error}"),
+    )
+}
+
+/// How long after a disk was replaced other nodes may still act on what the old disk contained.
+const STALE_REPORTS: Instant = 12 * SECOND;

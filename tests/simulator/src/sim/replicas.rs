@@ -1,0 +1,183 @@
+//! The replicas of a simulated node: one, or one for each of its shards. They are used like a
+//! single one, and write their batches together.
+
+use protocol::messages::Refusal;
+use protocol::repair::hints::Hints;
+use protocol::replica::{
+    Commit, Input, Output, Past, Quarantine, Replica, ReplicaConfig, ScrubCounts, Unreadable,
+};
+use protocol::shards::{Dispatcher, Shard};
+use protocol::storage::{Source, SourceError, WriteBatch};
+use protocol::time::{Moment, Time};
+use protocol::vnode::Vnode;
+use ring::{NodeId, VnodeId};
+use wire::Durability;
+
+/// All replicas of one process.
+#[derive(Debug)]
+pub(crate) struct Replicas {
+    shards: Vec<Replica>,
+    dispatcher: Dispatcher,
+    /// The shards that ask for a sync in the background with the current batch.
+    asking: Vec<usize>,
+    /// The shards for which one is under way.
+    syncing: Vec<usize>,
+}
+
+impl Replicas {
+    pub(crate) fn new(
+        node: NodeId,
+        shards: usize,
+        config: &ReplicaConfig,
+        has_lost_data: bool,
+        seed: u64,
+        past: Past,
+    ) -> Self {
+        let replica = |shard: Shard| {
+            let config = ReplicaConfig {
+                shard,
+                ..config.clone()
+            };
+            let seed = seed.wrapping_add(u64::try_from(shard.index()).unwrap_or(0));
+            Replica::new(node, config, has_lost_data, seed, past)
+        };
+        Self {
+            shards: Shard::all(shards).map(replica).collect(),
+            dispatcher: Dispatcher::new(shards),
+            asking: Vec::new(),
+            syncing: Vec::new(),
+        }
+    }
+
+    /// Hands the inputs to their shards. Returns what all of them want to write and send.
+    pub(crate) fn handle_batch(
+        &mut self,
+        now: Moment,
+        inputs: Vec<Input>,
+        source: &dyn Source,
+    ) -> Result<Commit, SourceError> {
+        let mut parts = vec![Vec::new(); self.shards.len()];
+        for input in inputs {
+            self.dispatcher
+                .dispatch(input, |shard, input| parts[shard].push(input));
+        }
+        let mut all = Commit {
+            changes: WriteBatch::default(),
+            barrier: Durability::Memory,
+            outputs: Vec::new(),
+            touched: Vec::new(),
+            sync: false,
+            read_ahead: Vec::new(),
+        };
+        self.asking.clear();
+        for (shard, inputs) in parts.into_iter().enumerate() {
+            if inputs.is_empty() {
+                continue;
+            }
+            let commit = self.shards[shard].handle_batch(now, inputs, source)?;
+            for (table, keys) in commit.changes.removed() {
+                all.changes.delete_range(table, keys.clone());
+            }
+            for (table, key, value) in commit.changes.iter() {
+                match value {
+                    Some(value) => all.changes.put(table, key, value),
+                    None => all.changes.delete(table, key),
+                }
+            }
+            all.barrier = all.barrier.max(commit.barrier);
+            all.touched.extend(commit.touched);
+            let outputs = commit.outputs.into_iter();
+            all.outputs
+                .extend(outputs.filter_map(|output| self.dispatcher.collect(shard, output)));
+            if commit.sync {
+                self.asking.push(shard);
+            }
+        }
+        all.sync = !self.asking.is_empty() && self.syncing.is_empty();
+        Ok(all)
+    }
+
+    pub(crate) fn handle_committed(&mut self, now: Time, barrier: Durability) {
+        for replica in &mut self.shards {
+            replica.handle_committed(now, barrier);
+        }
+        let asking = std::mem::take(&mut self.asking);
+        if self.syncing.is_empty() {
+            self.syncing = asking;
+        } else {
+            // One sync is under way at a time, so these shards ask again.
+            asking
+                .into_iter()
+                .for_each(|shard| self.shards[shard].handle_sync(false));
+        }
+    }
+
+    pub(crate) fn handle_sync(&mut self, is_done: bool) {
+        for shard in std::mem::take(&mut self.syncing) {
+            self.shards[shard].handle_sync(is_done);
+        }
+    }
+
+    pub(crate) fn handle_failure(&mut self, refusal: Refusal, source: &dyn Source) -> Vec<Output> {
+        let mut outputs = Vec::new();
+        self.asking.clear();
+        for (shard, replica) in self.shards.iter_mut().enumerate() {
+            let answers = replica.handle_failure(refusal, source).into_iter();
+            outputs.extend(answers.filter_map(|output| self.dispatcher.collect(shard, output)));
+        }
+        outputs
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Option<Time> {
+        self.shards.iter().filter_map(Replica::poll_timeout).min()
+    }
+
+    pub(crate) fn vnode(&self, id: VnodeId) -> Option<&Vnode> {
+        self.shards.iter().find_map(|replica| replica.vnode(id))
+    }
+
+    pub(crate) fn vnodes(&self) -> impl Iterator<Item = &Vnode> {
+        self.shards.iter().flat_map(Replica::vnodes)
+    }
+
+    pub(crate) fn owned(&self) -> usize {
+        self.shards.iter().map(Replica::owned).sum()
+    }
+
+    pub(crate) fn unreadable(&self) -> impl Iterator<Item = (VnodeId, &Unreadable<Vnode>)> {
+        self.shards.iter().flat_map(Replica::unreadable)
+    }
+
+    pub(crate) fn quarantined(&self) -> impl Iterator<Item = (VnodeId, &Quarantine)> {
+        self.shards.iter().flat_map(Replica::quarantined)
+    }
+
+    pub(crate) fn quarantines(&self) -> u64 {
+        self.shards.iter().map(Replica::quarantines).sum()
+    }
+
+    pub(crate) fn expired(&self) -> u64 {
+        self.shards.iter().map(Replica::expired).sum()
+    }
+
+    pub(crate) fn hints(&self) -> impl Iterator<Item = &Hints> {
+        self.shards.iter().map(Replica::hints)
+    }
+
+    pub(crate) fn scrub_counts(&self) -> impl Iterator<Item = ScrubCounts> {
+        self.shards.iter().map(Replica::scrub_counts)
+    }
+
+    pub(crate) fn take_read_error(&mut self) -> Option<String> {
+        let errors = self.shards.iter_mut().map(Replica::take_read_error);
+        errors.fold(None, Option::or)
+    }
+
+    pub(crate) fn past(&self) -> Past {
+        let pasts = self.shards.iter().map(Replica::past);
+        pasts.fold(Past::default(), |one, other| Past {
+            stamp: one.stamp.max(other.stamp),
+            passed_ms: one.passed_ms.max(other.passed_ms),
+        })
+    }
+}

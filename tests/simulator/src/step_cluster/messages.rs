@@ -1,0 +1,109 @@
+//! Delivers messages between nodes, and commits the batches that they cause.
+
+use std::collections::VecDeque;
+
+use super::{StepCluster, StepNode};
+use protocol::messages::{PeerReply, PeerRequest, Refusal, codec};
+use protocol::replica::{Input, Output};
+use protocol::time::Time;
+use ring::NodeId;
+use store::Engine;
+use wire::Durability;
+
+impl StepCluster {
+    /// Hands an input to a node and delivers all messages that follow from it. Returns the outputs
+    /// that are not messages to peers, of this node and of others.
+    pub(super) fn handle(&mut self, node: NodeId, input: Input) -> Vec<Output> {
+        let mut waiting = VecDeque::from([(node, input)]);
+        let mut mine = Vec::new();
+        while let Some((at, input)) = waiting.pop_front() {
+            for output in self.commit(at, input) {
+                match output {
+                    Output::Call {
+                        to,
+                        tag,
+                        request,
+                        until,
+                    } if self.reaches(at, to) && !self.unresponsive.contains(&to) => {
+                        self.bytes += encoded(&request);
+                        // The call id carries the id of the node that waits for the answer.
+                        let request = Input::Request {
+                            from: at,
+                            call: tag << 8 | at.0,
+                            request,
+                            until,
+                        };
+                        waiting.push_back((to, request));
+                    }
+                    Output::Call { to, .. } if self.unresponsive.contains(&to) => {}
+                    Output::Call { to, tag, .. } => {
+                        let (from, reply) = (to, None);
+                        waiting.push_back((at, Input::Reply { from, tag, reply }));
+                    }
+                    Output::Answer { to, call, reply } if call != TEST_CALL => {
+                        self.bytes += encoded(&reply);
+                        let (from, tag, reply) = (at, call >> 8, Some(reply));
+                        waiting.push_back((to, Input::Reply { from, tag, reply }));
+                    }
+                    output => mine.push(output),
+                }
+            }
+        }
+        mine
+    }
+
+    fn commit(&mut self, at: NodeId, input: Input) -> Vec<Output> {
+        let now = self.local_time(at);
+        let StepNode {
+            engine, replica, ..
+        } = self.node_mut(at);
+        let Ok(commit) = replica.handle_batch(now, vec![input], &*engine) else {
+            let outputs = replica.handle_failure(Refusal::Storage, &*engine);
+            self.failures += 1;
+            return outputs;
+        };
+        engine.write(&commit.changes).expect("no fault is injected");
+        engine
+            .barrier(commit.barrier)
+            .expect("no fault is injected");
+        replica.handle_committed(now.time, commit.barrier);
+        if commit.sync {
+            engine
+                .barrier(Durability::Synced)
+                .expect("no fault is injected");
+            replica.handle_sync(true);
+        }
+        commit.outputs
+    }
+
+    /// Sends a request from one node to another and returns the reply.
+    pub fn ask(&mut self, from: NodeId, to: NodeId, request: PeerRequest) -> Option<PeerReply> {
+        let input = Input::Request {
+            from,
+            call: TEST_CALL,
+            request,
+            until: Time::NEVER,
+        };
+        let outputs = self.handle(to, input).into_iter();
+        let mut replies = outputs.filter_map(|output| match output {
+            Output::Answer { reply, .. } => Some(reply),
+            _ => None,
+        });
+        replies.next()
+    }
+
+    /// Returns how many bytes the nodes have sent each other since the last call. Requests made
+    /// with [`Self::ask`] do not count.
+    pub fn take_bytes(&mut self) -> usize {
+        std::mem::take(&mut self.bytes)
+    }
+}
+
+fn encoded(message: &impl serde::Serialize) -> usize {
+    codec::encode(message)
+        .expect("every message can be encoded")
+        .len()
+}
+
+/// The call id of requests that a test sends by itself.
+const TEST_CALL: u64 = 0;

@@ -1,0 +1,234 @@
+//! Writes and reads, at the replica of one node or through its coordinator.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::{StepCluster, TOKEN};
+use crdt::kinds::Leaf;
+use crdt::{Context, Dot, OpId};
+use protocol::coordinator::{
+    ClientOperation, Effect, OperationError, OperationResult, WriteDone, WriteOperation,
+};
+use protocol::keys::KeyPrefix;
+use protocol::messages::{ReadRows, Refusal, Replicate, RowsRead, Selection};
+use protocol::replica::{Input, Output, WriteError};
+use protocol::time::Time;
+use protocol::vnode::{Action, Command, Sending, Written};
+use ring::{BucketId, NodeId, ReplicaCount, VnodeId};
+use wire::Durability;
+
+impl StepCluster {
+    /// Writes at the replica of an owner or a stand-in.
+    ///
+    /// # Errors
+    /// If the replica refuses the write.
+    ///
+    /// # Panics
+    /// If the command changes no key.
+    pub fn write_at(
+        &mut self,
+        node: NodeId,
+        command: Command,
+        stands_in: bool,
+    ) -> Result<Written, WriteError> {
+        let row = command.targets[0].prefix.row(Leaf::Value, &[]);
+        let (_, partition) = row.vnode(self.bits).expect("the key has a token");
+        let write = Input::Write {
+            ticket: command.operation.sequence,
+            vnode: VnodeId {
+                n: self.n,
+                partition,
+            },
+            command,
+            durability: Durability::Synced,
+            stands_in,
+            until: Time::NEVER,
+        };
+        let outputs = self.handle(node, write).into_iter();
+        let mut written = outputs.filter_map(|output| match output {
+            Output::Written { result, .. } => Some(result),
+            _ => None,
+        });
+        written.next().expect("every write is answered")
+    }
+
+    /// Writes at the replica of an owner and returns the message for the other owners.
+    ///
+    /// # Panics
+    /// If the write is refused, or is a retry.
+    pub fn write(&mut self, owner: NodeId, sequence: u64, action: Action) -> Replicate {
+        let written = self.write_at(owner, command(sequence, action), false);
+        let written = written.expect("the write is accepted");
+        let Sending::Changes(changes) = written.sending else {
+            panic!("{written:?} is a retry")
+        };
+        Replicate {
+            vnode: self.vnode(),
+            durability: Durability::Synced,
+            changes,
+        }
+    }
+
+    /// Writes a key with its own name as its value at one node. The other owners pull it.
+    ///
+    /// # Errors
+    /// If the replica refuses the write.
+    pub fn put(&mut self, node: NodeId, key: &str) -> Result<(), WriteError> {
+        self.sequence += 1;
+        let operation = OpId {
+            client: 2,
+            sequence: self.sequence,
+        };
+        let value = Action::Put(Bytes::copy_from_slice(key.as_bytes()));
+        let command = Command::single(self.prefix(key), value, Context::default(), operation);
+        self.write_at(node, command, false).map(|_| ())
+    }
+
+    /// Reads the rows of a key from one node.
+    ///
+    /// # Errors
+    /// If the replica refuses the read.
+    pub fn read(&mut self, node: NodeId, key: &str) -> Result<RowsRead, Refusal> {
+        let read = ReadRows {
+            vnode: self.vnode(),
+            selection: Selection::Key(self.prefix(key)),
+            whole_clock: false,
+            durable: None,
+            bodies_up_to: None,
+        };
+        let (ticket, until) = (0, Time::NEVER);
+        let read = Input::Read {
+            ticket,
+            read,
+            until,
+        };
+        let rows = self.handle(node, read).into_iter();
+        let mut rows = rows.filter_map(|output| match output {
+            Output::RowsRead { result, .. } => Some(result),
+            _ => None,
+        });
+        rows.next().expect("every read is answered")
+    }
+
+    /// Reports to a node that data of a vnode could not be read outside of its replica.
+    pub fn report_unreadable(&mut self, node: NodeId, id: VnodeId) {
+        self.handle(node, Input::Unreadable(id));
+    }
+
+    /// Limits what a node receives for its new vnodes.
+    pub fn limit_transfers(&mut self, node: NodeId, bytes_per_second: u64) {
+        self.handle(node, Input::TransferLimit(bytes_per_second));
+    }
+
+    /// Starts a scrub pass at one node.
+    pub fn scrub(&mut self, node: NodeId) {
+        self.handle(node, Input::Scrub);
+    }
+
+    /// Carries out a client's write through a coordinator.
+    ///
+    /// # Errors
+    /// If the coordinator reports the write as failed.
+    pub fn coordinate(
+        &mut self,
+        at: NodeId,
+        command: Command,
+        w: u8,
+        pw: u8,
+        sloppy: bool,
+    ) -> Result<WriteDone, OperationError> {
+        let now = self.now();
+        let sequence = command.operation.sequence;
+        let operation = ClientOperation::Write(WriteOperation {
+            vnode: self.vnode(),
+            command,
+            w,
+            pw,
+            sloppy,
+            durability: Durability::Wal,
+            read_back: None,
+            session: None,
+            deadline: now.time.after(Duration::from_secs(1)),
+        });
+        match self.operate(at, sequence, operation) {
+            OperationResult::Written(done) => done,
+            result => panic!("{result:?} answers a write"),
+        }
+    }
+
+    /// Carries out a client's operation through a coordinator.
+    ///
+    /// # Panics
+    /// If the coordinator waits for something although all calls are answered.
+    pub fn operate(
+        &mut self,
+        at: NodeId,
+        ticket: u64,
+        operation: ClientOperation,
+    ) -> OperationResult {
+        let now = self.now();
+        let coordinator = &mut self.node_mut(at).coordinator;
+        coordinator.handle_operation(now, ticket, operation);
+        while let Some(effect) = self.node_mut(at).coordinator.poll_effect() {
+            match effect {
+                Effect::Submit(input) => {
+                    for output in self.handle(at, input) {
+                        self.node_mut(at).coordinator.handle_output(now, output);
+                    }
+                }
+                Effect::Call { calls, request, .. } => {
+                    for (to, call) in calls {
+                        let request = self.reaches(at, to).then(|| request.clone());
+                        let reply = request.and_then(|request| self.ask(at, to, request));
+                        self.node_mut(at).coordinator.handle_reply(now, call, reply);
+                    }
+                }
+                Effect::Finished { result, .. } => return result,
+            }
+        }
+        panic!("the coordinator never answers the operation")
+    }
+
+    /// Returns the prefix of a key in a bucket of values.
+    #[must_use]
+    pub fn prefix(&self, key: &str) -> KeyPrefix {
+        prefix(self.n, key)
+    }
+}
+
+fn prefix(n: ReplicaCount, key: &str) -> KeyPrefix {
+    KeyPrefix::new(u8::from(n), TOKEN, BucketId(1), key.as_bytes(), b"")
+}
+
+/// Returns a put of the key `k`, which has three replicas.
+#[must_use]
+pub fn put(sequence: u64) -> Command {
+    command(sequence, Action::Put(Bytes::from_static(b"v")))
+}
+
+/// Returns an increment of the key `k`, which has three replicas.
+#[must_use]
+pub fn increment(sequence: u64) -> Command {
+    command(sequence, Action::Increment(1))
+}
+
+/// Returns an operation on the key `k`, which has three replicas.
+#[must_use]
+pub fn command(sequence: u64, action: Action) -> Command {
+    let operation = OpId {
+        client: 1,
+        sequence,
+    };
+    let key = prefix(ReplicaCount::DEFAULT, "k");
+    Command::single(key, action, Context::default(), operation)
+}
+
+/// Returns the dots that a write sends to the other owners.
+#[must_use]
+pub fn dots_of(written: &Written) -> Vec<Dot> {
+    match &written.sending {
+        Sending::Changes(changes) => changes.iter().map(|change| change.event.dot).collect(),
+        _ => Vec::new(),
+    }
+}
