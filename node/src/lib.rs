@@ -7,5 +7,5 @@ pub mod cli;
 pub mod protocol;
 
 pub use ::protocol::{api as server, mutants};
-pub use runtime::{admin, config};
+pub use runtime::{config, http as admin};
 pub use {runtime, store};

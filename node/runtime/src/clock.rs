@@ -30,7 +30,7 @@ impl Steady {
 
 /// The steady clock and the corrected wall clock of one node. Clones share both.
 #[derive(Clone, Debug)]
-pub(crate) struct Clock {
+pub struct Clock {
     steady: Steady,
     /// The corrected wall clock at the start of the steady clock, in milliseconds. Only a
     /// correction reads the wall clock again. So when somebody sets the wall clock, the change has
@@ -40,7 +40,7 @@ pub(crate) struct Clock {
 
 impl Clock {
     /// Starts the clocks of a node.
-    pub(crate) fn start() -> Self {
+    pub fn start() -> Self {
         let clock = Self {
             steady: Steady::start(),
             began_ms: Arc::default(),

@@ -13,51 +13,43 @@
 //!     never waits for a disk             state writer:   cluster.state
 //! ```
 //!
-//! While it has time, the network thread commits small writes itself (`network_thread`).
+//! While it has time, the network thread commits small writes itself (`shard/network_thread`).
 //!
 //! With several shards, each has these threads. The event loop of the first one also drives the
 //! exchange, gossip and HTTP.
+//!
+//! Each folder imports only those above it:
+//!
+//! | folder | job |
+//! |---|---|
+//! | `config`, `http` | the configuration file; readiness and metrics |
+//! | `cluster_file` | the file `cluster.state`, and the thread that writes it |
+//! | `commit` | the threads that use the store: committer, syncer and readers |
+//! | `net` | connections to clients and peers, and the events that they produce |
+//! | `shard` | what every shard runs: its network thread and its request handler |
+//! | `event_loop` | what only the first shard runs: everything that concerns the cluster |
+//! | `start` | opens, assembles and stops a node |
 //!
 //! [`Node::start`] starts a node, and [`send_init`] creates a cluster. Nothing here is global, so
 //! several nodes can run in one process.
 
 #![deny(clippy::expect_used)]
 
-mod accept;
-pub mod admin;
-mod assemble;
-mod certificates;
-mod check;
 mod clock;
 mod cluster_file;
-mod committer;
-mod committers;
+mod commit;
 pub mod config;
-mod event;
 mod event_loop;
-mod gossip_inbox;
-mod init;
-mod network_thread;
-mod node;
-mod node_message;
-mod open;
-mod open_files;
+pub mod http;
+pub mod net;
 pub mod peer_transport;
-mod peers;
-mod ports;
-mod readers;
-mod request_handler;
-mod seeds;
-mod shard_loop;
-mod shards;
-mod shared_store;
-mod start_error;
-mod state_writer;
+mod shard;
+mod start;
 #[cfg(test)]
 mod tests;
-mod view;
 
-pub use check::{Checked, check};
-pub use init::{InitAnswer, InitError, InitReport, send_init};
-pub use node::{Node, StopError, Stopper};
-pub use start_error::StartError;
+pub use clock::Clock;
+pub use start::{
+    Checked, InitAnswer, InitError, InitReport, Node, StartError, StopError, Stopper, check,
+    send_init,
+};

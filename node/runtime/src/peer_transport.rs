@@ -10,14 +10,12 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
-use super::accept::{Closing, accept_all};
-use super::certificates::connection_limits;
 use super::clock::Clock;
-use super::event::{Caller, Event};
-use super::gossip_inbox::{GossipMessage, gossip_inbox};
-use super::node_message::{NodeReply, NodeRequest, send_reply};
-use super::peers::{Dialler, Peers};
-use crate::admin::Metrics;
+use crate::http::Metrics;
+use crate::net::{
+    Caller, Closing, Dialler, EventSink, GossipMessage, NetEvent, NodeReply, NodeRequest, Peers,
+    accept_all, connection_limits, gossip_inbox, send_reply,
+};
 use protocol::cluster::{ClusterReply, ClusterRequest, Hello};
 use protocol::messages::{PeerReply, PeerRequest};
 use ring::{Address, NodeId};
@@ -28,7 +26,7 @@ use transport::{Connector, Endpoint, Limits, ReplyTo};
 pub struct PeerTransport {
     here: Hello,
     peers: Peers,
-    inbox: mpsc::UnboundedReceiver<Event>,
+    inbox: mpsc::UnboundedReceiver<NetEvent>,
     /// The requests of peers that are not answered yet.
     requests: BTreeMap<u64, ReplyTo>,
     next_call: u64,
@@ -78,6 +76,7 @@ impl PeerTransport {
     pub fn start(endpoint: Endpoint, here: Hello, peers: Vec<(NodeId, Address)>) -> Self {
         let endpoint = Arc::new(endpoint);
         let (sender, inbox) = mpsc::unbounded_channel();
+        let sender = EventSink::new(sender);
         let (closing, closed) = watch::channel(Closing::No);
         let metrics = Arc::new(Metrics::new());
         let (gossip, messages) = gossip_inbox(Arc::clone(&metrics));
@@ -143,16 +142,16 @@ impl PeerTransport {
         }
     }
 
-    fn handle(&mut self, event: Event) -> Option<TransportEvent> {
+    fn handle(&mut self, event: NetEvent) -> Option<TransportEvent> {
         match event {
-            Event::Peer {
+            NetEvent::Peer {
                 from,
                 request: Ok(request),
                 bytes,
                 reply,
                 ..
             } => self.handle_request(from, request, bytes, reply),
-            Event::Reply {
+            NetEvent::Reply {
                 caller: Caller::Replica(call),
                 frame,
                 ..
@@ -163,28 +162,21 @@ impl PeerTransport {
                 });
                 Some(TransportEvent::Reply { call, reply })
             }
-            Event::Reachable { peer, connection } => {
+            NetEvent::Reachable { peer, connection } => {
                 self.peers.handle_reachable(peer, connection);
                 // The hello must be the first message on a connection.
                 let hello = NodeRequest::Cluster(ClusterRequest::Hello(self.here));
                 self.peers.call(&hello, [(peer, Caller::Exchange)]);
                 Some(TransportEvent::Reachable { peer, is_up: true })
             }
-            Event::Unreachable { peer, reason } => {
+            NetEvent::Unreachable { peer, reason } => {
                 let was_up = self.peers.handle_unreachable(peer, reason);
                 was_up.then_some(TransportEvent::Reachable { peer, is_up: false })
             }
-            Event::Reply { .. }
-            | Event::Peer { .. }
-            | Event::Client { .. }
-            | Event::SeedFound { .. }
-            | Event::Outputs { .. }
-            | Event::Read(_)
-            | Event::StateWritten(_)
-            | Event::Task { .. }
-            | Event::Update(_)
-            | Event::Drained
-            | Event::Stop => None,
+            NetEvent::Reply { .. }
+            | NetEvent::Peer { .. }
+            | NetEvent::Client { .. }
+            | NetEvent::SeedFound { .. } => None,
         }
     }
 

@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use anyhow::{Context, ensure};
 
-use runtime::admin::metric_groups;
+use runtime::http::metric_groups;
 
 /// Returns the page.
 pub fn page() -> anyhow::Result<String> {

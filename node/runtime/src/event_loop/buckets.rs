@@ -5,9 +5,8 @@ use std::time::Duration;
 use serde_bytes::ByteBuf;
 
 use super::state::{EventLoop, PendingBucket};
-use crate::admin::RequestKind;
-use crate::event::Caller;
-use crate::node_message::NodeRequest;
+use crate::http::RequestKind;
+use crate::net::{Caller, NodeRequest};
 use protocol::cluster::{
     BucketError, BucketProperties, BucketRecord, ClusterRequest, Holders, Offer,
 };

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use super::state::EventLoop;
-use crate::event::{Caller, Update};
-use crate::node_message::NodeRequest;
+use crate::net::{Caller, NodeRequest};
+use crate::shard::Update;
 use protocol::cluster::{Changed, Event};
 
 impl EventLoop {

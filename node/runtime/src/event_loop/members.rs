@@ -14,9 +14,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::state::EventLoop;
-use crate::admin::MemberMetrics;
 use crate::config::Config;
-use crate::gossip_inbox::GossipMessage;
+use crate::http::MemberMetrics;
+use crate::net::GossipMessage;
 use crdt::Hlc;
 use protocol::coordinator::PeerHealth;
 use protocol::time::Time;

@@ -21,7 +21,6 @@ mod cluster;
 mod member_info;
 mod members;
 mod next_layout;
-mod other_shards;
 mod peers;
 mod persistence;
 mod ring;
@@ -34,13 +33,11 @@ mod vnodes;
 
 use tokio::sync::{mpsc, watch};
 
-use super::accept::Closing;
-use super::event::{Event, Update};
-use super::gossip_inbox::{GossipMessage, MAX_QUEUED};
+use crate::net::{Closing, GossipMessage, MAX_QUEUED, NetEvent};
+use crate::shard::{LoopEvent, MAX_EVENTS, Update};
 use protocol::time::Time;
 
 pub(crate) use members::{own_record, particular};
-pub(crate) use other_shards::OtherShards;
 pub(crate) use state::{EventLoop, LoopState};
 
 impl EventLoop {
@@ -48,7 +45,7 @@ impl EventLoop {
     /// or until the drain time is over.
     pub(crate) async fn run(
         mut self,
-        mut inbox: mpsc::UnboundedReceiver<Event>,
+        mut inbox: mpsc::UnboundedReceiver<LoopEvent>,
         mut gossip: mpsc::Receiver<GossipMessage>,
         closing: &watch::Sender<Closing>,
     ) -> Self {
@@ -57,7 +54,7 @@ impl EventLoop {
         let mut drained_by: Option<Time> = None;
         loop {
             self.drain();
-            if self.handler.committers.is_any_gone() || self.others.is_any_gone() {
+            if self.handler.has_failed() || self.others.is_any_gone() {
                 tracing::error!("a thread has failed; some vnodes cannot be served: stopping");
                 return self;
             }
@@ -97,7 +94,7 @@ impl EventLoop {
         self.state.is_idle() && self.handler.is_idle() && self.others.have_drained()
     }
 
-    fn handle(&mut self, event: Event) {
+    fn handle(&mut self, event: LoopEvent) {
         let Some(event) = self.handler.handle(event) else {
             if let Some(phase) = self.handler.take_done_phase() {
                 self.ring.handle_done(phase);
@@ -106,19 +103,36 @@ impl EventLoop {
             return;
         };
         match event {
-            Event::Peer {
+            LoopEvent::Net(event) => self.handle_net(event),
+            LoopEvent::Task { task, since, reply } => self.handle_task(task, since, reply),
+            LoopEvent::StateWritten(written) => self.handle_written_state(written),
+            LoopEvent::Drained => self.others.handle_drained(),
+            LoopEvent::Stop => {
+                tracing::info!("stopping: requests in progress are finished, new ones refused");
+                self.state.draining = true;
+                self.health.set_draining(true);
+                self.tell_serving();
+                self.others.tell(|| Update::Drain);
+            }
+            // The handler has taken the first two, and only secondary shards get updates.
+            LoopEvent::Outputs { .. } | LoopEvent::Read(_) | LoopEvent::Update(_) => {}
+        }
+    }
+
+    fn handle_net(&mut self, event: NetEvent) {
+        match event {
+            NetEvent::Peer {
                 from,
                 request,
                 reply,
                 ..
             } => self.handle_peer(from, request, reply),
-            Event::Reply {
+            NetEvent::Reply {
                 caller,
                 from,
                 frame,
             } => self.handle_reply(caller, from, frame),
-            Event::Task { task, since, reply } => self.handle_task(task, since, reply),
-            Event::Reachable { peer, connection } => {
+            NetEvent::Reachable { peer, connection } => {
                 let is_seed = self.handler.peers.handle_reachable(peer, connection);
                 // The exchange sends the hello, which must be the first message on a connection.
                 self.exchange.handle_reachable(self.clock.now(), peer, true);
@@ -127,7 +141,7 @@ impl EventLoop {
                 self.greet(peer, is_seed);
                 self.show_reachable();
             }
-            Event::Unreachable { peer, reason } => {
+            NetEvent::Unreachable { peer, reason } => {
                 if self.handler.peers.handle_unreachable(peer, reason) {
                     self.exchange
                         .handle_reachable(self.clock.now(), peer, false);
@@ -135,18 +149,9 @@ impl EventLoop {
                     self.show_reachable();
                 }
             }
-            Event::SeedFound { peer, address } => self.handler.peers.handle_seed(peer, address),
-            Event::StateWritten(written) => self.handle_written_state(written),
-            Event::Drained => self.others.handle_drained(),
-            Event::Stop => {
-                tracing::info!("stopping: requests in progress are finished, new ones refused");
-                self.state.draining = true;
-                self.health.set_draining(true);
-                self.tell_serving();
-                self.others.tell(|| Update::Drain);
-            }
-            // The handler has taken the first three, and only the other shards get updates.
-            Event::Client { .. } | Event::Outputs { .. } | Event::Read(_) | Event::Update(_) => {}
+            NetEvent::SeedFound { peer, address } => self.handler.peers.handle_seed(peer, address),
+            // The handler has taken it.
+            NetEvent::Client { .. } => {}
         }
     }
 
@@ -198,7 +203,3 @@ impl EventLoop {
         self.metrics.peers_reachable.set(reachable);
     }
 }
-
-/// The most events of one turn. More would delay the first answers until the last request is
-/// handled.
-pub(crate) const MAX_EVENTS: usize = 256;

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 
 use super::state::EventLoop;
-use crate::event::{Caller, Update};
-use crate::node_message::{NodeReply, NodeRequest, send_reply};
+use crate::net::{Caller, NodeReply, NodeRequest, send_reply};
+use crate::shard::Update;
 use protocol::cluster::{ClusterRefusal, ClusterReply, ClusterRequest};
 use protocol::messages::codec::MessageError;
 use ring::NodeId;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::state::EventLoop;
 use crate::cluster_file;
-use crate::node_message::{NodeReply, send_reply};
-use crate::state_writer::WrittenState;
+use crate::cluster_file::WrittenState;
+use crate::net::{NodeReply, send_reply};
 use protocol::cluster::ClusterReply;
 use protocol::time::Time;
 use transport::ReplyTo;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::next_layout::NextLayout;
 use super::state::EventLoop;
-use crate::admin::Standing;
+use crate::http::Standing;
 use protocol::cluster::{ClusterState, RingEffect, RingView, StepSize};
 use protocol::replica::Input;
 use protocol::time::Time;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::ring::counts;
 use super::state::EventLoop;
 use super::surveys::{Purpose, Reports};
-use crate::admin::RequestKind;
+use crate::http::RequestKind;
 use protocol::api::NodeProgress;
 use protocol::cluster::{self, Asked, RingError, RingPlan};
 use protocol::time::Time;

@@ -4,15 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::next_layout::NextLayout;
-use super::other_shards::OtherShards;
 use super::persistence::Persistence;
 use super::surveys::PendingSurvey;
-use crate::admin::{Health, Metrics};
 use crate::clock::Clock;
+use crate::cluster_file::StateWriter;
 use crate::config::Config;
-use crate::request_handler::RequestHandler;
-use crate::seeds::Seeds;
-use crate::state_writer::StateWriter;
+use crate::http::{Health, Metrics};
+use crate::net::Seeds;
+use crate::shard::{RequestHandler, Secondaries};
 use protocol::api::ServingState;
 use protocol::cluster::{BucketRecord, Exchange, Hello, Holders, RingFollower, StepSize};
 use protocol::time::Time;
@@ -26,7 +25,7 @@ pub(crate) struct EventLoop {
     /// The identity of this process.
     pub(crate) here: Hello,
     pub(crate) handler: RequestHandler,
-    pub(crate) others: OtherShards,
+    pub(crate) others: Secondaries,
     pub(crate) state_writer: StateWriter,
     pub(crate) exchange: Exchange,
     pub(crate) ring: RingFollower,

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use super::state::EventLoop;
-use crate::admin::Statistics;
+use crate::http::Statistics;
 use protocol::api::{NodeReport, PeerStatus, ServingState, StatusInput};
 use protocol::health::{Condition, Impairment};
 use protocol::time::Time;

@@ -7,9 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::state::EventLoop;
-use crate::admin::RequestKind;
-use crate::event::Caller;
-use crate::node_message::NodeRequest;
+use crate::http::RequestKind;
+use crate::net::{Caller, NodeRequest};
 use protocol::api::NodeReport;
 use protocol::cluster::Survey;
 use protocol::health::{BucketGroup, Conditions};

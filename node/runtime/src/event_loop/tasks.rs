@@ -2,8 +2,8 @@
 
 use super::state::EventLoop;
 use super::surveys::{Purpose, Reports};
-use crate::admin::RequestKind;
-use crate::event::Update;
+use crate::http::RequestKind;
+use crate::shard::Update;
 use protocol::api::{NodeTask, ServingState};
 use protocol::replica::Input;
 use protocol::time::Time;

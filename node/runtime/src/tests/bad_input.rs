@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::harness::{CLUSTER, World, http};
-use crate::node_message::{NodeReply, NodeRequest};
+use crate::net::{NodeReply, NodeRequest};
 use protocol::cluster::{ClusterReply, ClusterRequest, Hello};
 use protocol::messages::{Cursor, PeerReply, PeerRequest, Refusal, Sync};
 use transport::{Alpn, Role};

@@ -8,11 +8,9 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::harness::eventually;
-use crate::admin::{Metrics, SharedStatistics};
 use crate::clock::Clock;
-use crate::committer::{Committer, CommitterParts, Queued, past};
-use crate::shared_store::Store;
-use crate::view::Views;
+use crate::commit::{Committer, CommitterParts, Queued, SharedStore, Views, past};
+use crate::http::{Metrics, SharedStatistics};
 use crdt::{Context, Hlc, OpId};
 use protocol::keys::KeyPrefix;
 use protocol::messages::{ReadRows, Refusal, Selection};
@@ -38,11 +36,15 @@ pub(super) fn committer(
     engine: Arc<MemoryEngine>,
     outputs: Sender<Vec<Output>>,
 ) -> (Committer, Arc<Views>) {
-    committer_over(Store::fixed(engine), SharedStatistics::new(1), outputs)
+    committer_over(
+        SharedStore::fixed(engine),
+        SharedStatistics::new(1),
+        outputs,
+    )
 }
 
 fn committer_over(
-    store: Store,
+    store: SharedStore,
     statistics: SharedStatistics,
     outputs: Sender<Vec<Output>>,
 ) -> (Committer, Arc<Views>) {
@@ -230,7 +232,7 @@ fn what_waits_at_the_end_is_written_and_stamps_go_on() {
 fn vnodes_restart_when_another_shard_has_reopened_the_store() {
     let lost = MemoryEngine::new();
     let open = || Ok(Arc::new(MemoryEngine::new()) as Arc<dyn Engine>);
-    let store = Store::new(Arc::new(lost), Arc::new(open));
+    let store = SharedStore::new(Arc::new(lost), Arc::new(open));
     let (sender, outputs) = mpsc::channel();
     let (committer, views) = committer_over(store.clone(), SharedStatistics::new(1), sender);
     let input = one_node_ring();
@@ -243,7 +245,7 @@ fn vnodes_restart_when_another_shard_has_reopened_the_store() {
         durable: None,
         bodies_up_to: None,
     };
-    let shown = |store: &Store| {
+    let shown = |store: &SharedStore| {
         let read = views.read(&read, &Limits::default(), &*store.borrow());
         read.map(|rows| rows.expect("a store that reads").expect("a small row"))
     };
@@ -284,7 +286,7 @@ fn writes_do_not_wait_for_the_sync_in_the_background() {
 
 #[test]
 fn the_end_of_a_catch_up_is_shown_at_once() {
-    let store = Store::fixed(Arc::new(MemoryEngine::new()));
+    let store = SharedStore::fixed(Arc::new(MemoryEngine::new()));
     let statistics = SharedStatistics::new(1);
     let (sender, outputs) = mpsc::channel();
     let (committer, _views) = committer_over(store, statistics.clone(), sender);

@@ -9,11 +9,9 @@ use bytes::Bytes;
 
 use super::committer::{VNODE, one_node_ring};
 use super::harness::eventually;
-use crate::admin::{Metrics, SharedStatistics};
 use crate::clock::Clock;
-use crate::committer::{Committer, CommitterParts, DiskParts, Probe, Queued};
-use crate::shared_store::Store;
-use crate::view::Views;
+use crate::commit::{Committer, CommitterParts, DiskParts, Probe, Queued, SharedStore, Views};
+use crate::http::{Metrics, SharedStatistics};
 use crdt::{Context, OpId};
 use protocol::disk_space::{Room, RoomGauge};
 use protocol::keys::KeyPrefix;
@@ -153,7 +151,7 @@ impl Case {
 }
 
 /// A store that meets a full disk the first time that it is opened again.
-fn store(engine: &Arc<MemoryEngine>, openings: &Arc<AtomicUsize>) -> Store {
+fn store(engine: &Arc<MemoryEngine>, openings: &Arc<AtomicUsize>) -> SharedStore {
     let (same, count) = (Arc::clone(engine), Arc::clone(openings));
     let open = move || -> Result<Arc<dyn Engine>, StoreError> {
         if count.fetch_add(1, Ordering::Relaxed) == 0 {
@@ -163,7 +161,7 @@ fn store(engine: &Arc<MemoryEngine>, openings: &Arc<AtomicUsize>) -> Store {
         same.heal();
         Ok(Arc::clone(&same) as Arc<dyn Engine>)
     };
-    Store::new(Arc::clone(engine) as Arc<dyn Engine>, Arc::new(open))
+    SharedStore::new(Arc::clone(engine) as Arc<dyn Engine>, Arc::new(open))
 }
 
 #[test]

@@ -1,9 +1,8 @@
 //! Rows and clocks that are read beside the committer always belong together.
 
 use std::iter;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 
@@ -12,8 +11,7 @@ use serde_bytes::ByteBuf;
 
 use super::committer::{VNODE, committer, one_node_ring};
 use super::harness::eventually;
-use crate::committer::Queued;
-use crate::view::Views;
+use crate::commit::{Queued, Views};
 use crdt::kinds::Leaf;
 use crdt::{Context, OpId};
 use protocol::keys::KeyPrefix;

@@ -1,0 +1,259 @@
+//! The committer: it owns the [`Replica`] and writes the store, by group commit. Each shard has
+//! one.
+//!
+//! ```text
+//!   node loop ──Vec<Queued>──> everything waiting, up to a cap
+//!                                 │ Replica::handle_batch
+//!                                 │ views odd · one engine.write · views even
+//!                                 │ one engine.barrier
+//!                                 │ Replica::handle_committed
+//!   node loop <──Vec<Output>──────┘ one message
+//! ```
+//!
+//! Inputs gather while a batch is being written, so batches grow with the load. No output leaves
+//! before its batch is as durable as its request asked. About once a second, a thread of its own
+//! syncs what did not have to be synced.
+//!
+//! The committer has a thread. While that sleeps, the network thread may commit small writes in its
+//! place: see [`NetworkThread`](crate::shard::NetworkThread).
+
+mod readers;
+mod shared_store;
+mod view;
+mod worker;
+
+use std::fmt;
+use std::io;
+use std::sync::atomic::{AtomicU16, AtomicUsize, Ordering};
+use std::sync::mpsc::{self, Sender};
+use std::sync::{Arc, Mutex};
+use std::thread::{self, JoinHandle};
+
+use crate::clock::Clock;
+use crate::http::{Metrics, SharedStatistics};
+use protocol::replica::{Input, Output, Past, Replica};
+use protocol::shards::{MAX_SHARDS, Shard};
+use protocol::storage::{SourceError, Table};
+use store::{Engine, StoreError};
+use worker::{Preloader, Syncer, Worker};
+
+pub(crate) use readers::{FinishedRead, PendingRead, READERS, ReaderParts, Readers};
+pub(crate) use shared_store::SharedStore;
+pub(crate) use view::{RowsWithClock, Views};
+pub(crate) use worker::{DiskParts, Probe};
+
+/// An input for the committer, and its approximate size.
+#[derive(Debug)]
+pub(crate) struct Queued {
+    /// The input.
+    pub(crate) input: Input,
+    /// Its size, for the cap on one batch.
+    pub(crate) bytes: usize,
+}
+
+impl Queued {
+    /// The approximate size of an input without values.
+    pub(crate) const SMALL: usize = 64;
+
+    /// An input without values.
+    pub(crate) fn small(input: Input) -> Self {
+        let bytes = Self::SMALL;
+        Self { input, bytes }
+    }
+}
+
+/// Everything that the committer thread needs.
+pub(crate) struct CommitterParts {
+    /// All vnodes of the node.
+    pub(crate) replica: Replica,
+    /// The store, synced to the disk.
+    pub(crate) store: SharedStore,
+    /// The disk under the store; `None` for a store in memory.
+    pub(crate) disk: Option<DiskParts>,
+    /// Where other threads find the clocks of the vnodes.
+    pub(crate) views: Arc<Views>,
+    /// The node's clocks.
+    pub(crate) clock: Clock,
+    /// The node's counters.
+    pub(crate) metrics: Arc<Metrics>,
+    /// Where to publish statistics of the vnodes.
+    pub(crate) statistics: SharedStatistics,
+}
+
+/// The handle of a committer.
+pub(crate) struct Committer {
+    sender: Sender<Vec<Queued>>,
+    shared: Arc<Shared>,
+    /// The thread that holds the lock commits.
+    worker: Arc<Mutex<Worker>>,
+    thread: JoinHandle<()>,
+}
+
+/// State that the thread shares with its [`Committer`].
+#[derive(Debug, Default)]
+struct Shared {
+    /// The number of waiting inputs.
+    waiting: AtomicUsize,
+    /// See [`Committer::pressure`].
+    pressure: AtomicU16,
+}
+
+impl Committer {
+    /// Starts the thread. `outputs` must not block.
+    ///
+    /// # Errors
+    /// When the operating system has no thread left.
+    pub(crate) fn start(
+        parts: CommitterParts,
+        outputs: impl FnMut(Vec<Output>) + Send + 'static,
+    ) -> io::Result<Self> {
+        let (sender, inputs) = mpsc::channel();
+        let shared = Arc::new(Shared::default());
+        let syncer = Syncer::start(parts.store.clone())?;
+        let helpers = (syncer, Preloader::start(parts.store.clone())?);
+        let worker = Worker::new(parts, inputs, Arc::clone(&shared), helpers);
+        let worker = Arc::new(Mutex::new(worker));
+        let locked = Arc::clone(&worker);
+        let thread = thread::Builder::new().name("committer".to_owned());
+        let thread = thread.spawn(move || run(&locked, outputs))?;
+        Ok(Self {
+            sender,
+            shared,
+            worker,
+            thread,
+        })
+    }
+
+    /// Queues inputs as [`Committer::enqueue`] does, and has the committer thread handle them.
+    pub(crate) fn submit(&self, queued: Vec<Queued>) -> Vec<Output> {
+        let refused = self.enqueue(queued);
+        self.thread.thread().unpark();
+        refused
+    }
+
+    /// Commits the queued inputs on the calling thread, if they are small writes and the committer
+    /// thread sleeps. Otherwise that thread handles them. `send` is called before the next batch
+    /// begins, so that outputs stay in order.
+    pub(crate) fn commit_inline(&self, send: impl FnOnce(Vec<Output>)) {
+        let is_done = self.worker.try_lock().is_ok_and(|mut worker| {
+            let outputs = worker.commit_inline();
+            if !outputs.is_empty() {
+                send(outputs);
+            }
+            !worker.needs_thread()
+        });
+        if !is_done {
+            self.thread.thread().unpark();
+        }
+    }
+
+    /// Queues inputs. Beyond [`MOST_WAITING`] waiting inputs, reads, writes and requests are
+    /// refused as overload, and the refusals are returned. Repairs and reports of unreadable rows
+    /// are dropped. All other inputs are always accepted: the calls of this node that are under way
+    /// bound them.
+    pub(crate) fn enqueue(&self, mut queued: Vec<Queued>) -> Vec<Output> {
+        let mut refused = Vec::new();
+        if self.shared.waiting.load(Ordering::Relaxed) > MOST_WAITING {
+            queued.retain(|queued| match queued.input.refused() {
+                Some(output) => {
+                    refused.push(output);
+                    false
+                }
+                None => !queued.input.is_dispensable(),
+            });
+        }
+        if !queued.is_empty() {
+            let waiting = &self.shared.waiting;
+            waiting.fetch_add(queued.len(), Ordering::Relaxed);
+            // If the thread has failed, the node loop notices it and ends.
+            self.sender.send(queued).ok();
+        }
+        refused
+    }
+
+    /// The share of its clients' writes that the node should refuse because the store lags behind,
+    /// in thousandths. Updated ten times a second.
+    pub(crate) fn pressure(&self) -> u16 {
+        self.shared.pressure.load(Ordering::Relaxed)
+    }
+
+    /// Whether the thread has ended. Without [`Committer::stop`] it ends only when it fails.
+    pub(crate) fn is_gone(&self) -> bool {
+        self.thread.is_finished()
+    }
+
+    /// Writes all waiting inputs, syncs the store and ends the thread.
+    ///
+    /// # Errors
+    /// When the last sync failed: the shutdown was not clean.
+    pub(crate) fn stop(self) -> Result<(), StoreError> {
+        drop(self.sender);
+        self.thread.thread().unpark();
+        let worker = self
+            .thread
+            .join()
+            .ok()
+            .and_then(|()| Arc::into_inner(self.worker));
+        match worker.and_then(|worker| worker.into_inner().ok()) {
+            Some(worker) => worker.finish(),
+            None => Err(StoreError::Io {
+                action: "finish writing to",
+                path: "the store".into(),
+                detail: "the committer thread had failed".to_owned(),
+            }),
+        }
+    }
+}
+
+impl fmt::Debug for Committer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Committer").finish_non_exhaustive()
+    }
+}
+
+/// The committer thread. It runs until the node stops, or until an inline commit has panicked.
+fn run(worker: &Mutex<Worker>, mut send: impl FnMut(Vec<Output>)) {
+    while let Ok(mut worker) = worker.lock()
+        && let Some(outputs) = worker.turn()
+    {
+        if !outputs.is_empty() {
+            send(outputs);
+        }
+        worker.publish_statistics();
+        let sleep = worker.begin_sleep();
+        drop(worker);
+        if !sleep.is_zero() {
+            thread::park_timeout(sleep);
+        }
+    }
+}
+
+/// Reads what the node knew of time before its restart. If the wall clock is wrong now, the node
+/// then repeats no earlier timestamps, and no value expires early.
+///
+/// # Errors
+/// When the store cannot be read.
+pub(crate) fn past(engine: &dyn Engine) -> Result<Past, SourceError> {
+    let number = |key: &[u8]| -> Result<u64, SourceError> {
+        let stored = engine.get(Table::Meta, key)?;
+        let number = stored.and_then(|bytes| bytes.try_into().ok());
+        Ok(number.map_or(0, u64::from_be_bytes))
+    };
+    let mut past = Past::default();
+    for [stamp, passed] in Shard::all(MAX_SHARDS).map(past_keys) {
+        past.stamp = past.stamp.max(crdt::Hlc::from_bits(number(&stamp)?));
+        past.passed_ms = past.passed_ms.max(number(&passed)?);
+    }
+    Ok(past)
+}
+
+/// Returns the keys under which a shard stores what it knows of time: the greatest timestamp that
+/// it has given or received, and a time that has certainly passed.
+fn past_keys(shard: Shard) -> [Vec<u8>; 2] {
+    // The first shard is the only one of most nodes, and of all nodes of the first release.
+    let number = u8::try_from(shard.index()).ok().filter(|&index| index > 0);
+    [&b"hlc"[..], b"surely"].map(|key| key.iter().copied().chain(number).collect())
+}
+
+/// The most waiting inputs: about half a second of work, at 20 microseconds each.
+const MOST_WAITING: usize = 32_768;

@@ -1,0 +1,76 @@
+//! What the committer counts, and the statistics that it publishes.
+
+use std::time::Duration;
+
+use super::Worker;
+use crate::http::Statistics;
+use protocol::keys::dots_of_event_keys;
+use protocol::messages::PeerReply;
+use protocol::replica::{Commit, Input};
+use protocol::storage::Table;
+
+impl Worker {
+    /// Counts pulled events that were already here. The count should stay near zero, or pulls are
+    /// wasted.
+    pub(super) fn count_known(&self, inputs: &[Input]) {
+        for input in inputs {
+            if let Input::Reply {
+                reply: Some(PeerReply::Pulled(pulled)),
+                ..
+            } = input
+                && let Some(vnode) = self.parts.replica.vnode(pulled.vnode)
+            {
+                let dots = pulled.bundle.events.iter().map(|event| event.dot);
+                let known = dots.filter(|&dot| vnode.clock().contains(dot)).count();
+                let known = u64::try_from(known).unwrap_or(u64::MAX);
+                self.parts.metrics.pulled_but_equal.inc_by(known);
+            }
+        }
+    }
+
+    /// Counts trimmed events. Nothing else deletes from the dotlog.
+    pub(super) fn count_trimmed(&self, commit: &Commit) {
+        let changes = commit.changes.changes_of(Table::Dotlog);
+        let gone = changes.filter(|(_, value)| value.is_none());
+        let ranges = commit.changes.removed_from(Table::Dotlog);
+        let ranges = ranges.map(|keys| dots_of_event_keys(&keys.start, &keys.end).len());
+        let trimmed = gone.map(|_| 1).chain(ranges).sum();
+        self.parts.metrics.trimmed.inc_by(trimmed);
+    }
+
+    /// Publishes statistics about once a second, and more often while some vnode is catching up.
+    pub(in crate::commit) fn publish_statistics(&mut self) {
+        let now = self.parts.clock.time();
+        let shard = self.parts.replica.shard().index();
+        let shown = self.parts.statistics.of_shard(shard);
+        let every = if shown.vnodes == 0 && self.parts.replica.vnodes().next().is_some() {
+            // The node is not ready until they are shown, and this thread may sleep for long now.
+            Duration::ZERO
+        } else if shown.catching_up > 0 || shown.vnodes == 0 {
+            SOON
+        } else {
+            PUBLISH_EVERY
+        };
+        if self
+            .published
+            .is_some_and(|earlier| now.since(earlier) < every)
+        {
+            return;
+        }
+        self.published = Some(now);
+        let engine = self.parts.store.borrow().statistics();
+        let mut statistics = Statistics::of(now, &self.parts.replica, engine);
+        statistics.failure.clone_from(&self.failure);
+        statistics.backlog = self.watch.backlog();
+        if let Some(disk) = &self.disk {
+            statistics.room = disk.shown_room();
+            statistics.free_bytes = disk.free();
+        }
+        statistics.log_changes(&shown);
+        self.parts.statistics.publish(shard, statistics);
+        self.parts.metrics.show(&self.parts.statistics.latest());
+    }
+}
+
+const PUBLISH_EVERY: Duration = Duration::from_secs(1);
+const SOON: Duration = Duration::from_millis(100);

@@ -1,0 +1,103 @@
+//! Syncs the store in a thread of its own, while the committer goes on writing.
+//!
+//! A disk takes some milliseconds for a sync, and a slow one a second. Writes with durability
+//! `wal`, which is the default, do not wait for that. Those with `synced` do, in the committer.
+//! Once a sync has failed, so does every later one, in either thread.
+
+use std::io;
+use std::sync::mpsc::{self, Receiver, Sender, TryRecvError};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use crate::commit::shared_store::SharedStore;
+use protocol::time::Time;
+use store::StoreError;
+use wire::Durability;
+
+/// The handle of the thread.
+pub(in crate::commit) struct Syncer {
+    requests: Sender<()>,
+    results: Receiver<Result<(), StoreError>>,
+    thread: JoinHandle<()>,
+    /// When the sync began that is under way.
+    since: Option<Time>,
+}
+
+impl Syncer {
+    /// Starts the thread.
+    ///
+    /// # Errors
+    /// When the operating system has no thread left.
+    pub(in crate::commit) fn start(store: SharedStore) -> io::Result<Self> {
+        let (requests, wanted) = mpsc::channel();
+        let (ended, results) = mpsc::channel();
+        let thread = thread::Builder::new().name("syncer".to_owned());
+        let thread = thread.spawn(move || {
+            while wanted.recv().is_ok() {
+                let result = store.borrow().barrier(Durability::Synced);
+                // The committer takes every result before it ends.
+                ended.send(result).ok();
+            }
+        })?;
+        Ok(Self {
+            requests,
+            results,
+            thread,
+            since: None,
+        })
+    }
+
+    /// Begins a sync. It covers everything that is written by now.
+    pub(super) fn begin(&mut self, now: Time) {
+        self.since = Some(now);
+        // If the thread has failed, the missing result says so.
+        self.requests.send(()).ok();
+    }
+
+    /// Returns when to look whether the sync has ended.
+    pub(super) fn next_look(&self, now: Time) -> Option<Time> {
+        self.since.map(|_| now.after(LOOK_EVERY))
+    }
+
+    /// Returns the result of a sync that has ended. One that takes very long is waited for, so that
+    /// a power loss never takes more than some seconds of writes.
+    pub(super) fn poll(&mut self, now: Time) -> Option<Result<(), StoreError>> {
+        if self.since?.after(PATIENCE) <= now {
+            return self.wait();
+        }
+        let result = match self.results.try_recv() {
+            Ok(result) => result,
+            Err(TryRecvError::Empty) => return None,
+            Err(TryRecvError::Disconnected) => Err(failed()),
+        };
+        self.since = None;
+        Some(result)
+    }
+
+    /// Waits for the sync that is under way. `None` if there is none.
+    pub(super) fn wait(&mut self) -> Option<Result<(), StoreError>> {
+        self.since.take()?;
+        Some(self.results.recv().unwrap_or_else(|_| Err(failed())))
+    }
+
+    /// Ends the thread, which keeps the store open.
+    pub(super) fn stop(self) {
+        drop(self.requests);
+        if self.thread.join().is_err() {
+            tracing::error!("the thread that syncs the store had failed");
+        }
+    }
+}
+
+fn failed() -> StoreError {
+    StoreError::Io {
+        action: "sync",
+        path: "the store".into(),
+        detail: "the thread for that has failed".to_owned(),
+    }
+}
+
+/// The time between two looks at a sync.
+const LOOK_EVERY: Duration = Duration::from_millis(5);
+/// The committer writes for so long during one sync.
+const PATIENCE: Duration = Duration::from_secs(2);

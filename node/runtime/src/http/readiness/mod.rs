@@ -1,0 +1,231 @@
+//! Whether a node is ready to serve clients, and its problems: what `/readyz` returns.
+
+mod certificates;
+
+use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use super::shared_statistics::SharedStatistics;
+use super::statistics::Statistics;
+use protocol::disk_space::Room;
+use protocol::health::Problem;
+
+pub(crate) use certificates::CertificateState;
+
+/// Whether a node is ready, and its problems.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Readiness {
+    /// Load balancers should send clients to this node.
+    pub(crate) is_ready: bool,
+    /// The problems, most severe first.
+    pub(crate) problems: Vec<Problem>,
+    vnodes: u64,
+    catching_up: u64,
+}
+
+/// The node's place in the cluster.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Standing {
+    /// It owns data, or will.
+    #[default]
+    Member,
+    /// It has no role.
+    Guest,
+    /// It has handed over its data.
+    Left,
+    /// It was removed for good.
+    Removed,
+}
+
+/// The node's state apart from its vnodes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct NodeState {
+    /// The ring is known.
+    initialised: bool,
+    /// Another live process has this node's certificate.
+    duplicate: bool,
+    /// The node is stopping.
+    draining: bool,
+    /// The node does not know by which layout to read.
+    awaiting_layout: bool,
+    standing: Standing,
+}
+
+/// What a node's readiness depends on, shared with its HTTP server.
+#[derive(Debug)]
+pub(crate) struct Health {
+    statistics: SharedStatistics,
+    initialised: AtomicBool,
+    duplicate: AtomicBool,
+    draining: AtomicBool,
+    awaiting_layout: AtomicBool,
+    standing: Mutex<Standing>,
+    certificates: Mutex<CertificateState>,
+}
+
+impl Health {
+    /// Creates the health of a node that has just started. The committer publishes the statistics.
+    pub(crate) fn new(statistics: SharedStatistics) -> Self {
+        Self {
+            statistics,
+            initialised: AtomicBool::new(false),
+            duplicate: AtomicBool::new(false),
+            draining: AtomicBool::new(false),
+            awaiting_layout: AtomicBool::new(false),
+            standing: Mutex::default(),
+            certificates: Mutex::default(),
+        }
+    }
+
+    /// Records that the ring is known.
+    pub(crate) fn set_initialised(&self) {
+        self.initialised.store(true, Ordering::Relaxed);
+    }
+
+    /// Records the node's place in the cluster.
+    pub(crate) fn set_standing(&self, standing: Standing) {
+        *lock(&self.standing) = standing;
+    }
+
+    /// Records the state of the certificates.
+    pub(crate) fn set_certificates(&self, state: CertificateState) {
+        *lock(&self.certificates) = state;
+    }
+
+    /// Records whether another live process uses this node's certificate.
+    pub(crate) fn set_duplicate(&self, duplicate: bool) {
+        self.duplicate.store(duplicate, Ordering::Relaxed);
+    }
+
+    /// Records whether the node refuses operations, because it stops or an operator wants it.
+    pub(crate) fn set_draining(&self, draining: bool) {
+        self.draining.store(draining, Ordering::Relaxed);
+    }
+
+    /// Records whether the node refuses operations because it does not know by which layout to
+    /// read.
+    pub(crate) fn set_awaiting_layout(&self, is_awaiting: bool) {
+        self.awaiting_layout.store(is_awaiting, Ordering::Relaxed);
+    }
+
+    /// Returns the latest statistics.
+    pub(crate) fn statistics(&self) -> Arc<Statistics> {
+        self.statistics.latest()
+    }
+
+    /// Returns whether the node is ready now.
+    pub(crate) fn readiness(&self) -> Readiness {
+        let is = |flag: &AtomicBool| flag.load(Ordering::Relaxed);
+        let state = NodeState {
+            initialised: is(&self.initialised),
+            duplicate: is(&self.duplicate),
+            draining: is(&self.draining),
+            awaiting_layout: is(&self.awaiting_layout),
+            standing: *lock(&self.standing),
+        };
+        let mut readiness = Readiness::of(state, &self.statistics.latest());
+        readiness.add_certificates(&lock(&self.certificates));
+        readiness
+    }
+}
+
+impl Readiness {
+    /// A node stays ready while few of its vnodes are catching up, because the other owners are
+    /// asked in their place. It also stays ready while its disk is nearly full, because reads and
+    /// deletes still succeed.
+    fn of(state: NodeState, statistics: &Statistics) -> Self {
+        let (vnodes, catching_up) = (statistics.vnodes, statistics.catching_up);
+        let damaged = u64::try_from(statistics.quarantined.len()).unwrap_or(u64::MAX);
+        let failure = statistics.failure.clone().map(Problem::StoreFailed);
+        let disk = match statistics.room {
+            Room::Ample => None,
+            Room::Scarce => Some(Problem::DiskNearlyFull),
+            Room::Spent => Some(Problem::DiskFull),
+        };
+        let all = vnodes;
+        let standing = match state.standing {
+            Standing::Member => (state.initialised && vnodes == 0).then_some(Problem::NoVnodes),
+            Standing::Guest => Some(Problem::Guest),
+            Standing::Left => Some(Problem::Left),
+            Standing::Removed => Some(Problem::Removed),
+        };
+        let problems = [
+            state.draining.then_some(Problem::Stopping),
+            state.duplicate.then_some(Problem::Duplicate),
+            (!state.initialised).then_some(Problem::NoCluster),
+            failure,
+            disk,
+            state.awaiting_layout.then_some(Problem::AwaitingLayout),
+            standing,
+            (damaged > 0).then_some(Problem::Damaged(damaged)),
+            (catching_up > 0).then_some(Problem::CatchingUp {
+                vnodes: catching_up,
+                all,
+            }),
+        ];
+        let problems: Vec<Problem> = problems.into_iter().flatten().collect();
+        let unusable = catching_up.saturating_add(damaged);
+        let is_tolerable = |problem: &Problem| match problem {
+            Problem::DiskNearlyFull
+            | Problem::RenewalRefused(_)
+            | Problem::CertificateEnds { .. } => true,
+            Problem::CatchingUp { .. } | Problem::Damaged(_) => {
+                unusable.saturating_mul(TOLERATED) <= vnodes
+            }
+            Problem::Stopping
+            | Problem::Duplicate
+            | Problem::CertificateExpired { .. }
+            | Problem::NoCluster
+            | Problem::StoreFailed(_)
+            | Problem::DiskFull
+            | Problem::AwaitingLayout
+            | Problem::Guest
+            | Problem::Left
+            | Problem::Removed
+            | Problem::NoVnodes => false,
+        };
+        Self {
+            is_ready: problems.iter().all(is_tolerable),
+            problems,
+            vnodes,
+            catching_up,
+        }
+    }
+
+    fn add_certificates(&mut self, certificates: &CertificateState) {
+        for problem in certificates.problems() {
+            if let Problem::CertificateExpired { .. } = problem {
+                self.is_ready = false;
+                self.problems.insert(0, problem);
+            } else {
+                self.problems.push(problem);
+            }
+        }
+    }
+}
+
+impl fmt::Display for Readiness {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (vnodes, catching_up) = (self.vnodes, self.catching_up);
+        let ready = format!("ready: {vnodes} vnodes, {catching_up} of them catching up");
+        let problems = self.problems.iter().map(Problem::to_string);
+        if self.is_ready {
+            let lines: Vec<String> = std::iter::once(ready).chain(problems).collect();
+            f.write_str(&lines.join("\n"))
+        } else {
+            let lines: Vec<String> = problems.collect();
+            write!(f, "not ready: {}", lines.join("\n"))
+        }
+    }
+}
+
+fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
+    shared.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// One vnode in this many may be catching up or damaged while the node stays ready.
+const TOLERATED: u64 = 10;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,109 @@
+//! What the tasks of connections report, and the way to the loop that handles it.
+
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::sync::mpsc::UnboundedSender;
+
+use super::node_message::NodeRequest;
+use protocol::messages::codec::MessageError;
+use protocol::time::{Moment, Time};
+use ring::{Address, NodeId};
+use transport::{Connection, Incoming, Principal, ReplyTo};
+
+/// Something that has happened on a connection.
+#[derive(Debug)]
+pub enum NetEvent {
+    /// A request of a client.
+    Client {
+        /// The identity in the client's certificate, if it has one.
+        principal: Arc<Option<Principal>>,
+        /// When the request arrived, which is before the loop handles it.
+        arrived: Moment,
+        /// The request.
+        incoming: Incoming,
+    },
+    /// A request of another node.
+    Peer {
+        /// The node.
+        from: NodeId,
+        /// When the request arrived.
+        arrived: Time,
+        /// The request, or why it could not be decoded.
+        request: Result<NodeRequest, MessageError>,
+        /// The size of the frame.
+        bytes: usize,
+        /// Where the answer goes.
+        reply: ReplyTo,
+    },
+    /// The reply to a call of this node.
+    Reply {
+        /// What made the call.
+        caller: Caller,
+        /// The peer.
+        from: NodeId,
+        /// The frame. `None` if there is no reply.
+        frame: Option<Bytes>,
+    },
+    /// A new connection to a peer.
+    Reachable {
+        /// The peer.
+        peer: NodeId,
+        /// The connection for this node's calls.
+        connection: Connection,
+    },
+    /// A peer without a connection.
+    Unreachable {
+        /// The peer.
+        peer: NodeId,
+        /// Why there is none.
+        reason: String,
+    },
+    /// A seed that has answered while this node reached no peer.
+    SeedFound {
+        /// The node.
+        peer: NodeId,
+        /// Its address.
+        address: Address,
+    },
+}
+
+/// The part of the node that has called a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Caller {
+    /// The coordinator, with its number of the call.
+    Coordinator(u64),
+    /// The replica, with its tag of the call.
+    Replica(u64),
+    /// The exchange, which makes one call at a time to each peer.
+    Exchange,
+    /// A new bucket, with its number.
+    Bucket(u64),
+    /// A status request, with its number.
+    Status(u64),
+    /// A shard that has greeted a peer, and needs no reply.
+    Greeting,
+}
+
+/// Delivers events to the queue of a loop, which may hold other events too.
+#[derive(Clone)]
+pub struct EventSink(Arc<dyn Fn(NetEvent) -> bool + Send + Sync>);
+
+impl EventSink {
+    /// Returns the sink that feeds a queue.
+    pub fn new<E: From<NetEvent> + Send + 'static>(queue: UnboundedSender<E>) -> Self {
+        Self(Arc::new(move |event| queue.send(event.into()).is_ok()))
+    }
+
+    /// Queues an event. Returns false, and drops the event, if the loop has ended.
+    pub(super) fn send(&self, event: NetEvent) -> bool {
+        (self.0)(event)
+    }
+}
+
+impl fmt::Debug for EventSink {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("EventSink").finish_non_exhaustive()
+    }
+}

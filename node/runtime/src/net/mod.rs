@@ -1,0 +1,39 @@
+//! The connections of a node to clients and peers: it dials, greets and accepts them, and turns
+//! their messages into [`NetEvent`]s.
+//!
+//! Nothing here knows the event loop or the store, so a simulation can run the same connections
+//! over sockets in memory.
+
+mod accept;
+mod event;
+mod gossip_inbox;
+mod node_message;
+mod peers;
+mod seeds;
+
+use std::time::Duration;
+
+use transport::Limits;
+
+pub(crate) use accept::CLOSE_TIMEOUT;
+pub use accept::{Closing, accept_all};
+pub use event::{Caller, EventSink, NetEvent};
+pub(crate) use gossip_inbox::MAX_QUEUED;
+pub use gossip_inbox::{GossipMessage, GossipSender, gossip_inbox};
+pub use node_message::{NodeReply, NodeRequest, send_reply};
+pub use peers::{Dialler, Peers};
+pub(crate) use seeds::Seeds;
+
+/// Returns the limits of a node's connections.
+#[must_use]
+pub fn connection_limits() -> Limits {
+    Limits {
+        idle_timeout: IDLE_TIMEOUT,
+        keep_alive: KEEP_ALIVE,
+        ..Limits::default()
+    }
+}
+
+/// How long it takes to notice that a node has vanished.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+const KEEP_ALIVE: Duration = Duration::from_millis(1500);

@@ -1,0 +1,243 @@
+//! The messages between nodes, and their frames.
+//!
+//! ```text
+//!   request = u8 lane | message       reply = u8 lane | message
+//!   lane 1   between replicas            u32 time left | PeerRequest, PeerReply
+//!   lane 2   about the cluster           ClusterRequest, ClusterReply
+//!   lane 3   a report, for `status`      empty, NodeReport
+//!   lane 4   gossip, one way             a message of `ring::gossip`, which has no reply
+//! ```
+//!
+//! The time left says how long the caller waits for the reply, in milliseconds and big endian. It
+//! is a duration that counts from the arrival of the request, so the nodes' clocks need not agree.
+//!
+//! A gossip message that fits into a datagram is sent as one, without a lane.
+//!
+//! A message is a version byte and MessagePack ([`codec`]). The first request on a connection is a
+//! hello, or the plan of `starling init`. Any bytes can be decoded: invalid ones give an error.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::Serialize;
+
+use protocol::api::NodeReport;
+use protocol::cluster::{ClusterReply, ClusterRequest};
+use protocol::messages::codec::{self, MessageError};
+use protocol::messages::{PeerReply, PeerRequest};
+use transport::ReplyTo;
+
+/// A request of one node to another.
+#[derive(Clone, Debug)]
+pub enum NodeRequest {
+    /// A request between replicas.
+    Replica {
+        /// How long the caller waits for the reply, to the millisecond.
+        left: Duration,
+        /// The request.
+        request: PeerRequest,
+    },
+    /// A request about the cluster.
+    Cluster(ClusterRequest),
+    /// Asks for a report.
+    Report,
+    /// A gossip message, which has no reply.
+    Gossip(Bytes),
+}
+
+/// The reply to a [`NodeRequest`].
+#[derive(Clone, Debug)]
+pub enum NodeReply {
+    /// The reply to [`NodeRequest::Replica`].
+    Replica(PeerReply),
+    /// The reply to [`NodeRequest::Cluster`].
+    Cluster(ClusterReply),
+    /// The reply to [`NodeRequest::Report`].
+    Report(NodeReport),
+}
+
+impl NodeRequest {
+    /// Encodes the request as a frame.
+    pub(crate) fn encode(&self) -> Result<Bytes, MessageError> {
+        match self {
+            Self::Replica { left, request } => {
+                let left = u32::try_from(left.as_millis()).unwrap_or(u32::MAX);
+                let [a, b, c, d] = left.to_be_bytes();
+                frame(&[REPLICA, a, b, c, d], request)
+            }
+            Self::Cluster(request) => frame(&[CLUSTER], request),
+            Self::Report => Ok(Bytes::from_static(&[REPORT])),
+            Self::Gossip(message) => Ok([&[GOSSIP], &message[..]].concat().into()),
+        }
+    }
+
+    /// Decodes the request in a frame.
+    ///
+    /// # Errors
+    /// When the frame is malformed.
+    pub fn decode(frame: &[u8]) -> Result<Self, MessageError> {
+        match frame.split_first() {
+            Some((&REPLICA, rest)) => {
+                let (left, message) = rest.split_first_chunk().ok_or(MessageError::Empty)?;
+                let left = Duration::from_millis(u32::from_be_bytes(*left).into());
+                let request = codec::decode(message)?;
+                Ok(Self::Replica { left, request })
+            }
+            Some((&CLUSTER, message)) => codec::decode(message).map(Self::Cluster),
+            Some((&REPORT, [])) => Ok(Self::Report),
+            Some((&GOSSIP, message)) => Ok(Self::Gossip(Bytes::copy_from_slice(message))),
+            other => Err(unknown_lane(other)),
+        }
+    }
+}
+
+impl NodeReply {
+    /// Returns the reply of a replica. `None` if it is another one.
+    pub fn into_replica(self) -> Option<PeerReply> {
+        match self {
+            Self::Replica(reply) => Some(reply),
+            Self::Cluster(_) | Self::Report(_) => None,
+        }
+    }
+
+    /// Returns the reply about the cluster. `None` if it is another one.
+    pub(crate) fn into_cluster(self) -> Option<ClusterReply> {
+        match self {
+            Self::Cluster(reply) => Some(reply),
+            Self::Replica(_) | Self::Report(_) => None,
+        }
+    }
+
+    /// Returns the report. `None` if it is another reply.
+    pub(crate) fn into_report(self) -> Option<NodeReport> {
+        match self {
+            Self::Report(report) => Some(report),
+            Self::Replica(_) | Self::Cluster(_) => None,
+        }
+    }
+
+    /// Encodes the reply as a frame.
+    pub(crate) fn encode(&self) -> Result<Bytes, MessageError> {
+        match self {
+            Self::Replica(reply) => frame(&[REPLICA], reply),
+            Self::Cluster(reply) => frame(&[CLUSTER], reply),
+            Self::Report(report) => frame(&[REPORT], report),
+        }
+    }
+
+    /// Decodes the reply in a frame.
+    ///
+    /// # Errors
+    /// When the frame is malformed.
+    pub fn decode(frame: &[u8]) -> Result<Self, MessageError> {
+        match frame.split_first() {
+            Some((&REPLICA, message)) => codec::decode_reply(message).map(Self::Replica),
+            Some((&CLUSTER, message)) => codec::decode_reply(message).map(Self::Cluster),
+            Some((&REPORT, message)) => codec::decode_reply(message).map(Self::Report),
+            other => Err(unknown_lane(other)),
+        }
+    }
+}
+
+/// Queues a reply.
+pub fn send_reply(to: ReplyTo, reply: &NodeReply) {
+    match reply.encode() {
+        Ok(frame) => to.send(frame),
+        // To drop `to` tells the caller that there is no reply.
+        Err(error) => tracing::error!(%error, "a reply could not be encoded"),
+    }
+}
+
+fn frame(header: &[u8], message: &impl Serialize) -> Result<Bytes, MessageError> {
+    codec::encode_after(header, message).map(Bytes::from)
+}
+
+fn unknown_lane(frame: Option<(&u8, &[u8])>) -> MessageError {
+    match frame {
+        None => MessageError::Empty,
+        Some((lane, _)) => MessageError::Malformed {
+            reason: format!("there is no lane {lane}"),
+        },
+    }
+}
+
+const REPLICA: u8 = 1;
+const CLUSTER: u8 = 2;
+const REPORT: u8 = 3;
+const GOSSIP: u8 = 4;
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::{any, proptest};
+
+    use super::{Bytes, Duration, NodeReply, NodeReport, NodeRequest};
+    use protocol::messages::{PeerReply, PeerRequest};
+    use wire::{HintStatus, ScrubStatus};
+
+    #[test]
+    fn the_first_bytes_are_stable() {
+        let request = NodeRequest::Replica {
+            left: Duration::from_millis(258),
+            request: PeerRequest::Compare(Vec::new()),
+        };
+        let request = request.encode().expect("bytes");
+        assert_eq!(&request[..6], &[1, 0, 0, 1, 2, 1]);
+        assert_eq!(&NodeRequest::Report.encode().expect("bytes")[..], &[3]);
+        let gossip = NodeRequest::Gossip(Bytes::from_static(b"hi"));
+        assert_eq!(&gossip.encode().expect("bytes")[..], b"\x04hi");
+        let acked = NodeReply::Replica(PeerReply::Acked)
+            .encode()
+            .expect("bytes");
+        assert_eq!(&acked[..], b"\x01\x01\xa5Acked");
+    }
+
+    #[test]
+    fn a_request_carries_the_time_that_is_left() {
+        let request = NodeRequest::Replica {
+            left: Duration::from_micros(1_234_567),
+            request: PeerRequest::Compare(Vec::new()),
+        };
+        let bytes = request.encode().expect("bytes");
+        let Ok(NodeRequest::Replica { left, request }) = NodeRequest::decode(&bytes) else {
+            panic!("another request than was sent");
+        };
+        assert_eq!(left, Duration::from_millis(1_234));
+        assert_eq!(request, PeerRequest::Compare(Vec::new()));
+    }
+
+    #[test]
+    fn a_report_is_decoded_as_it_was_sent() {
+        let report = NodeReport {
+            catching_up: 1,
+            rows: 2,
+            disk_bytes: 3,
+            reads: 4,
+            writes: 5,
+            hints: vec![HintStatus {
+                node: 6,
+                ..HintStatus::default()
+            }],
+            vnodes_quarantined: 7,
+            scrub: ScrubStatus {
+                walked: 8,
+                ..ScrubStatus::default()
+            },
+            clock_ahead_ms: -9,
+            hints_damaged: 10,
+            condition: Some(protocol::health::Condition::SOUND),
+        };
+        let bytes = NodeReply::Report(report.clone()).encode().expect("bytes");
+        let back = NodeReply::decode(&bytes).expect("a reply");
+        assert!(matches!(back, NodeReply::Report(back) if back == report));
+    }
+
+    proptest! {
+        #[test]
+        fn any_bytes_give_a_message_or_an_error(lane in 0_u8..5, rest in any::<Vec<u8>>()) {
+            let frame = [&[lane][..], &rest].concat();
+            drop(NodeRequest::decode(&frame));
+            drop(NodeReply::decode(&frame));
+            drop(NodeRequest::decode(&rest));
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! The events for the event loops. Everything that happens outside of a loop arrives in its queue.
+//!
+//! The queue needs no limit, because its senders have limits: a connection reads no further while
+//! 8,192 of its requests are unanswered, the calls of this node are limited, and the committer only
+//! answers its inputs.
+
+use std::sync::Arc;
+
+use tokio::sync::mpsc::UnboundedSender;
+
+use crate::cluster_file::WrittenState;
+use crate::commit::FinishedRead;
+use crate::net::NetEvent;
+use protocol::api::{NodeTask, ServingState};
+use protocol::cluster::ClusterState;
+use protocol::coordinator::PeerHealth;
+use protocol::replica::Output;
+use protocol::time::Time;
+use ring::{MemberMap, NodeId, Ring};
+use transport::ReplyTo;
+
+/// An event for the loop of a shard.
+#[derive(Debug)]
+pub(crate) enum LoopEvent {
+    /// Something has happened on a connection.
+    Net(NetEvent),
+    /// The outputs of a written batch.
+    Outputs {
+        /// The number of the shard that has written it.
+        shard: usize,
+        /// The outputs.
+        outputs: Vec<Output>,
+    },
+    /// A read that needed a file.
+    Read(FinishedRead),
+    /// A state of the cluster that was written to the disk.
+    StateWritten(WrittenState),
+    /// A request of a client that only the first shard can carry out.
+    Task {
+        /// What the client asks.
+        task: NodeTask,
+        /// When the request arrived.
+        since: Time,
+        /// Where the answer goes.
+        reply: ReplyTo,
+    },
+    /// What the first shard tells the others.
+    Update(Update),
+    /// A shard beside the first one has finished its requests.
+    Drained,
+    /// The request to stop.
+    Stop,
+}
+
+impl From<NetEvent> for LoopEvent {
+    fn from(event: NetEvent) -> Self {
+        Self::Net(event)
+    }
+}
+
+/// What the first shard tells the others, which take no part in gossip.
+#[derive(Clone, Debug)]
+pub(crate) enum Update {
+    /// The agreed state and the members.
+    Cluster(Arc<ClusterState>, MemberMap),
+    /// The ring to work by.
+    Ring {
+        /// Its number, which grows with each ring.
+        number: u64,
+        /// The ring.
+        ring: Box<Ring>,
+        /// Whether this node may coordinate.
+        coordinates: bool,
+    },
+    /// The health of a peer, as the members report it.
+    Health(NodeId, PeerHealth),
+    /// A process of a peer has said hello.
+    Hello {
+        /// The peer.
+        peer: NodeId,
+        /// The process.
+        instance: u64,
+    },
+    /// Whether this node accepts operations.
+    Serving(ServingState),
+    /// The node stops: finish the requests in progress.
+    Drain,
+}
+
+/// The queues of all event loops, in the order of their shards.
+#[derive(Clone, Debug)]
+pub(crate) struct Outlets(pub(crate) Vec<UnboundedSender<LoopEvent>>);
+
+impl Outlets {
+    /// Sends the outputs of a shard to the loops that wait for them.
+    pub(crate) fn send(&self, shard: usize, outputs: Vec<Output>) {
+        if let [only] = &self.0[..] {
+            // If the event loop has ended, nothing waits for the outputs.
+            only.send(LoopEvent::Outputs { shard, outputs }).ok();
+            return;
+        }
+        let mut parts = vec![Vec::new(); self.0.len()];
+        for output in outputs {
+            match self.destination(shard, &output) {
+                Some(to) => parts[to].push(output),
+                None => parts.iter_mut().for_each(|part| part.push(output.clone())),
+            }
+        }
+        for (inbox, outputs) in self.0.iter().zip(parts) {
+            if !outputs.is_empty() {
+                inbox.send(LoopEvent::Outputs { shard, outputs }).ok();
+            }
+        }
+    }
+
+    /// Returns the number of the loop that waits for an output; `None` if all of them do.
+    fn destination(&self, shard: usize, output: &Output) -> Option<usize> {
+        // Each loop counts its requests in steps of the number of loops.
+        let of = |number: u64| {
+            let loops = u64::try_from(self.0.len()).unwrap_or(1);
+            usize::try_from(number % loops).ok()
+        };
+        match output {
+            Output::Written { ticket, .. }
+            | Output::RowsRead { ticket, .. }
+            | Output::Held { ticket, .. } => of(*ticket),
+            Output::Answer { call, .. } => of(*call),
+            Output::Call { .. } => Some(shard),
+            Output::PhaseDone(_) => Some(0),
+            Output::Behind { .. } => None,
+        }
+    }
+}
+
+/// The most events of one turn. More would delay the first answers until the last request is
+/// handled.
+pub(crate) const MAX_EVENTS: usize = 256;

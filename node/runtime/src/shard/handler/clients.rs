@@ -1,0 +1,188 @@
+//! The requests of clients: their bytes become operations, and the results go back as responses.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+
+use super::read_memory::{Client, SMALL_RESPONSE};
+use super::slow_requests::RequestTrace;
+use super::{PendingOperation, RequestHandler};
+use crate::http::RequestKind;
+use crate::shard::event::LoopEvent;
+use protocol::api::{Accepted, RequestSummary, ResponseFormat, encode_response};
+use protocol::coordinator::{ClientOperation, OperationError, OperationResult};
+use protocol::messages::Selection;
+use protocol::time::{Moment, Time};
+use transport::{Incoming, Principal, ReplyTo};
+use wire::{FailureKind, Response};
+
+impl RequestHandler {
+    /// Handles a client's request. Returns it if it concerns the whole node.
+    pub(super) fn handle_client(
+        &mut self,
+        principal: &Arc<Option<Principal>>,
+        arrived: Moment,
+        incoming: Incoming,
+    ) -> Option<LoopEvent> {
+        // The requests of one connection share their principal.
+        let (client, principal) = (Arc::as_ptr(principal).addr(), principal.as_ref().as_ref());
+        let Incoming { body, reply } = incoming;
+        let bytes = u64::try_from(body.len()).unwrap_or(u64::MAX);
+        self.metrics.received_bytes.inc_by(bytes);
+        // All committers use the same store, so any of them knows its backlog.
+        self.coordinator.set_pressure(self.committers[0].pressure());
+        // The timeout counts from the arrival, so it includes the wait in the event queue.
+        let since = arrived.time;
+        let mut summary = None;
+        let logs_slow = self.logs_slow_requests();
+        let accepted = self.api.accept_with(arrived, &body, |request| {
+            summary = logs_slow.then(|| RequestSummary::of(request)).flatten();
+        });
+        match accepted {
+            Accepted::Operation { operation, format } => {
+                self.begin_operation(client, operation, format, reply, since, summary);
+            }
+            Accepted::Reply(response) => self.reply_at_once(principal, reply, since, &response),
+            Accepted::Task(task) => return Some(LoopEvent::Task { task, since, reply }),
+        }
+        None
+    }
+
+    /// Answers a request that the API has refused or answered by itself.
+    fn reply_at_once(
+        &self,
+        principal: Option<&Principal>,
+        reply: ReplyTo,
+        since: Time,
+        response: &Response,
+    ) {
+        let kind = if let Response::Failed(failure) = response {
+            if failure.kind == FailureKind::BadRequest {
+                self.metrics.malformed_frames.inc();
+                tracing::debug!(client = ?principal, %failure.message, "a bad request");
+            }
+            RequestKind::Refused
+        } else {
+            RequestKind::Cluster
+        };
+        self.answer_client(reply, kind, since, response);
+    }
+
+    /// Begins an operation or lets it wait, and keeps what is needed to answer its client.
+    fn begin_operation(
+        &mut self,
+        client: Client,
+        operation: ClientOperation,
+        format: ResponseFormat,
+        reply: ReplyTo,
+        since: Time,
+        summary: Option<RequestSummary>,
+    ) {
+        let kind = self.count(&operation);
+        let ticket = self.state.next_number();
+        let now = self.clock.now();
+        let pending = PendingOperation {
+            client,
+            reply,
+            format,
+            kind,
+            since,
+            trace: summary.map(|summary| RequestTrace::new(summary, since, now.time)),
+        };
+        self.state.operations.insert(ticket, pending);
+        if !self.must_wait(ticket, &operation) {
+            return self.coordinate(now, ticket, operation);
+        }
+        let deadline = operation.deadline();
+        if !self
+            .state
+            .read_memory
+            .wait(client, ticket, deadline, operation)
+        {
+            self.finish(
+                ticket,
+                OperationResult::Read(Err(OperationError::Overloaded)),
+            );
+        }
+    }
+
+    /// Whether an operation is a read for which there is no memory now.
+    fn must_wait(&mut self, ticket: u64, operation: &ClientOperation) -> bool {
+        let ClientOperation::Read(read) = operation else {
+            return false;
+        };
+        if self.state.read_memory.try_begin(ticket) {
+            return false;
+        }
+        // Small rows that are in use do not queue behind large ones.
+        let (Selection::Row(key), Some(engine)) = (&read.selection, self.store.try_borrow()) else {
+            return true;
+        };
+        !engine.has_in_memory(key.as_bytes())
+            || engine
+                .outline(key.as_bytes())
+                .is_some_and(|row| row.length > SMALL_RESPONSE)
+    }
+
+    /// Hands an operation to the coordinator.
+    pub(super) fn coordinate(&mut self, now: Moment, ticket: u64, operation: ClientOperation) {
+        let is_expired = operation.deadline() <= now.time;
+        self.metrics.expired.inc_by(is_expired.into());
+        self.coordinator.handle_operation(now, ticket, operation);
+    }
+
+    /// Answers the client of an operation that has ended.
+    pub(super) fn finish(&mut self, ticket: u64, result: OperationResult) {
+        let Some(pending) = self.state.operations.remove(&ticket) else {
+            return;
+        };
+        self.state.read_memory.handle_end(ticket);
+        let response = self.api.respond(&pending.format, result);
+        if let Some(trace) = &pending.trace {
+            self.log_if_slow(trace, &response);
+        }
+        let bytes = self.encode(pending.kind, pending.since, &response);
+        let bytes = self
+            .state
+            .read_memory
+            .count_response(self.clock.time(), pending.client, bytes);
+        pending.reply.send(bytes);
+    }
+
+    /// Queues a response to a client.
+    pub(crate) fn answer_client(
+        &self,
+        to: ReplyTo,
+        kind: RequestKind,
+        since: Time,
+        response: &Response,
+    ) {
+        to.send(self.encode(kind, since, response));
+    }
+
+    /// Encodes a response, and counts it in the metrics.
+    fn encode(&self, kind: RequestKind, since: Time, response: &Response) -> Bytes {
+        let took = self.clock.time().since(since);
+        self.metrics.count_response(kind, response, took);
+        let bytes = encode_response(response);
+        self.metrics
+            .sent_bytes
+            .inc_by(u64::try_from(bytes.len()).unwrap_or(u64::MAX));
+        bytes
+    }
+
+    fn count(&self, operation: &ClientOperation) -> RequestKind {
+        match operation {
+            ClientOperation::Read(_) => {
+                self.traffic.reads.fetch_add(1, Ordering::Relaxed);
+                RequestKind::Read
+            }
+            ClientOperation::Write(_) => {
+                self.traffic.writes.fetch_add(1, Ordering::Relaxed);
+                RequestKind::Write
+            }
+            ClientOperation::Inspect(_) => RequestKind::Inspect,
+        }
+    }
+}

@@ -1,0 +1,275 @@
+//! The secondary shards: the event loop of each, on a network thread of its own, and the handle
+//! with which the first shard drives them.
+//!
+//! A secondary shard serves the requests of its connections. Everything that concerns the cluster
+//! happens in the first shard, which sends the others the results ([`Update`]) and gets the
+//! requests that only it can carry out.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread::{self, JoinHandle};
+
+use tokio::runtime::Builder;
+use tokio::sync::{mpsc, oneshot, watch};
+
+use super::event::{LoopEvent, MAX_EVENTS, Update};
+use super::handler::RequestHandler;
+use crate::net::{
+    CLOSE_TIMEOUT, Caller, Closing, EventSink, GossipSender, NetEvent, NodeRequest, accept_all,
+};
+use protocol::cluster::{ClusterRequest, Hello};
+use protocol::coordinator::PeerHealth;
+use ring::{NodeId, Ring};
+use transport::{CloseCode, Connector, Endpoint};
+
+/// What the thread of a shard needs.
+pub(crate) struct ShardParts {
+    pub(crate) here: Hello,
+    pub(crate) handler: RequestHandler,
+    /// The socket of the node, of whose connections the shard takes a share.
+    pub(crate) endpoint: Arc<Endpoint>,
+    /// The sockets for the shard's own connections to peers.
+    pub(crate) connector: Arc<Connector>,
+    pub(crate) inbox: (
+        mpsc::UnboundedSender<LoopEvent>,
+        mpsc::UnboundedReceiver<LoopEvent>,
+    ),
+    /// The queue of the first shard.
+    pub(crate) first: mpsc::UnboundedSender<LoopEvent>,
+    pub(crate) gossip: GossipSender,
+    pub(crate) closed: watch::Receiver<Closing>,
+}
+
+/// The handle of the thread.
+#[derive(Debug)]
+pub(crate) struct ShardThread {
+    inbox: mpsc::UnboundedSender<LoopEvent>,
+    /// The number of the last ring with which all operations in flight were begun.
+    ring: Arc<AtomicU64>,
+    /// Ends with the thread.
+    end: oneshot::Receiver<()>,
+    thread: JoinHandle<()>,
+}
+
+struct ShardLoop {
+    here: Hello,
+    handler: RequestHandler,
+    first: mpsc::UnboundedSender<LoopEvent>,
+    /// The number of the ring that the handler works by.
+    ring: u64,
+    current_ring: Arc<AtomicU64>,
+    is_draining: bool,
+}
+
+impl ShardParts {
+    /// Starts the thread.
+    ///
+    /// # Errors
+    /// When the system starts no thread.
+    pub(crate) fn start(self) -> io::Result<ShardThread> {
+        let (inbox, ring) = (self.inbox.0.clone(), Arc::new(AtomicU64::new(0)));
+        let current_ring = Arc::clone(&ring);
+        let (ended, end) = oneshot::channel();
+        let runtime = Builder::new_current_thread().enable_all().build()?;
+        let thread = thread::Builder::new().name("network".to_owned());
+        let thread = thread.spawn(move || {
+            let thread = Arc::clone(&self.handler.thread);
+            let committers = Arc::clone(&self.handler.committers);
+            thread.run(&runtime, &committers, self.run(current_ring));
+            drop(ended);
+        })?;
+        Ok(ShardThread {
+            inbox,
+            ring,
+            end,
+            thread,
+        })
+    }
+
+    async fn run(self, current_ring: Arc<AtomicU64>) {
+        let (sender, inbox) = self.inbox;
+        let (metrics, clock) = (
+            Arc::clone(&self.handler.metrics),
+            self.handler.clock.clone(),
+        );
+        let (acceptor, sender) = (self.endpoint.add_acceptor(), EventSink::new(sender));
+        let closed = self.closed.clone();
+        let accepting = accept_all(acceptor, sender, self.gossip, metrics, clock, closed);
+        let accepting = tokio::spawn(accepting);
+        let shard = ShardLoop {
+            here: self.here,
+            handler: self.handler,
+            first: self.first,
+            ring: 0,
+            current_ring,
+            is_draining: false,
+        };
+        let handler = shard.run(inbox, self.closed).await;
+        // Connections that do not take their last messages in time are cut off.
+        tokio::time::timeout(CLOSE_TIMEOUT, accepting).await.ok();
+        let connector = self.connector;
+        connector.close(CloseCode::SHUTDOWN, "the node stops").await;
+        handler.readers.stop();
+    }
+}
+
+impl ShardLoop {
+    /// Runs until the connections are to be closed.
+    async fn run(
+        mut self,
+        mut inbox: mpsc::UnboundedReceiver<LoopEvent>,
+        mut closed: watch::Receiver<Closing>,
+    ) -> RequestHandler {
+        let mut events = Vec::new();
+        loop {
+            self.handler.drain();
+            if self.handler.coordinator.are_operations_current() {
+                self.current_ring.store(self.ring, Ordering::Release);
+            }
+            if self.is_draining && self.handler.is_idle() {
+                self.is_draining = false;
+                self.first.send(LoopEvent::Drained).ok();
+            }
+            tokio::select! {
+                biased;
+                // An error means that the node has ended without a shutdown.
+                _ = closed.wait_for(|closing| *closing == Closing::All) => return self.handler,
+                _ = inbox.recv_many(&mut events, MAX_EVENTS) => {}
+                () = self.handler.clock.sleep_until(self.handler.poll_timeout()) => {}
+            }
+            for event in events.drain(..) {
+                if let Some(event) = self.handler.handle(event) {
+                    self.handle(event);
+                }
+            }
+            self.handler.handle_timeout();
+        }
+    }
+
+    fn handle(&mut self, event: LoopEvent) {
+        let handler = &mut self.handler;
+        match event {
+            LoopEvent::Net(NetEvent::Reachable { peer, connection }) => {
+                handler.peers.handle_reachable(peer, connection);
+                // The hello must be the first message on a connection.
+                let hello = NodeRequest::Cluster(ClusterRequest::Hello(self.here));
+                handler.peers.call(&hello, [(peer, Caller::Greeting)]);
+                handler.coordinator.handle_reachable(peer, true);
+            }
+            LoopEvent::Net(NetEvent::Unreachable { peer, reason }) => {
+                if handler.peers.handle_unreachable(peer, reason) {
+                    handler.coordinator.handle_reachable(peer, false);
+                }
+            }
+            LoopEvent::Update(update) => self.update(update),
+            other => {
+                // If the first event loop has ended, nobody gets an answer any more.
+                self.first.send(other).ok();
+            }
+        }
+    }
+
+    fn update(&mut self, update: Update) {
+        let handler = &mut self.handler;
+        match update {
+            Update::Cluster(state, members) => {
+                handler.peers.set_members(&members);
+                handler.api.set_cluster(&state);
+            }
+            Update::Ring {
+                number,
+                ring,
+                coordinates,
+            } => {
+                handler.set_ring(*ring, coordinates);
+                self.ring = number;
+            }
+            Update::Health(peer, health) => handler.coordinator.handle_health(peer, health),
+            Update::Hello { peer, instance } => handler.peers.handle_hello(peer, instance),
+            Update::Serving(state) => handler.api.set_state(state),
+            Update::Drain => self.is_draining = true,
+        }
+    }
+}
+
+/// The secondary shards, as the first one sees them. Most nodes have none.
+#[derive(Debug)]
+pub(crate) struct Secondaries {
+    shards: Vec<ShardThread>,
+    /// The number of the last ring.
+    ring: u64,
+    /// The health of the peers as the shards were told.
+    health: BTreeMap<NodeId, PeerHealth>,
+    /// How many of them have finished their requests.
+    drained: usize,
+}
+
+impl Secondaries {
+    pub(crate) fn new(shards: Vec<ShardThread>) -> Self {
+        Self {
+            shards,
+            ring: 0,
+            health: BTreeMap::new(),
+            drained: 0,
+        }
+    }
+
+    /// Tells all of them the same.
+    pub(crate) fn tell(&self, update: impl Fn() -> Update) {
+        for shard in &self.shards {
+            // A thread that has failed is noticed by `is_any_gone`.
+            shard.inbox.send(LoopEvent::Update(update())).ok();
+        }
+    }
+
+    /// Tells them the ring to work by.
+    pub(crate) fn set_ring(&mut self, ring: &Ring, coordinates: bool) {
+        self.ring += 1;
+        self.tell(|| Update::Ring {
+            number: self.ring,
+            ring: Box::new(ring.clone()),
+            coordinates,
+        });
+    }
+
+    /// Tells them the health of a peer, if it has changed.
+    pub(crate) fn set_health(&mut self, peer: NodeId, health: PeerHealth) {
+        if self.health.insert(peer, health) != Some(health) {
+            self.tell(|| Update::Health(peer, health));
+        }
+    }
+
+    /// Returns whether all their operations in flight were begun with the last ring.
+    pub(crate) fn are_operations_current(&self) -> bool {
+        let mut rings = self.shards.iter().map(|shard| &shard.ring);
+        rings.all(|ring| ring.load(Ordering::Acquire) == self.ring)
+    }
+
+    /// Notes that one of them has finished its requests.
+    pub(crate) fn handle_drained(&mut self) {
+        self.drained += 1;
+    }
+
+    /// Returns whether all of them have finished their requests.
+    pub(crate) fn have_drained(&self) -> bool {
+        self.drained >= self.shards.len()
+    }
+
+    /// Returns whether one of the threads has failed.
+    pub(crate) fn is_any_gone(&self) -> bool {
+        self.shards.iter().any(|shard| shard.thread.is_finished())
+    }
+
+    /// Waits until the threads have ended, which they do when the connections are closed.
+    pub(crate) async fn end(self) {
+        for shard in self.shards {
+            // The thread never sends anything: the end of the channel is its own.
+            shard.end.await.ok();
+            if shard.thread.join().is_err() {
+                tracing::error!("a network thread had failed");
+            }
+        }
+    }
+}

@@ -1,0 +1,385 @@
+//! Assembles a node from what was opened: its state machines, a committer and a request handler for
+//! each shard, and a network thread for each secondary shard.
+
+use std::iter;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use tokio::sync::{Notify, mpsc, watch};
+use tokio::task::JoinHandle;
+
+use super::certificates::CertificateWatch;
+use super::error::StartError;
+use super::open::{Opened, Ports};
+use crate::clock::Clock;
+use crate::cluster_file::StateWriter;
+use crate::commit::{
+    Committer, CommitterParts, DiskParts, Probe, READERS, ReaderParts, Readers, SharedStore, Views,
+};
+use crate::config::{Config, EngineKind};
+use crate::event_loop::{EventLoop, LoopState, own_record, particular};
+use crate::http::{self, Health, Metrics, SharedStatistics};
+use crate::net::{
+    Closing, Dialler, EventSink, GossipMessage, GossipSender, Peers, Seeds, accept_all,
+    gossip_inbox,
+};
+use crate::shard::{
+    HandlerState, LoopEvent, NetworkThread, Outlets, RequestHandler, Secondaries, ShardParts,
+    ShardThread, Traffic,
+};
+use crdt::Hlc;
+use protocol::api::ClientApi;
+use protocol::cluster::{Exchange, ExchangeConfig, Hello, RingFollower};
+use protocol::coordinator::{Coordinator, CoordinatorConfig};
+use protocol::repair::hints::HintConfig;
+use protocol::replica::{Replica, ReplicaConfig};
+use protocol::retries::RetryWindow;
+use protocol::shards::Shard;
+use protocol::time::Moment;
+use protocol::vnode::Limits;
+use ring::gossip::{Gossip, GossipConfig};
+use store::{DataDirectory, free_bytes};
+use transport::{Connector, Endpoint};
+
+/// A node that is ready to run.
+pub(super) struct Assembled {
+    pub(super) connector: Arc<Connector>,
+    /// The task that accepts connections.
+    pub(super) accepting: JoinHandle<()>,
+    pub(super) closing: watch::Sender<Closing>,
+    pub(super) event_loop: EventLoop,
+    pub(super) inbox: mpsc::UnboundedReceiver<LoopEvent>,
+    pub(super) gossip: mpsc::Receiver<GossipMessage>,
+    pub(super) directory: DataDirectory,
+}
+
+/// What the handle of a running node needs.
+#[derive(Debug)]
+pub(super) struct Started {
+    pub(super) quic: SocketAddr,
+    pub(super) http: SocketAddr,
+    pub(super) inbox: mpsc::UnboundedSender<LoopEvent>,
+    /// Makes the node read its certificates at once.
+    pub(super) reload: Arc<Notify>,
+}
+
+/// Opens the ports, assembles the node, and starts to accept connections.
+pub(super) async fn assemble(opened: Opened) -> Result<(Assembled, Started), StartError> {
+    let Ports {
+        endpoint,
+        quic,
+        listener,
+        http,
+    } = Ports::open(&opened.config, opened.endpoint.clone()).await?;
+    let endpoint = Arc::new(endpoint);
+    let connector = Arc::new(Connector::of_endpoint(Arc::clone(&endpoint)));
+    let (inbox, events) = mpsc::unbounded_channel();
+    let (closing, closed) = watch::channel(Closing::No);
+    let metrics = Arc::new(Metrics::new());
+    let (gossip, messages) = gossip_inbox(Arc::clone(&metrics));
+    let accepting = Accepting {
+        endpoint,
+        gossip,
+        closed,
+    };
+    let started = Started {
+        quic,
+        http,
+        inbox,
+        reload: Arc::default(),
+    };
+    let settings = opened.endpoint.clone();
+    let (event_loop, directory) = build(opened, &started, &connector, metrics, &accepting)?;
+    let (health, metrics) = (&event_loop.health, &event_loop.metrics);
+    let serving = http::serve(listener, Arc::clone(health), Arc::clone(metrics));
+    tokio::spawn(serving);
+    let acceptor = accepting.endpoint.acceptor();
+    let certificates = CertificateWatch {
+        endpoint: Arc::clone(&accepting.endpoint),
+        settings,
+        config: Arc::clone(&event_loop.config),
+        health: Arc::clone(health),
+        metrics: Arc::clone(metrics),
+        clock: event_loop.clock.clone(),
+    };
+    tokio::spawn(certificates.run(Arc::clone(&started.reload)));
+    let (metrics, clock) = (Arc::clone(metrics), event_loop.clock.clone());
+    let (inbox, Accepting { gossip, closed, .. }) =
+        (EventSink::new(started.inbox.clone()), accepting);
+    let accepting = accept_all(acceptor, inbox, gossip, metrics, clock, closed);
+    let assembled = Assembled {
+        connector,
+        accepting: tokio::spawn(accepting),
+        closing,
+        event_loop,
+        inbox: events,
+        gossip: messages,
+        directory,
+    };
+    Ok((assembled, started))
+}
+
+/// Creates the state machines and starts the shards.
+fn build(
+    opened: Opened,
+    started: &Started,
+    connector: &Arc<Connector>,
+    metrics: Arc<Metrics>,
+    accepting: &Accepting,
+) -> Result<(EventLoop, DataDirectory), StartError> {
+    let clock = Clock::start();
+    let now = clock.now();
+    let gossip = gossip(&opened, started, now)?;
+    let here = opened.here;
+    tracing::info!(node = %here.node, cluster = %here.cluster, quic = %started.quic, "started");
+    let config = ExchangeConfig::default();
+    let exchange = Exchange::new(now, here, opened.state.clone(), opened.seed, config)
+        .map_err(|error| StartError::cluster_state(opened.directory.path(), &error))?;
+    let shards = opened.config.node.shards.get();
+    let others: Vec<Queue> = (1..shards).map(|_| mpsc::unbounded_channel()).collect();
+    let inboxes = iter::once(&started.inbox).chain(others.iter().map(|(inbox, _)| inbox));
+    let outlets = Outlets(inboxes.cloned().collect());
+    let common = Common::start(&opened, clock, metrics, &outlets)?;
+    let dialler = common.dialler(Arc::clone(connector), started.inbox.clone());
+    let first = Shard::all(shards).next().unwrap_or(Shard::ONLY);
+    let event_loop = EventLoop {
+        handler: common.handler(first, dialler.clone())?,
+        others: Secondaries::new(common.start_others(others, &started.inbox, accepting)?),
+        here,
+        seeds: Seeds::start(dialler, opened.config.node.seeds),
+        state: LoopState::default(),
+        state_writer: start_state_writer(started, &opened.directory)?,
+        exchange,
+        ring: RingFollower::new(here.node, opened.progress),
+        gossip,
+        config: common.config,
+        clock: common.clock,
+        metrics: common.metrics,
+        health: Arc::new(Health::new(common.statistics)),
+    };
+    Ok((event_loop, opened.directory))
+}
+
+fn start_state_writer(
+    started: &Started,
+    directory: &DataDirectory,
+) -> Result<StateWriter, StartError> {
+    let inbox = started.inbox.clone();
+    // If the event loop has ended, nothing waits for the report.
+    let finish = move |written| drop(inbox.send(LoopEvent::StateWritten(written)));
+    StateWriter::start(directory.path().to_owned(), finish).map_err(StartError::system)
+}
+
+/// Creates the node's gossip. It begins with the members that were known before the restart.
+fn gossip(opened: &Opened, started: &Started, now: Moment) -> Result<Gossip, StartError> {
+    let state = opened.state.as_ref();
+    let known = state.map(|state| state.members.clone()).unwrap_or_default();
+    let id = opened.here.node;
+    let boot = opened.past.stamp.max(Hlc::at(now.wall_ms)).to_bits();
+    let mut own = own_record(&opened.config, id, boot, known.member(id));
+    own.http = particular(started.http);
+    if own.addresses.is_empty() {
+        own.addresses = particular(started.quic).into_iter().collect();
+    }
+    let cluster = opened.here.cluster;
+    let config = GossipConfig::default();
+    let time = now.time.since_start();
+    Gossip::new(time, cluster, own, &known, opened.seed, config)
+        .map_err(|error| StartError::cluster_state(opened.directory.path(), &error))
+}
+
+/// The queue of an event loop.
+type Queue = (
+    mpsc::UnboundedSender<LoopEvent>,
+    mpsc::UnboundedReceiver<LoopEvent>,
+);
+
+/// What all shards use.
+struct Common {
+    config: Arc<Config>,
+    here: Hello,
+    clock: Clock,
+    metrics: Arc<Metrics>,
+    statistics: SharedStatistics,
+    store: SharedStore,
+    limits: Limits,
+    views: Arc<Views>,
+    traffic: Arc<Traffic>,
+    committers: Arc<Vec<Committer>>,
+    outlets: Outlets,
+}
+
+/// How the network threads beside the first one get connections.
+struct Accepting {
+    endpoint: Arc<Endpoint>,
+    gossip: GossipSender,
+    closed: watch::Receiver<Closing>,
+}
+
+impl Common {
+    /// Starts the committers, whose outputs go to the event loops behind `outlets`.
+    fn start(
+        opened: &Opened,
+        clock: Clock,
+        metrics: Arc<Metrics>,
+        outlets: &Outlets,
+    ) -> Result<Self, StartError> {
+        let config = Arc::new(opened.config.clone());
+        let limits = limits(&config);
+        let views: Arc<Views> = Arc::default();
+        let shards = config.node.shards.get();
+        let statistics = SharedStatistics::new(shards);
+        let mut seeds = fastrand::Rng::with_seed(opened.seed);
+        let mut committers = Vec::new();
+        for shard in Shard::all(shards) {
+            let replica = Replica::new(
+                opened.here.node,
+                replica_config(&config, shard, limits.clone()),
+                opened.last.may_have_lost_wal(),
+                seeds.u64(..),
+                opened.past,
+            );
+            let parts = CommitterParts {
+                replica,
+                store: opened.store.clone(),
+                disk: disk(&config, &opened.directory),
+                views: Arc::clone(&views),
+                clock: clock.clone(),
+                metrics: Arc::clone(&metrics),
+                statistics: statistics.clone(),
+            };
+            let (outlets, number) = (outlets.clone(), shard.index());
+            let finish = move |outputs| outlets.send(number, outputs);
+            let committer = Committer::start(parts, finish).map_err(StartError::system)?;
+            committers.push(committer);
+        }
+        Ok(Self {
+            config,
+            here: opened.here,
+            clock,
+            metrics,
+            statistics,
+            store: opened.store.clone(),
+            limits,
+            views,
+            traffic: Arc::default(),
+            committers: Arc::new(committers),
+            outlets: outlets.clone(),
+        })
+    }
+
+    /// Returns what the event loop of a shard needs to connect to peers.
+    fn dialler(
+        &self,
+        connector: Arc<Connector>,
+        inbox: mpsc::UnboundedSender<LoopEvent>,
+    ) -> Dialler {
+        Dialler {
+            connector,
+            inbox: EventSink::new(inbox),
+            cluster: self.here.cluster,
+            node: self.here.node,
+        }
+    }
+
+    /// Creates the handler of requests of a shard.
+    fn handler(&self, shard: Shard, dialler: Dialler) -> Result<RequestHandler, StartError> {
+        let parts = ReaderParts {
+            store: self.store.clone(),
+            views: Arc::clone(&self.views),
+            limits: self.limits.clone(),
+            clock: self.clock.clone(),
+        };
+        let thread = NetworkThread::new(shard.index(), self.outlets.clone(), self.clock.clone());
+        let inbox = self.outlets.0[shard.index()].clone();
+        // If the event loop has ended, nothing waits for the read.
+        let finish = move |read| drop(inbox.send(LoopEvent::Read(read)));
+        let node = self.here.node;
+        Ok(RequestHandler {
+            config: Arc::clone(&self.config),
+            clock: self.clock.clone(),
+            limits: self.limits.clone(),
+            store: self.store.clone(),
+            views: Arc::clone(&self.views),
+            committers: Arc::clone(&self.committers),
+            thread: Arc::new(thread),
+            readers: Readers::start(&parts, shard.part_of(READERS), finish)
+                .map_err(StartError::system)?,
+            coordinator: Coordinator::new(node, coordinator_config(&self.config, shard)),
+            api: ClientApi::new(node).with_sibling_limit(self.limits.siblings),
+            peers: Peers::new(dialler),
+            metrics: Arc::clone(&self.metrics),
+            traffic: Arc::clone(&self.traffic),
+            state: HandlerState::new(shard),
+        })
+    }
+
+    /// Starts the network threads of all shards but the first one, which have these queues.
+    fn start_others(
+        &self,
+        queues: Vec<Queue>,
+        first: &mpsc::UnboundedSender<LoopEvent>,
+        accepting: &Accepting,
+    ) -> Result<Vec<ShardThread>, StartError> {
+        let shards = Shard::all(queues.len() + 1).skip(1);
+        let threads = shards.zip(queues).map(|(shard, queue)| {
+            let connector = Arc::new(Connector::beside(&accepting.endpoint));
+            let dialler = self.dialler(Arc::clone(&connector), queue.0.clone());
+            let parts = ShardParts {
+                here: self.here,
+                handler: self.handler(shard, dialler)?,
+                endpoint: Arc::clone(&accepting.endpoint),
+                connector,
+                inbox: queue,
+                first: first.clone(),
+                gossip: accepting.gossip.clone(),
+                closed: accepting.closed.clone(),
+            };
+            parts.start().map_err(StartError::system)
+        });
+        threads.collect()
+    }
+}
+
+fn replica_config(config: &Config, shard: Shard, limits: Limits) -> ReplicaConfig {
+    ReplicaConfig {
+        shard,
+        limits,
+        hints: HintConfig {
+            events: config.limits.hints.into(),
+            ..HintConfig::default()
+        },
+        ..ReplicaConfig::default()
+    }
+}
+
+fn coordinator_config(config: &Config, shard: Shard) -> CoordinatorConfig {
+    let operations = shard.part_of(config.limits.requests.get().into());
+    CoordinatorConfig {
+        operations: usize::try_from(operations).unwrap_or(usize::MAX),
+        ..CoordinatorConfig::default()
+    }
+}
+
+/// Returns the disk under the store; `None` if the store is in memory.
+fn disk(config: &Config, opened: &DataDirectory) -> Option<DiskParts> {
+    let directory = config.node.data_dir.clone();
+    let probe: Probe = Box::new(move || free_bytes(&directory));
+    let reserve = u64::try_from(config.storage.reserve.bytes()).unwrap_or(u64::MAX);
+    (config.storage.engine == EngineKind::Rocksdb).then(|| DiskParts {
+        probe,
+        reserve,
+        failed_sync: Some(opened.failed_sync_note()),
+    })
+}
+
+/// Returns the limits of the vnodes in the configuration.
+fn limits(config: &Config) -> Limits {
+    let count = |count: u32| usize::try_from(count).unwrap_or(usize::MAX);
+    Limits {
+        siblings: count(config.limits.siblings.get()),
+        rows_per_operation: count(config.limits.rows_per_operation.get()),
+        retry_window: RetryWindow::of_milliseconds(config.limits.retry_window.milliseconds()),
+        ..Limits::default()
+    }
+}

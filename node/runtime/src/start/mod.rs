@@ -1,0 +1,14 @@
+//! Starts and stops a node: opens its files and ports, and assembles its threads.
+
+mod assemble;
+mod certificates;
+mod check;
+mod error;
+mod init;
+mod node;
+mod open;
+
+pub use check::{Checked, check};
+pub use error::StartError;
+pub use init::{InitAnswer, InitError, InitReport, send_init};
+pub use node::{Node, StopError, Stopper};

@@ -1,0 +1,254 @@
+//! A running node: its threads, and the handle that stops it.
+//!
+//! The `network` thread runs the event loop, the connections and the HTTP server on one
+//! current-thread runtime, because a runtime with several threads costs three times the CPU. The
+//! `committer` thread writes what the network thread does not commit inline. With several shards,
+//! each has both. Nothing is global, so several nodes can run in one process.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::{Arc, mpsc as threads};
+use std::thread::{self, JoinHandle};
+
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::{Notify, mpsc};
+
+use super::assemble::{Assembled, Started, assemble};
+use super::error::StartError;
+use super::open::Opened;
+use crate::commit::Committer;
+use crate::config::Config;
+use crate::net::{CLOSE_TIMEOUT, Closing};
+use crate::shard::{LoopEvent, RequestHandler};
+use ring::NodeId;
+use store::{DirectoryError, StoreError};
+use transport::CloseCode;
+
+/// A running node. Dropping the handle stops it like [`Node::shutdown`].
+#[derive(Debug)]
+pub struct Node {
+    id: NodeId,
+    quic: SocketAddr,
+    http: SocketAddr,
+    stopper: Stopper,
+    reload: Arc<Notify>,
+    thread: Option<JoinHandle<Result<(), StopError>>>,
+}
+
+/// Stops a node, from any thread. It may be used more than once.
+#[derive(Clone, Debug)]
+pub struct Stopper {
+    inbox: mpsc::UnboundedSender<LoopEvent>,
+}
+
+/// Why the shutdown of a node was not clean. Writes that were acknowledged as `wal` or `synced` are
+/// on the disk, and the next start recovers as after a crash.
+#[derive(Debug)]
+pub enum StopError {
+    /// The store could not be synced.
+    Store(StoreError),
+    /// The data directory could not be marked as clean.
+    Directory(DirectoryError),
+    /// The network thread failed.
+    Failed,
+}
+
+impl Node {
+    /// Starts a node. Returns when its ports are open.
+    ///
+    /// # Errors
+    /// When something that the configuration names cannot be used. No part of the node runs then.
+    pub fn start(config: Config) -> Result<Self, StartError> {
+        let opened = Opened::new(config)?;
+        let id = opened.node();
+        let (ready, started) = threads::sync_channel(1);
+        let thread = thread::Builder::new().name("network".to_owned());
+        let thread = thread
+            .spawn(move || run(opened, &ready))
+            .map_err(StartError::system)?;
+        match started.recv() {
+            Ok(Ok(Started {
+                quic,
+                http,
+                inbox,
+                reload,
+            })) => {
+                let stopper = Stopper { inbox };
+                Ok(Self {
+                    id,
+                    quic,
+                    http,
+                    stopper,
+                    reload,
+                    thread: Some(thread),
+                })
+            }
+            Ok(Err(error)) => {
+                // The thread ends by itself.
+                thread.join().ok();
+                Err(error)
+            }
+            Err(threads::RecvError) => Err(StartError::System {
+                reason: "the network thread failed".to_owned(),
+            }),
+        }
+    }
+
+    /// Returns the node's number, from its certificate.
+    #[must_use]
+    pub fn node_id(&self) -> NodeId {
+        self.id
+    }
+
+    /// Returns the address for clients and nodes.
+    #[must_use]
+    pub fn quic_address(&self) -> SocketAddr {
+        self.quic
+    }
+
+    /// Returns the address of the HTTP server.
+    #[must_use]
+    pub fn http_address(&self) -> SocketAddr {
+        self.http
+    }
+
+    /// Returns what stops this node, for a signal handler.
+    #[must_use]
+    pub fn stopper(&self) -> Stopper {
+        self.stopper.clone()
+    }
+
+    /// Returns a function that makes this node read its certificates at once, for a signal handler.
+    /// The node logs the result.
+    pub fn reloader(&self) -> impl Fn() + Send + use<> {
+        let reload = Arc::clone(&self.reload);
+        move || reload.notify_one()
+    }
+
+    /// Stops the node: it is no longer ready, refuses new connections and requests, finishes the
+    /// requests in progress (for at most `limits.drain`), syncs its store and ends.
+    ///
+    /// # Errors
+    /// When the shutdown was not clean.
+    pub fn shutdown(self) -> Result<(), StopError> {
+        self.stopper.stop();
+        self.wait()
+    }
+
+    /// Waits until the node has ended.
+    ///
+    /// # Errors
+    /// When the shutdown was not clean.
+    pub fn wait(mut self) -> Result<(), StopError> {
+        self.join()
+    }
+
+    fn join(&mut self) -> Result<(), StopError> {
+        let Some(thread) = self.thread.take() else {
+            return Ok(());
+        };
+        thread.join().unwrap_or(Err(StopError::Failed))
+    }
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        self.stopper.stop();
+        if let Err(error) = self.join() {
+            tracing::error!(%error, "the shutdown of a node was not clean");
+        }
+    }
+}
+
+impl Stopper {
+    /// Begins the shutdown and returns at once.
+    pub fn stop(&self) {
+        // If this fails, the node has ended already.
+        self.inbox.send(LoopEvent::Stop).ok();
+    }
+}
+
+impl fmt::Display for StopError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Store(error) => error.fmt(f),
+            Self::Directory(error) => error.fmt(f),
+            Self::Failed => f.write_str(
+                "the network thread failed; what was acknowledged as `wal` or `synced` is on the \
+                 disk: start the node again, and report what its log says",
+            ),
+        }
+    }
+}
+
+impl std::error::Error for StopError {}
+
+/// The network thread.
+fn run(
+    opened: Opened,
+    ready: &threads::SyncSender<Result<Started, StartError>>,
+) -> Result<(), StopError> {
+    let runtime = match Builder::new_current_thread().enable_all().build() {
+        Ok(runtime) => runtime,
+        Err(error) => {
+            // If this fails, the caller of `Node::start` is gone.
+            ready.send(Err(StartError::system(error))).ok();
+            return Ok(());
+        }
+    };
+    match runtime.block_on(assemble(opened)) {
+        Ok((node, started)) => {
+            ready.send(Ok(started)).ok();
+            drive(&runtime, node)
+        }
+        Err(error) => {
+            ready.send(Err(error)).ok();
+            Ok(())
+        }
+    }
+}
+
+/// Runs the event loop until it ends. Then it closes the connections, the store and the directory.
+fn drive(runtime: &Runtime, node: Assembled) -> Result<(), StopError> {
+    let Assembled {
+        connector,
+        accepting,
+        closing,
+        event_loop,
+        inbox,
+        gossip,
+        directory,
+    } = node;
+    let thread = Arc::clone(&event_loop.handler.thread);
+    let committers = Arc::clone(&event_loop.handler.committers);
+    let ended = thread.run(runtime, &committers, async move {
+        let event_loop = event_loop.run(inbox, gossip, &closing).await;
+        closing.send_replace(Closing::All);
+        // Connections that do not take their last messages in time are cut off.
+        tokio::time::timeout(CLOSE_TIMEOUT, accepting).await.ok();
+        event_loop.others.end().await;
+        connector.close(CloseCode::SHUTDOWN, "the node stops").await;
+        (event_loop.handler, event_loop.state_writer)
+    });
+    drop(committers);
+    let (handler, state_writer) = ended.ok_or(StopError::Failed)?;
+    let RequestHandler {
+        committers,
+        readers,
+        store,
+        ..
+    } = handler;
+    readers.stop();
+    state_writer.stop();
+    // The threads of the other shards have ended, so nobody else has the committers.
+    let committers = Arc::into_inner(committers).ok_or(StopError::Failed)?;
+    let stopped = committers.into_iter().map(Committer::stop);
+    // All of them stop, even after an error.
+    stopped
+        .fold(Ok(()), Result::and)
+        .map_err(StopError::Store)?;
+    drop(store);
+    directory.mark_clean().map_err(StopError::Directory)?;
+    tracing::info!("stopped");
+    Ok(())
+}

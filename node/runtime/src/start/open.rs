@@ -1,0 +1,237 @@
+//! Opens what a node needs before it can run: its certificate, data directory, store and ports.
+//! Each is opened only if the one before it is valid, so a wrong configuration changes nothing.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tokio::net::TcpListener;
+
+use super::certificates::Certified;
+use super::error::StartError;
+use crate::cluster_file;
+use crate::commit;
+use crate::commit::SharedStore;
+use crate::config::{Config, EngineKind};
+use protocol::cluster::{ClusterState, Hello};
+use protocol::replica::Past;
+use protocol::vnode::mark_all_catching_up;
+use ring::NodeId;
+use ring::change::Progress;
+use store::{DataDirectory, Engine, LastShutdown, MemoryEngine, StoreError};
+use transport::{Endpoint, EndpointConfig};
+use wire::Durability;
+
+/// Everything that a node opens before its threads start.
+#[derive(Debug)]
+pub(super) struct Opened {
+    pub(super) config: Config,
+    pub(super) here: Hello,
+    pub(super) endpoint: EndpointConfig,
+    pub(super) directory: DataDirectory,
+    pub(super) last: LastShutdown,
+    pub(super) store: SharedStore,
+    pub(super) state: Option<ClusterState>,
+    /// How far the node was with a change of the ring.
+    pub(super) progress: Progress,
+    /// What the node knew of the time before it restarted.
+    pub(super) past: Past,
+    /// The random seed for the nonces of actors, and for jitter.
+    pub(super) seed: u64,
+}
+
+impl Opened {
+    /// Opens what the configuration names.
+    pub(super) fn new(config: Config) -> Result<Self, StartError> {
+        let Certified { owner, endpoint } = Certified::read(&config)?;
+        has_engine(&config)?;
+        raise_file_limit()?;
+        let here = Hello {
+            cluster: owner.cluster,
+            node: owner.node,
+            instance: random()?,
+        };
+        let opened = DataDirectory::open(&config.node.data_dir, owner);
+        let (directory, last) = opened.map_err(StartError::Directory)?;
+        let store = open_store(&config, &directory, last)?;
+        let engine = store.borrow();
+        // The recovery of the vnodes takes everything in the store for durable.
+        engine
+            .barrier(Durability::Synced)
+            .map_err(|error| failed(&directory, error))?;
+        let past = commit::past(&*engine).map_err(StartError::Read)?;
+        let stored = cluster_file::read(directory.path(), here.cluster)
+            .map_err(|reason| StartError::cluster_state(directory.path(), &reason))?;
+        let progress = stored.as_ref().map(|stored| stored.progress);
+        let seed = random()?;
+        if last.may_have_lost_wal() {
+            mark_catching_up(&*engine)?;
+        }
+        directory.mark_begun().map_err(StartError::Directory)?;
+        drop(engine);
+        Ok(Self {
+            config,
+            here,
+            endpoint,
+            directory,
+            last,
+            store,
+            state: stored.map(|stored| stored.state),
+            progress: progress.unwrap_or_default(),
+            past,
+            seed,
+        })
+    }
+
+    /// Returns the node.
+    pub(super) fn node(&self) -> NodeId {
+        self.here.node
+    }
+}
+
+/// Checks that this build contains the engine.
+pub(super) fn has_engine(config: &Config) -> Result<(), StartError> {
+    match config.storage.engine {
+        EngineKind::Rocksdb if cfg!(not(feature = "rocksdb")) => {
+            Err(StartError::NoSuchEngine { engine: "rocksdb" })
+        }
+        EngineKind::Rocksdb | EngineKind::Memory => Ok(()),
+    }
+}
+
+fn open_store(
+    config: &Config,
+    directory: &DataDirectory,
+    last: LastShutdown,
+) -> Result<SharedStore, StartError> {
+    match config.storage.engine {
+        EngineKind::Memory => Ok(SharedStore::fixed(Arc::new(MemoryEngine::new()))),
+        EngineKind::Rocksdb => open_rocksdb(config, directory, last),
+    }
+}
+
+#[cfg(feature = "rocksdb")]
+fn open_rocksdb(
+    config: &Config,
+    directory: &DataDirectory,
+    last: LastShutdown,
+) -> Result<SharedStore, StartError> {
+    use store::{LogRecovery, RocksConfig, RocksEngine, memory_limit};
+
+    let database = directory.database();
+    let storage = config.storage.within(memory_limit());
+    let (cache_bytes, write_buffer_bytes) = (storage.cache.bytes(), storage.write_buffer.bytes());
+    let reserve_bytes = u64::try_from(storage.reserve.bytes()).unwrap_or(u64::MAX);
+    let open = move |recovery| -> Result<Arc<dyn Engine>, StoreError> {
+        let rocks = RocksConfig {
+            cache_bytes,
+            write_buffer_bytes,
+            reserve_bytes,
+            recovery,
+        };
+        Ok(Arc::new(RocksEngine::open(&database, rocks)?))
+    };
+    let engine = open(match last {
+        LastShutdown::Fresh | LastShutdown::Clean => LogRecovery::Whole,
+        LastShutdown::ProcessCrash => LogRecovery::Interrupted,
+        LastShutdown::MachineCrash => LogRecovery::Beginning,
+    });
+    let engine = engine.map_err(|error| failed(directory, error))?;
+    // After a full disk the log ends with an incomplete record.
+    let reopen = Arc::new(move || open(LogRecovery::Interrupted));
+    Ok(SharedStore::new(engine, reopen))
+}
+
+#[cfg(not(feature = "rocksdb"))]
+fn open_rocksdb(_: &Config, _: &DataDirectory, _: LastShutdown) -> Result<SharedStore, StartError> {
+    Err(StartError::NoSuchEngine { engine: "rocksdb" })
+}
+
+/// Notes a failed sync, so that the next start does not trust the page cache.
+fn failed(directory: &DataDirectory, error: StoreError) -> StartError {
+    if error.must_abort()
+        && let Err(error) = directory.failed_sync_note().write()
+    {
+        tracing::error!(%error, "the failed sync could not be noted: mount the file system again");
+    }
+    StartError::Store(error)
+}
+
+/// Marks all vnodes in the store as catching up.
+fn mark_catching_up(engine: &dyn Engine) -> Result<(), StartError> {
+    let marks = mark_all_catching_up(engine).map_err(StartError::Read)?;
+    engine.write(&marks).map_err(StartError::Store)?;
+    engine
+        .barrier(Durability::Synced)
+        .map_err(StartError::Store)
+}
+
+fn random() -> Result<u64, StartError> {
+    getrandom::u64().map_err(|error| StartError::System {
+        reason: error.to_string(),
+    })
+}
+
+/// Raises the limit of open files and sockets as far as an unprivileged process may.
+///
+/// # Errors
+/// When the node would run out of files. RocksDB refuses all writes then.
+fn raise_file_limit() -> Result<(), StartError> {
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let raised = Rlimit {
+        current: maximum,
+        maximum,
+    };
+    let allowed = match setrlimit(Resource::Nofile, raised) {
+        Ok(()) => maximum,
+        Err(error) => {
+            tracing::warn!(%error, "the limit of open files could not be raised");
+            current
+        }
+    };
+    match allowed {
+        Some(allowed) if allowed < FILES_NEEDED => Err(StartError::FewFiles {
+            allowed,
+            needed: FILES_NEEDED,
+        }),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// The open ports of a node: QUIC for clients and nodes, and HTTP for operators.
+#[derive(Debug)]
+pub(super) struct Ports {
+    pub(super) endpoint: Endpoint,
+    pub(super) quic: SocketAddr,
+    pub(super) listener: TcpListener,
+    pub(super) http: SocketAddr,
+}
+
+impl Ports {
+    /// Opens both ports.
+    pub(super) async fn open(
+        config: &Config,
+        endpoint: EndpointConfig,
+    ) -> Result<Self, StartError> {
+        let endpoint = Endpoint::bind(config.listen.quic, endpoint);
+        let endpoint = endpoint.map_err(StartError::Transport)?;
+        let quic = endpoint.local_addr().map_err(StartError::Transport)?;
+        let address = config.listen.http;
+        let refused = |error: std::io::Error| {
+            let reason = error.to_string();
+            StartError::Http { address, reason }
+        };
+        let listener = TcpListener::bind(address).await.map_err(refused)?;
+        let http = listener.local_addr().map_err(refused)?;
+        Ok(Self {
+            endpoint,
+            quic,
+            listener,
+            http,
+        })
+    }
+}
+
+/// 512 for tables, 64 for HTTP connections, the rest for logs, files that are being written and the
+/// node's other files.
+const FILES_NEEDED: u64 = 768;
