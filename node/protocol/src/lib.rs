@@ -54,4 +54,5 @@ pub mod quorum;
 )]
 pub mod api;
 pub mod cluster;
+pub mod control;
 pub mod health;

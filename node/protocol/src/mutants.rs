@@ -81,6 +81,8 @@ pub enum Mutant {
     OldCopyCounts,
     /// A node leaves before the new owners hold durably what it has.
     LeftTooEarly,
+    /// A change of the agreed state is acknowledged before it is on the disk.
+    ReplyBeforePersist,
 }
 
 impl Mutant {

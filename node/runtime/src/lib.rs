@@ -6,7 +6,7 @@
 //!   ┌───────────────────────────────────────────┐          ┌────────────────────────────┐
 //!   │ Endpoint: clients, peers                  │  inputs  │ Replica: all vnodes        │
 //!   │   accept, peers ──events──> event_loop    │ ───────> │   one batch, one barrier   │
-//!   │ ClientApi · Coordinator, Exchange, Gossip │ <─────── │ Engine                     │
+//!   │ ClientApi · Coordinator · Control         │ <─────── │ Engine                     │
 //!   │ HTTP: readiness, metrics                  │ outputs  └────────────────────────────┘
 //!   └───────────────────────────────────────────┘
 //!     answers reads from memory          reader threads: reads that need a file
@@ -16,7 +16,7 @@
 //! While it has time, the network thread commits small writes itself (`shard/network_thread`).
 //!
 //! With several shards, each has these threads. The event loop of the first one also drives the
-//! exchange, gossip and HTTP.
+//! control machine and HTTP.
 //!
 //! Each folder imports only those above it:
 //!
@@ -27,7 +27,7 @@
 //! | `commit` | the threads that use the store: committer, syncer and readers |
 //! | `net` | connections to clients and peers, and the events that they produce |
 //! | `shard` | what every shard runs: its network thread and its request handler |
-//! | `event_loop` | what only the first shard runs: everything that concerns the cluster |
+//! | `event_loop` | what only the first shard runs: it carries out the effects of `Control` |
 //! | `start` | opens, assembles and stops a node |
 //!
 //! [`Node::start`] starts a node, and [`send_init`] creates a cluster. Nothing here is global, so

@@ -166,7 +166,7 @@ impl PeerTransport {
                 self.peers.handle_reachable(peer, connection);
                 // The hello must be the first message on a connection.
                 let hello = NodeRequest::Cluster(ClusterRequest::Hello(self.here));
-                self.peers.call(&hello, [(peer, Caller::Exchange)]);
+                self.peers.call(&hello, [(peer, Caller::Greeting)]);
                 Some(TransportEvent::Reachable { peer, is_up: true })
             }
             NetEvent::Unreachable { peer, reason } => {

@@ -24,15 +24,14 @@ pub enum Accepted {
     },
     /// Send this response.
     Reply(Response),
-    /// The request concerns the node as a whole, or the cluster.
+    /// The request concerns the whole node or the cluster: hand it to the control machine.
     Task(NodeTask),
 }
 
 /// What a client asks of a node as a whole.
 #[derive(Debug)]
 pub enum NodeTask {
-    /// Create a bucket and send
-    /// [`ClientApi::bucket_created`](super::ClientApi::bucket_created).
+    /// Create a bucket.
     CreateBucket {
         /// Its name, which is valid.
         name: String,
@@ -57,9 +56,9 @@ pub enum NodeTask {
     },
     /// Show or change which nodes own data.
     Ring(RingRequest),
-    /// Begin or stop to refuse operations, and send the status of this node.
+    /// Start or stop refusing operations, and send the status of this node.
     Drain(bool),
-    /// Begin to refuse operations even if no other owner serves some keys.
+    /// Start refusing operations even if no other owner serves some keys.
     DrainAcceptingOutage,
 }
 

@@ -8,7 +8,7 @@ use crate::cluster::{Alarm, BucketError, BucketRecord, Buckets, ClusterState};
 use crate::coordinator;
 use crate::vnode::Limits;
 use ring::{Layout, LayoutId, MemberMap, MemberState, NodeId, ReplicaCount, Ring, RingState};
-use wire::{Bucket, Durability, Failure, MemberAddress, Response, Topology};
+use wire::{Bucket, Durability, Failure, MemberAddress, Topology};
 
 /// Checks the requests of clients to one node, and makes the responses.
 #[derive(Debug)]
@@ -90,35 +90,6 @@ impl ClientApi {
         self.state = state;
     }
 
-    /// Returns the response to a client that has asked for a bucket.
-    #[must_use]
-    pub fn bucket_created(&self, created: Result<BucketRecord, BucketError>) -> Response {
-        let record = created.map_err(|error| failure::of_bucket(&error));
-        match (record, &self.cluster) {
-            (Ok(record), Some(cluster)) => Response::Bucket(bucket(&record, cluster.ring.layout())),
-            (Ok(_), None) => Response::Failed(failure::not_initialised()),
-            (Err(failure), _) => Response::Failed(failure),
-        }
-    }
-
-    /// Returns the response if too few members confirmed in time that they have the bucket.
-    #[must_use]
-    pub fn bucket_below_majority(&self, name: &str, holders: usize, required: usize) -> Response {
-        Response::Failed(failure::bucket_below_majority(name, holders, required))
-    }
-
-    /// Returns the response if too many buckets are being created.
-    #[must_use]
-    pub fn too_many_creations(&self) -> Response {
-        Response::Failed(failure::too_many_creations())
-    }
-
-    /// Returns the response if this node does not know a member.
-    #[must_use]
-    pub fn unknown_member(&self, node: NodeId) -> Response {
-        Response::Failed(failure::unknown_member(node))
-    }
-
     /// Returns the name of a member, or the number of an unknown node.
     #[must_use]
     pub fn name_of(&self, node: NodeId) -> String {
@@ -138,24 +109,15 @@ impl ClientApi {
             name: member.name.as_str().to_owned(),
             addresses: member.addresses.iter().map(ToString::to_string).collect(),
         };
+        let describe = |record| describe_bucket(record, layout);
         let present = cluster.members.iter();
         let present = present.filter(|member| member.state != MemberState::Removed);
         Ok(Topology {
             cluster: ByteBuf::from(cluster.ring.cluster().0.to_be_bytes().to_vec()),
             layout: ByteBuf::from(encoded),
             members: present.map(member).collect(),
-            buckets: self.buckets(),
+            buckets: cluster.buckets.iter().map(describe).collect(),
         })
-    }
-
-    /// Returns all buckets as clients see them.
-    #[must_use]
-    pub fn buckets(&self) -> Vec<Bucket> {
-        let records = self.cluster.iter().flat_map(|cluster| {
-            let records = cluster.buckets.iter();
-            records.map(|record| bucket(record, cluster.ring.layout()))
-        });
-        records.collect()
     }
 
     /// Returns what the node knows of its cluster, whether it accepts operations or not.
@@ -203,7 +165,7 @@ impl ClusterView {
 
 /// Returns a bucket as clients see it. By default r and w are a majority of the owners, so that
 /// every read overlaps with every write.
-pub(super) fn bucket(record: &BucketRecord, layout: &Layout) -> Bucket {
+pub(crate) fn describe_bucket(record: &BucketRecord, layout: &Layout) -> Bucket {
     let majority = majority(layout, record.n);
     Bucket {
         name: record.name.clone(),

@@ -268,7 +268,7 @@ impl BucketRecord {
         all.into_iter().flatten().collect()
     }
 
-    fn properties(&self) -> BucketProperties {
+    pub(crate) fn properties(&self) -> BucketProperties {
         BucketProperties {
             kind: self.kind,
             n: self.n,

@@ -1,125 +1,180 @@
-//! The event loop of a node. All events, state machines and effects meet here.
+//! The event loop of a node's first shard. It decides nothing: it hands events to the machines, and
+//! carries out their effects.
 //!
 //! ```text
-//!   inbox ──recv_many──> handle each event ──> drain the machines ──> submit to the committer
-//!     ^                                             │                          │
-//!     └──── replies, outputs ── connections <───────┴── calls, answers <───────┘
+//!   inbox ──> RequestHandler ── what concerns the whole node ──> Control
+//!     ^            │                                                │
+//!     └────────────┴── connections, committers, other shards, the state writer
 //! ```
 //!
-//! Each turn takes all waiting events, feeds them to the [`Coordinator`], the [`Exchange`] and the
-//! [`Gossip`], carries out their effects, and submits all inputs for the replica together. The loop
+//! Each turn takes all waiting events, and submits all inputs for the replica together. The loop
 //! has the network thread to itself, so the tasks that write to connections run after the turn and
 //! find all its frames queued: there is one write per connection and turn. No request needs a task
 //! or a lock. Gossip has its own queue with a limit.
-//!
-//! [`Coordinator`]: protocol::coordinator::Coordinator
-//! [`Exchange`]: protocol::cluster::Exchange
-//! [`Gossip`]: ::ring::gossip::Gossip
 
-mod buckets;
-mod cluster;
-mod member_info;
-mod members;
-mod next_layout;
-mod peers;
-mod persistence;
-mod ring;
-mod ring_requests;
-mod state;
+mod effects;
 mod status;
-mod surveys;
-mod tasks;
-mod vnodes;
 
+use std::sync::Arc;
+
+use bytes::Bytes;
+use rustc_hash::FxHashMap;
 use tokio::sync::{mpsc, watch};
 
-use crate::net::{Closing, GossipMessage, MAX_QUEUED, NetEvent};
-use crate::shard::{LoopEvent, MAX_EVENTS, Update};
+use crate::clock::Clock;
+use crate::cluster_file::{StateWriter, WrittenState};
+use crate::config::Config;
+use crate::http::{Health, Metrics};
+use crate::net::{
+    Caller, Closing, GossipMessage, MAX_QUEUED, NetEvent, NodeReply, NodeRequest, Seeds, send_reply,
+};
+use crate::shard::{LoopEvent, MAX_EVENTS, RequestHandler, Secondaries};
+use protocol::cluster::{ClusterRefusal, ClusterReply};
+use protocol::control::Control;
+use protocol::messages::codec::MessageError;
 use protocol::time::Time;
+use ring::NodeId;
+use transport::ReplyTo;
 
-pub(crate) use members::{own_record, particular};
-pub(crate) use state::{EventLoop, LoopState};
+/// The event loop of the first shard, which also drives the control machine.
+pub(crate) struct EventLoop {
+    pub(crate) node: NodeId,
+    pub(crate) config: Arc<Config>,
+    pub(crate) clock: Clock,
+    pub(crate) control: Control,
+    pub(crate) handler: RequestHandler,
+    pub(crate) others: Secondaries,
+    pub(crate) state_writer: StateWriter,
+    pub(crate) seeds: Seeds,
+    /// The loop's own queue, for the results of work on other threads.
+    pub(crate) inbox: mpsc::UnboundedSender<LoopEvent>,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) health: Arc<Health>,
+    pub(crate) tickets: Tickets,
+}
+
+/// The requests that the control machine has not answered yet, each with the time of its arrival.
+#[derive(Debug, Default)]
+pub(crate) struct Tickets {
+    open: FxHashMap<u64, (ReplyTo, Time)>,
+    last: u64,
+}
+
+impl Tickets {
+    fn issue(&mut self, reply: ReplyTo, since: Time) -> u64 {
+        self.last += 1;
+        self.open.insert(self.last, (reply, since));
+        self.last
+    }
+}
 
 impl EventLoop {
-    /// Runs until the node is told to stop. Then it waits until everything in progress is answered,
-    /// or until the drain time is over.
+    /// Runs until the node has stopped.
     pub(crate) async fn run(
         mut self,
         mut inbox: mpsc::UnboundedReceiver<LoopEvent>,
         mut gossip: mpsc::Receiver<GossipMessage>,
         closing: &watch::Sender<Closing>,
     ) -> Self {
-        self.begin();
         let (mut events, mut messages) = (Vec::new(), Vec::new());
-        let mut drained_by: Option<Time> = None;
         loop {
             self.drain();
             if self.handler.has_failed() || self.others.is_any_gone() {
                 tracing::error!("a thread has failed; some vnodes cannot be served: stopping");
                 return self;
             }
-            if self.state.draining {
-                let now = self.clock.time();
-                let by = *drained_by.get_or_insert_with(|| {
-                    closing.send_replace(Closing::Newcomers);
-                    now.after(self.config.limits.drain.duration())
-                });
-                if self.is_idle() || now >= by {
-                    return self;
-                }
+            if self.control.has_stopped(self.clock.time(), self.is_idle()) {
+                return self;
             }
-            let timeout = self.poll_timeout().into_iter().chain(drained_by).min();
+            let timeouts = [self.handler.poll_timeout(), self.control.poll_timeout()];
             tokio::select! {
                 biased;
                 _ = inbox.recv_many(&mut events, MAX_EVENTS) => {}
                 1.. = gossip.recv_many(&mut messages, MAX_QUEUED) => {}
-                () = self.clock.sleep_until(timeout) => {}
+                () = self.clock.sleep_until(timeouts.into_iter().flatten().min()) => {}
             }
             // Heartbeats do not wait for the requests of clients.
             messages.extend(std::iter::from_fn(|| gossip.try_recv().ok()).take(MAX_QUEUED));
-            self.detect_pause();
-            self.tell_serving();
             for message in messages.drain(..) {
-                self.handle_gossip_message(&message);
+                self.handle_gossip(&message);
             }
             for event in events.drain(..) {
-                self.handle(event);
+                if let Some(event) = self.handler.handle(event) {
+                    self.handle(event, closing);
+                    // The next event may be a request that depends on the effects of this one.
+                    self.drain_control();
+                }
             }
-            self.handle_timeouts();
+            self.handler.handle_timeout();
+            self.control.handle_timeout(self.clock.now());
         }
     }
 
     /// Returns whether nobody waits for an answer of this node.
     fn is_idle(&self) -> bool {
-        self.state.is_idle() && self.handler.is_idle() && self.others.have_drained()
+        self.tickets.open.is_empty() && self.handler.is_idle() && self.others.have_drained()
     }
 
-    fn handle(&mut self, event: LoopEvent) {
-        let Some(event) = self.handler.handle(event) else {
+    /// Carries out the effects of all machines, and tells the control machine what the shards have
+    /// finished.
+    fn drain(&mut self) {
+        loop {
+            self.drain_control();
+            self.handler.drain();
             if let Some(phase) = self.handler.take_done_phase() {
-                self.ring.handle_done(phase);
-                self.follow_ring();
+                self.control.handle_phase_done(self.clock.now(), phase);
+            } else if let Some(ring) = self.control.awaited_ring()
+                && self.handler.coordinator.are_operations_current()
+                && self.others.are_operations_current(ring)
+            {
+                let now = self.clock.now();
+                self.control.handle_operations_current(now, ring);
+            } else {
+                return;
             }
-            return;
-        };
+        }
+    }
+
+    fn handle_gossip(&mut self, message: &GossipMessage) {
+        let GossipMessage {
+            from,
+            instance,
+            bytes,
+        } = message;
+        self.metrics.gossip.count_received(bytes.len());
+        let now = self.clock.now();
+        if let Err(error) = self.control.handle_gossip(now, *from, *instance, bytes) {
+            self.metrics.malformed_frames.inc();
+            tracing::warn!(peer = %from, %error, "a gossip message was dropped");
+        }
+    }
+
+    fn handle(&mut self, event: LoopEvent, closing: &watch::Sender<Closing>) {
+        let now = self.clock.now();
         match event {
             LoopEvent::Net(event) => self.handle_net(event),
-            LoopEvent::Task { task, since, reply } => self.handle_task(task, since, reply),
-            LoopEvent::StateWritten(written) => self.handle_written_state(written),
+            LoopEvent::Task { task, since, reply } => {
+                let ticket = self.tickets.issue(reply, since);
+                self.control.handle_task(now, ticket, task);
+            }
+            LoopEvent::StateWritten(WrittenState {
+                number,
+                is_persisted,
+            }) => self.control.handle_written(now, number, is_persisted),
+            LoopEvent::LayoutMade(made) => self.control.handle_layout(now, *made),
             LoopEvent::Drained => self.others.handle_drained(),
             LoopEvent::Stop => {
-                tracing::info!("stopping: requests in progress are finished, new ones refused");
-                self.state.draining = true;
-                self.health.set_draining(true);
-                self.tell_serving();
-                self.others.tell(|| Update::Drain);
+                closing.send_replace(Closing::Newcomers);
+                let within = self.config.limits.drain.duration();
+                self.control.handle_stop(now, within);
             }
-            // The handler has taken the first two, and only secondary shards get updates.
+            // The handler has taken the first two, and only the other shards get updates.
             LoopEvent::Outputs { .. } | LoopEvent::Read(_) | LoopEvent::Update(_) => {}
         }
     }
 
     fn handle_net(&mut self, event: NetEvent) {
+        let now = self.clock.now();
         match event {
             NetEvent::Peer {
                 from,
@@ -134,19 +189,15 @@ impl EventLoop {
             } => self.handle_reply(caller, from, frame),
             NetEvent::Reachable { peer, connection } => {
                 let is_seed = self.handler.peers.handle_reachable(peer, connection);
-                // The exchange sends the hello, which must be the first message on a connection.
-                self.exchange.handle_reachable(self.clock.now(), peer, true);
-                self.drain_exchange();
                 self.handler.coordinator.handle_reachable(peer, true);
-                self.greet(peer, is_seed);
-                self.show_reachable();
+                self.control.handle_connected(now, peer, is_seed);
+                self.count_connections();
             }
             NetEvent::Unreachable { peer, reason } => {
                 if self.handler.peers.handle_unreachable(peer, reason) {
-                    self.exchange
-                        .handle_reachable(self.clock.now(), peer, false);
                     self.handler.coordinator.handle_reachable(peer, false);
-                    self.show_reachable();
+                    self.control.handle_disconnected(now, peer);
+                    self.count_connections();
                 }
             }
             NetEvent::SeedFound { peer, address } => self.handler.peers.handle_seed(peer, address),
@@ -155,48 +206,50 @@ impl EventLoop {
         }
     }
 
-    fn handle_timeouts(&mut self) {
-        self.handler.handle_timeout();
-        let now = self.clock.now();
-        let exchange = self.exchange.poll_timeout();
-        if exchange.is_some_and(|timeout| timeout <= now.time) {
-            self.exchange.handle_timeout(now);
-            self.health
-                .set_duplicate(self.exchange.alarm(now).is_some());
+    /// Handles a peer's request that does not concern a vnode.
+    fn handle_peer(
+        &mut self,
+        from: NodeId,
+        request: Result<NodeRequest, MessageError>,
+        reply: ReplyTo,
+    ) {
+        match request {
+            Ok(NodeRequest::Cluster(request)) => {
+                let now = self.clock.now();
+                let ticket = self.tickets.issue(reply, now.time);
+                self.control.handle_request(now, ticket, from, request);
+            }
+            Ok(NodeRequest::Report) => send_reply(reply, &NodeReply::Report(self.report())),
+            // The request handler takes those between replicas, and the gossip inbox takes gossip.
+            Ok(NodeRequest::Replica { .. } | NodeRequest::Gossip(_)) => {}
+            Err(error) => {
+                self.metrics.malformed_frames.inc();
+                tracing::warn!(peer = %from, %error, "a peer's request was refused");
+                let reason = error.to_string();
+                let refusal = ClusterReply::Refused(ClusterRefusal::Unusable { reason });
+                send_reply(reply, &NodeReply::Cluster(refusal));
+            }
         }
-        self.handle_members_timeout(now.time);
-        self.handle_ring_timeout(now.time);
-        self.finish_surveys(now.time);
-        self.finish_buckets(now.time);
     }
 
-    fn poll_timeout(&self) -> Option<Time> {
-        let machines = [
-            self.handler.poll_timeout(),
-            self.exchange.poll_timeout(),
-            self.members_timeout(),
-            self.state.follow_at,
-            self.state.retire_at,
-        ];
-        let surveys = self.state.surveys.values().map(|survey| survey.deadline);
-        let buckets = self.state.buckets.values();
-        let buckets = buckets.map(|bucket| bucket.holders.deadline());
-        machines
-            .into_iter()
-            .flatten()
-            .chain(surveys)
-            .chain(buckets)
-            .min()
+    /// Handles a peer's reply to a call of the control machine. `None` if there is none.
+    fn handle_reply(&mut self, caller: Caller, from: NodeId, frame: Option<Bytes>) {
+        let (now, reply) = (self.clock.now(), self.handler.decode_reply(from, frame));
+        match caller {
+            Caller::Control(call) => {
+                let reply = reply.and_then(NodeReply::into_cluster);
+                self.control.handle_reply(now, call, from, reply);
+            }
+            Caller::Survey(number) => {
+                let report = reply.and_then(NodeReply::into_report);
+                self.control.handle_report(now, number, from, report);
+            }
+            // The request handler takes these.
+            Caller::Coordinator(_) | Caller::Replica(_) | Caller::Greeting => {}
+        }
     }
 
-    /// Carries out the effects of all machines.
-    fn drain(&mut self) {
-        self.drain_exchange();
-        self.drain_gossip();
-        self.handler.drain();
-    }
-
-    fn show_reachable(&self) {
+    fn count_connections(&self) {
         let reachable = self.handler.peers.reachable();
         self.seeds.set_isolated(reachable == 0);
         let reachable = i64::try_from(reachable).unwrap_or(i64::MAX);

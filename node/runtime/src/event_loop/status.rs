@@ -1,21 +1,26 @@
-//! The status of the cluster as this node sees it: what it knows by itself, and what its peers
-//! report.
-//!
-//! A client's question about this node is answered at once. For a question about the cluster this
-//! node asks its peers first (`surveys`).
+//! What only the runtime can say of a node: its statistics, its readiness and its connections.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-use super::state::EventLoop;
+use super::EventLoop;
 use crate::http::Statistics;
-use protocol::api::{NodeReport, PeerStatus, ServingState, StatusInput};
+use protocol::api::{NodeReport, PeerStatus, StatusInput};
+use protocol::control::{Reports, Subject};
 use protocol::health::{Condition, Impairment};
 use protocol::time::Time;
-use ring::{MemberState, NodeId};
-use wire::{HintStatus, NodeStatus, Overdue, Response, ScrubStatus};
+use ring::VnodeId;
+use wire::{HintStatus, NodeStatus, Overdue, Response, ScrubStatus, VnodeStatus};
 
 impl EventLoop {
+    /// Returns the response to a client that wants something described.
+    pub(super) fn describe(&self, subject: Subject) -> Response {
+        match subject {
+            Subject::Cluster(reports) => self.status(Some(&reports)),
+            Subject::Node => self.node_status(),
+            Subject::Vnodes => self.vnodes(),
+        }
+    }
+
     /// Returns what this node reports to a peer.
     pub(super) fn report(&self) -> NodeReport {
         let statistics = self.health.statistics();
@@ -54,19 +59,16 @@ impl EventLoop {
         let damaged = damaged.map(|&id| (id, Impairment::Damaged));
         // A node that has just started knows nothing about its vnodes yet.
         let is_known = statistics.vnodes > 0;
-        // Otherwise two nodes that are drained at the same time would each count on the other.
-        let may_drain = self.state.surveys.values().any(|it| it.is_for_drain());
         Condition {
-            coordinates: self.state.serving == Some(ServingState::Serving) && !may_drain,
-            is_drained: self.state.serving == Some(ServingState::Draining),
             takes_writes: statistics.room.takes_growth() && statistics.failure.is_none(),
             keeps_hints: !statistics.hints.is_empty(),
             impaired: is_known.then(|| catching_up.chain(damaged).collect()),
+            ..self.control.condition()
         }
     }
 
     /// Returns the status that this node knows by itself.
-    pub(super) fn node_status(&self) -> Response {
+    fn node_status(&self) -> Response {
         let status = match self.status(None) {
             Response::Status(status) => status,
             failed => return failed,
@@ -89,9 +91,9 @@ impl EventLoop {
     }
 
     /// Returns the status of the cluster. `reports` is `None` if the peers were not asked.
-    pub(super) fn status(&self, reports: Option<&BTreeMap<NodeId, NodeReport>>) -> Response {
+    fn status(&self, reports: Option<&Reports>) -> Response {
         let lags = &self.health.statistics().lags;
-        let peers = self.other_members().map(|peer| {
+        let peers = self.control.other_members().map(|peer| {
             let connection = self.handler.peers.connection(peer);
             let rtt = connection.map_or(0, |connection| connection.rtt().as_micros());
             let lag = lags.get(&peer).copied().unwrap_or_default();
@@ -101,12 +103,12 @@ impl EventLoop {
                 note = "connected, and did not report in time";
             }
             let status = PeerStatus {
-                reachable: self.handler.coordinator.is_reachable(peer),
+                reachable: self.control.is_reachable(peer),
                 note: note.to_owned(),
                 rtt_us: u64::try_from(rtt).unwrap_or(u64::MAX),
                 missing_here: lag.missing_here,
                 missing_there: lag.missing_there,
-                view: self.view_of(peer),
+                view: self.control.view_of(self.clock.time(), peer),
                 report: report.flatten().cloned(),
             };
             (peer, status)
@@ -123,14 +125,37 @@ impl EventLoop {
         })
     }
 
-    /// Returns the members that this node keeps connections to.
-    pub(super) fn other_members(&self) -> impl Iterator<Item = NodeId> {
-        let here = self.here.node;
-        let members = self.gossip.members().iter();
-        let present = members.filter(|member| member.state != MemberState::Removed);
-        present
-            .map(|member| member.id)
-            .filter(move |&id| id != here)
+    /// Returns the status of each vnode, which is up to a second old.
+    fn vnodes(&self) -> Response {
+        let statistics = self.health.statistics();
+        let now = self.clock.time();
+        let in_use = statistics.each.iter().map(|vnode| {
+            let agreed = vnode.agreed.map(|at| now.since(at).as_millis());
+            VnodeStatus {
+                catching_up: vnode.is_catching_up,
+                others: vnode.others,
+                agreed_ms_ago: agreed.map(|ago| u64::try_from(ago).unwrap_or(u64::MAX)),
+                ..status_of(vnode.id)
+            }
+        });
+        let damaged = statistics
+            .quarantined
+            .iter()
+            .map(|(&id, damage)| VnodeStatus {
+                damage: damage.clone(),
+                ..status_of(id)
+            });
+        let mut all: Vec<VnodeStatus> = in_use.chain(damaged).collect();
+        all.sort_by_key(|vnode| (vnode.ring_partition, vnode.n));
+        Response::Vnodes(all)
+    }
+}
+
+fn status_of(id: VnodeId) -> VnodeStatus {
+    VnodeStatus {
+        ring_partition: id.partition.0,
+        n: u8::from(id.n),
+        ..VnodeStatus::default()
     }
 }
 

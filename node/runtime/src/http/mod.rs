@@ -11,9 +11,9 @@ mod routes;
 mod shared_statistics;
 mod statistics;
 
-pub(crate) use metrics::{MemberMetrics, RequestKind, outcome};
 pub use metrics::{Metrics, metric_groups};
-pub(crate) use readiness::{CertificateState, Health, Standing};
+pub(crate) use metrics::{RequestKind, outcome};
+pub(crate) use readiness::{CertificateState, Health};
 pub(crate) use routes::serve;
 pub(crate) use shared_statistics::SharedStatistics;
 pub(crate) use statistics::Statistics;

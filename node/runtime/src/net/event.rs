@@ -7,6 +7,7 @@ use bytes::Bytes;
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::node_message::NodeRequest;
+use protocol::control::Call;
 use protocol::messages::codec::MessageError;
 use protocol::time::{Moment, Time};
 use ring::{Address, NodeId};
@@ -76,12 +77,10 @@ pub enum Caller {
     Coordinator(u64),
     /// The replica, with its tag of the call.
     Replica(u64),
-    /// The exchange, which makes one call at a time to each peer.
-    Exchange,
-    /// A new bucket, with its number.
-    Bucket(u64),
-    /// A status request, with its number.
-    Status(u64),
+    /// The control machine.
+    Control(Call),
+    /// A survey of the control machine, with its number.
+    Survey(u64),
     /// A shard that has greeted a peer, and needs no reply.
     Greeting,
 }

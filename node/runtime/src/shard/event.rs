@@ -4,19 +4,15 @@
 //! 8,192 of its requests are unanswered, the calls of this node are limited, and the committer only
 //! answers its inputs.
 
-use std::sync::Arc;
-
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::cluster_file::WrittenState;
 use crate::commit::FinishedRead;
 use crate::net::NetEvent;
-use protocol::api::{NodeTask, ServingState};
-use protocol::cluster::ClusterState;
-use protocol::coordinator::PeerHealth;
+use protocol::api::NodeTask;
+use protocol::control::{MadeLayout, Update};
 use protocol::replica::Output;
 use protocol::time::Time;
-use ring::{MemberMap, NodeId, Ring};
 use transport::ReplyTo;
 
 /// An event for the loop of a shard.
@@ -35,6 +31,8 @@ pub(crate) enum LoopEvent {
     Read(FinishedRead),
     /// A state of the cluster that was written to the disk.
     StateWritten(WrittenState),
+    /// The next layout of a change of the ring.
+    LayoutMade(Box<MadeLayout>),
     /// A request of a client that only the first shard can carry out.
     Task {
         /// What the client asks.
@@ -56,35 +54,6 @@ impl From<NetEvent> for LoopEvent {
     fn from(event: NetEvent) -> Self {
         Self::Net(event)
     }
-}
-
-/// What the first shard tells the others, which take no part in gossip.
-#[derive(Clone, Debug)]
-pub(crate) enum Update {
-    /// The agreed state and the members.
-    Cluster(Arc<ClusterState>, MemberMap),
-    /// The ring to work by.
-    Ring {
-        /// Its number, which grows with each ring.
-        number: u64,
-        /// The ring.
-        ring: Box<Ring>,
-        /// Whether this node may coordinate.
-        coordinates: bool,
-    },
-    /// The health of a peer, as the members report it.
-    Health(NodeId, PeerHealth),
-    /// A process of a peer has said hello.
-    Hello {
-        /// The peer.
-        peer: NodeId,
-        /// The process.
-        instance: u64,
-    },
-    /// Whether this node accepts operations.
-    Serving(ServingState),
-    /// The node stops: finish the requests in progress.
-    Drain,
 }
 
 /// The queues of all event loops, in the order of their shards.

@@ -8,7 +8,7 @@ mod handler;
 mod network_thread;
 mod secondary;
 
-pub(crate) use event::{LoopEvent, MAX_EVENTS, Outlets, Update};
+pub(crate) use event::{LoopEvent, MAX_EVENTS, Outlets};
 pub(crate) use handler::{HandlerState, RequestHandler, Traffic};
 pub(crate) use network_thread::NetworkThread;
 pub(crate) use secondary::{Secondaries, ShardParts, ShardThread};

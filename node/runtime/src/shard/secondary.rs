@@ -5,7 +5,6 @@
 //! happens in the first shard, which sends the others the results ([`Update`]) and gets the
 //! requests that only it can carry out.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,14 +13,13 @@ use std::thread::{self, JoinHandle};
 use tokio::runtime::Builder;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::event::{LoopEvent, MAX_EVENTS, Update};
+use super::event::{LoopEvent, MAX_EVENTS};
 use super::handler::RequestHandler;
 use crate::net::{
     CLOSE_TIMEOUT, Caller, Closing, EventSink, GossipSender, NetEvent, NodeRequest, accept_all,
 };
 use protocol::cluster::{ClusterRequest, Hello};
-use protocol::coordinator::PeerHealth;
-use ring::{NodeId, Ring};
+use protocol::control::Update;
 use transport::{CloseCode, Connector, Endpoint};
 
 /// What the thread of a shard needs.
@@ -163,7 +161,7 @@ impl ShardLoop {
                     handler.coordinator.handle_reachable(peer, false);
                 }
             }
-            LoopEvent::Update(update) => self.update(update),
+            LoopEvent::Update(update) => self.update(&update),
             other => {
                 // If the first event loop has ended, nobody gets an answer any more.
                 self.first.send(other).ok();
@@ -171,25 +169,12 @@ impl ShardLoop {
         }
     }
 
-    fn update(&mut self, update: Update) {
-        let handler = &mut self.handler;
+    fn update(&mut self, update: &Update) {
+        self.handler.apply(update);
         match update {
-            Update::Cluster(state, members) => {
-                handler.peers.set_members(&members);
-                handler.api.set_cluster(&state);
-            }
-            Update::Ring {
-                number,
-                ring,
-                coordinates,
-            } => {
-                handler.set_ring(*ring, coordinates);
-                self.ring = number;
-            }
-            Update::Health(peer, health) => handler.coordinator.handle_health(peer, health),
-            Update::Hello { peer, instance } => handler.peers.handle_hello(peer, instance),
-            Update::Serving(state) => handler.api.set_state(state),
-            Update::Drain => self.is_draining = true,
+            Update::Ring { number, .. } => self.ring = *number,
+            Update::Stop => self.is_draining = true,
+            _ => {}
         }
     }
 }
@@ -198,53 +183,27 @@ impl ShardLoop {
 #[derive(Debug)]
 pub(crate) struct Secondaries {
     shards: Vec<ShardThread>,
-    /// The number of the last ring.
-    ring: u64,
-    /// The health of the peers as the shards were told.
-    health: BTreeMap<NodeId, PeerHealth>,
     /// How many of them have finished their requests.
     drained: usize,
 }
 
 impl Secondaries {
     pub(crate) fn new(shards: Vec<ShardThread>) -> Self {
-        Self {
-            shards,
-            ring: 0,
-            health: BTreeMap::new(),
-            drained: 0,
-        }
+        Self { shards, drained: 0 }
     }
 
     /// Tells all of them the same.
-    pub(crate) fn tell(&self, update: impl Fn() -> Update) {
+    pub(crate) fn tell(&self, update: &Update) {
         for shard in &self.shards {
             // A thread that has failed is noticed by `is_any_gone`.
-            shard.inbox.send(LoopEvent::Update(update())).ok();
+            shard.inbox.send(LoopEvent::Update(update.clone())).ok();
         }
     }
 
-    /// Tells them the ring to work by.
-    pub(crate) fn set_ring(&mut self, ring: &Ring, coordinates: bool) {
-        self.ring += 1;
-        self.tell(|| Update::Ring {
-            number: self.ring,
-            ring: Box::new(ring.clone()),
-            coordinates,
-        });
-    }
-
-    /// Tells them the health of a peer, if it has changed.
-    pub(crate) fn set_health(&mut self, peer: NodeId, health: PeerHealth) {
-        if self.health.insert(peer, health) != Some(health) {
-            self.tell(|| Update::Health(peer, health));
-        }
-    }
-
-    /// Returns whether all their operations in flight were begun with the last ring.
-    pub(crate) fn are_operations_current(&self) -> bool {
+    /// Returns whether all their operations in flight were begun with the ring of this number.
+    pub(crate) fn are_operations_current(&self, number: u64) -> bool {
         let mut rings = self.shards.iter().map(|shard| &shard.ring);
-        rings.all(|ring| ring.load(Ordering::Acquire) == self.ring)
+        rings.all(|ring| ring.load(Ordering::Acquire) == number)
     }
 
     /// Notes that one of them has finished its requests.

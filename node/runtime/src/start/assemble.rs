@@ -17,7 +17,7 @@ use crate::commit::{
     Committer, CommitterParts, DiskParts, Probe, READERS, ReaderParts, Readers, SharedStore, Views,
 };
 use crate::config::{Config, EngineKind};
-use crate::event_loop::{EventLoop, LoopState, own_record, particular};
+use crate::event_loop::{EventLoop, Tickets};
 use crate::http::{self, Health, Metrics, SharedStatistics};
 use crate::net::{
     Closing, Dialler, EventSink, GossipMessage, GossipSender, Peers, Seeds, accept_all,
@@ -27,17 +27,16 @@ use crate::shard::{
     HandlerState, LoopEvent, NetworkThread, Outlets, RequestHandler, Secondaries, ShardParts,
     ShardThread, Traffic,
 };
-use crdt::Hlc;
 use protocol::api::ClientApi;
-use protocol::cluster::{Exchange, ExchangeConfig, Hello, RingFollower};
+use protocol::cluster::{Hello, InitMember};
+use protocol::control::{Control, ControlSetup};
 use protocol::coordinator::{Coordinator, CoordinatorConfig};
 use protocol::repair::hints::HintConfig;
 use protocol::replica::{Replica, ReplicaConfig};
 use protocol::retries::RetryWindow;
 use protocol::shards::Shard;
-use protocol::time::Moment;
 use protocol::vnode::Limits;
-use ring::gossip::{Gossip, GossipConfig};
+use ring::Address;
 use store::{DataDirectory, free_bytes};
 use transport::{Connector, Endpoint};
 
@@ -128,12 +127,9 @@ fn build(
     accepting: &Accepting,
 ) -> Result<(EventLoop, DataDirectory), StartError> {
     let clock = Clock::start();
-    let now = clock.now();
-    let gossip = gossip(&opened, started, now)?;
     let here = opened.here;
     tracing::info!(node = %here.node, cluster = %here.cluster, quic = %started.quic, "started");
-    let config = ExchangeConfig::default();
-    let exchange = Exchange::new(now, here, opened.state.clone(), opened.seed, config)
+    let control = Control::new(clock.now(), control_setup(&opened, started))
         .map_err(|error| StartError::cluster_state(opened.directory.path(), &error))?;
     let shards = opened.config.node.shards.get();
     let others: Vec<Queue> = (1..shards).map(|_| mpsc::unbounded_channel()).collect();
@@ -145,13 +141,12 @@ fn build(
     let event_loop = EventLoop {
         handler: common.handler(first, dialler.clone())?,
         others: Secondaries::new(common.start_others(others, &started.inbox, accepting)?),
-        here,
+        node: here.node,
         seeds: Seeds::start(dialler, opened.config.node.seeds),
-        state: LoopState::default(),
+        tickets: Tickets::default(),
         state_writer: start_state_writer(started, &opened.directory)?,
-        exchange,
-        ring: RingFollower::new(here.node, opened.progress),
-        gossip,
+        control,
+        inbox: started.inbox.clone(),
         config: common.config,
         clock: common.clock,
         metrics: common.metrics,
@@ -170,22 +165,33 @@ fn start_state_writer(
     StateWriter::start(directory.path().to_owned(), finish).map_err(StartError::system)
 }
 
-/// Creates the node's gossip. It begins with the members that were known before the restart.
-fn gossip(opened: &Opened, started: &Started, now: Moment) -> Result<Gossip, StartError> {
-    let state = opened.state.as_ref();
-    let known = state.map(|state| state.members.clone()).unwrap_or_default();
-    let id = opened.here.node;
-    let boot = opened.past.stamp.max(Hlc::at(now.wall_ms)).to_bits();
-    let mut own = own_record(&opened.config, id, boot, known.member(id));
-    own.http = particular(started.http);
-    if own.addresses.is_empty() {
-        own.addresses = particular(started.quic).into_iter().collect();
+fn control_setup(opened: &Opened, started: &Started) -> ControlSetup {
+    let (node, mut addresses) = (&opened.config.node, opened.config.listen.advertise.clone());
+    if addresses.is_empty() {
+        addresses.extend(particular(started.quic));
     }
-    let cluster = opened.here.cluster;
-    let config = GossipConfig::default();
-    let time = now.time.since_start();
-    Gossip::new(time, cluster, own, &known, opened.seed, config)
-        .map_err(|error| StartError::cluster_state(opened.directory.path(), &error))
+    ControlSetup {
+        here: opened.here,
+        member: InitMember {
+            node: opened.here.node,
+            name: node.name.clone(),
+            addresses,
+            zone: node.zone.clone(),
+            weight: node.weight,
+        },
+        http: particular(started.http),
+        stored: opened.stored.clone(),
+        last_stamp: opened.past.stamp,
+        seed: opened.seed,
+    }
+}
+
+/// Returns the address of a socket, unless it listens on all interfaces.
+fn particular(address: SocketAddr) -> Option<Address> {
+    let is_anywhere = address.ip().is_unspecified();
+    Address::new(address.to_string())
+        .ok()
+        .filter(|_| !is_anywhere)
 }
 
 /// The queue of an event loop.

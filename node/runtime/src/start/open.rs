@@ -13,11 +13,11 @@ use crate::cluster_file;
 use crate::commit;
 use crate::commit::SharedStore;
 use crate::config::{Config, EngineKind};
-use protocol::cluster::{ClusterState, Hello};
+use protocol::cluster::Hello;
+use protocol::control::StoredState;
 use protocol::replica::Past;
 use protocol::vnode::mark_all_catching_up;
 use ring::NodeId;
-use ring::change::Progress;
 use store::{DataDirectory, Engine, LastShutdown, MemoryEngine, StoreError};
 use transport::{Endpoint, EndpointConfig};
 use wire::Durability;
@@ -31,9 +31,7 @@ pub(super) struct Opened {
     pub(super) directory: DataDirectory,
     pub(super) last: LastShutdown,
     pub(super) store: SharedStore,
-    pub(super) state: Option<ClusterState>,
-    /// How far the node was with a change of the ring.
-    pub(super) progress: Progress,
+    pub(super) stored: Option<StoredState>,
     /// What the node knew of the time before it restarted.
     pub(super) past: Past,
     /// The random seed for the nonces of actors, and for jitter.
@@ -62,7 +60,6 @@ impl Opened {
         let past = commit::past(&*engine).map_err(StartError::Read)?;
         let stored = cluster_file::read(directory.path(), here.cluster)
             .map_err(|reason| StartError::cluster_state(directory.path(), &reason))?;
-        let progress = stored.as_ref().map(|stored| stored.progress);
         let seed = random()?;
         if last.may_have_lost_wal() {
             mark_catching_up(&*engine)?;
@@ -76,8 +73,7 @@ impl Opened {
             directory,
             last,
             store,
-            state: stored.map(|stored| stored.state),
-            progress: progress.unwrap_or_default(),
+            stored,
             past,
             seed,
         })

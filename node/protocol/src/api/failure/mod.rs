@@ -11,7 +11,7 @@ use ring::NodeId;
 use wire::{Failure, FailureKind, Kind, LimitError, Mutation, Outcome, SessionDone, WireError};
 
 /// A bucket was not created.
-pub(super) fn of_bucket(error: &BucketError) -> Failure {
+pub(crate) fn of_bucket(error: &BucketError) -> Failure {
     let kind = match error {
         BucketError::NotInitialised => FailureKind::NotInitialised,
         BucketError::Conflict { .. } => FailureKind::WrongKind,
@@ -25,7 +25,7 @@ pub(super) fn of_bucket(error: &BucketError) -> Failure {
 }
 
 /// Too few members confirmed that they have a new bucket.
-pub(super) fn bucket_below_majority(name: &str, holders: usize, required: usize) -> Failure {
+pub(crate) fn bucket_below_majority(name: &str, holders: usize, required: usize) -> Failure {
     Failure {
         outcome: Outcome::MaybeApplied,
         ..refused(
@@ -40,12 +40,12 @@ pub(super) fn bucket_below_majority(name: &str, holders: usize, required: usize)
 }
 
 /// A change of the ring was refused.
-pub(super) fn of_ring(error: &RingError) -> Failure {
+pub(crate) fn of_ring(error: &RingError) -> Failure {
     refused(FailureKind::BadRequest, error.to_string())
 }
 
 /// A change of the ring is not on the disk of the node that was asked.
-pub(super) fn ring_not_stored() -> Failure {
+pub(crate) fn ring_not_stored() -> Failure {
     Failure {
         outcome: Outcome::MaybeApplied,
         ..refused(
@@ -58,7 +58,7 @@ pub(super) fn ring_not_stored() -> Failure {
 }
 
 /// Too many buckets are being created.
-pub(super) fn too_many_creations() -> Failure {
+pub(crate) fn too_many_creations() -> Failure {
     busy(
         OVERLOAD_PASSES_MS,
         "the node is creating too many buckets; this one was not created: try again in a while",
@@ -71,7 +71,7 @@ pub(super) fn of_limit(error: &LimitError) -> Failure {
 }
 
 /// The layout cannot be encoded.
-pub(super) fn of_layout(error: &dyn Display) -> Failure {
+pub(crate) fn of_layout(error: &dyn Display) -> Failure {
     refused(
         FailureKind::Storage,
         format!("the ring cannot be sent ({error}): ask another node"),
@@ -100,7 +100,7 @@ pub(super) fn response_too_large(error: &WireError) -> Failure {
 }
 
 /// An argument is out of range.
-pub(super) fn bad_request(message: &dyn Display) -> Failure {
+pub(crate) fn bad_request(message: &dyn Display) -> Failure {
     refused(FailureKind::BadRequest, message.to_string())
 }
 
@@ -184,7 +184,7 @@ pub(super) fn unknown_bucket(bucket: &str) -> Failure {
 }
 
 /// The node knows no such member.
-pub(super) fn unknown_member(node: NodeId) -> Failure {
+pub(crate) fn unknown_member(node: NodeId) -> Failure {
     refused(
         FailureKind::BadRequest,
         format!("this node knows no member {node}; nothing was done: `starling status` lists them"),
@@ -200,7 +200,7 @@ pub(super) fn not_owner(first: &str) -> Failure {
 }
 
 /// The node belongs to no cluster.
-pub(super) fn not_initialised() -> Failure {
+pub(crate) fn not_initialised() -> Failure {
     refused(
         FailureKind::NotInitialised,
         "the node has not joined a cluster; nothing was done: run `starling init`, or ask another \

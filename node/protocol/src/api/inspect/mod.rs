@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_bytes::ByteBuf;
 
 use super::accepted::{Accepted, Answer, InspectedKey};
-use super::client_api::{ClientApi, ClusterView, bucket};
+use super::client_api::{ClientApi, ClusterView, describe_bucket};
 use super::failure::{self, Work};
 use super::location::deadline;
 use crate::coordinator::{ClientOperation, OperationError, ReadOperation};
@@ -74,7 +74,7 @@ impl ClientApi {
             verdict.push_str("; rows and values that do not fit into one answer are left out");
         }
         Ok(Response::Inspection(Inspection {
-            bucket: bucket(&key.bucket, cluster.ring.layout()),
+            bucket: describe_bucket(&key.bucket, cluster.ring.layout()),
             token: key.token.0,
             partition: key.partition.0,
             replicas,

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::api::accepted::Answer;
 use crate::api::{Accepted, ClientApi, NodeTask, ServingState};
-use crate::cluster::{Alarm, BucketError, BucketProperties, BucketRecord, BucketStamp};
+use crate::cluster::{Alarm, BucketProperties, BucketStamp};
 use crate::coordinator::ClientOperation;
 use crate::messages::Selection;
 use crate::vnode::Action;
@@ -344,12 +344,6 @@ fn a_new_bucket_needs_a_valid_name_and_n() {
     for wrong in [bucket("a b", 2), bucket("tags", 0), bucket("tags", 8)] {
         assert_eq!(refused(&api(), &wrong).kind, FailureKind::BadRequest);
     }
-    let state = cluster(3);
-    let known: BucketRecord = state.buckets.of_name("sets").unwrap().clone();
-    let made = api().bucket_created(Ok(known.clone()));
-    assert!(matches!(made, Response::Bucket(bucket) if bucket.name == "sets" && bucket.w == 2));
-    let taken = api().bucket_created(Err(BucketError::Conflict { known }));
-    assert!(matches!(taken, Response::Failed(failure) if failure.kind == FailureKind::WrongKind));
 }
 
 #[test]

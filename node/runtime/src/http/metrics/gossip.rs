@@ -8,6 +8,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
 use super::register::register;
+use protocol::control::MemberGauge;
 use ring::{MemberState, NodeId};
 
 /// The metrics of one node's gossip.
@@ -33,19 +34,6 @@ pub(crate) struct GossipMetrics {
 
 /// The number and the name of a peer.
 type PeerLabels = [(&'static str, String); 2];
-
-/// What the metrics show of a member.
-#[derive(Debug)]
-pub(crate) struct MemberMetrics {
-    /// The member.
-    pub(crate) id: NodeId,
-    /// Its name.
-    pub(crate) name: String,
-    /// Its state as this node sees it.
-    pub(crate) state: MemberState,
-    /// How suspicious its silence is.
-    pub(crate) phi: f64,
-}
 
 impl GossipMetrics {
     pub(super) fn register(&self, registry: &mut Registry) {
@@ -117,16 +105,14 @@ impl GossipMetrics {
             .inc_by(u64::try_from(bytes).unwrap_or(u64::MAX));
     }
 
-    /// Forgets a node that is no member any more.
-    pub(crate) fn forget(&self, id: NodeId, name: &str) {
-        let labels = labels(id, name);
-        self.phi.remove(&labels);
-        self.state.remove(&labels);
-    }
-
-    /// Shows the current state of a member.
-    pub(crate) fn show(&self, member: &MemberMetrics) {
+    /// Shows the current state of a member, or forgets a former one.
+    pub(crate) fn show(&self, member: &MemberGauge) {
         let labels = labels(member.id, &member.name);
+        if member.is_former {
+            self.phi.remove(&labels);
+            self.state.remove(&labels);
+            return;
+        }
         self.phi.get_or_create(&labels).set(member.phi);
         self.state
             .get_or_create(&labels)
@@ -149,18 +135,19 @@ fn number_of(state: MemberState) -> i64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{GossipMetrics, MemberMetrics, MemberState, NodeId, Registry};
+    use super::{GossipMetrics, MemberGauge, MemberState, NodeId, Registry};
 
     #[test]
     fn a_members_metrics_have_its_number_and_name() {
         let metrics = GossipMetrics::default();
         let mut registry = Registry::with_prefix("starling");
         metrics.register(&mut registry);
-        metrics.show(&MemberMetrics {
+        metrics.show(&MemberGauge {
             id: NodeId(0xab),
             name: "kv-1".to_owned(),
             state: MemberState::Down,
             phi: 12.5,
+            is_former: false,
         });
         let mut text = String::new();
         prometheus_client::encoding::text::encode(&mut text, &registry).expect("text");

@@ -22,7 +22,7 @@ use prometheus_client::registry::Registry;
 
 use super::statistics::Statistics;
 use disk::DiskMetrics;
-pub(crate) use gossip::{GossipMetrics, MemberMetrics};
+pub(crate) use gossip::GossipMetrics;
 use groups::{GROUPS, Register};
 use hints::HintMetrics;
 use large_values::LargeValueMetrics;
@@ -236,7 +236,8 @@ pub fn metric_groups() -> Vec<(&'static str, String)> {
     let labels = [kind, ("outcome", "ok")];
     metrics.operations.get_or_create(&labels).inc();
     metrics.latency.get_or_create(&[kind]).observe(0.0);
-    metrics.gossip.show(&MemberMetrics {
+    metrics.gossip.show(&protocol::control::MemberGauge {
+        is_former: false,
         id: NodeId(1),
         name: "n1".to_owned(),
         state: MemberState::Alive,

@@ -3,11 +3,11 @@
 mod certificates;
 
 use std::fmt;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::shared_statistics::SharedStatistics;
 use super::statistics::Statistics;
+use protocol::control::{OwnState, Standing};
 use protocol::disk_space::Room;
 use protocol::health::Problem;
 
@@ -24,43 +24,11 @@ pub(crate) struct Readiness {
     catching_up: u64,
 }
 
-/// The node's place in the cluster.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Standing {
-    /// It owns data, or will.
-    #[default]
-    Member,
-    /// It has no role.
-    Guest,
-    /// It has handed over its data.
-    Left,
-    /// It was removed for good.
-    Removed,
-}
-
-/// The node's state apart from its vnodes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct NodeState {
-    /// The ring is known.
-    initialised: bool,
-    /// Another live process has this node's certificate.
-    duplicate: bool,
-    /// The node is stopping.
-    draining: bool,
-    /// The node does not know by which layout to read.
-    awaiting_layout: bool,
-    standing: Standing,
-}
-
 /// What a node's readiness depends on, shared with its HTTP server.
 #[derive(Debug)]
 pub(crate) struct Health {
     statistics: SharedStatistics,
-    initialised: AtomicBool,
-    duplicate: AtomicBool,
-    draining: AtomicBool,
-    awaiting_layout: AtomicBool,
-    standing: Mutex<Standing>,
+    state: Mutex<OwnState>,
     certificates: Mutex<CertificateState>,
 }
 
@@ -69,44 +37,19 @@ impl Health {
     pub(crate) fn new(statistics: SharedStatistics) -> Self {
         Self {
             statistics,
-            initialised: AtomicBool::new(false),
-            duplicate: AtomicBool::new(false),
-            draining: AtomicBool::new(false),
-            awaiting_layout: AtomicBool::new(false),
-            standing: Mutex::default(),
+            state: Mutex::default(),
             certificates: Mutex::default(),
         }
     }
 
-    /// Records that the ring is known.
-    pub(crate) fn set_initialised(&self) {
-        self.initialised.store(true, Ordering::Relaxed);
-    }
-
-    /// Records the node's place in the cluster.
-    pub(crate) fn set_standing(&self, standing: Standing) {
-        *lock(&self.standing) = standing;
+    /// Records the state of the node apart from its vnodes.
+    pub(crate) fn set_state(&self, state: OwnState) {
+        *lock(&self.state) = state;
     }
 
     /// Records the state of the certificates.
     pub(crate) fn set_certificates(&self, state: CertificateState) {
         *lock(&self.certificates) = state;
-    }
-
-    /// Records whether another live process uses this node's certificate.
-    pub(crate) fn set_duplicate(&self, duplicate: bool) {
-        self.duplicate.store(duplicate, Ordering::Relaxed);
-    }
-
-    /// Records whether the node refuses operations, because it stops or an operator wants it.
-    pub(crate) fn set_draining(&self, draining: bool) {
-        self.draining.store(draining, Ordering::Relaxed);
-    }
-
-    /// Records whether the node refuses operations because it does not know by which layout to
-    /// read.
-    pub(crate) fn set_awaiting_layout(&self, is_awaiting: bool) {
-        self.awaiting_layout.store(is_awaiting, Ordering::Relaxed);
     }
 
     /// Returns the latest statistics.
@@ -116,14 +59,7 @@ impl Health {
 
     /// Returns whether the node is ready now.
     pub(crate) fn readiness(&self) -> Readiness {
-        let is = |flag: &AtomicBool| flag.load(Ordering::Relaxed);
-        let state = NodeState {
-            initialised: is(&self.initialised),
-            duplicate: is(&self.duplicate),
-            draining: is(&self.draining),
-            awaiting_layout: is(&self.awaiting_layout),
-            standing: *lock(&self.standing),
-        };
+        let state = *lock(&self.state);
         let mut readiness = Readiness::of(state, &self.statistics.latest());
         readiness.add_certificates(&lock(&self.certificates));
         readiness
@@ -134,7 +70,7 @@ impl Readiness {
     /// A node stays ready while few of its vnodes are catching up, because the other owners are
     /// asked in their place. It also stays ready while its disk is nearly full, because reads and
     /// deletes still succeed.
-    fn of(state: NodeState, statistics: &Statistics) -> Self {
+    fn of(state: OwnState, statistics: &Statistics) -> Self {
         let (vnodes, catching_up) = (statistics.vnodes, statistics.catching_up);
         let damaged = u64::try_from(statistics.quarantined.len()).unwrap_or(u64::MAX);
         let failure = statistics.failure.clone().map(Problem::StoreFailed);

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::{NodeState, Problem, Readiness, Room, Standing, Statistics};
+use super::{OwnState, Problem, Readiness, Room, Standing, Statistics};
 use ring::{PartitionId, ReplicaCount, VnodeId};
 
-const SERVING: NodeState = NodeState {
+const SERVING: OwnState = OwnState {
     initialised: true,
     duplicate: false,
     draining: false,
@@ -64,7 +64,7 @@ fn all_problems_are_listed_most_severe_first() {
         failure: Some("a file cannot be opened".to_owned()),
         ..Statistics::default()
     };
-    let state = NodeState {
+    let state = OwnState {
         duplicate: true,
         ..SERVING
     };
@@ -85,7 +85,7 @@ fn all_problems_are_listed_most_severe_first() {
 #[test]
 fn a_node_that_is_not_ready_says_why_and_what_to_do() {
     let in_state = |initialised, duplicate, draining| {
-        let state = NodeState {
+        let state = OwnState {
             initialised,
             duplicate,
             draining,
@@ -94,7 +94,7 @@ fn a_node_that_is_not_ready_says_why_and_what_to_do() {
         Readiness::of(state, &with_vnodes())
     };
     let standing = |standing| {
-        let state = NodeState {
+        let state = OwnState {
             standing,
             ..SERVING
         };

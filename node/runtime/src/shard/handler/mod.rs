@@ -27,6 +27,7 @@ use crate::config::Config;
 use crate::http::{Metrics, RequestKind};
 use crate::net::{Caller, NetEvent, NodeRequest, Peers};
 use protocol::api::{ClientApi, ResponseFormat};
+use protocol::control::Update;
 use protocol::coordinator::{ClientOperation, Coordinator, Effect};
 use protocol::shards::{Dispatcher, Shard};
 use protocol::time::Time;
@@ -212,16 +213,15 @@ impl RequestHandler {
         self.log_left_out(now.time);
     }
 
-    /// Works by another ring from now on.
-    pub(crate) fn set_ring(&mut self, ring: Ring, coordinates: bool) {
-        self.coordinator.set_ring(coordinates.then(|| ring.clone()));
-        self.api.set_reads(ring.layout().id());
-        self.state.ring = Some(ring);
-    }
-
-    /// Returns the ring that this node works by.
-    pub(crate) fn ring(&self) -> Option<&Ring> {
-        self.state.ring.as_ref()
+    /// Applies what the control machine has decided.
+    pub(crate) fn apply(&mut self, update: &Update) {
+        update.apply(&mut self.coordinator, &mut self.api);
+        match update {
+            Update::Members(members) => self.peers.set_members(members),
+            Update::Hello { peer, instance } => self.peers.handle_hello(*peer, *instance),
+            Update::Ring { ring, .. } => self.state.ring = Some(Ring::clone(ring)),
+            Update::Cluster(_) | Update::Health(..) | Update::Serving(_) | Update::Stop => {}
+        }
     }
 
     /// Returns the phase of a ring change whose work all shards have done, once.

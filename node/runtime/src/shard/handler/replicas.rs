@@ -135,7 +135,7 @@ impl RequestHandler {
                 let input = Input::Reply { from, tag, reply };
                 self.queue(Queued { input, bytes });
             }
-            Caller::Exchange | Caller::Bucket(_) | Caller::Status(_) | Caller::Greeting => {}
+            Caller::Control(_) | Caller::Survey(_) | Caller::Greeting => {}
         }
     }
 

@@ -2,17 +2,18 @@
 
 use std::time::Duration;
 
-use super::state::EventLoop;
+use super::Control;
+use crate::api::failure;
+use crate::time::Time;
 use ring::detector::Edge;
 use ring::{Member, NodeId};
 use wire::{EdgeInfo, MemberInfo, MemberView, RecordInfo, Response, Suspecting};
 
-impl EventLoop {
+impl Control {
     /// Returns everything that this node knows of a member.
-    pub(super) fn member_info(&self, id: NodeId) -> Response {
-        let now = self.clock.time().since_start();
+    pub(super) fn member_info(&self, now: Time, id: NodeId) -> Response {
         let Some(member) = self.gossip.members().member(id) else {
-            return self.handler.api.unknown_member(id);
+            return Response::Failed(failure::unknown_member(id));
         };
         let mut edges = self.gossip.edges();
         let edge = edges.find(|(subject, _)| *subject == id);
@@ -22,21 +23,15 @@ impl EventLoop {
             asked_health: self.gossip.health().score(),
             node: id.0,
             record: record_info(member),
-            view: self.view_of(id),
-            edge: edge.map(|(_, edge)| edge_info(now, edge)),
+            view: self.view_of(now, id),
+            edge: edge.map(|(_, edge)| edge_info(now.since_start(), edge)),
         })
     }
 
-    /// Returns the members that a client should not ask first.
-    pub(super) fn unreachable(&self) -> Response {
-        let peers = self.other_members();
-        let unreachable = peers.filter(|&peer| !self.handler.coordinator.is_reachable(peer));
-        Response::Unreachable(unreachable.map(|peer| peer.0).collect())
-    }
-
     /// Returns the state of a member as this node sees it.
-    pub(super) fn view_of(&self, id: NodeId) -> MemberView {
-        let now = self.clock.time().since_start();
+    #[must_use]
+    pub fn view_of(&self, now: Time, id: NodeId) -> MemberView {
+        let now = now.since_start();
         let Some(status) = self.gossip.status(now, id) else {
             return MemberView::default();
         };

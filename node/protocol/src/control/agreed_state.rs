@@ -1,0 +1,108 @@
+//! Drives the [`Exchange`](crate::cluster::Exchange), and hands the agreed state to everything that
+//! depends on it.
+
+use std::sync::Arc;
+
+use super::persistence::Promise;
+use super::{Call, Control, Effect, Update};
+use crate::cluster::{Changed, ClusterReply, ClusterRequest, Event};
+use crate::time::Moment;
+use ring::NodeId;
+
+impl Control {
+    /// Handles the request of a peer. [`Effect::Reply`] answers it.
+    pub fn handle_request(
+        &mut self,
+        now: Moment,
+        ticket: u64,
+        from: NodeId,
+        request: ClusterRequest,
+    ) {
+        if let ClusterRequest::Hello(hello) = &request {
+            let (peer, instance) = (from, hello.instance);
+            self.update(Update::Hello { peer, instance });
+        }
+        let reply = self.exchange.handle_request(now, from, request);
+        self.settle(now);
+        match reply {
+            // The peer counts on this node to keep the state.
+            ClusterReply::Joined | ClusterReply::Initialised { .. } => {
+                self.promise(now, Promise::Peer { ticket, reply });
+            }
+            ClusterReply::Welcome { .. }
+            | ClusterReply::Same
+            | ClusterReply::State(_)
+            | ClusterReply::Blank
+            | ClusterReply::Refused(_) => self.emit(Effect::Reply { ticket, reply }),
+        }
+    }
+
+    /// Handles the reply to an [`Effect::Call`]. `None` if the call has failed.
+    pub fn handle_reply(
+        &mut self,
+        now: Moment,
+        call: Call,
+        from: NodeId,
+        reply: Option<ClusterReply>,
+    ) {
+        match call {
+            Call::Exchange => self.exchange.handle_reply(now, from, reply),
+            Call::Bucket(ticket) => {
+                let holds = reply == Some(ClusterReply::Joined);
+                self.handle_holder(now.time, ticket, from, holds);
+            }
+        }
+    }
+
+    /// Acts on the events of the exchange. Returns whether there were any.
+    pub(super) fn handle_exchange_events(&mut self, now: Moment) -> bool {
+        let mut has_events = false;
+        while let Some(event) = self.exchange.poll_event() {
+            has_events = true;
+            match event {
+                Event::Changed(changed) => self.handle_changed(now, &changed),
+                Event::Alarmed(alarm) => tracing::error!(%alarm, "two processes run as one node"),
+                Event::Refused { peer, refusal } => {
+                    tracing::warn!(%peer, %refusal, "a peer refused this node");
+                }
+                Event::Unusable { peer, error } => {
+                    tracing::warn!(%peer, %error, "the cluster state of a peer was refused");
+                }
+            }
+        }
+        has_events
+    }
+
+    fn handle_changed(&mut self, now: Moment, changed: &Changed) {
+        for bucket in &changed.displaced {
+            tracing::warn!(
+                bucket = %bucket.name,
+                "a bucket was displaced by one of the same name that another node created earlier"
+            );
+        }
+        if let Some(state) = self.exchange.state()
+            && !changed.members.is_empty()
+        {
+            // This node has just joined the cluster and learns its members.
+            let time = now.time.since_start();
+            self.gossip.handle_members(time, &state.members);
+        }
+        self.persist();
+        self.publish_state();
+        self.publish_roles(now.time);
+        self.publish_transfer_limit();
+        self.follow_ring(now);
+        self.ring.hurry(now.time);
+        if changed.buckets {
+            self.publish_topology();
+        }
+        self.announce(now.time);
+    }
+
+    /// Hands the agreed state to the shards.
+    pub(super) fn publish_state(&mut self) {
+        if let Some(state) = self.state() {
+            self.update(Update::Cluster(Arc::new(state.clone())));
+        }
+    }
+}

@@ -1,0 +1,291 @@
+//! Drives gossip, and hands its findings about the members to everything that depends on them.
+//!
+//! ```text
+//!   records   ──> connections, clients, the stored state, changes of the ring
+//!   verdicts  ──> the coordinator's choice of owners, the log
+//!   phi       ──> status, metrics
+//! ```
+//!
+//! Only gossip announces this node's own record and refutes suspicions of it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::{Control, ControlSetup, Effect, MemberGauge, Notice, Update};
+use crate::coordinator::PeerHealth;
+use crate::time::{Moment, Time};
+use crdt::Hlc;
+use ring::change::Stage;
+use ring::gossip::{GossipError, GossipEvent};
+use ring::{Incarnation, Member, MemberState, NodeId, NodeRole};
+
+/// What this node knows of its peers beyond gossip.
+#[derive(Debug, Default)]
+pub(super) struct Peers {
+    /// The peers that this node has a connection to.
+    connected: BTreeSet<NodeId>,
+    /// The health of the peers as it was last published.
+    health: BTreeMap<NodeId, PeerHealth>,
+    /// When to review all members next.
+    review_at: Time,
+    /// When a node that hears no peer may announce itself again.
+    introduce_at: Time,
+}
+
+impl Peers {
+    pub(super) fn is_connected(&self, peer: NodeId) -> bool {
+        self.connected.contains(&peer)
+    }
+}
+
+impl Control {
+    /// Handles a new connection to a peer. A seed is a peer that is not known as a member yet.
+    /// Carry out the effects before anything else uses the connection: they start with the hello.
+    pub fn handle_connected(&mut self, now: Moment, peer: NodeId, is_seed: bool) {
+        self.peers.connected.insert(peer);
+        self.exchange.handle_reachable(now, peer, true);
+        let time = now.time.since_start();
+        if is_seed {
+            self.gossip.join(time, peer);
+        }
+        self.gossip.handle_reachable(time, peer);
+    }
+
+    /// Handles the end of the connection to a peer.
+    pub fn handle_disconnected(&mut self, now: Moment, peer: NodeId) {
+        self.peers.connected.remove(&peer);
+        self.exchange.handle_reachable(now, peer, false);
+    }
+
+    /// Handles a gossip message from the process `instance` of a peer. It is cheaper to handle all
+    /// waiting messages before polling the effects.
+    ///
+    /// # Errors
+    /// When the message is malformed, or its sender was removed. It is dropped.
+    pub fn handle_gossip(
+        &mut self,
+        now: Moment,
+        from: NodeId,
+        instance: u64,
+        bytes: &[u8],
+    ) -> Result<(), GossipError> {
+        let time = now.time.since_start();
+        // Gossip must know of a pause before it handles the messages that have waited since.
+        let late = time.saturating_sub(self.gossip.poll_timeout().unwrap_or(time));
+        if late > PAUSE {
+            self.gossip.handle_late_tick(time, late);
+        }
+        self.exchange.handle_heard(now, from, instance);
+        self.gossip.handle_message(time, from, bytes)
+    }
+
+    /// Returns the other members that are not removed.
+    pub fn other_members(&self) -> impl Iterator<Item = NodeId> {
+        let members = self.gossip.members().iter();
+        let present = members.filter(|member| member.state != MemberState::Removed);
+        let ids = present.map(|member| member.id);
+        ids.filter(|&id| id != self.here.node)
+    }
+
+    /// Returns whether a peer has a connection and is not considered down.
+    #[must_use]
+    pub fn is_reachable(&self, peer: NodeId) -> bool {
+        self.peers.is_connected(peer) && self.peers.health.get(&peer) != Some(&PeerHealth::Down)
+    }
+
+    /// Returns whether a node is this one, or is alive and not suspected.
+    pub(super) fn is_up(&self, now: Time, node: NodeId) -> bool {
+        let status = self.gossip.status(now.since_start(), node);
+        node == self.here.node || status.is_some_and(|status| status.state == MemberState::Alive)
+    }
+
+    /// Returns the name of a member, or the number of an unknown node.
+    pub(super) fn name_of(&self, id: NodeId) -> String {
+        let member = self.gossip.members().member(id);
+        member.map_or_else(|| id.to_string(), |member| member.name.as_str().to_owned())
+    }
+
+    /// Acts on the events of gossip. Returns whether a record has changed.
+    pub(super) fn handle_gossip_events(&mut self, now: Time) -> bool {
+        let mut is_changed = false;
+        while let Some(event) = self.gossip.poll_event() {
+            is_changed |= matches!(event, GossipEvent::Changed(_));
+            self.handle_gossip_event(now, event);
+        }
+        if is_changed {
+            self.publish_members(now);
+            self.ring.hurry(now);
+            self.persistence.write_soon(now);
+        }
+        is_changed
+    }
+
+    fn handle_gossip_event(&mut self, now: Time, event: GossipEvent) {
+        match event {
+            GossipEvent::Changed(peer) => self.publish_health(now, peer),
+            GossipEvent::Suspected { peer, level } => {
+                tracing::info!(%peer, phi = %level, "a member is suspected");
+                self.publish_health(now, peer);
+            }
+            GossipEvent::Down { peer } => {
+                let suspicions = self.gossip.suspicions(now.since_start(), peer).into_iter();
+                let observers: Vec<_> = suspicions.map(|it| self.name_of(it.observer)).collect();
+                tracing::warn!(%peer, ?observers, "a member is down; others are asked instead");
+                self.emit(Effect::Notice(Notice::MemberDown));
+                self.publish_health(now, peer);
+            }
+            GossipEvent::Up { peer } => {
+                tracing::info!(%peer, "a member is up again");
+                self.publish_health(now, peer);
+            }
+            GossipEvent::Refuted { incarnation } => {
+                let (boot, count) = (incarnation.boot, incarnation.refutations);
+                tracing::info!(boot, count, "this node was suspected, and has refuted it");
+                self.emit(Effect::Notice(Notice::Refuted));
+            }
+            GossipEvent::Paused { late } => {
+                tracing::warn!(
+                    ?late,
+                    "this process was paused; it suspects no member for as long"
+                );
+                self.emit(Effect::Notice(Notice::Paused));
+            }
+            GossipEvent::Removed => {
+                tracing::error!(
+                    "this node was removed from the cluster for good; its data is still on its \
+                     disk: stop it, and give it a new certificate and an empty data directory \
+                     before it joins again"
+                );
+            }
+            GossipEvent::Unusable(error) => tracing::warn!(%error, "a member record was refused"),
+        }
+    }
+
+    /// Hands the health of a peer to the coordinators, if it has changed.
+    fn publish_health(&mut self, now: Time, peer: NodeId) {
+        let status = self.gossip.status(now.since_start(), peer);
+        let Some(status) = status.filter(|_| peer != self.here.node) else {
+            return;
+        };
+        let health = match status.state {
+            MemberState::Down | MemberState::Removed => PeerHealth::Down,
+            MemberState::Suspect => PeerHealth::Suspect,
+            MemberState::Alive if status.is_quarantined => PeerHealth::Suspect,
+            MemberState::Alive => PeerHealth::Good,
+        };
+        if self.peers.health.insert(peer, health) != Some(health) {
+            self.update(Update::Health(peer, health));
+        }
+    }
+
+    /// Hands the member records to everything that uses them.
+    pub(super) fn publish_members(&mut self, now: Time) {
+        self.update(Update::Members(self.gossip.members().clone()));
+        self.exchange.set_members(self.gossip.members());
+        self.publish_roles(now);
+        self.publish_state();
+    }
+
+    /// Announces this node's record, if it has changed.
+    pub(super) fn announce(&mut self, now: Time) {
+        let mut own = self.gossip.own().clone();
+        let mark = self.ring.follower.progress().mark;
+        own.layout = mark.map(|mark| mark.layout);
+        own.stage = mark.map_or_else(Stage::default, |mark| mark.stage);
+        if own.addresses.is_empty() {
+            // A node that listens on all interfaces does not know its address. `init` was given it.
+            let planned = self.state().and_then(|state| state.members.member(own.id));
+            own.addresses = planned.map_or_else(Vec::new, |member| member.addresses.clone());
+        }
+        self.announce_record(now, own);
+    }
+
+    fn announce_record(&mut self, now: Time, own: Member) {
+        if let Err(error) = self.gossip.announce(now.since_start(), own) {
+            tracing::error!(%error, "this node's record could not be announced");
+        }
+    }
+
+    pub(super) fn handle_gossip_timeout(&mut self, now: Moment) {
+        self.gossip.handle_timeout(now.time.since_start());
+        if now.time < self.peers.review_at {
+            return;
+        }
+        self.peers.review_at = now.time.after(REVIEW_EVERY);
+        let peers: Vec<NodeId> = self.other_members().collect();
+        for &peer in &peers {
+            // No event reports that the quarantine of a flapping member has ended.
+            self.publish_health(now.time, peer);
+        }
+        self.show_members(now.time);
+        let is_alone = !peers.is_empty() && !peers.iter().any(|&it| self.is_up(now.time, it));
+        if is_alone && self.peers.introduce_at <= now.time {
+            self.peers.introduce_at = now.time.after(INTRODUCE_EVERY);
+            self.introduce_again(now, &peers);
+        }
+    }
+
+    fn show_members(&mut self, now: Time) {
+        let ring = self.agreed_ring();
+        let owns_data = |id: NodeId| {
+            ring.is_none_or(|ring| {
+                let role = ring.roles().role(id);
+                role.is_some_and(NodeRole::may_own) || ring.participants().contains(&id)
+            })
+        };
+        let gauge = |member: &Member| {
+            let status = self.gossip.status(now.since_start(), member.id)?;
+            Some(MemberGauge {
+                id: member.id,
+                name: member.name.as_str().to_owned(),
+                state: status.state,
+                phi: status.phi.unwrap_or(0.0),
+                is_former: status.state != MemberState::Alive && !owns_data(member.id),
+            })
+        };
+        let members = self.gossip.members().iter();
+        let others = members.filter(|member| member.id != self.here.node);
+        let notice = Notice::Members {
+            members: others.filter_map(gauge).collect(),
+            local_health: self.gossip.health().score(),
+        };
+        self.emit(Effect::Notice(notice));
+    }
+
+    /// Announces this node as if it had just started, because it hears no peer. A second process
+    /// with its certificate may have run: it started later, so the others believe its record and
+    /// look for this node at that address.
+    fn introduce_again(&mut self, now: Moment, peers: &[NodeId]) {
+        let mut own = self.gossip.own().clone();
+        own.incarnation = Incarnation::at(Hlc::at(now.wall_ms).to_bits());
+        self.announce_record(now.time, own);
+        for &peer in peers {
+            self.gossip.handle_reachable(now.time.since_start(), peer);
+        }
+    }
+}
+
+/// Returns the record that a process starts with. `last` is the one that its predecessor stored.
+pub(super) fn first_record(now: Moment, setup: &ControlSetup, last: Option<&Member>) -> Member {
+    let mut own = setup.member.record();
+    let mut boot = setup.last_stamp.max(Hlc::at(now.wall_ms)).to_bits();
+    if let Some(last) = last {
+        // The wall clock may have been set back since the last start, and the new record must win.
+        boot = boot.max(last.incarnation.boot.saturating_add(BOOT_MARGIN));
+        if own.addresses.is_empty() {
+            own.addresses.clone_from(&last.addresses);
+        }
+    }
+    own.incarnation = Incarnation::at(boot);
+    own.http.clone_from(&setup.http);
+    own
+}
+
+/// How far the number of a new start is above the last record. A running node may have announced
+/// itself under higher numbers than the record on its disk has.
+const BOOT_MARGIN: u64 = 1 << 32;
+/// If gossip has been due for this long, the process was paused.
+const PAUSE: Duration = Duration::from_millis(500);
+const REVIEW_EVERY: Duration = Duration::from_secs(1);
+/// How often a node that hears no peer announces itself again.
+const INTRODUCE_EVERY: Duration = Duration::from_secs(5);

@@ -1,0 +1,49 @@
+//! What clients ask of the node as a whole.
+
+use super::surveys::Purpose;
+use super::{Control, Effect, Subject};
+use crate::api::NodeTask;
+use crate::replica::Input;
+use crate::time::Moment;
+use wire::{Failure, Response};
+
+impl Control {
+    /// Carries out the task of a client. [`Effect::Respond`] or [`Effect::Describe`] answers it.
+    pub fn handle_task(&mut self, now: Moment, ticket: u64, task: NodeTask) {
+        match task {
+            NodeTask::CreateBucket { name, properties } => {
+                self.create_bucket(now, ticket, &name, properties);
+            }
+            NodeTask::Ring(request) => self.handle_ring_request(now, ticket, request),
+            NodeTask::Drain(true) => self.drain(now, ticket),
+            NodeTask::Drain(false) => self.set_drained(now, ticket, false),
+            NodeTask::DrainAcceptingOutage => self.set_drained(now, ticket, true),
+            NodeTask::Status => self.begin_survey(now.time, Purpose::Status { ticket }),
+            NodeTask::NodeStatus => self.describe(ticket, Subject::Node),
+            NodeTask::Vnodes { scrub } => {
+                if scrub {
+                    self.emit(Effect::Submit(Input::Scrub));
+                }
+                self.describe(ticket, Subject::Vnodes);
+            }
+            NodeTask::MemberInfo { node } => self.respond(ticket, self.member_info(now.time, node)),
+            NodeTask::Unreachable => {
+                let unreachable = self.other_members().filter(|&it| !self.is_reachable(it));
+                let unreachable = unreachable.map(|peer| peer.0).collect();
+                self.respond(ticket, Response::Unreachable(unreachable));
+            }
+        }
+    }
+
+    pub(super) fn respond(&mut self, ticket: u64, response: Response) {
+        self.emit(Effect::Respond { ticket, response });
+    }
+
+    pub(super) fn fail(&mut self, ticket: u64, failure: Failure) {
+        self.respond(ticket, Response::Failed(failure));
+    }
+
+    pub(super) fn describe(&mut self, ticket: u64, subject: Subject) {
+        self.emit(Effect::Describe { ticket, subject });
+    }
+}

@@ -1,0 +1,41 @@
+//! Who is reachable, and what a node announces of itself.
+
+use super::TestCluster;
+use crate::cluster::ClusterRequest;
+use crate::control::Effect;
+use ring::NodeId;
+
+#[test]
+fn a_peer_is_unreachable_without_a_connection_or_while_it_is_down() {
+    let mut cluster = TestCluster::new(4, 0);
+    cluster.node(3).is_silent = true;
+    cluster.pass(10);
+    let now = cluster.now;
+    let control = &mut cluster.node(1).control;
+    control.handle_disconnected(now, NodeId(2));
+    let reachable = [2, 3, 4].map(|id| control.is_reachable(NodeId(id)));
+    assert_eq!(reachable, [false, false, true]);
+}
+
+#[test]
+fn the_hello_is_the_first_message_on_a_connection() {
+    let mut cluster = TestCluster::new(2, 0);
+    let now = cluster.now;
+    let control = &mut cluster.node(1).control;
+    control.handle_connected(now, NodeId(2), true);
+    let Some(Effect::Call { request, .. }) = control.poll_effect(now) else {
+        panic!("no call");
+    };
+    assert!(matches!(request, ClusterRequest::Hello(_)));
+    assert!(matches!(control.poll_effect(now), Some(Effect::Gossip(_))));
+}
+
+#[test]
+fn a_restarted_node_outranks_its_last_record_although_its_clock_was_set_back() {
+    let mut cluster = TestCluster::new(1, 0);
+    let boot = |cluster: &mut TestCluster| cluster.node(1).control.gossip.own().incarnation.boot;
+    let before = boot(&mut cluster);
+    cluster.now.wall_ms -= 3_600_000;
+    cluster.start(1);
+    assert!(boot(&mut cluster) > before);
+}

@@ -1,0 +1,90 @@
+//! Carries out the effects of the control machine.
+
+use super::EventLoop;
+use crate::http::RequestKind;
+use crate::net::{Caller, NodeReply, NodeRequest, send_reply};
+use crate::shard::LoopEvent;
+use protocol::control::{Effect, Notice};
+use ring::gossip::GossipTransmit;
+use wire::Response;
+
+impl EventLoop {
+    /// Carries out effects until there are none left.
+    pub(super) fn drain_control(&mut self) {
+        while let Some(effect) = self.control.poll_effect(self.clock.now()) {
+            self.carry_out(effect);
+        }
+    }
+
+    fn carry_out(&mut self, effect: Effect) {
+        match effect {
+            Effect::Update(update) => {
+                self.handler.apply(&update);
+                self.others.tell(&update);
+            }
+            Effect::Submit(input) => self.handler.submit(input),
+            Effect::Persist { number, bytes } => self.state_writer.submit(number, bytes),
+            Effect::Call {
+                peers,
+                call,
+                request,
+            } => {
+                let (request, caller) = (NodeRequest::Cluster(request), Caller::Control(call));
+                let calls = peers.into_iter().map(|peer| (peer, caller));
+                self.handler.peers.call(&request, calls);
+            }
+            Effect::Survey { peers, number } => {
+                let calls = peers.into_iter().map(|peer| (peer, Caller::Survey(number)));
+                self.handler.peers.call(&NodeRequest::Report, calls);
+                let (now, own) = (self.clock.now(), Some(self.report()));
+                self.control.handle_report(now, number, self.node, own);
+            }
+            Effect::Gossip(transmit) => self.send_gossip(transmit),
+            Effect::Reply { ticket, reply } => {
+                if let Some((to, _)) = self.tickets.open.remove(&ticket) {
+                    send_reply(to, &NodeReply::Cluster(reply));
+                }
+            }
+            Effect::Respond { ticket, response } => self.respond(ticket, &response),
+            Effect::Describe { ticket, subject } => self.respond(ticket, &self.describe(subject)),
+            Effect::MakeLayout(job) => {
+                let inbox = self.inbox.clone();
+                // If the event loop has ended, nothing waits for the layout.
+                let make = move || drop(inbox.send(LoopEvent::LayoutMade(Box::new(job.run()))));
+                tokio::task::spawn_blocking(make);
+            }
+            Effect::Notice(notice) => self.show(notice),
+        }
+    }
+
+    fn send_gossip(&self, transmit: GossipTransmit) {
+        let (to, size, peers) = (transmit.to, transmit.bytes.len(), &self.handler.peers);
+        if peers.send_gossip(to, transmit.bytes, transmit.delivery) {
+            self.metrics.gossip.count_sent(size);
+        }
+    }
+
+    fn respond(&mut self, ticket: u64, response: &Response) {
+        if let Some((to, since)) = self.tickets.open.remove(&ticket) {
+            self.handler
+                .answer_client(to, RequestKind::Cluster, since, response);
+        }
+    }
+
+    fn show(&self, notice: Notice) {
+        let metrics = &self.metrics.gossip;
+        match notice {
+            Notice::OwnState(state) => self.health.set_state(state),
+            Notice::Members {
+                members,
+                local_health,
+            } => {
+                members.iter().for_each(|member| metrics.show(member));
+                metrics.health.set(local_health.into());
+            }
+            Notice::MemberDown => _ = metrics.verdicts.inc(),
+            Notice::Refuted => _ = metrics.refutations.inc(),
+            Notice::Paused => _ = metrics.pauses.inc(),
+        }
+    }
+}
