@@ -1,6 +1,7 @@
-//! Examples, at least one for each command. A command's `--help` shows its own ones, and so
-//! does the reference of commands in the documentation. `\help` in the demo's shell shows all that
-//! the shell accepts, in groups.
+//! The groups of commands, with at least one example of each command.
+//!
+//! `starling --help`, the reference in the documentation and `\help` in the demo's shell all list
+//! the commands in these groups. A command's own `--help` shows its examples.
 
 use std::fmt::Write;
 use std::str::Split;
@@ -11,172 +12,91 @@ use starling_cli::output::{Output, Style};
 
 /// A group of related commands.
 #[derive(Debug)]
-pub(crate) struct Group {
+pub struct Group {
     /// The heading.
-    pub(crate) title: &'static str,
-    /// One example for each command.
-    pub(crate) rows: &'static [&'static str],
+    pub title: &'static str,
+    /// Command lines without the leading `starling`. Their first words are the group's commands.
+    pub(super) examples: &'static [&'static str],
 }
 
-/// The commands that the command line and the demo's shell share.
-pub(crate) const GROUPS: [Group; 10] = [
-    Group {
-        title: "Buckets",
-        rows: &["bucket create carts --kind map", "bucket list"],
-    },
-    Group {
-        title: "Any kind",
-        rows: &[
-            "get users ada",
-            "mget users ada eve",
-            "delete users ada",
-            "scan orders customer-7 --prefix 2026-11- --reverse --limit 10",
-            "keys users --limit 100",
-            "inspect users ada",
-            "ring owners users ada",
-        ],
-    },
-    Group {
-        title: "Values",
-        rows: &["put users ada '{\"name\":\"Ada\"}' -w 3 --ttl 1h"],
-    },
-    Group {
-        title: "Counters (counter, bounded-counter)",
-        rows: &[
-            "incr words the 2 --idempotency-key order-42",
-            "reset words the",
-        ],
-    },
-    Group {
-        title: "Sets (set, grow-set, remove-set)",
-        rows: &[
-            "sadd tags post-42 rust kv",
-            "srem tags post-42 kv",
-            "smembers tags post-42",
-            "sismember tags post-42 rust",
-            "scard tags post-42",
-            "sscan tags post-42 --from k --to s",
-        ],
-    },
-    Group {
-        title: "Registers and numbers",
-        rows: &[
-            "register set cities ada London",
-            "register get cities ada",
-            "max offer records jump 895",
-            "max get records jump",
-            "min offer lows berlin -12",
-            "min get lows berlin",
-        ],
-    },
-    Group {
-        title: "Flags (flag, disable-flag)",
-        rows: &[
-            "flag on features dark-mode",
-            "flag off features dark-mode",
-            "flag get features dark-mode",
-        ],
-    },
-    Group {
-        title: "Distinct counts (hll)",
-        rows: &["hll add visitors today ada eve", "hll count visitors today"],
-    },
-    Group {
-        title: "Lists",
-        rows: &[
-            "list push tasks ada 'buy milk' 'call eve'",
-            "list insert tasks ada --at 1 'in between'",
-            "list remove tasks ada --at 0",
-            "list show tasks ada",
-        ],
-    },
-    Group {
-        title: "Maps (the commands above work on a field, too: add --field NAME.NAME)",
-        rows: &[
-            "map update carts ada 'incr items.milk 2' 'register set city London' 'flag on gift'",
-            "map get carts ada",
-            "map len carts ada",
-            "map scan carts ada --prefix item",
-            "map remove carts ada items.milk gift",
-        ],
-    },
-];
+impl Group {
+    /// Returns the names of the group's commands, in the order of their examples.
+    #[must_use]
+    pub fn commands(&self) -> Vec<&'static str> {
+        let mut names: Vec<_> = self.examples.iter().map(|line| name(line)).collect();
+        names.dedup();
+        names
+    }
 
-/// Examples of the other commands.
-pub(crate) const OTHERS: &[&str] = &[
-    "demo --nodes 5",
-    "server -c kv-0.toml",
-    "config example",
-    "cert ca",
-    "cert node kv-0 kv-1 kv-2",
-    "cert node kv-1 --renew",
-    "cert client shop",
-    "cert show certs/kv-0.pem",
-    "config check -c kv-0.toml",
-    "init -c kv-0.toml --member name=kv-0,id=5f0c9a7e21b34d68,addr=10.0.0.1:7401,zone=a",
-    "status",
-    "node info kv-1",
-    "node drain kv-1",
-    "hints list",
-    "ring join kv-3",
-    "ring leave kv-0",
-    "ring replace kv-1 kv-3 --apply",
-    "ring remove kv-1",
-    "ring weight kv-2 200",
-    "ring zone kv-2 room-b",
-    "ring plan",
-    "ring apply",
-    "ring revert",
-    "ring history",
-    "ring transfers --wait 1h",
-    "ring pause",
-    "ring resume",
-    "ring limit 20MB",
-    "repair status --vnodes",
-    "repair scrub --wait 10m",
-    "repair verify",
-    "import packages.jsonl --bucket packages --kind value --key-template '{name}:{architecture}'",
-    "import sizes.csv --bucket sizes --kind counter --key-field section --value-field kib",
-    "import carts.jsonl --bucket carts",
-    "export carts --output carts.jsonl",
-    "bench --workload put --keys 100000 --value-size 100B --concurrency 64 -r 2 -w 2",
-    "completions bash",
-    "man --directory /usr/local/share/man/man1",
-    "version --json",
-];
-
-/// Appends each example to the help of its command.
-pub(crate) fn add(command: Command) -> Command {
-    let shared = GROUPS.iter().flat_map(|group| group.rows);
-    let rows = shared.chain(OTHERS);
-    rows.fold(command, |command, row| add_to(command, row.split(' '), row))
+    /// Returns the examples of those commands that `definition` has.
+    pub(super) fn examples_for(&self, definition: &Command) -> Vec<&'static str> {
+        let examples = self.examples.iter().copied();
+        examples
+            .filter(|line| definition.find_subcommand(name(line)).is_some())
+            .collect()
+    }
 }
 
-/// Lists all examples by group, each with the description of its command.
-pub(crate) fn list(command: &Command, output: Output) -> String {
+/// Groups the commands in the help, and appends each example to the help of its command.
+pub(super) fn add(command: Command) -> Command {
+    let template = help_template(&command);
+    let examples = GROUPS.iter().flat_map(|group| group.examples);
+    examples
+        .fold(command, |command, line| {
+            add_to(command, line.split(' '), line)
+        })
+        .help_template(template)
+}
+
+/// Lists the examples that `definition` accepts by group, each with the description of its command.
+pub(super) fn list(definition: &Command, output: Output) -> String {
     let mut text = String::new();
-    for Group { title, rows } in &GROUPS {
-        let title = output.styled(Style::Bold, title);
-        // Writing to a string does not fail.
-        writeln!(text, "\n{title}").unwrap_or_default();
-        for row in *rows {
-            let about = about(command, row.split(' '));
-            let about = output.styled(Style::Dim, about);
-            writeln!(text, "  {row}\n      {about}").unwrap_or_default();
+    for group in GROUPS {
+        let examples = group.examples_for(definition);
+        if !examples.is_empty() {
+            let title = output.styled(Style::Bold, group.title);
+            // Writing to a string does not fail.
+            writeln!(text, "\n{title}").unwrap_or_default();
+        }
+        for line in examples {
+            let about = output.styled(Style::Dim, about(definition, line.split(' ')));
+            writeln!(text, "  {line}\n      {about}").unwrap_or_default();
         }
     }
     text
 }
 
-fn add_to(command: Command, mut words: Split<'_, char>, row: &str) -> Command {
+/// Returns the layout of `starling --help`. Clap has only one heading for all commands, so the
+/// groups are part of the template. Hiding the commands instead would also remove them from the
+/// manual pages.
+fn help_template(definition: &Command) -> String {
+    let styles = definition.get_styles();
+    let (header, literal) = (styles.get_header(), styles.get_literal());
+    let names = GROUPS.iter().flat_map(Group::commands);
+    let width = names.map(str::len).max().unwrap_or_default();
+    let mut text = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
+    for group in GROUPS {
+        writeln!(text, "\n{header}{}:{header:#}", group.title).unwrap_or_default();
+        for name in group.commands() {
+            let about = about(definition, name.split(' '));
+            writeln!(text, "  {literal}{name:width$}{literal:#}  {about}").unwrap_or_default();
+        }
+    }
+    format!(
+        "{text}\n`starling help COMMAND` shows the options of a command, and examples.\n\n\
+         {header}Options:{header:#}\n{{options}}{{after-help}}"
+    )
+}
+
+fn add_to(command: Command, mut words: Split<'_, char>, line: &str) -> Command {
     match words.next() {
         Some(word) if command.find_subcommand(word).is_some() => {
-            command.mut_subcommand(word, |below| add_to(below, words, row))
+            command.mut_subcommand(word, |below| add_to(below, words, line))
         }
         _ => {
             let before = command.get_after_help().map(ToString::to_string);
             let before = before.unwrap_or_else(|| "Examples:".to_owned());
-            command.after_help(format!("{before}\n  starling {row}"))
+            command.after_help(format!("{before}\n  starling {line}"))
         }
     }
 }
@@ -191,3 +111,149 @@ fn about(command: &Command, mut words: Split<'_, char>) -> String {
             .unwrap_or_default(),
     }
 }
+
+/// Returns the first word of an example.
+fn name(line: &str) -> &str {
+    line.split(' ').next().unwrap_or(line)
+}
+
+/// All commands. Each one is in exactly one group.
+pub const GROUPS: &[Group] = &[
+    Group {
+        title: "Run a cluster",
+        examples: &[
+            "demo --nodes 5",
+            "server -c kv-0.toml",
+            "init -c kv-0.toml --member name=kv-0,id=5f0c9a7e21b34d68,addr=10.0.0.1:7401,zone=a",
+            "config example",
+            "config check -c kv-0.toml",
+            "cert ca",
+            "cert node kv-0 kv-1 kv-2",
+            "cert node kv-1 --renew",
+            "cert client shop",
+            "cert show certs/kv-0.pem",
+        ],
+    },
+    Group {
+        title: "Operate a cluster",
+        examples: &[
+            "status",
+            "node info kv-1",
+            "node drain kv-1",
+            "ring owners users ada",
+            "ring join kv-3",
+            "ring leave kv-0",
+            "ring replace kv-1 kv-3 --apply",
+            "ring remove kv-1",
+            "ring weight kv-2 200",
+            "ring zone kv-2 room-b",
+            "ring plan",
+            "ring apply",
+            "ring revert",
+            "ring history",
+            "ring transfers --wait 1h",
+            "ring pause",
+            "ring resume",
+            "ring limit 20MB",
+            "inspect users ada",
+            "hints list",
+            "repair status --vnodes",
+            "repair scrub --wait 10m",
+            "repair verify",
+        ],
+    },
+    Group {
+        title: "Buckets",
+        examples: &[
+            "bucket create carts --kind map",
+            "bucket list",
+            "import packages.jsonl --bucket pkgs --kind value --key-template '{name}:{arch}'",
+            "import sizes.csv --bucket sizes --kind counter --key-field section --value-field kib",
+            "import carts.jsonl --bucket carts",
+            "export carts --output carts.jsonl",
+        ],
+    },
+    Group {
+        title: "Keys of any kind",
+        examples: &[
+            "get users ada",
+            "mget users ada eve",
+            "delete users ada",
+            "scan orders customer-7 --prefix 2026-11- --reverse --limit 10",
+            "keys users --limit 100",
+        ],
+    },
+    Group {
+        title: "Values",
+        examples: &["put users ada '{\"name\":\"Ada\"}' -w 3 --ttl 1h"],
+    },
+    Group {
+        title: "Counters (counter, bounded-counter)",
+        examples: &[
+            "incr words the 2 --idempotency-key order-42",
+            "reset words the",
+        ],
+    },
+    Group {
+        title: "Sets (set, grow-set, remove-set)",
+        examples: &[
+            "sadd tags post-42 rust kv",
+            "srem tags post-42 kv",
+            "smembers tags post-42",
+            "sismember tags post-42 rust",
+            "scard tags post-42",
+            "sscan tags post-42 --from k --to s",
+        ],
+    },
+    Group {
+        title: "Registers and numbers",
+        examples: &[
+            "register set cities ada London",
+            "register get cities ada",
+            "max offer records jump 895",
+            "max get records jump",
+            "min offer lows berlin -12",
+            "min get lows berlin",
+        ],
+    },
+    Group {
+        title: "Flags (flag, disable-flag)",
+        examples: &[
+            "flag on features dark-mode",
+            "flag off features dark-mode",
+            "flag get features dark-mode",
+        ],
+    },
+    Group {
+        title: "Distinct counts",
+        examples: &["hll add visitors today ada eve", "hll count visitors today"],
+    },
+    Group {
+        title: "Lists",
+        examples: &[
+            "list push tasks ada 'buy milk' 'call eve'",
+            "list insert tasks ada --at 1 'in between'",
+            "list remove tasks ada --at 0",
+            "list show tasks ada",
+        ],
+    },
+    Group {
+        title: "Maps (for one field, add --field to the command of its kind)",
+        examples: &[
+            "map update carts ada 'incr items.milk 2' 'register set city London' 'flag on gift'",
+            "map get carts ada",
+            "map len carts ada",
+            "map scan carts ada --prefix item",
+            "map remove carts ada items.milk gift",
+        ],
+    },
+    Group {
+        title: "Tools",
+        examples: &[
+            "bench --workload put --keys 100000 --value-size 100B --concurrency 64 -r 2 -w 2",
+            "completions bash",
+            "man --directory /usr/local/share/man/man1",
+            "version --json",
+        ],
+    },
+];

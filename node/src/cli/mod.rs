@@ -20,6 +20,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
+pub use examples::{GROUPS, Group};
 use runtime::config::Config;
 use starling::Client;
 use starling_cli::connect::GlobalOptions;
@@ -50,7 +51,7 @@ enum Command {
     /// Run a node.
     ///
     /// The first SIGTERM or SIGINT shuts it down in order, a second one ends it at once. The log
-    /// goes to stderr. `STARLING_LOG=starling_node=debug` sets its level, here for one module.
+    /// goes to stderr. `STARLING_LOG=starling_runtime=debug` sets its level, here for one module.
     /// systemd is told when the node listens, that it still answers, and when it stops
     /// (`Type=notify`, `WatchdogSec=`).
     Server(server::ServerOptions),

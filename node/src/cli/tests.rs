@@ -2,8 +2,7 @@
 
 use clap::{Command as Definition, CommandFactory};
 
-use super::examples::{GROUPS, OTHERS};
-use super::{Cli, Command, definition};
+use super::{Cli, Command, GROUPS, Group, definition};
 use starling_cli::text::split_line;
 
 fn parse(line: &str) -> Result<Cli, clap::Error> {
@@ -80,8 +79,7 @@ fn invalid_arguments_are_refused_before_anything_is_sent() {
 
 #[test]
 fn every_example_is_a_valid_command() {
-    let shared = GROUPS.iter().flat_map(|group| group.rows);
-    for row in shared.chain(OTHERS) {
+    for row in GROUPS.iter().flat_map(|group| group.examples) {
         if let Err(error) = parse(row) {
             panic!("{row}: {error}");
         }
@@ -96,6 +94,41 @@ fn every_command_has_an_example() {
         let has_example = command.get_after_help().is_some();
         assert!(has_example || !below.is_empty(), "{command}: no example");
         commands.extend(below);
+    }
+}
+
+#[test]
+fn every_command_is_in_exactly_one_group() {
+    let definition = definition();
+    let mut defined: Vec<&str> = definition
+        .get_subcommands()
+        .map(Definition::get_name)
+        .collect();
+    let mut grouped: Vec<&str> = GROUPS.iter().flat_map(Group::commands).collect();
+    defined.sort_unstable();
+    grouped.sort_unstable();
+    assert_eq!(grouped, defined);
+}
+
+#[test]
+fn the_help_lists_each_command_on_one_line_under_its_group() {
+    for flag in ["-h", "--help", "help"] {
+        let help = parse(flag).expect_err("it prints the help").to_string();
+        for group in GROUPS {
+            let (_, below) = help
+                .split_once(&format!("\n{}:\n", group.title))
+                .expect(group.title);
+            let lines: Vec<&str> = below.lines().take_while(|line| !line.is_empty()).collect();
+            let names = lines
+                .iter()
+                .filter_map(|line| line.split_whitespace().next());
+            assert_eq!(names.collect::<Vec<_>>(), group.commands());
+            assert!(lines.iter().all(|line| line.len() <= 100), "{lines:#?}");
+        }
+        assert!(
+            help.contains("--seed") && help.contains("Exit codes:"),
+            "{help}"
+        );
     }
 }
 

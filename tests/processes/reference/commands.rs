@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use clap::builder::PossibleValue;
 use clap::{Arg, Command};
 
@@ -20,20 +20,11 @@ pub fn page() -> anyhow::Result<String> {
         explained: BTreeSet::new(),
     };
     page.shared_options(&all)?;
-    let mut names: BTreeSet<&str> = all.get_subcommands().map(Command::get_name).collect();
-    names.remove("help");
-    for (heading, group) in GROUPS {
-        names.retain(|name| !group.contains(name));
-        let group = group
-            .iter()
-            .map(|name| all.find_subcommand(name).context(*name));
-        let group: Vec<&Command> = group.collect::<Result<_, _>>()?;
-        page.group(heading, &group)?;
+    for group in cli::GROUPS {
+        let commands = group.commands().into_iter();
+        let commands = commands.map(|name| all.find_subcommand(name).context(name));
+        page.group(group.title, &commands.collect::<Result<Vec<_>, _>>()?)?;
     }
-    ensure!(
-        names.is_empty(),
-        "these commands are in no group: {names:?}"
-    );
     Ok(page.text)
 }
 
@@ -157,37 +148,11 @@ fn leaves(command: &Command) -> Vec<&Command> {
     }
 }
 
-/// The headings of the page, and the commands below each.
-const GROUPS: &[(&str, &[&str])] = &[
-    (
-        "Run a cluster",
-        &["demo", "server", "init", "config", "cert"],
-    ),
-    ("Operate a cluster", &["status", "node", "hints", "repair"]),
-    ("Buckets", &["bucket", "import", "export"]),
-    (
-        "Keys of any kind",
-        &["get", "mget", "delete", "scan", "keys", "inspect", "ring"],
-    ),
-    ("Values", &["put"]),
-    ("Counters", &["incr", "reset"]),
-    (
-        "Sets",
-        &["sadd", "srem", "smembers", "sismember", "scard", "sscan"],
-    ),
-    ("Registers and numbers", &["register", "max", "min"]),
-    ("Flags", &["flag"]),
-    ("Distinct counts", &["hll"]),
-    ("Lists", &["list"]),
-    ("Maps", &["map"]),
-    ("Tools", &["bench", "completions", "man", "version"]),
-];
-
 const INTRODUCTION: &str = "\
 # Commands
 
 `starling COMMAND --help` shows the same texts, and all options of a command. Here, options that \
-several commands have are explained once: below, or at the first of these commands. Data goes to \
-standard output; notes, progress and errors go to standard error. Durations are written like \
+several commands have are explained once: below, or at the first command that has them. Data goes \
+to standard output; notes, progress and errors go to standard error. Durations are written like \
 `800ms`, `30s`, `15m` or `1h30m`.
 ";

@@ -388,7 +388,8 @@ mod tests {
     #[test]
     fn the_help_shows_valid_lines_with_descriptions() {
         let help = help(Output::new(false, Color::Never));
-        for row in GROUPS.iter().flat_map(|group| group.rows) {
+        let shell = ShellLine::command();
+        for row in GROUPS.iter().flat_map(|group| group.examples_for(&shell)) {
             let (_, behind) = help.split_once(&format!("  {row}\n")).unwrap();
             let about = behind.lines().next().unwrap();
             assert!(about.trim().len() > 10, "{row}: {about:?}");
