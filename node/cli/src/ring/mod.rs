@@ -6,6 +6,7 @@
 mod apply;
 mod owners;
 mod plan;
+mod risk;
 mod transfers;
 mod view;
 

@@ -1,19 +1,19 @@
 //! What a plan for the ring moves, what is at risk, and what was applied before.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytesize::ByteSize;
 use serde_json::{Value, json};
 
+use super::risk;
 use super::view::{RingView, decode};
 use crate::clock::wall;
 use crate::exit::Exit;
 use crate::output::{Output, Style, TableCell};
 use crate::text::format_age;
 use protocol::cluster::{Harms, StepSize};
-use protocol::health::BucketGroup;
-use ring::change::{Loss, Moves, Share};
+use ring::change::{Moves, Share};
 use ring::{Layout, NodeId, NodeRole, NodeState, Roles};
 
 /// Shows the plan: what is staged, or what is still under way.
@@ -202,34 +202,13 @@ impl Plan<'_> {
         format!("in about {}, longer under client load", format_age(ms))
     }
 
-    /// Says what a layout loses if one zone fails, beside the nodes that are down already. Of each
-    /// n that does not survive that, it names the worst zone.
     fn risk(&self, layout: &Layout, when: &str) -> String {
-        let view = self.view;
-        let zone_of = |node| layout.roles().role(node).map(|role| &role.zone);
-        let zones: BTreeSet<_> = layout.owning_nodes().filter_map(zone_of).collect();
-        let default = [BucketGroup::empty(layout.n())];
-        let groups = Some(view.buckets).filter(|groups| !groups.is_empty());
-        let risks = groups.unwrap_or(&default).iter().filter_map(|group| {
-            let loss = |&zone| {
-                let is_lost = |node| zone_of(node) == Some(zone) || !view.is_up(node);
-                let loss = Loss::without(layout, group.n, is_lost);
-                (loss.without_owner, loss.below_majority, zone)
-            };
-            let (without_owner, below_majority, zone) = zones.iter().map(loss).max()?;
-            (without_owner + below_majority > 0).then(|| {
-                format!(
-                    "if zone {zone} fails {when}, {without_owner} partitions of {group} have no \
-                     owner left, and {below_majority} less than a majority"
-                )
-            })
-        });
-        let risks: Vec<String> = risks.collect();
-        if risks.is_empty() {
-            format!("if one more zone fails {when}, every partition keeps a majority of its owners")
-        } else {
-            risks.join("; ")
-        }
+        risk::describe(
+            layout,
+            self.view.buckets,
+            |node| self.view.is_up(node),
+            when,
+        )
     }
 
     /// Returns the risk of the ring as it is.
