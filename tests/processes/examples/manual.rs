@@ -1,5 +1,5 @@
-//! Runs the commands and programs of the pages for users: the tutorial, data types, recipes and
-//! guarantees.
+//! Runs the commands and programs of the pages for users: the tutorial, data types, recipes,
+//! the client and guarantees.
 
 use std::fs;
 
@@ -163,7 +163,7 @@ fn every_program_on_the_pages_is_a_part_of_an_example() -> anyhow::Result<()> {
     for entry in fs::read_dir(root().join("client/examples"))? {
         examples.push(without_indentation(&fs::read_to_string(entry?.path())?));
     }
-    for name in ["tutorial", "recipes", "guarantees", "data-types"] {
+    for name in ["tutorial", "recipes", "client", "guarantees", "data-types"] {
         let page = Page::read(&format!("docs/{name}.md"))?;
         for block in page
             .blocks()
