@@ -128,12 +128,17 @@ fn nodes() -> Vec<Row> {
     let hints = ReplicaConfig::default().hints;
     let partitions = format!(
         "1 to {}, default {}",
-        count(QBits::MAX.partition_count() as usize),
+        count(most_partitions()),
         QBits::DEFAULT.partition_count()
     );
     vec![
         ("nodes", count(MAX_MEMBERS), "Tests run with up to 16"),
-        ("partitions", partitions, "Fixed by `starling init`"),
+        (
+            "partitions",
+            partitions,
+            "`starling init` accepts more, but the cluster state can then outgrow its limit. The \
+             number cannot be changed later",
+        ),
         (
             "state of the cluster: members, buckets, partitions",
             bytes(MAX_STATE),
@@ -181,6 +186,13 @@ fn nodes() -> Vec<Row> {
     ]
 }
 
+/// Returns the most partitions with which the cluster state fits while the ring changes. Each of the
+/// two live layouts has a table for every n, with one byte for each owner of a partition.
+fn most_partitions() -> usize {
+    let owners: usize = (1..=usize::from(ReplicaCount::MAX)).sum();
+    1 << (MAX_STATE / (2 * owners) - 1).ilog2()
+}
+
 /// Formats a number of bytes in its largest whole unit.
 fn bytes(size: usize) -> String {
     match size {
@@ -202,15 +214,14 @@ const INTRODUCTION: &str = "\
 # Limits
 
 A request above a limit is refused as a whole. The error is `TooLarge`, unless the table says \
-otherwise, and nothing was written. Defaults that a configuration can change have the name of \
-their key.
+otherwise, and nothing was written. Where a limit is configurable, the table names its setting.
 ";
 
 const UNLIMITED: &str = "
 ## What has no limit
 
-- A node keeps about 100 bytes for each write that an owner has not received. While an owner is \
-down, this log grows until the disk is full. It is trimmed within seconds when the owner is back.
-- Each start of a node adds about 20 bytes to the clock of each of its partitions that is then \
-written. These entries are never removed.
+- The event log and the operation records \
+[grow while an owner is down](../troubleshoot.md#the-disk-is-full).
+- Each start of a node adds about 20 bytes to the clock of each partition that it then writes \
+to. These entries are never removed.
 ";

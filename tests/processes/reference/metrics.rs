@@ -38,6 +38,6 @@ const INTRODUCTION: &str = "\
 # Metrics
 
 `GET /metrics` on the HTTP port of a node (`listen.http`) returns its metrics as OpenMetrics \
-text, for Prometheus. Metrics that end in `_total` are counters. They start at 0 with the node, \
-and so does everything that is counted \"since the start\".
+text, for Prometheus. Metrics that end in `_total` are counters. They are reset when the \
+node restarts.
 ";
