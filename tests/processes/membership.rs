@@ -165,7 +165,7 @@ async fn a_removed_node_that_returns_is_refused_and_says_so() -> anyhow::Result<
     let http = cluster.nodes()[3].http();
     until("it says that it was removed", || async move {
         let (status, text) = fetch(http, "/readyz").await.ok()?;
-        (status == 503 && text.contains("removed for good")).then_some(())
+        (status == 503 && text.contains("removed permanently")).then_some(())
     })
     .await?;
     let status = cluster.run_line("status").await?;

@@ -70,8 +70,8 @@ impl Acceptors {
         }
     }
 
-    /// Chooses the acceptor with the fewest connections from the same socket, and of these the one
-    /// with the fewest of all. So the connections of a peer are divided evenly too.
+    /// Chooses the acceptor with the fewest connections from the same socket, and among those the
+    /// one with the fewest overall. So the connections of a peer are divided evenly too.
     pub(super) fn choose(&self, from: SocketAddr) -> Option<Place> {
         let mut shares = lock(&self.shares);
         shares.retain(|share| !share.admitted.is_closed());
@@ -99,5 +99,6 @@ impl Acceptors {
     }
 }
 
-/// The most accepted connections that wait to be taken. More wait in the tasks of their handshakes.
+/// The maximum number of accepted connections waiting to be taken. Further ones wait in their
+/// handshake tasks.
 const ADMITTED_QUEUE: usize = 64;

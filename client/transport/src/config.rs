@@ -12,7 +12,7 @@ use super::roots::TrustRoots;
 /// The settings of an endpoint.
 #[derive(Debug, Clone)]
 pub struct EndpointConfig {
-    /// The certificate to show to peers. Without it, the endpoint can connect only to nodes that
+    /// The certificate to present to peers. Without it, the endpoint can connect only to nodes that
     /// accept anonymous clients, and cannot accept connections itself.
     pub identity: Option<Identity>,
     /// The authorities that must have signed the certificates of peers.
@@ -26,22 +26,23 @@ pub struct EndpointConfig {
 /// How connections are accepted.
 #[derive(Debug, Clone)]
 pub struct AcceptConfig {
-    /// Whether clients must show a certificate. Peers always must.
+    /// Whether clients must present a certificate. Peers always must.
     pub client_auth: ClientAuth,
-    /// The most handshakes at one time, default 256. From half of it on, new peers must first prove
-    /// their address (a QUIC retry). Above the limit they are refused, and try again.
+    /// The maximum number of concurrent handshakes, default 256. Above half of this limit, new
+    /// peers must first prove their address (a QUIC retry). Above the limit they are refused, and
+    /// try again.
     pub max_handshakes: usize,
-    /// The most connections at one time, in both directions, default 4,096. Above the limit new
+    /// The maximum number of connections, in both directions, default 4,096. Above the limit new
     /// peers are refused.
     pub max_connections: usize,
 }
 
-/// Whether clients must show a certificate.
+/// Whether clients must present a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClientAuth {
     /// Only clients with a certificate of the cluster.
     Required,
-    /// Also clients without a certificate. If one is shown, it must be valid.
+    /// Also clients without a certificate. If one is presented, it must be valid.
     Optional,
 }
 
@@ -54,18 +55,18 @@ pub struct Limits {
     /// The largest message body in bytes, default 8 MiB. Sending a larger one fails; receiving one
     /// closes the connection. Both ends should have the same limit.
     pub max_frame: u32,
-    /// The most calls that wait for a reply, default 65,536. Above the limit calls fail as
+    /// The maximum number of calls awaiting a reply, default 65,536. Above the limit calls fail as
     /// overloaded.
     pub max_in_flight: usize,
-    /// The most unanswered requests of the peer, default 8,192. At the limit, the connection stops
-    /// reading.
+    /// The maximum number of unanswered requests from the peer, default 8,192. At the limit, the
+    /// connection stops reading.
     pub max_serving: usize,
-    /// The most bytes in unanswered requests of the peer, default 64 MiB. At the limit, the
+    /// The maximum size of the peer's unanswered requests, default 64 MiB. At the limit, the
     /// connection stops reading. One request is always accepted.
     pub max_serving_bytes: usize,
-    /// The most bytes that wait to be sent on one stream, default 64 MiB. Above the limit calls
-    /// fail as overloaded, and the callers get errors instead of replies. When replies use up half
-    /// of it, the connection stops reading.
+    /// The maximum number of bytes queued on one stream, default 64 MiB. Above the limit calls fail
+    /// as overloaded, and the callers get errors instead of replies. When replies use up half of
+    /// it, the connection stops reading.
     pub max_queued_bytes: usize,
     /// How long connecting or accepting may take in total, default 5 s.
     pub connect_timeout: Duration,
@@ -144,6 +145,7 @@ pub(super) const SOCKET_BUFFER: usize = 4 * 1024 * 1024;
 const STREAMS: u32 = 2;
 const STREAM_WINDOW: u32 = 8 * 1024 * 1024;
 const CONNECTION_WINDOW: u32 = 24 * 1024 * 1024;
-/// The most bytes of datagrams that wait in each direction. Above the limit the oldest are dropped.
+/// The maximum size of the datagrams queued in each direction. Above the limit the oldest are
+/// dropped.
 const DATAGRAM_BUFFER: usize = 64 * 1024;
 const ACK_DELAY: Duration = Duration::from_millis(5);

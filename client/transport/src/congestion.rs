@@ -1,10 +1,11 @@
-//! How many bytes may be on their way to the peer.
+//! The congestion window: how many bytes may be in flight to the peer.
 //!
-//! Cubic takes every lost packet for congestion. A long link that loses packets for other reasons
-//! then carries hardly anything: with a round trip of 40 ms and 3 % of loss, some 250 KB a second.
-//! BBR goes by the bandwidth that it measures (Cardwell et al., "BBR: Congestion-Based Congestion
-//! Control", 2016). On short links Cubic recovers at once, and quinn calls its BBR experimental. So
-//! both follow the connection, and the shortest round trip decides which of them counts.
+//! Cubic treats every lost packet as congestion. A long link that loses packets for other reasons
+//! then carries hardly anything: with a round trip of 40 ms and 3 % of loss, about 250 KB per
+//! second. BBR uses the bandwidth that it measures (Cardwell et al., "BBR: Congestion-Based
+//! Congestion Control", 2016). On short links Cubic recovers at once, and quinn calls its BBR
+//! experimental. So both track the connection, and the minimum round-trip time decides which one is
+//! used.
 
 use std::any::Any;
 use std::sync::Arc;

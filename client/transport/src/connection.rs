@@ -54,7 +54,7 @@ pub struct ConnectionStats {
     pub in_flight: usize,
     /// Requests of the peer that are not answered yet.
     pub serving: usize,
-    /// How many bytes may be on their way to the peer.
+    /// The congestion window: how many bytes may be in flight to the peer.
     pub congestion_window: u64,
 }
 
@@ -221,7 +221,7 @@ impl Connection {
         self.handle.link.quinn.rtt()
     }
 
-    /// How many acknowledgements the peer has sent. More of them show that bytes arrive there.
+    /// How many acknowledgements the peer has sent. An increase shows that data is arriving.
     pub fn acknowledgements(&self) -> u64 {
         self.handle.link.quinn.stats().frame_rx.acks
     }

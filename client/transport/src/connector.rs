@@ -1,10 +1,10 @@
 //! Connects to a node by its name.
 //!
 //! A name may have IPv4 and IPv6 addresses, and some of them may not work: on many machines
-//! `localhost` is `::1` first, while the node listens on `0.0.0.0`. So each address is tried, the
-//! next one shortly after the one before, until one answers ("happy eyeballs", RFC 8305). A socket
-//! of one address family cannot send to the other, so there is one for each, opened when it is
-//! first needed.
+//! `localhost` is `::1` first, while the node listens on `0.0.0.0`. So each address is tried, each
+//! shortly after the previous one, until one answers ("happy eyeballs", RFC 8305). A socket of one
+//! address family cannot send to the other, so there is one for each, opened when it is first
+//! needed.
 
 use std::fmt;
 use std::io;
@@ -48,7 +48,7 @@ pub enum ConnectError {
         /// The reason.
         reason: String,
     },
-    /// None of the name's IP addresses could be connected to.
+    /// No connection to any of the name's IP addresses succeeded.
     Failed {
         /// The address that was given.
         address: String,
@@ -112,8 +112,8 @@ impl Connector {
     /// Connects to the node at a `host:port`, like [`Endpoint::connect`] for a socket address.
     ///
     /// # Errors
-    /// If the name cannot be resolved, or if at none of its addresses the expected node answers and
-    /// accepts the connection.
+    /// If the name cannot be resolved, or if the expected node does not accept a connection at any
+    /// of its addresses.
     pub async fn connect(
         &self,
         address: &str,
@@ -214,7 +214,7 @@ impl fmt::Display for ConnectError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoAddress => {
-                f.write_str("no address of the node is known; nothing was sent: try again later")
+                f.write_str("the node has no known address; nothing was sent: try again later")
             }
             Self::Unresolved { address, reason } => write!(
                 f,

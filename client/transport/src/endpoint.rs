@@ -131,12 +131,12 @@ impl Endpoint {
     /// closed if these authorities do not accept the certificate of its peer.
     ///
     /// # Errors
-    /// If they are unusable, or name another identity. The earlier ones stay in use then.
+    /// If they are unusable, or name another identity. The previous ones then stay in use.
     pub fn renew(&self, config: &EndpointConfig) -> Result<(), TransportError> {
         let renewed = ConnectConfig::new(config)?;
         let mut outgoing = lock(&self.outgoing);
         if renewed.ours != outgoing.ours {
-            let reason = "the renewed certificate is that of another node".to_owned();
+            let reason = "the renewed certificate belongs to another node".to_owned();
             return Err(TransportError::Setup { reason });
         }
         if let (Some(accept), Some(identity)) = (&config.accept, &config.identity) {
@@ -149,7 +149,7 @@ impl Endpoint {
         Ok(())
     }
 
-    /// Returns when the certificates expire of the clients that are connected to this endpoint.
+    /// Returns when the certificates of this endpoint's connected clients expire.
     pub fn client_expiries(&self) -> ClientExpiries {
         self.clients.clone()
     }
@@ -381,12 +381,12 @@ async fn admit(accept_side: &AcceptSide, incoming: quinn::Incoming, place: Place
             connection.count(place.open);
             drop(place.admitted.send(connection).await);
         }
-        // The peer has left by itself. That is not a refusal, and may happen often.
+        // The peer disconnected. That is not a refusal, and may happen often.
         Ok(Err(error @ TransportError::ConnectionLost { .. })) => {
-            tracing::debug!(%address, %error, "a peer left during the handshake");
+            tracing::debug!(%address, %error, "a peer disconnected during the handshake");
         }
         Ok(Err(error)) => tracing::info!(%address, %error, "a connection was refused"),
-        Err(_) => tracing::info!(%address, ?after, "a handshake took too long"),
+        Err(_) => tracing::info!(%address, ?after, "a handshake timed out"),
     }
 }
 

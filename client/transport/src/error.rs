@@ -53,8 +53,8 @@ pub enum TransportError {
     },
     /// The node did not answer, or the handshake did not finish in time.
     #[error(
-        "no connection to {address} within {after:?}; nothing was sent: check that a node listens \
-         there on UDP, or try another node"
+        "no connection to {address} within {after:?}; nothing was sent: check that a node is \
+         listening on that UDP port, or try another node"
     )]
     ConnectTimeout {
         /// The address to connect to.
@@ -81,7 +81,7 @@ pub enum TransportError {
         /// The cluster in the peer's certificate.
         theirs: ClusterId,
     },
-    /// Another node answers at the address.
+    /// A different node answers at the address.
     #[error("{found} answered instead of node {expected}; nothing was sent: refresh the addresses")]
     WrongNode {
         /// The expected node.
@@ -251,7 +251,7 @@ impl CloseCode {
     pub const WRONG_NODE: Self = Self(0x13);
     /// The certificate has no valid `starling://` name.
     pub const UNIDENTIFIED: Self = Self(0x14);
-    /// The handshake took too long.
+    /// The handshake timed out.
     pub const TOO_SLOW: Self = Self(0x15);
     /// A limit of the closing side is reached.
     pub const OVERLOADED: Self = Self(0x16);
@@ -261,11 +261,11 @@ impl CloseCode {
     pub const BAD_FRAME: Self = Self(0x20);
     /// A frame exceeds the closing side's limit.
     pub const FRAME_TOO_LARGE: Self = Self(0x21);
-    /// The handler of requests has panicked.
+    /// The request handler panicked.
     pub const HANDLER_FAILED: Self = Self(0x22);
 }
 
-/// Removes control characters from a text of the peer and truncates it, so that it fits into one
+/// Removes control characters from text sent by the peer and truncates it, so that it fits on one
 /// log line.
 pub(super) fn printable(bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(bytes);

@@ -1,8 +1,8 @@
-//! When the certificates expire that a chain depends on.
+//! The expiry of the certificates that a chain depends on.
 //!
 //! A file may hold more certificates than are needed, such as an old intermediate next to its
 //! successor. These must cause no warning. So the dates are only candidates, and the verifier says
-//! after which of them the chain no longer holds.
+//! after which of them the chain is no longer valid.
 
 use std::fmt;
 use std::time::Duration;
@@ -42,7 +42,7 @@ impl Expiry {
         now.as_secs() > self.at.as_secs()
     }
 
-    /// Returns whether it is time to warn: from 30 days before the expiry on.
+    /// Returns whether it is time to warn: starting 30 days before expiry.
     pub fn is_near(&self, now: Duration) -> bool {
         self.at.saturating_sub(now) < WARN_BEFORE
     }
@@ -52,7 +52,7 @@ impl Expiry {
         !matches!(self.certificate, ChainPart::Authority(_))
     }
 
-    /// Says which certificate expires when, and what follows. The text changes once a day.
+    /// Says which certificate expires when, and with what effect. The text changes once a day.
     pub fn describe(&self, now: Duration) -> String {
         let (certificate, date) = (&self.certificate, date(self.at));
         let when = match self.at.saturating_sub(now).as_secs() / DAY {
@@ -64,7 +64,7 @@ impl Expiry {
         let effect = match (self.ends_connections(), self.has_passed(now)) {
             (true, true) => "connections that use it are refused",
             (true, false) => "after that, connections that use it are closed and refused",
-            (false, _) => "Starling keeps trusting an expired authority, other TLS tools do not",
+            (false, _) => "Starling still trusts an expired authority, but other TLS tools do not",
         };
         format!("{certificate} {when}; {effect}")
     }
@@ -100,7 +100,7 @@ impl fmt::Display for ChainPart {
     }
 }
 
-/// The certificates that one side of a connection shows, its own first.
+/// The certificates that one side of a connection presents, its own first.
 #[derive(Debug)]
 pub(super) struct Chain {
     pub(super) certificates: Vec<CertificateDer<'static>>,
@@ -109,8 +109,8 @@ pub(super) struct Chain {
 }
 
 impl Chain {
-    /// Returns the expiries of the leaf, of an intermediate that ends the chain before the leaf
-    /// does, and of the authority. The earliest comes first.
+    /// Returns the expiries of the leaf, of an intermediate that expires before the leaf, and of
+    /// the authority. The earliest comes first.
     pub(super) fn expiries(&self, roots: &TrustRoots, now: UnixTime) -> Vec<Expiry> {
         let leaf = self.certificates.first();
         let leaf = leaf.and_then(|leaf| expiry(leaf, |_| ChainPart::Leaf(self.holder.clone())));
@@ -124,7 +124,7 @@ impl Chain {
         all
     }
 
-    /// Verifies the chain as a handshake does. The error is a reason for people.
+    /// Verifies the chain as a handshake does. The error is a human-readable reason.
     pub(super) fn verify(&self, roots: &TrustRoots, now: UnixTime) -> Result<(), String> {
         verify(&self.certificates, self.usage, roots, now)
     }
@@ -172,7 +172,7 @@ fn expiry(
     })
 }
 
-/// Formats a time since the Unix epoch as tools for certificates do.
+/// Formats a time since the Unix epoch as certificate tools do.
 pub(super) fn date(at: Duration) -> String {
     let seconds = i64::try_from(at.as_secs()).unwrap_or(i64::MAX);
     ASN1Time::from_timestamp(seconds).map_or_else(|error| error.to_string(), |at| at.to_string())

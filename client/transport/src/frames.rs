@@ -125,7 +125,7 @@ impl FrameKind {
             3 => Ok(Self::OneWay),
             4 => Ok(Self::NoReply),
             unknown => {
-                let reason = format!("there is no frame kind {unknown}");
+                let reason = format!("unknown frame kind {unknown}");
                 Err(TransportError::BadFrame { reason })
             }
         }

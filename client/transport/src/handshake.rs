@@ -93,7 +93,7 @@ impl ConnectSide {
 
     fn check_peer(&self, quinn: &quinn::Connection) -> Result<Principal, TransportError> {
         let Some(peer) = principal(quinn)? else {
-            let reason = "the node showed no certificate".to_owned();
+            let reason = "the node presented no certificate".to_owned();
             return Err(TransportError::Unidentified { reason });
         };
         let Some(found) = peer.node() else {
@@ -122,7 +122,7 @@ impl ConnectSide {
         }
     }
 
-    /// Returns the cluster to reach: the expected one, else that of the own certificate.
+    /// Returns the cluster to reach: the expected one, or else the one in this side's certificate.
     fn cluster(&self) -> Option<ClusterId> {
         let expected = self.expect.map(|expect| expect.cluster);
         expected.or_else(|| self.ours.as_ref().map(|ours| ours.cluster))
@@ -263,8 +263,8 @@ impl AcceptSide {
     }
 }
 
-/// Returns how the handshake of a peer ended. If the peer left by itself, that is a lost
-/// connection, not a refusal. If it refused this side's certificate, it has sent a TLS alert.
+/// Returns how the handshake of a peer ended. If the peer disconnected, that is a lost connection,
+/// not a refusal. If it refused this side's certificate, it has sent a TLS alert.
 fn handshake_error(error: ConnectionError) -> TransportError {
     let reason = error.to_string();
     match error {
@@ -349,7 +349,7 @@ fn agreed_alpn(quinn: &quinn::Connection) -> Result<Alpn, TransportError> {
         })
 }
 
-/// Returns the identity in the peer's certificate, or `None` if it showed no certificate.
+/// Returns the identity in the peer's certificate, or `None` if it presented none.
 fn principal(quinn: &quinn::Connection) -> Result<Option<Principal>, TransportError> {
     let certificates = certificates(quinn);
     let Some(own) = certificates.first() else {
@@ -370,14 +370,14 @@ fn chain(quinn: &quinn::Connection, peer: &Principal, usage: Usage) -> Chain {
     }
 }
 
-/// Returns the certificates that the peer has shown.
+/// Returns the certificates that the peer presented.
 fn certificates(quinn: &quinn::Connection) -> Vec<CertificateDer<'static>> {
     let shown = quinn.peer_identity();
     let shown = shown.and_then(|identity| identity.downcast().ok());
     shown.map(|certificates| *certificates).unwrap_or_default()
 }
 
-/// Codes from this one on are TLS alerts (RFC 9001, section 4.8).
+/// This code and higher ones are TLS alerts (RFC 9001, section 4.8).
 const TLS_ALERTS: u64 = 0x100;
 
 fn quic_refusal(code: TransportErrorCode, reason: &[u8]) -> TransportError {

@@ -99,8 +99,8 @@ impl Identity {
         Duration::from_secs(u64::try_from(seconds).unwrap_or(0))
     }
 
-    /// Returns when the certificates expire that this identity depends on, the earliest first: its
-    /// own, an intermediate that expires before it, and the authority among `roots`.
+    /// Returns the expiries of the certificates that this identity depends on, the earliest first:
+    /// its own, an intermediate that expires before it, and the authority among `roots`.
     pub fn expiries(&self, roots: &TrustRoots) -> Vec<Expiry> {
         let chain = Chain {
             certificates: self.chain(),
@@ -244,7 +244,10 @@ impl FromStr for Principal {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum IdentityError {
     /// The file could not be read.
-    #[error("{path} could not be read ({reason}); nothing was started: check path and permissions")]
+    #[error(
+        "{path} could not be read ({reason}); nothing was started: check the path and its \
+         permissions"
+    )]
     Unreadable {
         /// The file.
         path: PathBuf,

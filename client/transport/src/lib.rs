@@ -31,7 +31,7 @@
 //! | `trust`, `expiry` | who may stay connected, and for how long |
 //! | `stateless_reset` | how peers notice a restart |
 //! | `config`, `error` | limits and errors |
-//! | `congestion` | how many bytes may be on their way |
+//! | `congestion` | the congestion window |
 
 #![deny(clippy::expect_used)]
 

@@ -107,7 +107,7 @@ impl Link {
             }
             Err(_) => {
                 let limit = self.limits.max_queued_bytes;
-                format!("its reply does not fit into the queue of {limit} bytes")
+                format!("its reply does not fit in the queue of {limit} bytes")
             }
         };
         // This fits into any queue, and fails only if the connection was closed meanwhile.
@@ -168,7 +168,7 @@ impl Link {
                 self.limits.idle_timeout
             )),
             Some(ConnectionError::Reset) => {
-                lost("the peer has restarted, or had given up the connection".to_owned())
+                lost("the peer has restarted, or had dropped the connection".to_owned())
             }
             Some(error) => lost(error.to_string()),
         }
@@ -204,7 +204,7 @@ impl Link {
                 reason: printable(&frame.body),
             }),
             FrameKind::Request | FrameKind::OneWay => {
-                let reason = "a request came on a stream for replies".to_owned();
+                let reason = "a request arrived on a reply stream".to_owned();
                 return Err(TransportError::BadFrame { reason });
             }
         };

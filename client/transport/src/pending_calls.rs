@@ -12,7 +12,7 @@ use bytes::Bytes;
 use super::error::TransportError;
 use crate::lock::lock;
 
-/// Is called with the result of a call.
+/// Called with the result of a call.
 pub(super) type Completion = Box<dyn FnOnce(Result<Bytes, TransportError>) + Send>;
 
 /// The waiting calls of one connection, at most `limit`.
@@ -24,7 +24,7 @@ pub(super) struct PendingCalls {
 struct CallTable {
     next: u64,
     calls: BTreeMap<u64, Completion>,
-    /// The reason why no more replies can come, once that is so.
+    /// Set once no more replies can arrive, to the reason.
     closed: Option<String>,
 }
 
@@ -53,7 +53,7 @@ impl PendingCalls {
         }
         if table.calls.len() >= self.limit {
             let limit = u64::try_from(self.limit).unwrap_or(u64::MAX);
-            let what = "the number of calls without a reply";
+            let what = "the number of calls awaiting a reply";
             return Err((complete, TransportError::Overloaded { what, limit }));
         }
         let id = table.next;

@@ -42,7 +42,7 @@ impl Resolver {
             Ok(Ok(found)) if found.is_empty() => Err("it has no address".to_owned()),
             Ok(Ok(found)) => Ok(interleave_families(&found)),
             Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err(format!("no name server has answered within {TIMEOUT:?}")),
+            Err(_) => Err(format!("no name server answered within {TIMEOUT:?}")),
         }
     }
 
@@ -99,7 +99,7 @@ fn interleave_families(found: &[SocketAddr]) -> Vec<SocketAddr> {
     ordered
 }
 
-/// The most look-ups at a time. More wait.
+/// The maximum number of concurrent look-ups. Further ones wait.
 const MAX_LOOK_UPS: usize = 32;
 /// The timeout of a look-up. The system's resolver asks its second server after 5 s.
 const TIMEOUT: Duration = Duration::from_secs(12);

@@ -89,7 +89,7 @@ impl SendQueue {
         let must_fit = queue.bytes > 0 && kind != FrameKind::NoReply;
         if must_fit && bytes > self.max_bytes {
             return Err(TransportError::Overloaded {
-                what: "the queue of bytes to send",
+                what: "the send queue",
                 limit: u64::try_from(self.max_bytes).unwrap_or(u64::MAX),
             });
         }

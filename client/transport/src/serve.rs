@@ -87,7 +87,7 @@ pub(super) async fn serve_requests(
             FrameKind::Request => true,
             FrameKind::OneWay => false,
             FrameKind::Reply | FrameKind::NoReply => {
-                let reason = "a reply came on a stream for requests".to_owned();
+                let reason = "a reply arrived on a request stream".to_owned();
                 break TransportError::BadFrame { reason };
             }
         };
@@ -110,13 +110,13 @@ pub(super) async fn serve_requests(
     link.close_because(error, code);
 }
 
-/// Closes the connection if the handler panics, because its callers would wait for nothing.
+/// Closes the connection if the handler panics, because its callers would never get a reply.
 struct CloseOnPanic(Arc<Link>);
 
 impl Drop for CloseOnPanic {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            let reason = "the handler of requests has panicked".to_owned();
+            let reason = "the request handler panicked".to_owned();
             let error = TransportError::Closed { reason };
             self.0.close_because(error, CloseCode::HANDLER_FAILED);
         }

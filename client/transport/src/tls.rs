@@ -57,7 +57,7 @@ pub(super) enum Usage {
 }
 
 /// Returns the TLS settings for accepting connections of both protocols. A certificate is verified
-/// if the peer shows one. Whether it must is decided later, when the protocol is known.
+/// if the peer presents one. Whether it must is decided later, when the protocol is known.
 pub(super) fn server_config(
     identity: &Identity,
     roots: &TrustRoots,
@@ -123,7 +123,7 @@ pub(super) fn check_node(
         .map_err(|reason| IdentityError::BadCertificate { reason })
 }
 
-/// Verifies a chain as a handshake does. The error is a reason for people.
+/// Verifies a chain as a handshake does. The error is a human-readable reason.
 pub(super) fn verify(
     chain: &[CertificateDer<'_>],
     usage: Usage,

@@ -2,7 +2,7 @@
 //!
 //! TLS verifies a chain once, and keep-alives hold a connection open for years. So each connection
 //! has a task that verifies the peer's chain again when the trusted authorities change and when a
-//! certificate in it expires. If the chain no longer holds, the task closes the connection.
+//! certificate in it expires. If the chain is no longer valid, the task closes the connection.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -23,14 +23,14 @@ pub(super) struct Trust {
     roots: watch::Sender<TrustRoots>,
 }
 
-/// When the certificates of the connected clients expire. Clones show the same clients.
+/// When the certificates of the connected clients expire. Clones share the list.
 #[derive(Debug, Clone, Default)]
 pub struct ClientExpiries {
     /// How many open connections depend on each certificate.
     connections: Arc<Mutex<BTreeMap<Expiry, usize>>>,
 }
 
-/// A peer whose chain held when it was verified last.
+/// A peer whose chain was valid when it was last verified.
 #[derive(Debug)]
 pub(super) struct TrustedPeer {
     chain: Chain,
@@ -129,7 +129,8 @@ impl TrustedPeer {
         self.expiries = expiries;
     }
 
-    /// Returns how long the chain still holds. A certificate is valid throughout its last second.
+    /// Returns how much longer the chain is valid. A certificate is valid throughout its last
+    /// second.
     fn time_left(&self) -> Duration {
         let end = self.expiries.iter().find(|end| end.ends_connections());
         let now = Duration::from_secs(clock::wall().as_secs());

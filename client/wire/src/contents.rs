@@ -8,7 +8,7 @@ use serde_bytes::ByteBuf;
 
 use super::{Edit, Key, Kind};
 
-/// Reads the full contents of a key of any kind, by pages.
+/// Reads the full contents of a key of any kind, in pages.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContentsRequest {
     /// The bucket's name.

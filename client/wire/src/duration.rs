@@ -39,7 +39,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, BadDuration> {
     let read = humantime::parse_duration(&text.to_ascii_lowercase());
     read.map_err(|error| {
         bad(format!(
-            "{error}: write one as \"30s\", \"15m\" or \"1h30m\""
+            "{error}: use a form such as \"30s\", \"15m\" or \"1h30m\""
         ))
     })
 }
@@ -115,7 +115,7 @@ mod tests {
     fn a_text_that_is_not_a_duration_is_refused_with_an_example() {
         for text in ["", "soon", "15", "-5m", "15x", "m", "99999999999999999y"] {
             let error = parse_duration(text).expect_err(text).to_string();
-            assert!(error.contains("write one as"), "{error}");
+            assert!(error.contains("use a form such as"), "{error}");
         }
     }
 }

@@ -117,7 +117,7 @@ impl FromStr for Kind {
 /// A change of a key or of a field of a map.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Edit {
-    /// The names on the way to a field of a map, outermost first. Empty for the key itself.
+    /// The path to a field of a map, outermost first. Empty for the key itself.
     pub path: Vec<ByteBuf>,
     /// The kind of the field or of the bucket.
     pub kind: Kind,

@@ -14,17 +14,17 @@ pub const MAX_KEY: usize = 4 * 1024;
 pub const MAX_VALUE: usize = 1024 * 1024;
 /// The largest element of a set in bytes: 4 KiB.
 pub const MAX_ELEMENT: usize = 4 * 1024;
-/// The most elements in one request: 1,000.
+/// The maximum number of elements in one request: 1,000.
 pub const MAX_ELEMENTS: usize = 1_000;
-/// The most keys in one write: 1,000.
+/// The maximum number of keys in one write: 1,000.
 pub const MAX_ITEMS: usize = 1_000;
-/// The most changes of one key in one write: 1,000.
+/// The maximum number of changes to one key in one write: 1,000.
 pub const MAX_EDITS: usize = 1_000;
 /// The longest path to a field of a map: 8 names.
 pub const MAX_DEPTH: usize = 8;
 /// The longest name of a field in bytes: 255.
 pub const MAX_FIELD_NAME: usize = 255;
-/// The most entries in one page: 10,000.
+/// The maximum number of entries in one page: 10,000.
 pub const MAX_PAGE: u32 = 10_000;
 /// The longest bucket name in bytes: 255.
 pub const MAX_BUCKET_NAME: usize = 255;
@@ -56,7 +56,7 @@ pub enum LimitError {
     #[error("the write changes nothing; nothing was sent: give it at least one change")]
     NoChange,
     /// A write contains the same key twice.
-    #[error("the write names a key twice; nothing was sent: put all changes of a key together")]
+    #[error("the write names a key twice; nothing was sent: combine all changes to a key")]
     RepeatedKey,
     /// The name of a map's field is empty.
     #[error("the name of a field is empty; nothing was sent: a name has 1 to 255 bytes")]
@@ -73,7 +73,7 @@ pub enum LimitError {
 }
 
 impl LimitError {
-    /// Returns the kind of failure that this error is.
+    /// Returns the failure kind for this error.
     #[must_use]
     pub fn failure_kind(self) -> FailureKind {
         match self {

@@ -17,7 +17,7 @@ pub struct MemberView {
     pub phi_hundredths: Option<u32>,
     /// The observers that suspect the member.
     pub suspected_by: Vec<Suspecting>,
-    /// Whether the member has been down so often lately that it is asked last.
+    /// Whether the member has been down so often recently that it is asked last.
     pub is_quarantined: bool,
 }
 

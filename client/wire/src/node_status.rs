@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Status;
 
-/// What a node knows by itself. It answers at once, even if other nodes are down.
+/// What a node knows without asking others. It answers at once, even if other nodes are down.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeStatus {
     /// The node's own numbers, and how it reaches the other members. Numbers that only the others
@@ -14,7 +14,7 @@ pub struct NodeStatus {
     pub ready: bool,
     /// The node's problems, the worst first. `/readyz` reports the same.
     pub reasons: Vec<Reason>,
-    /// The members that have lacked events of this node for many seconds.
+    /// The members that have been missing this node's events for many seconds.
     pub overdue: Vec<Overdue>,
 }
 

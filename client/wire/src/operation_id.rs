@@ -1,4 +1,4 @@
-//! Operation ids as text, by which a person or a script repeats a write.
+//! Operation ids as text, so that a person or a script can repeat a write.
 
 use std::fmt;
 use std::str::FromStr;

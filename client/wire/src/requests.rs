@@ -72,7 +72,8 @@ pub enum Request {
     /// Returns the members that this node cannot reach or considers down. Older nodes do not know
     /// this request and report it as malformed.
     Unreachable,
-    /// Returns what this node knows by itself. It answers at once, even if other nodes are down.
+    /// Returns what this node knows without asking others. It answers at once, even if other nodes
+    /// are down.
     NodeStatus,
     /// Reads the full contents of a key, to write them elsewhere.
     Contents(ContentsRequest),
@@ -93,7 +94,7 @@ pub struct ReadRequest {
     pub bucket: String,
     /// The key.
     pub key: Key,
-    /// The names on the way to a field of a map, outermost first. Empty for the key itself.
+    /// The path to a field of a map, outermost first. Empty for the key itself.
     pub path: Vec<ByteBuf>,
     /// The kind that the client expects.
     pub kind: Kind,
@@ -141,7 +142,7 @@ pub struct Page {
     pub reverse: bool,
     /// The cursor of the previous page. `None` for the first page.
     pub cursor: Option<ByteBuf>,
-    /// The most entries to return. A page may have fewer without being the last one.
+    /// The maximum number of entries to return. A page may have fewer without being the last one.
     pub limit: u32,
 }
 

@@ -41,7 +41,7 @@ pub enum Response {
     NodeStatus(NodeStatus),
     /// A page of a key's full contents.
     Contents(ContentsResponse),
-    /// The ring, the plan for it, and how far the nodes are.
+    /// The ring, the plan for it, and the nodes' progress.
     Ring(Box<RingReport>),
 }
 
@@ -261,8 +261,8 @@ pub struct MemberStatus {
     /// The results of its scrubs.
     #[serde(default)]
     pub scrub: ScrubStatus,
-    /// How far its wall clock is ahead of those of most nodes, in milliseconds. 0 if it agrees with
-    /// them. The node uses their time.
+    /// How far its wall clock is ahead of the cluster's median time, in milliseconds. 0 if they
+    /// agree. The node uses the median.
     #[serde(default)]
     pub clock_ahead_ms: i64,
     /// For how many partitions it has hints that are damaged or unreadable. These are not handed
@@ -359,7 +359,7 @@ pub struct ReplicaState {
 /// One row of a replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RowState {
-    /// The names on the way to the row's field of a map, outermost first.
+    /// The path to the row's field in a map, outermost first.
     pub path: Vec<ByteBuf>,
     /// The type of the row, as `crdt` names it: `value`, `share`, `element` and so on.
     pub leaf: String,

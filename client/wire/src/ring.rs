@@ -1,4 +1,4 @@
-//! Changing which nodes own data: what operators plan, and how far the nodes are with it.
+//! Changing which nodes own data: what operators plan, and the nodes' progress.
 
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -12,17 +12,17 @@ pub enum RingRequest {
     Show,
     /// Adds changes to the plan. Nothing moves before the plan is applied.
     Stage(Vec<RoleChange>),
-    /// Takes back everything that is staged.
+    /// Discards the staged changes.
     Revert,
     /// Applies the plan. The node refuses one that can lose acknowledged writes, or that lowers the
     /// default w of a bucket.
     Apply,
     /// Sets whether and how fast data moves to new owners.
     Transfers {
-        /// Whether no further step begins. `None` to leave it as it is.
+        /// Whether to pause after the current step. `None` leaves it unchanged.
         is_paused: Option<bool>,
-        /// The most bytes that a node receives in a second for new vnodes. 0 for no limit, `None`
-        /// to leave it as it is.
+        /// The maximum rate at which a node receives new vnodes, in bytes per second. 0 means no
+        /// limit, and `None` leaves it unchanged.
         bytes_per_second: Option<u64>,
     },
     /// Applies the plan even if it does this harm. Older nodes do not know this request.
@@ -55,8 +55,8 @@ pub enum RoleChange {
         /// The node.
         node: u64,
     },
-    /// The node is removed, and never returns. If it still answers, it hands over its data first.
-    /// Otherwise the others restore its copies.
+    /// The node is removed, and can never rejoin. If it still answers, it hands over its data
+    /// first. Otherwise the others restore its copies.
     Remove {
         /// The node.
         node: u64,
@@ -84,7 +84,7 @@ pub enum RoleChange {
     },
 }
 
-/// The ring, the plan for it, and how far the nodes are.
+/// The ring, the plan for it, and the nodes' progress.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RingReport {
     /// The answering node.
@@ -99,9 +99,9 @@ pub struct RingReport {
     pub nodes: Vec<RingNode>,
     /// The last applied plans, newest first.
     pub applied: Vec<AppliedChange>,
-    /// Whether no further step begins.
+    /// Whether the change is paused after the current step.
     pub is_paused: bool,
-    /// The most bytes that a node receives in a second for new vnodes. 0 for no limit.
+    /// The maximum rate at which a node receives new vnodes, in bytes per second. 0 for no limit.
     pub bytes_per_second: u64,
     /// All buckets. `None` from older nodes, which apply a plan without checking it against them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -120,7 +120,7 @@ pub struct RingNode {
     pub name: String,
     /// Whether it can be reached.
     pub is_up: bool,
-    /// How far it is with the newest layout: 0 if it has not heard of it, 1 when it writes to the
+    /// Its progress with the newest layout: 0 if it has not heard of it, 1 when it writes to the
     /// new owners, 2 when its new vnodes have their data, 3 when it is done.
     pub stage: u8,
 }

@@ -88,6 +88,6 @@ impl From<SessionDone> for Response {
     }
 }
 
-/// The most tokens in a request. A session has several tokens for one partition only if it ran
-/// several operations at the same time.
+/// The maximum number of tokens in a request. A session has several tokens for one partition only
+/// if it ran several operations at the same time.
 pub const MAX_SEEN: usize = 256;

@@ -37,7 +37,7 @@ impl fmt::Display for Siblings {
 
 /// The text is not a setting for siblings.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("'{text}' is not a setting for siblings: write how many to keep, 1 to 255, or 'latest'")]
+#[error("'{text}' is not a valid siblings setting: give the number to keep, 1 to 255, or 'latest'")]
 pub struct UnknownSiblings {
     text: String,
 }

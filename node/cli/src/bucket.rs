@@ -23,8 +23,9 @@ pub enum BucketCommand {
         /// later.
         #[arg(long, value_name = "COUNT")]
         n: Option<u8>,
-        /// Concurrent values (siblings) kept for each key, from 1 to the nodes' `limits.siblings`
-        /// (64 by default, at most 255); 'latest' keeps only the last one written. 64 if omitted.
+        /// How many concurrent values (siblings) a key may have; 64 if omitted. The maximum is the
+        /// nodes' `limits.siblings` (64 by default), and never more than 255. 'latest' keeps only
+        /// the last value written.
         #[arg(long, value_name = "COUNT|latest")]
         siblings: Option<Siblings>,
         /// Let stand-ins accept writes for owners that are down, unless the write says otherwise.

@@ -39,9 +39,9 @@ const BYTES_IN_FLIGHT: usize = 16 * 1024 * 1024;
 /// The limit before any size is known.
 const INITIAL: usize = 64;
 const MIN: usize = 8;
-/// Enough for some thousand operations a second over a link to another continent.
+/// Enough for a few thousand operations per second over a link to another continent.
 const MAX: usize = 512;
-/// The latest size counts for one part in so many of the average.
+/// The latest size has a weight of one over this in the average.
 const SMOOTHING: usize = 8;
 
 #[cfg(test)]

@@ -16,8 +16,8 @@ use starling::{Client, ClientBuilder, Tls};
 #[command(next_help_heading = "Options of all commands")]
 pub struct GlobalOptions {
     /// A node to connect to first: `host:port` (repeatable), or one URL such as
-    /// `starling://h1:7401,h2:7401/?ca=FILE&cert=FILE&key=FILE`. One node that answers is enough.
-    /// The option replaces the whole variable, with the files in it.
+    /// `starling://h1:7401,h2:7401/?ca=FILE&cert=FILE&key=FILE`. One reachable node is enough. The
+    /// option overrides the whole variable, including the files that it names.
     #[arg(
         short,
         long = "seed",
@@ -70,11 +70,12 @@ pub struct RequestOptions {
         value_name = "DURATION"
     )]
     pub timeout: Option<Duration>,
-    /// Print the result as JSON objects, one on each line, with `"v": 1` as their version.
+    /// Print the result as JSON objects, one per line, with `"v": 1` as their version.
     #[arg(long, global = true)]
     pub json: bool,
-    /// For operations on keys: commands that share this file see what earlier ones have read and
-    /// written, whichever node answers, or fail. An empty or missing file starts a session.
+    /// For operations on keys: a command that shares this file with earlier ones either sees what
+    /// they have read and written, whichever node answers, or fails. An empty or missing file
+    /// starts a session.
     #[arg(long, global = true, value_name = "FILE")]
     pub session: Option<PathBuf>,
 }
@@ -105,7 +106,7 @@ impl GlobalOptions {
         };
         if !others.is_empty() {
             bail!(UsageError(
-                "a URL names all seeds; nothing was sent: give one URL, and no other --seed"
+                "a URL must list all seeds; nothing was sent: pass one URL, and no other --seed"
                     .to_owned()
             ));
         }
@@ -188,10 +189,11 @@ pub(crate) fn find_node(client: &Client, text: &str) -> anyhow::Result<NodeId> {
 
 const SCHEME: &str = "starling://";
 const NEVER_IN_ADDRESS: [char; 4] = ['/', '"', '\'', '`'];
-const NO_SEED: &str = "no node is given, so nothing was sent: use --seed host:port, or set \
+const NO_SEED: &str = "no node was specified, so nothing was sent: use --seed host:port, or set \
                        STARLING_URL (`starling demo` prints one to copy)";
 const NO_SESSION: &str =
-    "--session is only for operations on keys; nothing was done: leave the option out";
-const NO_CA: &str = "no certificate authority is given, so nothing was sent: use --ca FILE, or set \
-                     STARLING_CA (connections always use TLS)";
-const UNPAIRED_KEY: &str = "--cert and --key go together; nothing was sent: give both or neither";
+    "--session is only for operations on keys; nothing was done: omit the option";
+const NO_CA: &str = "no certificate authority was specified, so nothing was sent: use --ca FILE, \
+                     or set STARLING_CA (connections always use TLS)";
+const UNPAIRED_KEY: &str = "--cert and --key must be used together; nothing was sent: pass both or \
+                            neither";

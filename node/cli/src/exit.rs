@@ -26,15 +26,15 @@ pub enum Exit {
 pub const HELP: &str = "\
 Exit codes:
   0   Done.
-  1   An error in the request, the input or the machine. Also: there is no value to read, or a check
-      has found a difference.
+  1   An error in the request, the input or the system. Also: there is no value to read, or a check
+      found a difference.
   2   The cluster is degraded, or the replicas of a key differ.
   3   Too few nodes could be reached, or they did not finish in time.
   4   The key has siblings.
   64  The command line is wrong. Nothing was done.
 
 After codes 1 and 3, a write may still have been applied. The message then says so, and names the
-operation: repeated with --operation ID, it counts once.";
+operation. Repeat it with --operation ID, and it counts once.";
 
 /// An error in the command line that clap does not detect.
 #[derive(Debug, thiserror::Error)]

@@ -14,7 +14,7 @@ use starling::wire::{HintStatus, MemberStatus};
 /// Show the writes that stand-ins keep for owners that were down.
 #[derive(Debug, Clone, Copy, Subcommand)]
 pub enum HintsCommand {
-    /// List which node keeps writes for which owner, and since when.
+    /// List which node keeps writes for which owner, and how old they are.
     List,
 }
 
@@ -56,7 +56,8 @@ fn print(members: &[MemberStatus], output: Output) -> anyhow::Result<()> {
         return Ok(());
     }
     if hints.is_empty() {
-        output.note("there are no hints: every owner has all writes that stand-ins took for it");
+        output
+            .note("there are no hints: every owner has all writes that stand-ins accepted for it");
         return Ok(());
     }
     let row = |(stand_in, hint): &(&str, &HintStatus)| -> Vec<TableCell> {

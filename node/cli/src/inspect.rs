@@ -63,8 +63,7 @@ fn print(inspection: &Inspection, target: &KeyArgs, output: Output) -> anyhow::R
         ))?;
     } else if !inspection.equal {
         output.line(
-            "  Next: the same command again in a second; replicas fetch missing writes by \
-             themselves",
+            "  Next: repeat the command in a second; replicas fetch missing writes automatically",
         )?;
     }
     Ok(())

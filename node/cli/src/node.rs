@@ -19,23 +19,26 @@ use ring::{MemberState, NodeId};
 use starling::wire::{EdgeInfo, MemberInfo, MemberView, RecordInfo};
 use starling::{Client, ErrorKind};
 
-/// Show what the nodes know about one of them.
+/// Show how the cluster sees a node, or drain a node.
 #[derive(Debug, Clone, Subcommand)]
 pub enum NodeCommand {
-    /// Show what a node reports about itself, the state that the other nodes see it in, and how
-    /// regularly they receive its heartbeats. Exit code 0 if all that answer see it up, else 2.
+    /// Show what a node reports about itself, and how the other nodes see it.
+    ///
+    /// Also shows how regularly they receive its heartbeats. Exit code 0 if all nodes that answer
+    /// consider it up, otherwise 2.
     Info {
         /// The node's name, or the first digits of its id.
         node: String,
     },
-    /// Let clients use the other nodes, before work on this one. It keeps its data up to date.
+    /// Send clients to the other nodes before maintenance. The node keeps its data up to date.
     Drain {
         /// The node's name, or the first digits of its id.
         node: String,
-        /// Let clients use it again. A restart does the same.
+        /// Let clients use it again. A restart also ends the drain.
         #[arg(long)]
         undo: bool,
-        /// Drain it even if it is the last owner that serves some keys, so that requests fail.
+        /// Drain it even if it is the last owner that serves some keys. Requests for those keys
+        /// then fail.
         #[arg(long, conflicts_with = "undo")]
         accept_outage: bool,
     },
@@ -53,7 +56,7 @@ impl NodeCommand {
                     .drain(false)
                     .on_node(find_node(client, &node)?)
                     .await?;
-                output.note("clients use the node again");
+                output.note("clients can use the node again");
                 return Ok(Exit::Done);
             }
             Self::Drain {
@@ -100,7 +103,10 @@ async fn drain(
     let failing = ClusterReport::collect(client).await?.failing_without(node);
     let failing: Vec<String> = failing.iter().map(ToString::to_string).collect();
     if failing.is_empty() {
-        output.note("clients use the other nodes; the node can be stopped while all others run");
+        output.note(
+            "clients use the other nodes; this one can be stopped as long as all others are \
+             running",
+        );
     } else {
         output.note(format_args!(
             "the node is drained, but requests to {} fail if it stops now: see `starling status`",
@@ -159,7 +165,7 @@ fn print_record(record: &RecordInfo, id: NodeId, output: Output) -> anyhow::Resu
         }
     };
     output.line(format_args!(
-        "{since}   suspicions refuted since then {}   version of its record {}",
+        "{since}   suspicions refuted since then {}   record version {}",
         record.refutations, record.version
     ))?;
     Ok(())
@@ -296,7 +302,7 @@ pub(crate) fn suspecting_json(view: &MemberView) -> Value {
     observers.collect()
 }
 
-/// Formats the phi of a member for a table. A node has none of itself.
+/// Formats the phi of a member for a table. A node has no phi for itself.
 pub(crate) fn phi(view: &MemberView, is_itself: bool) -> String {
     match view.phi_hundredths {
         Some(phi) if !is_itself => phi_text(phi),

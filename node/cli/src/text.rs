@@ -148,7 +148,7 @@ pub fn split_line(line: &str) -> Result<Vec<String>, UsageError> {
 
 /// Converts an error of the system's random number generator, which does not implement `Error`.
 pub fn randomness_error(error: getrandom::Error) -> anyhow::Error {
-    anyhow::anyhow!("the operating system provides no random numbers: {error}")
+    anyhow::anyhow!("the operating system could not provide random numbers: {error}")
 }
 
 /// Whether the path is a regular file, or a link to one.

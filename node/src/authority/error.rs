@@ -11,7 +11,8 @@ use starling::transport::IdentityError;
 pub enum AuthorityError {
     /// The operating system provided no random numbers.
     #[error(
-        "the operating system provides no random numbers ({reason}); nothing was created: try again"
+        "the operating system could not provide random numbers ({reason}); nothing was created: \
+         try again"
     )]
     NoRandomness {
         /// The error of the operating system.
@@ -34,8 +35,8 @@ pub enum AuthorityError {
     },
     /// The files of the authority cannot be used.
     #[error(
-        "the authority's certificate or key cannot be used ({reason}); nothing was created: name \
-         the directory that `starling cert ca` has written"
+        "the authority's certificate or key cannot be used ({reason}); nothing was created: pass \
+         the directory that `starling cert ca` created"
     )]
     Unusable {
         /// The cause.

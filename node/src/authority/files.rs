@@ -109,7 +109,7 @@ impl Authority {
         Ok(files)
     }
 
-    /// Replaces the authority in a directory by one with a new key for the same cluster, see
+    /// Replaces the authority in a directory with one that has a new key for the same cluster, see
     /// [`Authority::renew`]. The earlier key stays as `ca-old.key`.
     ///
     /// # Errors
@@ -129,11 +129,11 @@ impl Authority {
         Ok(files)
     }
 
-    /// Replaces the certificate `NAME.pem` by one for the same identity and the same key. If there
-    /// is no `NAME.key`, it creates a new key.
+    /// Replaces the certificate `NAME.pem` with one for the same identity and the same key. If
+    /// there is no `NAME.key`, it creates a new key.
     ///
     /// # Errors
-    /// If a file cannot be read or written, the certificate is of another cluster, or its file
+    /// If a file cannot be read or written, the certificate belongs to another cluster, or its file
     /// holds something that would be lost.
     pub fn renew_certificate(
         &self,
@@ -148,7 +148,7 @@ impl Authority {
         let Principal { cluster, role } = Principal::from_certificate(earlier)?;
         if cluster != self.cluster() {
             let reason = format!(
-                "{} is of another cluster, {cluster}",
+                "{} belongs to another cluster, {cluster}",
                 files.certificate.display()
             );
             return Err(AuthorityError::Unusable { reason });
@@ -175,7 +175,7 @@ impl Authority {
         let found = file.certificates()?;
         if found.first().is_some_and(|own| authorities.contains(own)) {
             let next = "`starling cert ca --renew` replaces the authority";
-            return refuse("is the certificate of the authority", next);
+            return refuse("is the authority's certificate", next);
         }
         if file.text()?.contains("PRIVATE KEY-----") {
             let next = "move the key to a file of the same name that ends in .key";

@@ -67,7 +67,7 @@ impl Authority {
     }
 
     /// Creates an authority with a new key for the same cluster. Its certificate is followed by
-    /// that of this authority, so that who trusts the text trusts both.
+    /// that of this authority, so that trusting the file means trusting both.
     ///
     /// # Errors
     /// As for [`Authority::create`].

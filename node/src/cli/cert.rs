@@ -18,7 +18,7 @@ use starling_cli::output::Output;
 /// Create and show certificates.
 #[derive(Debug, Clone, Subcommand)]
 pub(crate) enum CertCommand {
-    /// Create a certificate authority, and with it the id of a new cluster.
+    /// Create a certificate authority, which also defines the id of a new cluster.
     Ca {
         #[command(flatten)]
         certs: CertificateDirectory,
@@ -38,7 +38,7 @@ pub(crate) enum CertCommand {
         /// Replace the certificates of existing nodes. They keep their ids and keys.
         #[arg(long)]
         renew: bool,
-        /// Create the certificate for this existing node, whose files are lost.
+        /// Create a certificate for the existing node with this id, if its files were lost.
         #[arg(long, value_name = "HEX", conflicts_with = "renew")]
         id: Option<NodeId>,
         #[command(flatten)]
@@ -54,7 +54,7 @@ pub(crate) enum CertCommand {
         /// Create an admin's certificate. In this version it grants the same rights as a program's.
         #[arg(long)]
         admin: bool,
-        /// Replace the certificate of an existing client or admin, who keeps the key.
+        /// Replace the certificate of an existing client or admin. Its key is kept.
         #[arg(long, conflicts_with = "admin")]
         renew: bool,
         #[command(flatten)]
@@ -74,7 +74,7 @@ pub(crate) enum CertCommand {
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct CertificateDirectory {
     /// Directory of the authority and of the certificates that it issues. No key in it is
-    /// overwritten, because a lost key cannot be created again.
+    /// overwritten, because a lost key cannot be recovered.
     #[arg(short, long, default_value = "certs", value_name = "DIR")]
     directory: PathBuf,
 }
@@ -192,5 +192,5 @@ fn principal_json(principal: &Principal) -> serde_json::Value {
     })
 }
 
-const ONE_ID: &str = "--id is the id of one node, and there are several names; nothing was \
-                      created: run the command once for each node";
+const ONE_ID: &str = "--id applies to one node, but several names were given; nothing was created: \
+                      run the command once for each node";

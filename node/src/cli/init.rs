@@ -26,14 +26,14 @@ pub(crate) struct InitOptions {
     #[arg(short, long, value_name = "FILE")]
     config: PathBuf,
     /// An initial member: name=..,addr=HOST:PORT and cert=FILE or id=HEX. Optional: more addresses,
-    /// zone=.. (the name if omitted), weight=100. Zone and weight decide where data is placed,
-    /// whatever the node's configuration says. Repeat the option for each member.
+    /// zone=.. (the name if omitted), weight=100. Zone and weight decide where data is placed, and
+    /// override the node's configuration. Repeat the option for each member.
     #[arg(long = "member", required = true, value_name = "MEMBER")]
     members: Vec<MemberOption>,
     /// The ring has 2^BITS partitions. 8 is enough for up to 16 nodes.
     #[arg(long, default_value_t = 8, value_name = "BITS")]
     partition_bits: u8,
-    /// Replicas of each key, in buckets that do not set a number of their own.
+    /// Replicas of each key, in buckets that do not set their own number.
     #[arg(long, default_value_t = 3, value_name = "COUNT")]
     n: u8,
 }

@@ -46,13 +46,13 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Start a cluster on this machine, run a job on it and check the result; then open a shell.
+    /// Start a cluster on this machine, run and check a job on it, and open a shell.
     Demo(demo::DemoOptions),
     /// Run a node.
     ///
-    /// The first SIGTERM or SIGINT shuts it down in order, a second one ends it at once. The log
-    /// goes to stderr. `STARLING_LOG=starling_runtime=debug` sets its level, here for one module.
-    /// systemd is told when the node listens, that it still answers, and when it stops
+    /// The first SIGTERM or SIGINT shuts it down gracefully, and a second one stops it immediately.
+    /// The log goes to stderr. `STARLING_LOG=starling_node=debug` overrides its level. systemd is
+    /// notified when the node is listening, while it is responsive, and when it stops
     /// (`Type=notify`, `WatchdogSec=`).
     Server(server::ServerOptions),
     /// Form a cluster from running nodes.
@@ -63,9 +63,11 @@ enum Command {
     /// Create and show certificates.
     #[command(subcommand)]
     Cert(cert::CertCommand),
-    /// Show the state of the cluster. Exit code 0: healthy, 2: degraded, 3: unavailable.
+    /// Show the state of the cluster.
+    ///
+    /// Exit code 0: healthy, 2: degraded, 3: unavailable.
     Status,
-    /// Show what the nodes know about one of them.
+    /// Show how the cluster sees a node, or drain a node.
     #[command(subcommand)]
     Node(node::NodeCommand),
     /// Show the writes that stand-ins keep for owners that were down.
@@ -79,8 +81,9 @@ enum Command {
     Bucket(bucket::BucketCommand),
     #[command(flatten)]
     Data(DataCommand),
-    /// Show every replica of a key: its versions, its clock, and the writes that it lacks. Exit
-    /// code 2 if the replicas differ.
+    /// Show every replica of a key: its versions, its clock, and the writes that it lacks.
+    ///
+    /// Exit code 2 if the replicas differ.
     Inspect {
         #[command(flatten)]
         target: KeyArgs,
@@ -90,17 +93,17 @@ enum Command {
     Ring(ring::RingCommand),
     /// Import records into a bucket: CSV, JSON, or a file that `export` wrote.
     ///
-    /// The name of the file decides how it is read: `.csv` and `.tsv` as tables with a header,
+    /// The file's extension decides how it is read: `.csv` and `.tsv` as tables with a header,
     /// `.jsonl`, `.ndjson` and `.json` as JSON objects. The whole file is checked before the first
-    /// write. A field is also found in another letter case, or with spaces around its name. If a
-    /// heading has spaces before or after it, so may the cells of its column; quotes keep them.
+    /// write. Field names may differ in case or in surrounding spaces. If a column name has spaces
+    /// around it, the column's cells are trimmed in the same way, unless they are quoted.
     ///
     /// A record that cannot be imported is reported with its line, and the others are written. The
-    /// same command continues an interrupted import and tries the records with errors again; its
-    /// progress is in FILE.starling-progress. Each record counts once, as long as the cluster
-    /// remembers its operation (`limits.retry_window`). Later, an import into counters stops
-    /// instead of counting twice. Put corrected records into a new file, because a changed file is
-    /// imported from its start.
+    /// same command resumes an interrupted import and retries the failed records; its progress is
+    /// in FILE.starling-progress. Each record counts once, as long as the cluster remembers its
+    /// operation (`limits.retry_window`). After that, an import into counters stops instead of
+    /// counting twice. Put corrected records into a new file, because a changed file is imported
+    /// from the beginning.
     ///
     /// Once an import is complete, the same command is a new import: counters count the records
     /// again, and values get siblings, unless --replace is given. Registers, flags, and values in a
@@ -110,20 +113,20 @@ enum Command {
     Import(import::ImportOptions),
     /// Export a bucket to a file that `import` can read.
     ///
-    /// Each line is a JSON object: a write that recreates a key or a part of it. Keep the lines in
-    /// their order. An import adds them to what is in the bucket.
+    /// Each line is a JSON object: a write that recreates a key or part of it. Keep the lines in
+    /// order. An import adds them to what is in the bucket.
     ///
     /// An export is not a snapshot: keys that are written meanwhile have their old or their new
     /// content. It does not contain the removals that a `remove-set` remembers, and an import
     /// leaves out what has expired.
     ///
-    /// A table has the exact contents. A note says if a spreadsheet would run some of its cells as
-    /// formulas; --escape-formulas prevents that.
+    /// CSV and TSV cells hold the exact contents. A note warns if a spreadsheet would run some of
+    /// them as formulas; --escape-formulas prevents that.
     Export(export::ExportOptions),
     /// Benchmark a cluster: throughput, latency, and CPU time per operation.
     ///
-    /// Each worker starts its next operation when the previous one has ended. Workloads that read
-    /// write their keys before the measurement. All keys stay in the bucket.
+    /// Each worker starts its next operation when the previous one has finished. Read workloads
+    /// load their keys before the measurement. All keys stay in the bucket.
     Bench(bench::BenchOptions),
     /// Print shell completions.
     Completions(manual::CompletionsOptions),

@@ -1,10 +1,10 @@
 //! `starling server`: runs a node until it is told to stop.
 //!
-//! The first SIGTERM or SIGINT shuts the node down in order. The second one ends it at once, which
-//! only makes the next start slower. SIGHUP reloads the certificates. With `--exit-with-parent`,
-//! the node also shuts down when its standard input is closed; `starling demo` starts its nodes in
-//! this way. A service manager such as systemd is told when the node listens, that it still
-//! answers, and when it begins to stop.
+//! The first SIGTERM or SIGINT shuts the node down gracefully. The second one stops it immediately,
+//! which only makes the next start slower. SIGHUP reloads the certificates. With
+//! `--exit-with-parent`, the node also shuts down when its standard input is closed; `starling
+//! demo` starts its nodes in this way. A service manager such as systemd is told when the node
+//! listens, that it still answers, and when it begins to stop.
 
 use std::io::Read;
 use std::net::SocketAddr;
@@ -33,7 +33,7 @@ use starling_cli::terminal::{Content, EscapingWriter};
 pub(crate) struct ServerOptions {
     #[command(flatten)]
     file: ConfigPath,
-    /// Stop when standard input is closed, which happens when the parent process ends.
+    /// Stop when standard input is closed, which happens when the parent process exits.
     #[arg(long)]
     exit_with_parent: bool,
 }
@@ -80,7 +80,7 @@ pub(crate) fn run(options: &ServerOptions, output: Output) -> anyhow::Result<Exi
         .name("signals".to_owned())
         .spawn(move || runtime.block_on(signals.handle(&stopper, reload)))?;
     let listening = format!(
-        "node {} listens on {} (QUIC) and {} (HTTP)",
+        "node {} is listening on {} (QUIC) and {} (HTTP)",
         node.node_id(),
         node.quic_address(),
         node.http_address()
@@ -137,14 +137,14 @@ fn start_log(section: &LogSection) -> anyhow::Result<()> {
         LogFormat::Text => log.with_ansi(false).try_init(),
         LogFormat::Json => log.json().try_init(),
     };
-    started.map_err(|error| anyhow::anyhow!("the log cannot be started: {error}"))
+    started.map_err(|error| anyhow::anyhow!("logging cannot be set up: {error}"))
 }
 
 impl Signals {
     /// Shuts the node down at the first request to stop, and ends the process at the second.
     async fn handle(mut self, stopper: &Stopper, reload: impl Fn()) {
         self.wait_for_stop(&reload).await;
-        tracing::info!("shutting down; a second signal ends the node at once");
+        tracing::info!("shutting down; a second signal stops the node immediately");
         stop(stopper);
         self.wait_for_stop(&reload).await;
         std::process::exit(1);
@@ -236,7 +236,7 @@ pub(crate) fn wait_until_stdin_closes() {
     while input.read(&mut buffer).is_ok_and(|length| length > 0) {}
 }
 
-const NO_HANDLERS: &str = "signal handlers cannot be installed, so the node does not run";
+const NO_HANDLERS: &str = "signal handlers cannot be installed, so the node cannot run";
 
 #[cfg(test)]
 mod tests {

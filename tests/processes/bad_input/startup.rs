@@ -175,7 +175,7 @@ async fn certificates_that_do_not_match_are_refused() -> anyhow::Result<()> {
     }
     for (authority, parts) in [
         ("/nowhere/ca.pem", ["/nowhere/ca.pem", "could not be read"]),
-        ("~/ca.pem", ["starling.toml:", "only a shell replaces"]),
+        ("~/ca.pem", ["starling.toml:", "only a shell expands"]),
     ] {
         let config = ConfigFile {
             authority: authority.into(),

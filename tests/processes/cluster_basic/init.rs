@@ -24,6 +24,6 @@ async fn a_second_init_does_not_give_an_empty_node_a_cluster_of_its_own() -> any
     let is_told = output.code == 0 && output.out.contains("got no plan");
     ensure!(is_told, "{}{}", output.out, output.err);
     let (_, text) = fetch(empty.http(), "/readyz").await?;
-    ensure!(text.contains("belongs to no cluster"), "{text}");
+    ensure!(text.contains("has not joined a cluster"), "{text}");
     cluster.finish()
 }

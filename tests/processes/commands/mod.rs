@@ -120,7 +120,10 @@ async fn a_bounded_counter_can_spend_only_what_was_added() -> anyhow::Result<()>
     expect(&cluster, &[("get tickets k -r 3", 0, "2\n")]).await?;
     let output = cluster.run_line("incr tickets k -3").await?;
     ensure!(
-        output.code == 1 && output.err.contains("nothing was spent: add to it first"),
+        output.code == 1
+            && output
+                .err
+                .contains("nothing was spent: add to the counter first"),
         "{}",
         output.err
     );

@@ -119,7 +119,7 @@ async fn a_joining_node_that_fails_is_reported_and_can_leave_again() -> anyhow::
     until("the change is said to wait for the disk", || async {
         let shown = run(&cluster, "ring transfers", 0).await.ok()?;
         shown
-            .contains("waits for n4: the disk is full")
+            .contains("waiting for n4: the disk is full")
             .then_some(())
     })
     .await?;

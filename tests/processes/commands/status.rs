@@ -84,7 +84,7 @@ async fn a_full_disk_is_reported_with_advice_and_changes_the_exit_code() -> anyh
         );
         let screen = cluster.run_line("status").await?;
         ensure!(
-            screen.out.contains("free space on its disk"),
+            screen.out.contains("free up space on its disk"),
             "{}",
             screen.out
         );

@@ -143,7 +143,7 @@ const READ: &[Read] = &[
         name: "space.csv",
         content: b"id, n, note\n1, 5, \" a, b\"\n",
         options: VALUES,
-        notes: "spaces around headings are ignored",
+        notes: "spaces around column names are ignored",
         holds: &[("1", r#"{"id":"1","n":"5","note":" a, b"}"#)],
     },
     Read {
@@ -211,7 +211,7 @@ const REFUSED: &[Refused] = &[
         name: "two-headers.csv",
         content: b"Id\nego\nid\n",
         options: VALUES,
-        says: &["the header can be line 1 or line 3"],
+        says: &["the header could be line 1 or line 3"],
     },
     Refused {
         name: "case.jsonl",
@@ -237,7 +237,7 @@ const REFUSED: &[Refused] = &[
         options: "--kind value",
         says: &[
             "no-export.jsonl:1:",
-            "name the field that has the key with --key-field",
+            "name the field that holds the key with --key-field",
         ],
     },
 ];

@@ -89,7 +89,7 @@ const KINDS: &str = "
 ## Kinds of errors
 
 The client has already retried where that can help, within the timeout of the operation. \
-\"Again\" says whether the same operation can succeed later without a change or a repair \
+\"Again\" says whether the same operation can succeed later without any change or repair \
 (`is_retryable()`). \
 \"Nothing was done\" is true of the last attempt; the outcome covers all of them.
 

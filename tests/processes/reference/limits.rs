@@ -93,17 +93,17 @@ fn keys() -> Vec<Row> {
         (
             "rows (elements, fields) that one operation changes",
             count(set.rows_per_operation.get() as usize),
-            "Remove elements in parts. `limits.rows_per_operation`",
+            "Remove the elements in smaller batches. `limits.rows_per_operation`",
         ),
         (
             "values that one operation touches and its context does not cover",
             bytes(limits.rewritten_bytes),
-            "Read the key again, or change it in parts",
+            "Read the key again, or change it in smaller steps",
         ),
         (
             "a set, list or map that is read at once",
             bytes(limits.message_bytes),
-            "Read it by pages",
+            "Read it in pages",
         ),
         (
             "value of a counter",
@@ -111,13 +111,13 @@ fn keys() -> Vec<Row> {
             "`BadRequest`. Reset the counter, or subtract",
         ),
         (
-            "time in which a repeated write counts once",
+            "window in which a repeated write counts once",
             set.retry_window.to_string(),
             "It may count again: read the key first. `limits.retry_window`",
         ),
         (
-            "writes to one key for more than half an hour",
-            format!("{} a second", count(sustained / 100 * 100)),
+            "writes to one key, sustained for over half an hour",
+            format!("{} per second", count(sustained / 100 * 100)),
             "`Overloaded`. Put several changes into one write",
         ),
     ]
@@ -140,18 +140,18 @@ fn nodes() -> Vec<Row> {
              number cannot be changed later",
         ),
         (
-            "state of the cluster: members, buckets, partitions",
+            "cluster state: members, buckets, partitions",
             bytes(MAX_STATE),
-            "Refused. 131,072 partitions are too many",
+            "Refused",
         ),
         (
             "client requests in flight at a node",
             count(config.limits.requests.get() as usize),
-            "`Overloaded`. Mostly fewer: what the node finishes in a quarter of a second. \
-             `limits.requests`",
+            "`Overloaded`. Usually the limit is lower: what the node can finish in a quarter of a \
+             second. `limits.requests`",
         ),
         (
-            "bytes that the reads of clients take at a node",
+            "memory for client reads in flight at a node",
             "32 MiB".to_owned(),
             "Further reads wait; beyond 4,096 of them, `Overloaded`",
         ),
@@ -161,27 +161,27 @@ fn nodes() -> Vec<Row> {
             "Refused. `limits.connections`",
         ),
         (
-            "writes that a stand-in keeps",
+            "hints: writes that a stand-in keeps",
             count(config.limits.hints as usize),
             "Another stand-in is asked. `limits.hints`",
         ),
         (
-            "bytes of these writes",
+            "size of these hints",
             bytes(usize::try_from(hints.bytes).unwrap_or(usize::MAX)),
             "The same",
         ),
         (
-            "age of the oldest of them",
+            "age of the oldest hint",
             format!(
                 "{} h",
                 Duration::from_millis(hints.age_ms).as_secs() / 3_600
             ),
-            "The same. What is kept stays, and is delivered when the owner is back",
+            "The same. Existing hints are kept, and delivered when the owner is back",
         ),
         (
             "disk space that stays free",
             bytes(config.storage.reserve.bytes()),
-            "`DiskFull` for writes; reads and deletes go on. `storage.reserve`",
+            "`DiskFull` for writes; reads and deletes still work. `storage.reserve`",
         ),
     ]
 }

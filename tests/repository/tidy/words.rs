@@ -155,5 +155,9 @@ const PHRASES: &[(&str, &str)] = &[
     ("whoever", "name the client, node or caller"),
     ("no sooner than", "say \"only after\""),
     ("comes to nothing", "say that it fails"),
+    ("stops to count", "say \"stops counting\""),
+    ("too much to do", "say \"overloaded\""),
+    ("bytes in a second", "say \"bytes per second\""),
+    ("certificate ends", "say \"expires\""),
     ("in vain", "say what did not happen, and within which time"),
 ];

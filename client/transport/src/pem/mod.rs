@@ -1,4 +1,5 @@
-//! Reads certificates and keys from the files of people and tools, for nodes, clients and commands.
+//! Reads certificates and keys from files that people and tools have written, for nodes, clients
+//! and commands.
 //!
 //! The text may start with a byte-order mark, be UTF-16, or have Windows line endings. A
 //! certificate may start on the line on which the one before ends, as after `cat` of files without
@@ -84,7 +85,7 @@ impl Pem {
             Self::File(path) => fs::read(path).map_err(|error| {
                 let home = path
                     .starts_with("~")
-                    .then_some("; only a shell replaces `~`");
+                    .then_some("; only a shell expands `~`");
                 IdentityError::Unreadable {
                     path: path.clone(),
                     reason: format!("{error}{}", home.unwrap_or_default()),
@@ -209,7 +210,7 @@ fn sections(text: &str) -> Result<Vec<Section<'_>>, PemError> {
             (!body.contains(DASHES)).then_some((label, body, next))
         });
         let (label, body, next) =
-            section.ok_or_else(|| error(after, "the section that starts here does not end"))?;
+            section.ok_or_else(|| error(after, "the section that starts here has no END line"))?;
         let line = line(after);
         found.push(Section { line, label, body });
         rest = next;

@@ -70,7 +70,7 @@ fn no_certificate_is_left_out_silently() {
         ),
         (
             format!("{one}{}", other.replace("-----END CERTIFICATE-----", "")),
-            "does not end",
+            "has no END line",
         ),
         (
             format!(

@@ -1,7 +1,7 @@
 //! Decodes structs to which a newer sender has added fields at the end, and ignores these fields.
 //!
-//! MessagePack arrays say their length, and `rmp_serde` refuses one that is too long. This wrapper
-//! reads the rest of such an array. Everything else is handed on as it is.
+//! MessagePack arrays carry their length, and `rmp_serde` refuses one that is too long. This
+//! wrapper reads the rest of such an array. Everything else is forwarded unchanged.
 
 use std::fmt;
 
@@ -14,7 +14,7 @@ use serde::de::{
 #[derive(Debug)]
 pub struct Lenient<T>(pub T);
 
-/// Hands on what it visits, and wraps what contains other values.
+/// Forwards what it visits, and wraps what contains other values.
 struct LenientVisitor<V> {
     visitor: V,
     is_struct: bool,

@@ -7,8 +7,8 @@
 //!   +---------+------------------------------------------------------------+
 //! ```
 //!
-//! Decoding any bytes results in a message or in a [`WireError`]. Memory grows with the bytes that
-//! are there, never with a length that they claim.
+//! Decoding any bytes results in a message or in a [`WireError`]. Memory grows with the bytes
+//! received, never with a length that they claim.
 //!
 //! Later versions add fields at the end of a struct. A node refuses a request with a field that it
 //! does not know, because the sender asks for something that the node cannot do. In a response,
@@ -36,12 +36,12 @@ pub const VERSION: u8 = 1;
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum WireError {
     /// The message is empty.
-    #[error("the message is empty; nothing was done with it: the sender is broken")]
+    #[error("the message is empty; nothing was done: the sender is faulty")]
     Empty,
     /// The message has another version.
     #[error(
-        "the message has version {found} and this side reads {VERSION}; nothing was done with \
-         it: upgrade the older side"
+        "the message has version {found} and this side reads {VERSION}; nothing was done: upgrade \
+         the older side"
     )]
     UnknownVersion {
         /// The version of the message.
@@ -56,17 +56,14 @@ pub enum WireError {
         limit: usize,
     },
     /// The bytes are not MessagePack of the expected type.
-    #[error(
-        "the message is malformed ({reason}); nothing was done with it: the sender is newer or \
-         broken"
-    )]
+    #[error("the message is malformed ({reason}); nothing was done: the sender is newer or faulty")]
     Malformed {
         /// The error of the decoder.
         reason: String,
     },
     /// There are bytes after the message.
     #[error(
-        "{count} bytes follow the message; nothing was done with it: the sender is newer or broken"
+        "the message has {count} trailing bytes; nothing was done: the sender is newer or faulty"
     )]
     TrailingBytes {
         /// The number of bytes.
@@ -148,7 +145,7 @@ fn decode_by<'a, T>(
 
 /// Returns how many bytes follow the message that `deserializer` has read from `bytes`.
 pub fn trailing_bytes(deserializer: &mut MessagePack<'_>, mut bytes: &[u8]) -> usize {
-    // A deserializer that reads in place does not tell its position, but fails at the end.
+    // A deserializer that reads in place does not expose its position, but fails at the end.
     if let Err(DecodeError::InvalidMarkerRead(_)) = bool::deserialize(deserializer) {
         return 0;
     }

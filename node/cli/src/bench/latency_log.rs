@@ -13,7 +13,7 @@ use crate::clock;
 #[derive(Debug)]
 pub(super) struct LatencyLog {
     path: PathBuf,
-    /// After an error, the benchmark goes on without the file.
+    /// After an error, the benchmark continues without the file.
     file: io::Result<BufWriter<File>>,
     /// The start of the benchmark, since the Unix epoch.
     began: Duration,
@@ -42,7 +42,7 @@ impl LatencyLog {
         Self { began, ..self }
     }
 
-    /// Adds an operation that was due so long after the start.
+    /// Adds an operation that was due this long after the start.
     pub(super) fn record(&mut self, due: Duration, micros: u64, is_ok: bool) {
         let due = (self.began + due).as_micros();
         let result = if is_ok { "ok" } else { "failed" };
@@ -59,7 +59,7 @@ impl LatencyLog {
             .and_then(|mut file| file.flush())
             .with_context(|| {
                 let path = self.path.display();
-                format!("the report is complete, but {path} lacks some operations")
+                format!("the report is complete, but some operations are missing from {path}")
             })
     }
 }
@@ -93,6 +93,9 @@ mod tests {
         log.file = Ok(BufWriter::with_capacity(0, read_only));
         log.record(Duration::ZERO, 1, true);
         let error = log.finish().unwrap_err().to_string();
-        assert!(error.ends_with("log.csv lacks some operations"), "{error}");
+        assert!(
+            error.ends_with("some operations are missing from log.csv"),
+            "{error}"
+        );
     }
 }

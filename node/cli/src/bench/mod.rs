@@ -50,7 +50,7 @@ use workload::Workload;
 /// What to measure.
 #[derive(Debug, Clone, Args)]
 pub struct BenchOptions {
-    /// The kind of operations.
+    /// The type of operations to run.
     #[arg(long, value_enum, default_value = "mixed")]
     workload: Workload,
     /// For `mixed` and `queue`: the percentage of reads.
@@ -64,7 +64,7 @@ pub struct BenchOptions {
     /// Stop after this many operations, instead of after a duration.
     #[arg(long, value_name = "COUNT", conflicts_with = "duration")]
     count: Option<u64>,
-    /// Start operations at this rate per second, instead of one whenever another ends. If all
+    /// Start operations at this rate per second, instead of as fast as possible. If all
     /// --concurrency workers are busy when an operation is due, the delay counts as latency.
     /// Operations that have not started by the end of --duration are reported as missed, and those
     /// without an answer 2 s later as failed.
@@ -110,11 +110,12 @@ pub struct BenchOptions {
     /// Prefix of all keys; random if omitted, so that runs do not share keys.
     #[arg(long, value_name = "TEXT")]
     prefix: Option<String>,
-    /// Do not write the keys and elements first, because an earlier run with the same --prefix has.
+    /// Do not write the keys and elements first, because an earlier run with the same --prefix
+    /// wrote them.
     #[arg(long)]
     no_load: bool,
-    /// Overwrite or delete data that no benchmark wrote, if --bucket has some in the keys of
-    /// --prefix. Counters and sketches are only added to, and are not checked.
+    /// Overwrite or delete data that no benchmark wrote, if --bucket has any under --prefix.
+    /// Counters and sketches are only added to, and are not checked.
     #[arg(long)]
     overwrite: bool,
     /// Process ids of the nodes, if they run on this machine; detected if omitted.
@@ -155,7 +156,9 @@ impl BenchOptions {
 fn value_size(text: &str) -> Result<ByteSize, String> {
     let (size, most) = (text.parse()?, ByteSize(MAX_VALUE as u64));
     if size > most {
-        return Err(format!("a value has at most {most}: give a smaller size"));
+        return Err(format!(
+            "a value can be at most {most}: choose a smaller size"
+        ));
     }
     Ok(size)
 }
@@ -250,7 +253,7 @@ async fn measure(
         tokio::select! {
             finished = running.join_next() => {
                 let Some(finished) = finished else { break };
-                finished.context("the task of a worker has failed")??;
+                finished.context("a worker task failed")??;
             }
             _ = tick.tick() => bar.set_position(benchmark.done.load(Ordering::Relaxed)),
             _ = tokio::signal::ctrl_c() => benchmark.stop(),

@@ -38,14 +38,14 @@ pub(super) async fn check(
         let Some(read) = reads.join_next().await else {
             return Ok(());
         };
-        let (found, key) = read.context("the task of a read has failed")?;
+        let (found, key) = read.context("a read task failed")?;
         let found = found.with_context(|| {
             format!("nothing was measured, because it is unknown whether key {key} is in use")
         })?;
         ensure!(
             !found,
             "key {key} of bucket {bucket} has data that no benchmark wrote; nothing was changed: \
-             choose another --prefix or --bucket, or give the data up with --overwrite"
+             choose another --prefix or --bucket, or replace the data with --overwrite"
         );
     }
 }

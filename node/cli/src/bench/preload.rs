@@ -73,7 +73,7 @@ async fn write_all(
             _ = tokio::signal::ctrl_c() => bail!("interrupted"),
         };
         let Some(finished) = finished else { break };
-        let (number, result) = finished.context("the task of a write has failed")?;
+        let (number, result) = finished.context("a write task failed")?;
         let result = result?;
         benchmark
             .done

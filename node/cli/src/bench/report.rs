@@ -82,8 +82,8 @@ impl<'a> BenchReport<'a> {
     fn warn_of_absent_keys(&self, output: Output) {
         if self.tally.not_found > 0 {
             let warning = format!(
-                "{} of {} gets found no value: leave out --no-load, or give the --prefix of a run \
-                 that wrote these keys",
+                "{} of {} gets found no value: omit --no-load, or pass the --prefix of a run that \
+                 wrote these keys",
                 group_digits(self.tally.not_found),
                 group_digits(self.tally.reads.len())
             );
@@ -96,7 +96,7 @@ impl<'a> BenchReport<'a> {
         if self.missed > 0 {
             let warning = format!(
                 "the rate was not reached: {} operations were due and did not start before the \
-                 end, so the latencies leave them out",
+                 end, so they are missing from the latencies",
                 group_digits(self.missed)
             );
             output.note(output.styled(Style::Warning, warning));
@@ -156,7 +156,7 @@ impl<'a> BenchReport<'a> {
         if self.used.nodes.is_none() {
             output.note(format_args!(
                 "the CPU time of the nodes is unknown: {} of their processes were found on this \
-                 machine. If all run here, name them with --pids",
+                 machine. If they all run here, list them with --pids",
                 self.used.processes
             ));
         }

@@ -36,11 +36,11 @@ pub(super) enum Workload {
     ListPush,
     /// Read pages of the values of a partition key, from a random sort key on.
     Scan,
-    /// Work on a queue under a partition key: read the first jobs, or replace them by new ones.
+    /// Work on a queue under a partition key: read the first jobs, or replace them with new ones.
     Queue,
-    /// Read whole sets by pages.
+    /// Read whole sets in pages.
     Members,
-    /// Count whole sets by pages.
+    /// Count whole sets in pages.
     Length,
     /// Estimate the size of sets.
     Estimate,

@@ -10,8 +10,8 @@ use starling::{Length, Query};
 /// How to count.
 #[derive(Debug, Clone, Copy, Args)]
 pub struct CountOptions {
-    /// Estimate the count, at the same low cost for any size. Exact up to 4,096; usually within 6 %
-    /// above that, and within 3 % from 16,000 on.
+    /// Estimate the count, at the same low cost for any size. Exact up to 4,096, unless a map's
+    /// fields take more than 64 MiB. Usually within 6 % above 4,096, and within 3 % above 16,000.
     #[arg(long)]
     approximate: bool,
     /// Replicas that must answer.

@@ -12,7 +12,9 @@ use starling::wire::Mutation;
 /// Commands on counters.
 #[derive(Debug, Clone, Subcommand)]
 pub enum CounterCommand {
-    /// Add to a counter. A negative amount subtracts, or spends from a bounded counter.
+    /// Add to a counter.
+    ///
+    /// A negative amount subtracts, or spends from a bounded counter.
     Incr {
         #[command(flatten)]
         target: TargetArgs,
@@ -22,7 +24,9 @@ pub enum CounterCommand {
         #[command(flatten)]
         options: WriteOptions,
     },
-    /// Reset a counter to zero. Removes the increments that the coordinator has seen.
+    /// Reset a counter to zero.
+    ///
+    /// Removes the increments that the coordinator has seen.
     Reset {
         #[command(flatten)]
         target: TargetArgs,

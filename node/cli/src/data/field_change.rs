@@ -133,7 +133,7 @@ impl FromStr for FieldChange {
                     .next()
                     .unwrap_or_default();
                 Err(UsageError(format!(
-                    "{text:?} is not a change of a field: {why}"
+                    "{text:?} is not a valid field change: {why}"
                 )))
             }
         }

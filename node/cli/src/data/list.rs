@@ -59,7 +59,7 @@ pub enum ListCommand {
         #[command(flatten)]
         options: WriteOptions,
     },
-    /// Read a list by pages: positions and items.
+    /// Print the items of a list with their positions.
     Show {
         #[command(flatten)]
         target: TargetArgs,
@@ -216,8 +216,8 @@ fn with_timeout(env: &CommandEnv, scan: Scan<ListItem>) -> Scan<ListItem> {
 
 fn no_item(index: u64) -> anyhow::Error {
     anyhow::anyhow!(
-        "the list has no item {index}; nothing was written: `list show` prints the items, the \
-         first one has index 0"
+        "the list has no item {index}; nothing was written: `list show` prints the items, and \
+         indexes start at 0"
     )
 }
 

@@ -27,14 +27,14 @@ pub enum MapCommand {
         #[command(flatten)]
         options: ReadOptions,
     },
-    /// Read the fields of a map by pages, in byte order of their names.
+    /// Page through the fields of a map, in byte order of their names.
     Scan {
         #[command(flatten)]
         target: TargetArgs,
         #[command(flatten)]
         page: RangeOptions,
     },
-    /// Count the fields of a map by their names.
+    /// Count the distinct field names of a map.
     Len {
         #[command(flatten)]
         target: TargetArgs,

@@ -64,22 +64,22 @@ pub enum DataCommand {
     /// Read and write registers. Of two assignments, the later one wins.
     #[command(subcommand)]
     Register(RegisterCommand),
-    /// Read and raise maxima.
+    /// Keep the largest of all offered numbers.
     #[command(subcommand)]
     Max(NumberCommand),
-    /// Read and lower minima.
+    /// Keep the smallest of all offered numbers.
     #[command(subcommand)]
     Min(NumberCommand),
     /// Read and switch flags.
     #[command(subcommand)]
     Flag(FlagCommand),
-    /// Estimate how many distinct elements there were (HyperLogLog).
+    /// Estimate the number of distinct elements (HyperLogLog).
     #[command(subcommand)]
     Hll(SketchCommand),
     /// Read and change ordered lists.
     #[command(subcommand)]
     List(ListCommand),
-    /// Read and change maps, whose named fields are of any kind.
+    /// Read and change maps, whose named fields can be of any kind.
     #[command(subcommand)]
     Map(MapCommand),
     #[command(flatten)]

@@ -18,11 +18,11 @@ pub struct ReadOptions {
     /// How many of the replicas that answer must be owners of the key.
     #[arg(long, value_name = "COUNT")]
     pr: Option<u8>,
-    /// Read only the replica on the node that is asked, whatever the others have.
+    /// Read only the replica on the node that is asked, ignoring the others.
     #[arg(long)]
     local: bool,
-    /// Return only what more than half of the owners hold, so that no later read of this kind shows
-    /// less. Not for pages and lengths.
+    /// Return only what more than half of the owners hold, so that no later monotonic read returns
+    /// an older state. Not for pages and counts.
     #[arg(long, conflicts_with = "local")]
     monotonic: bool,
     /// Ask only this node: its name, or the first digits of its id.
@@ -60,8 +60,8 @@ pub struct WriteOptions {
     /// that this context covers.
     #[arg(long, value_name = "TOKEN")]
     context: Option<String>,
-    /// Write only if the context covers all that the coordinator has. Without --context, write only
-    /// if the coordinator has nothing.
+    /// Write only if the context covers everything that the coordinator has. Without --context,
+    /// write only if the coordinator has nothing.
     #[arg(long)]
     if_current: bool,
     /// Time to live of values, registers, list items, and elements of `set` and `grow-set`: 1ms to
@@ -122,7 +122,7 @@ pub struct ScanOptions {
 /// A durability, by its name on the command line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum DurabilityName {
-    /// Not durable: lost when the process ends.
+    /// Not durable: lost when the process exits.
     Memory,
     /// Survives kill -9, but not a power loss.
     Wal,

@@ -43,7 +43,7 @@ impl FromStr for FieldPath {
     type Err = UsageError;
 
     fn from_str(text: &str) -> Result<Self, UsageError> {
-        let wrong = |why: &str| UsageError(format!("{text:?} is not the path of a field: {why}"));
+        let wrong = |why: &str| UsageError(format!("{text:?} is not a valid field path: {why}"));
         let mut names = vec![Vec::new()];
         let mut rest = text.chars();
         while let Some(c) = rest.next() {

@@ -1,4 +1,4 @@
-//! `scan`, `keys`: read many keys by pages.
+//! `scan`, `keys`: read many keys in pages.
 
 use std::time::Duration;
 
@@ -17,8 +17,9 @@ use starling::{Entry, FieldState, Found, Key, Scan};
 /// Commands that read many keys.
 #[derive(Debug, Clone, Subcommand)]
 pub enum ScanCommand {
-    /// Read all keys with the same partition key, in the order of their sort keys. Prints the sort
-    /// key, a tab, and the content.
+    /// Read all keys with the same partition key, in the order of their sort keys.
+    ///
+    /// Prints the sort key, a tab, and the content.
     Scan {
         /// The bucket, of any kind.
         bucket: String,
@@ -27,15 +28,16 @@ pub enum ScanCommand {
         #[command(flatten)]
         page: RangeOptions,
     },
-    /// List the keys of a bucket, in an arbitrary order: one on each line, with a tab before its
-    /// sort key. Not with --session.
+    /// List the keys of a bucket, in no particular order.
+    ///
+    /// Prints one key per line, with a tab before its sort key. Cannot be used with --session.
     Keys {
         /// The bucket, of any kind.
         bucket: String,
         /// Stop at the end of the page that reaches this many keys, and print a cursor.
         #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
         limit: Option<u64>,
-        /// Continue where an earlier list stopped.
+        /// Continue where an earlier listing stopped.
         #[arg(long, value_name = "CURSOR")]
         cursor: Option<String>,
         /// Replicas that must answer.

@@ -43,8 +43,8 @@ impl SessionFile {
         match stored {
             Ok(()) => Ok(exit),
             Err(error) => Err(anyhow!(error).context(format!(
-                "the command was carried out, but its session could not be written to {}: the next \
-                 command with this session may not see what this one did",
+                "the command ran, but its session could not be written to {}: the next command \
+                 with this session may not see what this one did",
                 self.path.display()
             ))),
         }

@@ -52,14 +52,14 @@ pub enum SetCommand {
         #[command(flatten)]
         options: ReadOptions,
     },
-    /// Count the elements of a set, by pages.
+    /// Count the elements of a set.
     Scard {
         #[command(flatten)]
         target: TargetArgs,
         #[command(flatten)]
         options: CountOptions,
     },
-    /// Read the elements of a set by pages, in byte order.
+    /// Page through the elements of a set, in byte order.
     Sscan {
         #[command(flatten)]
         target: TargetArgs,

@@ -31,7 +31,8 @@ pub struct TargetArgs {
     /// For maps: the path of a field, NAME.NAME.., in which `\.` is a dot and `\xNN` any byte.
     #[arg(short, long, value_name = "PATH", help_heading = KEYS)]
     pub(super) field: Option<FieldPath>,
-    /// Kind of the field, if the command fits several kinds or a name has fields of several kinds.
+    /// Kind of the field, if the command applies to several kinds or a name has fields of several
+    /// kinds.
     #[arg(long, value_parser = kind_parser(), requires = "field", help_heading = KEYS)]
     pub(super) kind: Option<Kind>,
 }
@@ -74,7 +75,7 @@ impl TargetArgs {
             }
             let names: Vec<&str> = allowed.iter().map(|kind| kind.name()).collect();
             let why = format!(
-                "--kind {kind} does not fit this command; nothing was sent: use {}",
+                "--kind {kind} does not apply to this command; nothing was sent: use {}",
                 names.join(" or ")
             );
             return Err(UsageError(why).into());

@@ -19,7 +19,9 @@ use starling::{Error, FieldState, Found, Key};
 /// Commands on values, and on any kind of key.
 #[derive(Debug, Clone, Subcommand)]
 pub enum ValueCommand {
-    /// Read a key or field of any kind. Prints the siblings of a value one on each line.
+    /// Read a key or field of any kind.
+    ///
+    /// Prints the siblings of a value one per line.
     Get {
         #[command(flatten)]
         target: TargetArgs,
@@ -35,15 +37,16 @@ pub enum ValueCommand {
         #[command(flatten)]
         options: WriteOptions,
     },
-    /// Delete a key or field of any kind: all that --context covers, or all that the coordinator
-    /// has.
+    /// Delete a key or field of any kind.
+    ///
+    /// Deletes what --context covers, or without it everything that the coordinator has.
     Delete {
         #[command(flatten)]
         target: TargetArgs,
         #[command(flatten)]
         options: WriteOptions,
     },
-    /// Read several keys of a bucket of any kind.
+    /// Read several keys from a bucket of any kind.
     Mget {
         /// The bucket.
         bucket: String,

@@ -1,6 +1,6 @@
 //! `starling export`: writes a bucket to a file that `starling import` reads.
 //!
-//! Keys are listed by pages. Their contents are read concurrently, but written in the order of the
+//! Keys are listed in pages. Their contents are read concurrently, but written in the order of the
 //! list, so an interrupted export can continue at the start of a page.
 //!
 //! Bytes that are not text are `{"hex":"ff00"}`. The second and later siblings of a value have
@@ -40,11 +40,11 @@ pub struct ExportOptions {
     /// The bucket, of any kind.
     bucket: String,
     /// The file; standard output if omitted. If an export to a file was interrupted, the same
-    /// command continues it.
+    /// command resumes it.
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// Format of the file. By default its name decides, and standard output gets JSON lines. A
-    /// table cannot hold siblings, maps, sketches, or bytes that are not text.
+    /// Format of the file. By default it follows from the file's extension, and standard output
+    /// gets JSON lines. A table cannot hold siblings, maps, sketches, or bytes that are not text.
     #[arg(long, value_enum)]
     format: Option<Format>,
     /// Replicas that must answer.
@@ -53,14 +53,14 @@ pub struct ExportOptions {
     /// Keys to read at a time; if omitted, up to 512, depending on their size.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=4096))]
     concurrency: Option<u16>,
-    /// Make a table safe to open in a spreadsheet: cells that would run as formulas get an
-    /// apostrophe in front. A further column names them, and `import` removes the apostrophes.
+    /// Make a table safe to open in a spreadsheet: cells that would run as formulas get a leading
+    /// apostrophe. An extra column lists them, and `import` removes the apostrophes.
     #[arg(long)]
     escape_formulas: bool,
     /// Start from the beginning, and overwrite the file if it is an earlier export.
     #[arg(long)]
     restart: bool,
-    /// Start from the beginning, and overwrite the file whatever it contains.
+    /// Start from the beginning, and overwrite the file regardless of its contents.
     #[arg(long)]
     overwrite: bool,
 }
@@ -162,9 +162,9 @@ fn print(summary: &ExportSummary, is_in_file: bool, output: Output) -> anyhow::R
     ));
     if !summary.is_complete {
         output.note(if is_in_file {
-            "the export is incomplete: run the same command again to continue it"
+            "the export is incomplete: run the same command again to resume it"
         } else {
-            "the export is incomplete. An export to a file (--output) could be continued"
+            "the export is incomplete. Only an export to a file (--output) can be resumed"
         });
     }
     Ok(())

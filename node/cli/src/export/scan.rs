@@ -101,7 +101,7 @@ impl Export {
         };
         run.bar.finish_and_clear();
         run.summary.formulas = run.sink.formulas();
-        // Also after an error, because what was exported stays.
+        // Even after an error, because the exported data is kept.
         if run.summary.formulas > 0 {
             output.note(format_args!(
                 "a spreadsheet would run {} of the cells as formulas, because they start with =, \
@@ -168,7 +168,7 @@ impl ExportRun {
         else {
             return Ok(());
         };
-        let (mut next, mut contents) = first_page.await.context("the task of a read has failed")?;
+        let (mut next, mut contents) = first_page.await.context("a read task failed")?;
         let mut builder = RecordBuilder::new(key.clone(), self.export.kind);
         let lines_before = self.summary.lines;
         loop {
@@ -181,8 +181,8 @@ impl ExportRun {
                 Ok(None) => break,
                 Err(error) if error.is_retryable() => {
                     return Err(anyhow::Error::new(error).context(format!(
-                        "the cluster did not answer for {} s; run the command again: it continues \
-                         an export to a file",
+                        "the cluster did not answer for {} s; run the command again: an export to \
+                         a file resumes where it stopped",
                         RETRY_FOR.as_secs()
                     )));
                 }

@@ -51,7 +51,7 @@ struct OutputFile {
     saved_at: Duration,
 }
 
-/// How far an export has come, as stored in the progress file.
+/// The progress of an export, as stored in the progress file.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct ExportProgress {
@@ -96,7 +96,7 @@ impl Sink {
         let name = path.display();
         ensure!(
             fs::metadata(path).map_or(true, |found| found.is_file()),
-            "{name} is not a regular file; nothing was exported: leave out --output to write to \
+            "{name} is not a regular file; nothing was exported: omit --output to write to \
              standard output"
         );
         let mut options = OpenOptions::new();
@@ -184,8 +184,9 @@ impl Sink {
         output.progress.digest = Some(digest(&output.file, output.progress.bytes)?);
         output.progress.formulas = self.formulas;
         let bytes = serde_json::to_vec(&output.progress)?;
-        replace_file(&progress_path(&output.path), &bytes, FileAccess::Everyone)
-            .context("the progress could not be saved; what was exported stays in the file")
+        replace_file(&progress_path(&output.path), &bytes, FileAccess::Everyone).context(
+            "the progress could not be saved; the data exported so far remains in the file",
+        )
     }
 
     /// Completes the output, and removes the progress file.

@@ -38,7 +38,7 @@ pub(super) struct Lines {
 pub(super) fn check(kind: Kind) -> Result<(), UsageError> {
     match kind {
         Kind::Map | Kind::Sketch => Err(UsageError(format!(
-            "a {kind} does not fit into a table; nothing was exported: use --format jsonl",
+            "a {kind} cannot be represented in a table; nothing was exported: use --format jsonl",
         ))),
         _ => Ok(()),
     }
@@ -59,8 +59,8 @@ pub(super) fn header(format: TableFormat) -> anyhow::Result<Lines> {
 pub(super) fn record_rows(record: &ExportRecord, format: TableFormat) -> anyhow::Result<Lines> {
     if record.is_sibling {
         bail!(
-            "the key {} has siblings, which a table cannot represent; what was exported before it \
-             stays: use --format jsonl, or merge the siblings",
+            "the key {} has siblings, which a table cannot represent; the keys before it were \
+             exported: use --format jsonl, or merge the siblings",
             record.key
         );
     }
@@ -69,8 +69,8 @@ pub(super) fn record_rows(record: &ExportRecord, format: TableFormat) -> anyhow:
         text.with_context(|| {
             let key = &record.key;
             format!(
-                "the key {key} contains bytes that are not text; what was exported before it \
-                     stays: use --format jsonl"
+                "the key {key} contains bytes that are not text; the keys before it were exported: \
+                 use --format jsonl"
             )
         })
     };

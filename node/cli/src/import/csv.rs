@@ -3,8 +3,8 @@
 //! The crate `csv` accepts broken quotes as text: one quote that is never closed turns all rows
 //! after it into a single field. Here it is an error, which names the line where the quote opens.
 //!
-//! By the RFC, spaces belong to their field. People write `id, name` all the same, so the reader
-//! can skip spaces outside of quotes. The header shows in which columns to do that.
+//! By the RFC, spaces belong to their field. People write `id, name` anyway, so the reader can skip
+//! spaces outside of quotes. The header shows in which columns to do that.
 
 use std::path::{Path, PathBuf};
 
@@ -188,8 +188,7 @@ impl<'a> RowParser<'a> {
             }
             (ParserState::Closed | ParserState::Ended, _) => {
                 return Err(format!(
-                    "text follows a closing quote, after \"{}\": write a quote within a field \
-                     twice",
+                    "text follows a closing quote, after \"{}\": double any quote within a field",
                     excerpt(&self.field)
                 ));
             }

@@ -52,20 +52,20 @@ pub struct ImportOptions {
     /// Create the bucket with this kind if it does not exist.
     #[arg(long, value_parser = kind_parser())]
     kind: Option<Kind>,
-    /// Format of the file; its name decides if omitted.
+    /// Format of the file; inferred from its extension if omitted.
     #[arg(long, value_enum)]
     format: Option<Format>,
     /// Separator of the fields in a table, such as ';' or 'tab'; detected if omitted.
     #[arg(long, value_name = "CHARACTER", value_parser = separator)]
     separator: Option<char>,
-    /// The field with the key. Without this and --key-template, the file must be one that `starling
-    /// export` wrote.
+    /// The field that holds the key. Without this and --key-template, the file must be one that
+    /// `starling export` wrote.
     #[arg(long, value_name = "FIELD")]
     key_field: Option<String>,
     /// A key made from several fields, such as '{name}:{architecture}'.
     #[arg(long, value_name = "TEMPLATE", conflicts_with = "key_field")]
     key_template: Option<String>,
-    /// The field with the sort key, which orders the records that have the same key.
+    /// The field that holds the sort key, which orders the records that have the same key.
     #[arg(long, value_name = "FIELD")]
     sort_field: Option<String>,
     /// The field to write: a value, amount, element, number, or on/off. Without it, a value or
@@ -84,20 +84,20 @@ pub struct ImportOptions {
     /// Durability of the write at each replica.
     #[arg(long, value_enum, value_name = "LEVEL")]
     durability: Option<DurabilityName>,
-    /// Time to live of what is written.
+    /// Time to live of the imported data.
     #[arg(long, value_name = "DURATION", value_parser = starling::parse_duration)]
     ttl: Option<Duration>,
     /// Stop after this many records that cannot be imported.
     #[arg(long, default_value_t = 1000, value_name = "COUNT")]
     max_errors: usize,
-    /// File for the progress; FILE.starling-progress if omitted.
+    /// Where to save the progress; FILE.starling-progress if omitted.
     #[arg(long, value_name = "FILE")]
     progress_file: Option<PathBuf>,
     /// Start a new import, and forget the earlier one. All records are written again, so counters
     /// count them again.
     #[arg(long)]
     restart: bool,
-    /// Continue an old import even if some of its records may count twice.
+    /// Resume an old import even if some of its records may count twice.
     #[arg(long)]
     force: bool,
 }
@@ -176,8 +176,8 @@ impl ImportOptions {
     fn into_import(self, source: SourceFile, kind: Kind) -> anyhow::Result<Import> {
         let (key, value) = if self.is_exported() {
             if self.sort_field.is_some() || self.value_field.is_some() {
-                let why =
-                    "--key-field is missing; nothing was imported: name the field that has the key";
+                let why = "--key-field is missing; nothing was imported: name the field that holds \
+                           the key";
                 return Err(UsageError(why.to_owned()).into());
             }
             (KeySpec::field("key"), ValueSpec::Exported)
@@ -274,8 +274,8 @@ fn print(summary: &ImportSummary, output: Output) -> anyhow::Result<()> {
     }
     let rate = per_second(summary.written, summary.elapsed);
     output.line(format_args!(
-        "{} records written in {} ({rate} per second), {} of them were there before; {} skipped, \
-         {} errors",
+        "{} records written in {} ({rate} per second), {} of them already present; {} skipped, {} \
+         errors",
         group_digits(summary.written),
         seconds(summary.elapsed),
         group_digits(summary.repeated),
@@ -284,8 +284,8 @@ fn print(summary: &ImportSummary, output: Output) -> anyhow::Result<()> {
     ))?;
     if !summary.is_complete || summary.errors > 0 {
         output.note(
-            "the import is incomplete; what was written stays. Run the same command again to \
-             import the rest, including the records with errors",
+            "the import is incomplete; the records written so far are kept. Run the same command \
+             again to import the rest, including the records with errors",
         );
     }
     Ok(())

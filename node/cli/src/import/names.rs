@@ -13,7 +13,7 @@ pub(super) fn find<'a>(name: &str, existing: &[&'a str]) -> Result<&'a str, Stri
         return match found.find(|other| !is_same(other, first)) {
             None => Ok(first),
             Some(second) => Err(format!(
-                "the field {name} can be {first:?} or {second:?}: give one of them exactly"
+                "the field {name} could be {first:?} or {second:?}: use the exact name"
             )),
         };
     }
@@ -22,7 +22,7 @@ pub(super) fn find<'a>(name: &str, existing: &[&'a str]) -> Result<&'a str, Stri
 
 /// Formats the error for a missing field, with the existing fields.
 pub(super) fn missing_field(name: &str, existing: &[&str]) -> String {
-    let mut text = format!("there is no field {name}; there are ");
+    let mut text = format!("there is no field {name}; the fields are ");
     for (index, own) in existing.iter().take(MAX_SHOWN).enumerate() {
         let comma = if index == 0 { "" } else { ", " };
         // Writing to a string does not fail.
@@ -76,6 +76,6 @@ mod tests {
         let error = find("sku", &["SKU", "Sku"]).unwrap_err();
         assert!(error.contains("can be \"SKU\" or \"Sku\""), "{error}");
         let error = find("sku", &["id", "n"]).unwrap_err();
-        assert_eq!(error, "there is no field sku; there are \"id\", \"n\"");
+        assert_eq!(error, "there is no field sku; the fields are \"id\", \"n\"");
     }
 }

@@ -5,7 +5,7 @@
 pub(super) fn whole_number(text: &str) -> Result<i64, String> {
     let number = text.trim();
     let parsed = number.parse().ok().or_else(|| whole_decimal(number));
-    parsed.ok_or_else(|| format!("{text:?} is not a whole number of 64 bits"))
+    parsed.ok_or_else(|| format!("{text:?} is not a 64-bit integer"))
 }
 
 /// Parses a whole number from a table. Refuses `1.000`, which is one or a thousand, depending on
@@ -125,7 +125,7 @@ mod tests {
         ] {
             let refused = whole_number(text);
             assert!(
-                refused.unwrap_err().contains("not a whole number"),
+                refused.unwrap_err().contains("not a 64-bit integer"),
                 "{text}"
             );
         }

@@ -33,7 +33,7 @@ pub struct ImportPlan {
     pub w: Option<u8>,
     /// Durability of each write at each replica.
     pub durability: Option<Durability>,
-    /// Time to live of what is written.
+    /// Time to live of the imported data.
     pub ttl: Option<Duration>,
 }
 
@@ -103,7 +103,7 @@ impl KeySpec {
             |part: &TemplatePart| matches!(part, TemplatePart::Field(name) if !name.is_empty());
         if !parts.iter().any(named) {
             bail!(wrong(
-                "it has no {field}, so all records would have one key"
+                "it has no {field}, so all records would have the same key"
             ));
         }
         Ok(Self { parts, sort: None })
@@ -229,7 +229,7 @@ fn mutation(kind: Kind, text: &str, number: ParseNumber) -> Result<Mutation, Str
             before: None,
             items: vec![bytes()],
         },
-        Kind::Map => return Err("a map does not fit into one column".to_owned()),
+        Kind::Map => return Err("a map does not fit in one column".to_owned()),
     })
 }
 
@@ -328,7 +328,7 @@ mod tests {
             Mutation::Increment(-7)
         );
         assert_eq!(mutation(&convert("12.0").unwrap()), Mutation::Increment(12));
-        assert!(convert("1.5").unwrap_err().contains("not a whole number"));
+        assert!(convert("1.5").unwrap_err().contains("not a 64-bit integer"));
     }
 
     #[test]

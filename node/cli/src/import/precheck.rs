@@ -74,4 +74,4 @@ pub(super) fn exported_kind(source: &SourceFile) -> anyhow::Result<Option<Kind>>
 }
 
 const NO_EXPORT: &str =
-    "if this file is not an export, name the field that has the key with --key-field";
+    "if this file is not an export, name the field that holds the key with --key-field";

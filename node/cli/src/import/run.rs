@@ -116,7 +116,7 @@ impl Import {
         };
         // On another thread, so that the client keeps its connections alive.
         let prepared = tokio::task::spawn_blocking(prepare).await;
-        prepared.context("the task that reads the file has failed")?
+        prepared.context("the task that reads the file failed")?
     }
 
     fn load_progress(&self, id: (u64, u64)) -> anyhow::Result<Progress> {
@@ -231,7 +231,7 @@ impl ImportRun<'_> {
             self.finish_one().await?;
         }
         if self.failed_keys.contains(&record.key) {
-            let why = "not written, because an earlier line with the same key has failed";
+            let why = "not written, because an earlier line with the same key failed";
             return self.record_error(number, line, why);
         }
         if self.progress.announce(number) {
@@ -270,7 +270,7 @@ impl ImportRun<'_> {
         let Some(finished) = self.writes.join_next().await else {
             return Ok(());
         };
-        let finished = finished.context("the task of a write has failed")?;
+        let finished = finished.context("a write task failed")?;
         let (number, line) = (finished.number, finished.line);
         let is_ordered = self.keys.remove(&finished.key);
         let error = match finished.result {
@@ -285,16 +285,16 @@ impl ImportRun<'_> {
         // progress.
         if error.is_retryable() {
             return Err(anyhow::Error::new(error).context(format!(
-                "the cluster did not accept the record of line {line} for {} s; what was written \
-                 stays: run the same command again to continue",
+                "the cluster did not accept the record of line {line} for {} s; the records \
+                 written so far are kept: run the same command again to resume",
                 RETRY_FOR.as_secs()
             )));
         }
         if error.kind() == ErrorKind::BadOperation && self.import.plan.is_additive() {
             return Err(anyhow::Error::new(error).context(format!(
                 "the record of line {line} and others sent with it may have been written, but so \
-                 long ago that the cluster no longer knows. What was written stays: --force \
-                 writes these records again, and they may count twice"
+                 long ago that the cluster can no longer tell. The records written so far are \
+                 kept: --force writes these records again, and they may count twice"
             )));
         }
         if is_ordered {
@@ -327,8 +327,8 @@ impl ImportRun<'_> {
         }
         if usize::try_from(self.summary.errors).is_ok_and(|errors| errors >= self.max_errors) {
             bail!(
-                "{} records could not be imported, the limit of --max-errors; what was written \
-                 stays: run the same command again to continue",
+                "{} records could not be imported, which is the limit set by --max-errors; the \
+                 records written so far are kept: run the same command again to resume",
                 self.summary.errors
             );
         }
@@ -377,7 +377,7 @@ impl ImportRun<'_> {
 }
 
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
-/// Records that are saved as possibly sent before they are. After a crash, the outcome of so many
+/// Records that are saved as possibly sent before they are. After a crash, the outcome of this many
 /// more is unknown.
 const AHEAD: u64 = 1_000;
 const MAX_SHOWN_ERRORS: u64 = 20;

@@ -24,7 +24,7 @@ pub enum Format {
     Csv,
     /// Tab-separated values with a header.
     Tsv,
-    /// JSON objects: one on each line, or in an array, or in sequence.
+    /// JSON objects: one per line, in an array, or concatenated.
     #[value(alias = "json", alias = "ndjson")]
     Jsonl,
 }
@@ -82,8 +82,8 @@ impl Format {
             Some("jsonl" | "ndjson" | "json") => Ok(Self::Jsonl),
             _ => {
                 let why = format!(
-                    "the name of {} does not tell its format; nothing was done: add --format csv, \
-                     tsv or jsonl",
+                    "the format of {} cannot be inferred from its name; nothing was done: add \
+                     --format csv, tsv or jsonl",
                     path.display()
                 );
                 bail!(UsageError(why))

@@ -161,9 +161,8 @@ pub(super) fn open(path: &Path) -> anyhow::Result<File> {
 fn not_utf8(path: &Path, line: u64, guess: &str) -> String {
     let path = path.display();
     format!(
-        "{path}:{line}: the file is neither UTF-8 nor starts with a byte-order mark; nothing was \
-         imported: convert it to UTF-8. If it is {guess}, use `iconv -f {guess} -t UTF-8 {path} > \
-         NEW-FILE`"
+        "{path}:{line}: the file is not UTF-8, and has no byte-order mark; nothing was imported: \
+         convert it to UTF-8. If it is {guess}, use `iconv -f {guess} -t UTF-8 {path} > NEW-FILE`"
     )
 }
 
@@ -204,13 +203,14 @@ impl<R: Read> Utf16<R> {
             units.pop_if(|last| (0xd800..0xdc00).contains(last));
         }
         let text: Result<String, _> = char::decode_utf16(units.iter().copied()).collect();
-        let wrong = |_lone| io::Error::new(io::ErrorKind::InvalidData, "the UTF-16 is damaged");
+        let wrong =
+            |_lone| io::Error::new(io::ErrorKind::InvalidData, "the file is not valid UTF-16");
         self.decoded = io::Cursor::new(text.map_err(wrong)?.into_bytes());
         self.raw.drain(..2 * units.len());
         if read == 0 && !self.raw.is_empty() {
             return Err(io::Error::new(
                 io::ErrorKind::UnexpectedEof,
-                "the UTF-16 ends within a character",
+                "the file ends in the middle of a UTF-16 character",
             ));
         }
         Ok(read > 0)

@@ -24,20 +24,24 @@ use starling::wire::{MemberStatus, ScrubStatus};
 pub enum RepairCommand {
     /// Show the damage that each node has found, and when it last agreed with the other owners.
     Status {
-        /// Show each vnode of each node, damaged ones first, then the one that agreed longest ago.
+        /// Show each vnode of each node, damaged ones first, then those that were verified longest
+        /// ago.
         #[arg(long)]
         vnodes: bool,
     },
-    /// Make every node compare all its rows with the other owners now, at twenty times the usual
-    /// speed and without pauses. Waits for the result, with the exit codes of `verify`.
+    /// Make every node compare all its rows with the other owners now.
+    ///
+    /// Runs at twenty times the usual speed and without pauses. Waits for the result, with the exit
+    /// codes of `verify`.
     Scrub {
-        /// How long to wait. The nodes continue in any case.
+        /// How long to wait. The nodes keep working after that.
         #[arg(long, value_name = "DURATION", value_parser = starling::parse_duration,
               default_value = "1h")]
         wait: Duration,
     },
-    /// Wait until every node has compared all its rows with the other owners once more. Exit code 1
-    /// if anything differs or is damaged, 3 if not every node was done in time.
+    /// Wait until every node has compared all its rows with the other owners once more.
+    ///
+    /// Exit code 1 if anything differs or is damaged, 3 if some node did not finish in time.
     Verify {
         /// How long to wait.
         #[arg(long, value_name = "DURATION", value_parser = starling::parse_duration,
@@ -65,7 +69,7 @@ async fn scrub(client: &Client, wait: Duration, output: Output) -> anyhow::Resul
     for (name, answer) in require_one(ask_all_nodes(client, Client::scrub).await)? {
         if let Err(error) = answer {
             output.note(format_args!(
-                "{name} did not start to compare its rows: {error}"
+                "{name} did not start comparing its rows: {error}"
             ));
         }
     }
@@ -93,8 +97,8 @@ async fn verify(client: &Client, wait: Duration, output: Output) -> anyhow::Resu
                      details"
                 }
                 ScrubResult::Incomplete => {
-                    "not every node has compared all its rows in this time; the nodes continue: \
-                     try again with a longer --wait"
+                    "not every node has compared all its rows in time; the nodes keep working: try \
+                     again with a longer --wait"
                 }
             });
             return Ok(match result {

@@ -62,7 +62,7 @@ fn row((name, vnode): &NodeVnode) -> Vec<TableCell> {
             _ if !vnode.damage.is_empty() => "".into(),
             _ if vnode.others == 0 => "no other owner".into(),
             Some(ago) => format!("{} ago", format_age(ago)).into(),
-            None => TableCell::styled(Style::Warning, "never since its start"),
+            None => TableCell::styled(Style::Warning, "never since it started"),
         },
         if !vnode.damage.is_empty() {
             TableCell::styled(Style::Error, vnode.damage.clone())

@@ -19,7 +19,7 @@ pub struct AcceptOptions {
     /// Apply the plan even if acknowledged writes are lost with the nodes that it removes.
     #[arg(long)]
     accept_data_loss: bool,
-    /// Apply the plan even if so few nodes remain that writes need fewer copies by default.
+    /// Apply the plan even if so few nodes remain that the default w of a bucket falls.
     #[arg(long)]
     accept_fewer_copies: bool,
 }
@@ -68,8 +68,8 @@ impl<'a> Change<'a> {
     ) -> anyhow::Result<Exit> {
         if !now.apply && now.accept.harm() != AcceptedHarm::default() {
             bail!(UsageError(
-                "harm is accepted when a plan is applied; nothing was changed: add --apply, or \
-                 give the flag to `starling ring apply`"
+                "the --accept flags take effect only when a plan is applied; nothing was changed: \
+                 add --apply, or pass the flag to `starling ring apply`"
                     .to_owned()
             ));
         }
@@ -117,9 +117,7 @@ impl<'a> Change<'a> {
                 self.view.name(NodeId(node))
             ));
         }
-        output.note(
-            "the nodes are changing the ring; `starling ring transfers` shows how far they are",
-        );
+        output.note("the ring is changing; `starling ring transfers` shows the progress");
         Ok(Exit::Done)
     }
 
@@ -144,5 +142,6 @@ impl<'a> Change<'a> {
     }
 }
 
-const OLDER_NODES: &str = "Nodes of this older version hand over nothing when they are removed: \
-                           let a running node leave first, with `starling ring leave`";
+const OLDER_NODES: &str = "Nodes of this older version do not hand over their data when they are \
+                           removed: first move a running node's data away with `starling ring \
+                           leave`";

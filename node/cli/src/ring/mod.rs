@@ -1,7 +1,7 @@
 //! `starling ring`: shows which nodes own data, and changes it.
 //!
 //! Every change is staged first. `plan` shows what it moves, and `apply` starts it. The nodes then
-//! do the work, whether somebody watches or not.
+//! do the work, whether or not a command is watching.
 
 mod apply;
 mod owners;
@@ -50,7 +50,7 @@ pub enum RingCommand {
         #[command(flatten)]
         now: ApplyOption,
     },
-    /// Move all data away from nodes that are to be stopped for good. Staged until `apply`.
+    /// Move all data away from nodes that you want to shut down. Staged until `apply`.
     Leave {
         /// The nodes. They must keep running until everything has moved.
         #[arg(required = true, value_name = "NODE")]
@@ -58,18 +58,18 @@ pub enum RingCommand {
         #[command(flatten)]
         now: ApplyOption,
     },
-    /// Put a new node in the place of another, which is removed. Staged until `apply`.
+    /// Replace a node with a new one. Staged until `apply`.
     Replace {
-        /// The old node. If it still answers, it hands over its data first. It never returns.
+        /// The old node. If it still answers, it hands over its data first. It can never rejoin.
         lost: String,
         /// The new node, which must be running. It may have the same name.
         new: String,
         #[command(flatten)]
         now: ApplyOption,
     },
-    /// Remove a node for good; the others take over its copies. Staged until `apply`.
+    /// Remove a node permanently; the others take over its copies. Staged until `apply`.
     Remove {
-        /// The node. If it still answers, it hands over its data first. It never returns.
+        /// The node. If it still answers, it hands over its data first. It can never rejoin.
         node: String,
         #[command(flatten)]
         now: ApplyOption,
@@ -87,36 +87,38 @@ pub enum RingCommand {
     Zone {
         /// The node.
         node: String,
-        /// What it shares with nodes that fail together: a rack, a room, a data centre.
+        /// Its failure domain, such as a rack, a room or a data centre.
         zone: String,
         #[command(flatten)]
         now: ApplyOption,
     },
     /// Show what is staged, what it moves, and what to do next.
     Plan,
-    /// Start everything that is staged. A plan that can lose data is refused.
+    /// Apply the staged changes. A plan that can lose data is refused.
     Apply {
         #[command(flatten)]
         accept: AcceptOptions,
     },
-    /// Forget everything that is staged.
+    /// Discard the staged changes.
     Revert,
-    /// List the last applied plans.
+    /// List the most recently applied plans.
     History,
-    /// Show how far a change is, and what it waits for. Exit code 3 if it is not done in time.
+    /// Show the progress of a change, and what it is waiting for.
+    ///
+    /// Exit code 3 if it does not finish in time.
     Transfers {
         /// How long to wait until everything has moved.
         #[arg(long, value_name = "DURATION", value_parser = starling::parse_duration)]
         wait: Option<Duration>,
     },
-    /// Pause a change after the step that is under way.
+    /// Pause a change after the current step.
     Pause,
     /// Resume a paused change.
     Resume,
-    /// Limit how fast a node receives data that moves.
+    /// Limit the rate at which each node receives data during a change.
     ///
     /// Without a limit, a node receives as fast as it can, but slowly while clients use the cluster
-    /// and no copy is missing. With one, it receives up to so much, whatever clients do.
+    /// and no copy is missing. With one, it receives at up to that rate, regardless of client load.
     Limit {
         /// Bytes per second, such as `20MB`, or `none`.
         rate: String,
@@ -126,7 +128,7 @@ pub enum RingCommand {
 /// Whether a change is only staged.
 #[derive(Debug, Clone, Copy, clap::Args)]
 pub struct ApplyOption {
-    /// Apply it at once, together with everything that is staged.
+    /// Apply it immediately, together with everything that is staged.
     #[arg(long)]
     apply: bool,
     #[command(flatten)]
@@ -229,7 +231,7 @@ impl RingCommand {
     }
 }
 
-/// Returns the bytes in a second. 0 stands for no limit.
+/// Returns the bytes per second. 0 means no limit.
 fn parse_rate(text: &str) -> anyhow::Result<u64> {
     let why = match text.parse::<ByteSize>() {
         _ if text == "none" => return Ok(0),
@@ -238,9 +240,9 @@ fn parse_rate(text: &str) -> anyhow::Result<u64> {
         Err(_) => "not a rate",
     };
     bail!(UsageError(format!(
-        "{text:?} is {why}; nothing was changed: give at least 100kB (in a second), or none"
+        "{text:?} is {why}; nothing was changed: use at least 100kB (per second), or none"
     )))
 }
 
-/// The least limit. Below it, a change would practically stand still: `pause` says so.
+/// The lowest limit. Below it, a change would practically stall, which is what `pause` is for.
 const MIN_RATE: u64 = 100_000;

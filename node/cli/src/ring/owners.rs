@@ -66,7 +66,9 @@ pub(super) async fn show(
     if !others.is_empty() {
         let names: Vec<&str> = others.iter().map(|other| other.name.as_str()).collect();
         let names = names.join(", ");
-        output.line(format_args!("the ring changes: writes also go to {names}"))?;
+        output.line(format_args!(
+            "the ring is changing: writes also go to {names}"
+        ))?;
     }
     Ok(Exit::Done)
 }
@@ -79,8 +81,8 @@ fn to_json(owner: &NodeInfo) -> Value {
     })
 }
 
-/// Returns the owners of a partition in any live layout. Nodes that do not tell them have no other
-/// layout than the one in the client's map.
+/// Returns the owners of a partition in any live layout. Older nodes do not report live layouts,
+/// and only have the one in the client's map.
 async fn in_live_layouts(client: &Client, bucket: &str, partition: PartitionId) -> Vec<NodeInfo> {
     let report = client.change_ring(RingRequest::Show).await.ok();
     let state = report.and_then(|report| decode::<RingState>(&report.ring).ok());

@@ -53,7 +53,7 @@ pub(super) fn history(view: &RingView<'_>, output: Output) -> anyhow::Result<Exi
         return Ok(Exit::Done);
     }
     if plans.is_empty() {
-        output.note("no plan was applied: the ring is as `starling init` has made it");
+        output.note("no plan has been applied: the ring is as `starling init` created it");
         return Ok(Exit::Done);
     }
     let now_ms = u64::try_from(wall().as_millis()).unwrap_or(u64::MAX);
@@ -117,7 +117,7 @@ impl Plan<'_> {
         output.table(&["ZONE", "PARTITIONS", "AFTER"], zones.collect())?;
         if self.moves.copies() > 0 {
             output.line(format_args!(
-                "moves {} copies of partitions, and {} is the least possible: about {}, {}",
+                "moves {} partition copies (the minimum is {}): about {}, {}",
                 self.moves.copies(),
                 self.moves.least(),
                 ByteSize(self.bytes()),
@@ -183,8 +183,8 @@ impl Plan<'_> {
         copies.saturating_mul(self.view.bytes_per_copy())
     }
 
-    /// Returns about how long the change takes without clients: the node that receives the most
-    /// decides.
+    /// Estimates how long the change takes without client load, from the node that receives the
+    /// most.
     fn duration(&self) -> Duration {
         let most = self.moves.most_received();
         let copies = u64::try_from(most).unwrap_or(u64::MAX);
@@ -230,9 +230,10 @@ impl Plan<'_> {
         } else if !self.view.staged.is_empty() {
             "`starling ring apply`, or `starling ring revert`"
         } else if self.moves.copies() > 0 || !self.view.ring.is_single() {
-            "`starling ring transfers` shows how far the applied plan is"
+            "`starling ring transfers` shows the progress of the applied plan"
         } else {
-            "nothing is staged, and nothing moves; `starling ring --help` lists the changes"
+            "nothing is staged, and nothing is moving; `starling ring --help` lists the possible \
+             changes"
         }
     }
 }
@@ -246,7 +247,7 @@ fn changes(view: &RingView<'_>, roles: &Roles) -> Vec<String> {
                 format!("{name} has weight {weight} in zone {zone}")
             }
             NodeState::Draining => format!("{name} leaves"),
-            NodeState::Removed => format!("{name} is removed for good"),
+            NodeState::Removed => format!("{name} is removed permanently"),
         }
     };
     roles.iter().map(describe).collect()
@@ -254,5 +255,5 @@ fn changes(view: &RingView<'_>, roles: &Roles) -> Vec<String> {
 
 /// The time that a step takes apart from its data.
 const TIME_OF_STEP: Duration = Duration::from_millis(200);
-/// The rate in bytes a second at which a node usually receives data.
+/// The rate in bytes per second at which a node usually receives data.
 const USUAL_RATE: u64 = 80_000_000;

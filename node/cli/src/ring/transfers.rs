@@ -1,4 +1,4 @@
-//! How far a change of the ring is, and what it waits for.
+//! The progress of a ring change, and what it is waiting for.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use ring::{NodeId, NodeRole};
 use starling::Client;
 use starling::wire::Reason;
 
-/// Shows how far a change is, and waits for its end if `wait` says so.
+/// Shows the progress of a change, and with `wait` waits for it to finish.
 pub(super) async fn show(
     client: &Client,
     wait: Option<Duration>,
@@ -117,13 +117,13 @@ pub fn under_way(cluster: &ClusterReport) -> Option<String> {
 /// Says what the ring waits for, and what to do about it.
 pub(super) fn explain(view: &RingView<'_>, waiting: &Waiting) -> String {
     match waiting {
-        Waiting::Nothing => "nothing moves: every node has its share".to_owned(),
-        Waiting::Resume => "paused: `starling ring resume` resumes it".to_owned(),
+        Waiting::Nothing => "nothing is moving: every node has its share".to_owned(),
+        Waiting::Resume => "paused: run `starling ring resume` to continue".to_owned(),
         Waiting::Down(node) => {
             let (name, argument) = (view.name(*node), view.argument(*node));
             format!(
-                "waits for {name}, which cannot be reached: start it, or if it is lost for good, \
-                 `starling ring remove {argument} --apply`"
+                "waiting for {name}, which cannot be reached: start it, or if it is permanently \
+                 lost, run `starling ring remove {argument} --apply`"
             )
         }
         Waiting::Disk(
@@ -134,33 +134,36 @@ pub(super) fn explain(view: &RingView<'_>, waiting: &Waiting) -> String {
         ) => {
             let (name, argument) = (view.name(*node), view.argument(*node));
             let other_way = if code == codes::DAMAGED {
-                format!("stop it and `starling ring remove {argument} --apply`")
+                format!("stop it and run `starling ring remove {argument} --apply`")
             } else {
                 format!("`starling ring leave {argument} --apply`")
             };
-            format!("waits for {name}: {what}. Next: {next}; otherwise {other_way}")
+            format!("waiting for {name}: {what}. Next: {next}; otherwise {other_way}")
         }
         Waiting::Retiring(node) => format!(
-            "{} has handed over its share, and is removed when it has delivered its hints",
+            "{} has handed over its share, and will be removed once it has delivered its hints",
             view.name(*node)
         ),
         Waiting::Filling(node, vnodes) => {
             let name = view.name(*node);
             let pace = match view.report.bytes_per_second {
                 0 => {
-                    ", slowly if clients use the cluster; `starling ring limit 50MB` lets it \
-                     receive that much in a second"
+                    ", slowly while clients use the cluster; `starling ring limit 50MB` allows \
+                     that much per second instead"
                 }
                 _ => "",
             };
-            format!("{name} receives the data of {vnodes} vnodes{pace}")
+            format!("{name} is receiving {vnodes} vnodes{pace}")
         }
-        Waiting::Node(node) => format!("waits for {} to follow the last step", view.name(*node)),
+        Waiting::Node(node) => format!(
+            "waiting for {} to catch up with the latest step",
+            view.name(*node)
+        ),
         Waiting::Step => "the next step begins in a moment".to_owned(),
     }
 }
 
-/// Prints how far a change is.
+/// Prints the progress of a change.
 pub(super) fn print(view: &RingView<'_>, output: Output) -> anyhow::Result<()> {
     let moves: Moves = view.moves_to(&view.target(false)?);
     let waiting = waiting(view)?;
@@ -195,7 +198,7 @@ pub(super) fn print(view: &RingView<'_>, output: Output) -> anyhow::Result<()> {
     output.table(&headings, moves.shares().map(row).collect())?;
     if limit > 0 {
         output.line(format_args!(
-            "limit: each node receives at most {} in a second",
+            "limit: each node receives at most {} per second",
             ByteSize(limit).display().si()
         ))?;
     }
@@ -205,5 +208,5 @@ pub(super) fn print(view: &RingView<'_>, output: Output) -> anyhow::Result<()> {
 
 /// The stage of a node that has followed the newest layout to the end.
 const DONE: u8 = 3;
-/// The time between two looks while waiting.
+/// The polling interval while waiting.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

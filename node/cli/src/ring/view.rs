@@ -1,4 +1,4 @@
-//! What the commands for the ring know of it: the answer of one node, decoded.
+//! The ring as the `ring` commands see it: one node's answer, decoded.
 
 use anyhow::{Context, bail};
 
@@ -94,7 +94,7 @@ impl<'a> RingView<'a> {
         Ok(self.ring.newest().next(&roles)?)
     }
 
-    /// Returns what moves until the ring has come to a layout, including the step under way.
+    /// Returns what moves until the ring has reached a layout, including the step under way.
     pub(super) fn moves_to(&self, target: &Layout) -> Moves {
         Moves::for_counts(self.ring.oldest(), target, &self.counts())
     }
@@ -109,7 +109,7 @@ impl<'a> RingView<'a> {
         counts
     }
 
-    /// Returns about how many bytes a copy of a partition has.
+    /// Estimates the size of one copy of a partition, in bytes.
     pub(super) fn bytes_per_copy(&self) -> u64 {
         let layout = self.ring.oldest();
         let owners: usize = self.counts().into_iter().map(|n| layout.width(n)).sum();
@@ -119,7 +119,7 @@ impl<'a> RingView<'a> {
         bytes / u64::try_from(copies).unwrap_or(u64::MAX).max(1)
     }
 
-    /// Returns a node that can be reached or not, as the asked node sees it.
+    /// Returns a node and its reachability, as the answering node sees them.
     pub(super) fn node(&self, node: NodeId) -> Option<&RingNode> {
         self.report.nodes.iter().find(|known| known.node == node.0)
     }
@@ -183,6 +183,8 @@ impl<'a> RingView<'a> {
 
 /// Decodes a part of a node's answer about the ring.
 pub(crate) fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> anyhow::Result<T> {
-    rmp_serde::from_slice(bytes)
-        .context("the node answered with a ring that this version cannot read: use its version")
+    rmp_serde::from_slice(bytes).context(
+        "the node answered with a ring that this version cannot read: use the same version as the \
+         node",
+    )
 }

@@ -63,7 +63,7 @@ impl ClusterReport {
     /// Asks all nodes.
     pub async fn collect(client: &Client) -> anyhow::Result<Self> {
         let mut reports = ask_all(client).await?;
-        // A removed node hears nobody. What it believes of the others is old.
+        // A removed node receives no gossip, so its view of the others is stale.
         reports.retain(|_, report| !report.has(&[codes::REMOVED]));
         let ring = ask_for_ring(client, &reports).await?;
         Self::new(reports, ring).context("only nodes that were removed have answered")

@@ -73,7 +73,7 @@ pub(super) async fn ask_for_ring(
     })
 }
 
-/// Returns the reports, first that of the node that reaches most others. Equals are sorted by name.
+/// Returns the reports, first that of the node that reaches most others. Ties are sorted by name.
 pub(super) fn best_connected(reports: &MemberReports) -> Vec<&MemberReport> {
     let mut sorted: Vec<&MemberReport> = reports.values().collect();
     sorted.sort_by_cached_key(|report| {
@@ -98,7 +98,7 @@ async fn ask_known(client: &Client) -> anyhow::Result<MemberReports> {
         let are_suspected = are_suspected(&reports, &silent);
         let timeout = if are_suspected { LAST_TIMEOUT } else { TIMEOUT };
         match tokio::time::timeout(timeout, requests.join_next()).await {
-            Ok(Some(answer)) => match answer.context("the task of a request has failed")? {
+            Ok(Some(answer)) => match answer.context("a request task failed")? {
                 (node, Ok(report)) => {
                     silent.remove(&node);
                     reports.insert(node, report);

@@ -34,7 +34,7 @@ impl ClusterReport {
         output.table(&HEADINGS, rows)?;
         self.print_partitions(output)?;
         if let Some(change) = change {
-            output.line(format_args!("the ring changes: {change}"))?;
+            output.line(format_args!("the ring is changing: {change}"))?;
         }
         for note in bucket_notes(&self.health) {
             output.line(note)?;

@@ -27,13 +27,13 @@ pub enum Problem {
     DiskFull,
     /// Writes that grow the store are refused.
     DiskNearlyFull,
-    /// The node does not know by which layout to read.
+    /// The node does not know which layout to read from.
     AwaitingLayout,
     /// The node has no role, so it gets no data.
     Guest,
     /// The node has handed over its data.
     Left,
-    /// The node was removed for good.
+    /// The node was removed permanently.
     Removed,
     /// The node has no vnode.
     NoVnodes,
@@ -83,42 +83,45 @@ impl Problem {
     fn what(&self) -> String {
         match self {
             Self::Stopping => {
-                "this node is stopping, or an operator has drained it: clients use the \
-                               others"
+                "this node is stopping, or an operator has drained it: clients use the other nodes"
                     .to_owned()
             }
             Self::Duplicate => "another live process uses this node's certificate; both refuse to \
                                 coordinate, and nothing is lost"
                 .to_owned(),
-            Self::NoCluster => "this node belongs to no cluster yet".to_owned(),
+            Self::NoCluster => "this node has not joined a cluster yet".to_owned(),
             Self::StoreFailed(why) => format!("the store failed: {why}"),
-            Self::DiskFull => "the disk is full: all writes are refused, reads go on".to_owned(),
+            Self::DiskFull => {
+                "the disk is full: all writes are refused, but reads still work".to_owned()
+            }
             Self::DiskNearlyFull => "the disk is nearly full: writes that grow the store are \
-                                     refused until there is space, reads and deletes go on"
+                                     refused until there is space, but reads and deletes still work"
                 .to_owned(),
-            Self::AwaitingLayout => "this node started with an empty disk during a change of the \
-                                     ring; it stores writes, and clients use the other owners"
-                .to_owned(),
+            Self::AwaitingLayout => {
+                "this node started with an empty disk during a ring change; it stores writes, and \
+                 clients use the other owners"
+                    .to_owned()
+            }
             Self::Guest => "this node has no share of the data yet".to_owned(),
             Self::Left => "this node has handed over its data".to_owned(),
-            Self::Removed => "this node was removed for good; its data is still on its disk, and \
-                              nobody reads it"
+            Self::Removed => "this node was removed permanently; its data is still on its disk, \
+                              but is no longer read"
                 .to_owned(),
             Self::NoVnodes => "this node owns no part of the ring, or is still starting".to_owned(),
             Self::CatchingUp { vnodes, all } => format!(
-                "{vnodes} of {all} vnodes are catching up with the other owners; they take writes \
-                 and do not count for reads yet"
+                "{vnodes} of {all} vnodes are catching up with the other owners; they accept \
+                 writes, but do not count for reads yet"
             ),
             Self::CertificateExpired { what, .. } | Self::CertificateEnds { what, .. } => {
                 what.clone()
             }
             Self::RenewalRefused(why) => format!(
-                "the certificate files cannot be used, and the earlier certificates stay in use: \
+                "the certificate files cannot be used, so the previous certificates stay in use: \
                  {why}"
             ),
             Self::Damaged(vnodes) => format!(
-                "{vnodes} vnodes are damaged and not used; they are filled again from the other \
-                 owners where those have everything that they held"
+                "{vnodes} vnodes are damaged and out of use; each is refilled from the other \
+                 owners once they have everything that it held"
             ),
         }
     }
@@ -126,32 +129,32 @@ impl Problem {
     /// Returns what to do about it.
     fn next(&self) -> &'static str {
         match self {
-            Self::Stopping => "restart it, or `starling node drain --undo` with its name",
+            Self::Stopping => "restart it, or run `starling node drain NODE --undo`",
             Self::Duplicate => {
-                "stop the process that should not run, and the other one continues within seconds"
+                "stop the process that should not be running; the other one resumes within seconds"
             }
-            Self::NoCluster => "run `starling init` once, on any of its nodes",
+            Self::NoCluster => "run `starling init` once, on any of the nodes",
             Self::StoreFailed(_) => {
-                "look at its log, check the disk and how many files the process may open; if it \
-                 does not recover by itself, restart it"
+                "check its log, its disk and its limit on open files; if it does not recover, \
+                 restart it"
             }
             Self::DiskFull | Self::DiskNearlyFull => {
-                "free space on its disk, and it accepts writes again by itself"
+                "free up space on its disk; it then accepts writes again automatically"
             }
             Self::NoVnodes => "wait a second; if nothing changes, see `starling ring transfers`",
             Self::AwaitingLayout => "wait until the current step ends: `starling ring transfers`",
-            Self::Guest => "`starling ring join` with its name gives it one",
-            Self::Left => "stop it, or `starling ring join` with its name gives it a new share",
+            Self::Guest => "give it one with `starling ring join NODE`",
+            Self::Left => "stop it, or give it a new share with `starling ring join NODE`",
             Self::Removed => {
                 "stop it; to use the machine again, give it a new certificate and an empty data \
                  directory"
             }
             Self::CatchingUp { .. } => {
-                "wait; if the number does not fall, check that it reaches the other owners"
+                "wait; if the number does not fall, check that it can reach the other owners"
             }
             Self::CertificateExpired { next, .. } | Self::CertificateEnds { next, .. } => next,
             Self::RenewalRefused(_) => {
-                "correct the files before you restart the node; it tries them again every second"
+                "fix the files before you restart the node; it tries to load them every second"
             }
             Self::Damaged(_) => "see its log for what is damaged, and check its disk",
         }

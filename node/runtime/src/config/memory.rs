@@ -4,9 +4,8 @@ use super::{Size, StorageSection};
 use protocol::disk_space::RoomGauge;
 
 impl StorageSection {
-    /// Returns the settings for a process that may use `memory` bytes. The sizes that nobody has
-    /// changed shrink with it, so that a node with the default settings fits into a small
-    /// container.
+    /// Returns the settings for a process that may use `memory` bytes. Sizes left at their defaults
+    /// shrink with it, so that a node with the default settings fits into a small container.
     #[must_use]
     pub fn within(&self, memory: Option<u64>) -> Self {
         let default = Self::default();

@@ -52,7 +52,7 @@ pub struct NodeSection {
     pub weight: u32,
     /// Nodes to contact if none of the known members can be reached.
     pub seeds: Vec<Address>,
-    /// Into how many shards the node divides its vnodes, to use more cores.
+    /// The number of shards among which the node divides its vnodes, to use more cores.
     pub shards: ShardCount,
 }
 
@@ -82,11 +82,11 @@ pub struct TlsSection {
     /// The private key of the certificate.
     #[serde(deserialize_with = "units::path")]
     pub key: PathBuf,
-    /// Whether clients must show a certificate.
+    /// Whether clients must present a certificate.
     pub client_auth: ClientAuth,
 }
 
-/// Whether clients must show a certificate. Nodes always must.
+/// Whether clients must present a certificate. Nodes always must.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ClientAuth {
@@ -128,7 +128,7 @@ pub enum EngineKind {
 pub struct LimitsSection {
     /// Connections at a time. Further ones are refused.
     pub connections: NonZeroU32,
-    /// Client requests in flight at a time. Further ones are refused as overload.
+    /// Client requests in flight at a time. Further ones are refused as `Overloaded`.
     pub requests: NonZeroU32,
     /// Concurrent values of a key. A write that would add more is refused.
     pub siblings: NonZeroU32,

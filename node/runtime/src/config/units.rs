@@ -59,7 +59,7 @@ pub(super) fn path<'de, D: Deserializer<'de>>(source: D) -> Result<PathBuf, D::E
     let text = String::deserialize(source)?;
     if text.starts_with('~') {
         return Err(D::Error::custom(format!(
-            "`{text}` starts with `~`, which only a shell replaces: write the full path"
+            "`{text}` starts with `~`, which only a shell expands: write the full path"
         )));
     }
     Ok(text.into())
@@ -101,7 +101,7 @@ impl From<RowCount> for u32 {
 /// Keeps the events of one operation below [`MAX_SPAN`](protocol::event::MAX_SPAN).
 const MAX_ROWS: u32 = 100_000;
 
-/// Into how many shards a node divides its vnodes: 1 to 64.
+/// The number of shards of a node: 1 to 64.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "u32", into = "u32")]
 pub struct ShardCount(u32);

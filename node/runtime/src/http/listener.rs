@@ -1,5 +1,5 @@
-//! Bounds the connections of the HTTP port, so that they never use up the files that the process
-//! may open: the store needs some too.
+//! Bounds the connections of the HTTP port, so that they never exhaust the process's file
+//! descriptors: the store needs some too.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -36,7 +36,7 @@ impl Listener for BoundedListener {
     type Addr = SocketAddr;
 
     async fn accept(&mut self) -> (Connection, SocketAddr) {
-        // Waits a second where the operating system has no more files, and tries again.
+        // Waits a second and retries if the process is out of file descriptors.
         let (stream, address) = Listener::accept(&mut self.listener).await;
         self.open.retain(|closer| !closer.is_closed());
         if self.open.len() >= MOST_CONNECTIONS {
@@ -90,7 +90,7 @@ impl AsyncWrite for Connection {
     }
 }
 
-/// Operators and machines that look at one node: a handful.
+/// Only a handful of operators and monitors watch one node.
 const MOST_CONNECTIONS: usize = 64;
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ pub(crate) async fn serve(listener: TcpListener, health: Arc<Health>, metrics: A
         .route("/metrics", get(exposition))
         .with_state(metrics);
     if let Err(error) = axum::serve(BoundedListener::new(listener), router).await {
-        tracing::error!(%error, "the HTTP port has failed; clients are not affected");
+        tracing::error!(%error, "the HTTP server failed; clients are not affected");
     }
 }
 

@@ -17,13 +17,13 @@ pub(crate) struct SharedStatistics {
 
 #[derive(Debug, Default)]
 struct Published {
-    /// What each shard has published last.
+    /// What each shard last published.
     parts: BTreeMap<usize, Arc<Statistics>>,
     latest: Arc<Statistics>,
 }
 
 impl SharedStatistics {
-    /// Creates the statistics of a node with so many shards.
+    /// Creates the statistics of a node with this many shards.
     pub(crate) fn new(shards: usize) -> Self {
         Self {
             shards,
@@ -62,7 +62,7 @@ impl SharedStatistics {
 }
 
 impl Statistics {
-    /// Adds the statistics of another shard. What both say of the whole node stays as it is.
+    /// Adds the statistics of another shard. Figures for the whole node are not added up.
     fn add(&mut self, other: &Self) {
         self.each.extend(&other.each);
         self.each.sort_unstable_by_key(|vnode| vnode.id);

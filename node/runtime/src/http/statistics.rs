@@ -37,7 +37,7 @@ pub(crate) struct Statistics {
     pub(crate) hints_delivered: u64,
     /// A message for each part of the hints that is damaged or cannot be read.
     pub(crate) hints_damaged: BTreeSet<String>,
-    /// The events that each peer lacks of this node, and the other way round.
+    /// This node's events that each peer lacks, and vice versa.
     pub(crate) lags: BTreeMap<NodeId, Lag>,
     /// The approximate number of rows.
     pub(crate) rows: u64,
@@ -49,7 +49,8 @@ pub(crate) struct Statistics {
     pub(crate) stalls: u64,
     /// The number of stamps from peers that were too far in the future.
     pub(crate) stamps_ahead: u64,
-    /// How far the wall clock is ahead of those of most nodes, in milliseconds; 0 if they agree.
+    /// How far the wall clock is ahead of the cluster's median time, in milliseconds; 0 if they
+    /// agree.
     pub(crate) clock_ahead_ms: i64,
     /// Which writes the free disk space allows.
     pub(crate) room: Room,
@@ -153,7 +154,7 @@ impl Statistics {
         for id in earlier.quarantined.keys() {
             if !self.quarantined.contains_key(id) {
                 let partition = id.partition.0;
-                tracing::warn!(partition, "a vnode that was not used has restarted");
+                tracing::warn!(partition, "a vnode that was out of use has restarted");
             }
         }
         for message in self.hints_damaged.difference(&earlier.hints_damaged) {
@@ -171,9 +172,9 @@ impl Statistics {
         if alarms > 0 {
             tracing::error!(
                 alarms,
-                "owners with equal clocks hold different rows, and it cannot be decided which are \
-                 right; nothing was changed: check the disks of all owners, and compare important \
-                 keys with `starling inspect`"
+                "owners with equal clocks hold different rows, and it is unclear which are right; \
+                 nothing was changed: check the disks of all owners, and compare important keys \
+                 with `starling inspect`"
             );
         }
     }
@@ -186,25 +187,25 @@ fn quarantine_message(id: VnodeId, damaged: &Quarantine) -> String {
     match damaged.stuck() {
         Some(stuck) => format!(
             "{what} is damaged ({reason}) and cannot be emptied ({stuck}): stop this node, move \
-             the directory `db` out of its data directory and start it again; then it copies its \
+             the directory `db` out of its data directory and start it again; it then copies its \
              data from the other owners"
         ),
         None if damaged.is_emptying() => {
-            format!("{what} was damaged ({reason}) and is filled again from the other owners")
+            format!("{what} was damaged ({reason}) and is being refilled from the other owners")
         }
         None if !damaged.unused_at().is_empty() => {
             let nodes = damaged.unused_at().iter().map(ToString::to_string);
             format!(
-                "{what} is damaged ({reason}) and not used, and node {} does not use its copy \
-                 either. If that one is damaged too, each node may wait for the other. To give up \
-                 this copy, stop this node, move the directory `db` out of its data directory and \
-                 start it again; then it copies its data from the owners that are in use",
+                "{what} is damaged ({reason}) and out of use, and so is the copy on node {}. If \
+                 that one is damaged too, the nodes may be waiting for each other. To discard this \
+                 copy, stop this node, move the directory `db` out of its data directory and start \
+                 it again; it then copies its data from the owners that are in use",
                 nodes.collect::<Vec<_>>().join(", node ")
             )
         }
         None => format!(
-            "{what} is damaged ({reason}) and not used: it is filled again when the other owners \
-             have everything that it held; without another owner it stays as it is"
+            "{what} is damaged ({reason}) and out of use: it is refilled once the other owners \
+             have everything that it held; if there is no other owner, it is left unchanged"
         ),
     }
 }
@@ -212,16 +213,16 @@ fn quarantine_message(id: VnodeId, damaged: &Quarantine) -> String {
 /// Returns the message for a vnode that cannot be read now.
 fn unreadable_message(id: VnodeId, unreadable: &Unreadable<Vnode>) -> String {
     let next = if unreadable.has_served() {
-        "the node tries again, and scrubs this vnode next: if it cannot be read for ten seconds, \
-         it counts as damaged; check the disk"
+        "the node retries, and scrubs this vnode next: if it cannot be read for ten seconds, it \
+         counts as damaged; check the disk"
     } else {
-        "it could not be opened since the start, and the node tries again once a minute. Check the \
+        "it could not be opened since the node started, and is retried once a minute. Check the \
          disk. If it stays unreadable, stop this node, move the directory `db` out of its data \
-         directory and start it again; then it copies its data from the other owners, if there are \
+         directory and start it again; it then copies its data from the other owners, if there are \
          any"
     };
     format!(
-        "partition {} (n = {}) is not used, because a part of it could not be read ({}): {next}",
+        "partition {} (n = {}) is out of use, because part of it could not be read ({}): {next}",
         id.partition.0,
         id.n,
         unreadable.reason()
@@ -236,25 +237,25 @@ fn damaged_hints(hints: &Hints) -> BTreeSet<String> {
     };
     let damaged = hints.damaged().map(|(id, reason)| {
         format!(
-            "{} are damaged ({reason}): this node does not deliver them and adds none. The owners \
-             have these writes from each other, except for those that only stand-ins acknowledged: \
-             have clients repeat them. The bytes stay on the disk; check the disk",
+            "{} are damaged ({reason}): this node neither delivers nor adds to them. The owners \
+             get these writes from each other, except for those that only stand-ins acknowledged: \
+             have clients repeat them. The damaged data stays on disk; check the disk",
             what(id)
         )
     });
     let unreadable = hints.unreadable().map(|(id, reason)| {
         format!(
-            "{} could not be read ({reason}): this node does not deliver them and adds none until \
-             it can read them. It tries again at least once a minute. The owners have these writes \
-             from each other, except for those that only stand-ins acknowledged; check the disk",
+            "{} could not be read ({reason}): this node neither delivers nor adds to them until it \
+             can read them. It retries at least once a minute. The owners get these writes from \
+             each other, except for those that only stand-ins acknowledged; check the disk",
             what(id)
         )
     });
     let not_found = hints.list_error().map(|reason| {
         format!(
-            "a part of the hint store could not be read ({reason}): the hints in it are not \
-             delivered until this node can read it. It tries again at least once a minute. All \
-             other hints are delivered; check the disk"
+            "part of the hint store could not be read ({reason}): the hints in it are not \
+             delivered until this node can read it. It retries at least once a minute. All other \
+             hints are delivered; check the disk"
         )
     });
     damaged.chain(unreadable).chain(not_found).collect()

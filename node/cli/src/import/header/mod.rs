@@ -134,8 +134,8 @@ fn choose<'a>(
     let is_rival = |one: &&Candidate| one.row.line < exact.row.line && one.width() >= exact.width();
     if let Some(rival) = candidates.iter().find(is_rival) {
         bail!(
-            "{}: the header can be line {} or line {2}; nothing was imported: spell the fields as \
-             the first of them does, or remove the lines above line {2}",
+            "{}: the header could be line {} or line {2}; nothing was imported: spell the fields \
+             as the first of them does, or remove the lines above line {2}",
             source.file.display(),
             rival.row.line,
             exact.row.line
@@ -170,8 +170,8 @@ fn layout(
         .any(|padding| *padding != Padding::default())
     {
         notes.push(
-            "spaces around headings are ignored, and so are those in their columns, unless \
-                    they are in quotes"
+            "spaces around column names are ignored, and so are those in their columns, unless \
+             quoted"
                 .to_owned(),
         );
     }

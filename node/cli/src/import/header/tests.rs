@@ -35,7 +35,7 @@ fn separators_and_titles_are_detected_and_reported() {
 #[test]
 fn a_missing_field_is_reported_with_the_existing_ones() {
     let error = read("Item ;Quantity\nA;1\n", true).unwrap_err().to_string();
-    let expected = "table.csv:1: there is no field sku; there are \"Item\", \"Quantity\"";
+    let expected = "table.csv:1: there is no field sku; the fields are \"Item\", \"Quantity\"";
     assert!(error.contains(expected), "{error}");
     assert!(error.contains("nothing was imported"), "{error}");
 }

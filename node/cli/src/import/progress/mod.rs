@@ -240,8 +240,8 @@ impl Progress {
         let started = started.chain(keeps_age.then_some(since_ms));
         self.since_ms = started.min().unwrap_or_else(|| millis(now));
         replace_file(path, &serde_json::to_vec(self)?, FileAccess::Everyone).context(
-            "the progress could not be saved; what was imported stays. --progress-file can name \
-             another place",
+            "the progress could not be saved; the records imported so far are kept. Use \
+             --progress-file to save it elsewhere",
         )
     }
 }

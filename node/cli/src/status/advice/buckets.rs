@@ -24,9 +24,9 @@ fn outage(buckets: &BucketHealth) -> Option<String> {
     let keys = coverage.failing()?;
     let without_owner = Fraction::nonzero(coverage.unavailable, coverage.all);
     let why = match without_owner {
-        None => "too few of their owners take part".to_owned(),
-        Some(all) if all == keys => "none of their owners serves clients".to_owned(),
-        Some(some) => format!("too few of their owners take part, and for {some} none does"),
+        None => "too few of their owners are available".to_owned(),
+        Some(all) if all == keys => "none of their owners is serving clients".to_owned(),
+        Some(some) => format!("too few of their owners are available, and for {some} none is"),
     };
     Some(format!(
         "→ Requests fail for {keys} of the keys of {}: {why}.",

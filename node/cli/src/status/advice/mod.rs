@@ -83,8 +83,8 @@ fn split_advice(viewer: &str, members: &[&MemberStatus]) -> Option<String> {
     Some(format!(
         "→ {viewer} cannot reach {}, and its side of the cluster has no majority. Either those \
          nodes are down, or {} cut off. This side only accepts writes that ask for fewer owners \
-         (-w 1){stand_ins}; all owners get them when the nodes reach each other again.\n  Next: \
-         look at the cluster from the other side: starling status --seed {address}",
+         (-w 1){stand_ins}; all owners get them once the nodes can reach each other again.\n  \
+         Next: look at the cluster from the other side: starling status --seed {address}",
         names(&unreachable),
         match reachable.len() {
             1 => format!("{viewer} is"),
@@ -112,8 +112,8 @@ fn state_advice(viewer: &str, member: &MemberStatus, served: &str) -> Option<Str
     } = member;
     if member.view.state == MemberState::Down {
         Some(format!(
-            "→ {name} has been down for {}: {}.{served} {name} fetches the writes that it \
-             missed when it is back.\n  Next: start the node if its process has ended, otherwise: \
+            "→ {name} has been down for {}: {}.{served} {name} will fetch the writes that it \
+             missed when it is back.\n  Next: start the node if its process has exited, otherwise: \
              starling node info {name}",
             format_age(member.view.for_ms),
             silence(member)
@@ -126,9 +126,9 @@ fn state_advice(viewer: &str, member: &MemberStatus, served: &str) -> Option<Str
         ))
     } else if member.note == SILENT {
         Some(format!(
-            "→ {name} does not answer, and {}. Within seconds the cluster decides whether it is \
-             down.{served} {name} fetches the writes that it missed when it is back.\n  Next: \
-             start the node if its process has ended; its address is {address}",
+            "→ {name} does not answer, and {}. The cluster will decide within seconds whether it \
+             is down.{served} {name} will fetch the writes that it missed when it is back.\n  \
+             Next: start the node if its process has exited; its address is {address}",
             silence(member)
         ))
     } else if !member.reachable {
@@ -136,20 +136,20 @@ fn state_advice(viewer: &str, member: &MemberStatus, served: &str) -> Option<Str
         let why = note.split(';').next().filter(|why| !why.is_empty());
         let why = why.unwrap_or("no answer");
         Some(format!(
-            "→ {viewer} cannot reach {name}: {why}. {name} fetches the writes that it missed when \
-             it is back.\n  Next: start the node if it is down, or look at its log; its address is \
-             {address}"
+            "→ {viewer} cannot reach {name}: {why}. {name} will fetch the writes that it missed \
+             when it is back.\n  Next: start the node if it is down, or check its log; its address \
+             is {address}"
         ))
     } else if member.view.state == MemberState::Suspect {
         Some(format!(
-            "→ {name} is suspected to be down: {}. It is asked last, until it answers or is found \
-             to be down.\n  Next: starling node info {name}",
+            "→ {name} is suspected of being down: {}. It is asked last, until it answers or is \
+             found to be down.\n  Next: starling node info {name}",
             silence(member)
         ))
     } else if member.view.is_quarantined {
         Some(format!(
             "→ {name} has gone down several times within minutes. It is asked last, until it has \
-             been up for a while.\n  Next: look at its log, and check the network to it"
+             been up for a while.\n  Next: check its log and its network"
         ))
     } else {
         None
@@ -160,9 +160,9 @@ fn state_advice(viewer: &str, member: &MemberStatus, served: &str) -> Option<Str
 fn link_advice(by: &str, member: &MemberStatus) -> String {
     let name = &member.name;
     format!(
-        "→ {name} answers this command, but {by} does not reach it: it has just started, or the \
-         network between the two is cut.\n  Next: starling status, in a few seconds; if this \
-         stays: starling node info {name}"
+        "→ {name} answers this command, but {by} cannot reach it: either it has just started, or \
+         the network between the two is down.\n  Next: starling status, in a few seconds; if this \
+         persists: starling node info {name}"
     )
 }
 
@@ -171,9 +171,9 @@ fn lag_advice(name: &str, overdue: u64) -> Option<String> {
     (overdue > 0).then(|| {
         format!(
             "→ {name} lacks {} writes that other nodes have had for more than ten seconds. It \
-             fetches them by itself, and reads get them from the other owners.\n  Next: starling \
-             status, in a few seconds; if the number does not fall, check the node's log, its disk \
-             and the network to it",
+             fetches them automatically, and reads get them from the other owners.\n  Next: \
+             starling status, in a few seconds; if the number does not fall, check the node's log, \
+             disk and network",
             group_digits(overdue)
         )
     })
@@ -186,7 +186,7 @@ fn clock_advice(member: &MemberStatus) -> Option<String> {
     let side = if ahead > 0 { "ahead of" } else { "behind" };
     (ahead != 0).then(|| {
         format!(
-            "→ the clock of {name} is {by} {side} those of most nodes. The node uses their time \
+            "→ the clock of {name} is {by} {side} the cluster's median time, which the node uses \
              instead.\n  Next: correct the clock of that machine (timedatectl, chronyc tracking)"
         )
     })
@@ -197,10 +197,10 @@ fn hint_advice(name: &str, damaged: u32) -> Option<String> {
     (damaged > 0).then(|| {
         format!(
             "→ {name} keeps hints for {damaged} partitions that are damaged or cannot be read. It \
-             does not deliver them, and does not delete them. The owners have these writes from \
-             each other, except for writes that only stand-ins have acknowledged.\n  Next: the log \
-             of {name} names the partitions. Check its disk, and repeat what was written while no \
-             owner of them could be reached"
+             neither delivers nor deletes them. The owners get these writes from each other, \
+             except for writes that only stand-ins have acknowledged.\n  Next: the log of {name} \
+             names the partitions. Check its disk, and repeat the writes that were made while none \
+             of their owners was reachable"
         )
     })
 }

@@ -79,7 +79,7 @@ fn a_member_that_answers_is_not_reported_as_down() {
     }
     assert_advice(
         reports,
-        &["n3 answers this command, but n1 does not reach it"],
+        &["n3 answers this command, but n1 cannot reach it"],
     );
 }
 
@@ -96,7 +96,7 @@ fn hints_that_cannot_be_delivered_cause_advice() {
     let shown = hint_advice("kv-2", 3).expect("some is damaged");
     for part in [
         "kv-2 keeps hints for 3 partitions that are damaged",
-        "does not deliver them",
+        "neither delivers nor deletes them",
         "except for writes that only stand-ins have acknowledged",
         "Next: the log of kv-2",
         "Check its disk",
@@ -135,7 +135,7 @@ fn an_outage_names_its_buckets_and_does_not_claim_that_others_serve_the_keys() {
         report.status.members[2].view.state = MemberState::Down;
     }
     let shown = advice(&cluster_with(reports.clone(), &[1, 3])).join("\n");
-    let outage = "% of the keys of bucket b1 (n = 1): none of their owners serves clients";
+    let outage = "% of the keys of bucket b1 (n = 1): none of their owners is serving clients";
     assert!(shown.contains(outage) && !shown.contains("b3"), "{shown}");
     assert!(!shown.contains("Other nodes serve its keys"), "{shown}");
     assert_advice(reports, &["Other nodes serve its keys"]);

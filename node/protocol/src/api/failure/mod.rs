@@ -31,9 +31,9 @@ pub(crate) fn bucket_below_majority(name: &str, holders: usize, required: usize)
         ..refused(
             FailureKind::QuorumNotReached,
             format!(
-                "{holders} nodes are known to have bucket {name} and {required} must have it; it \
-                 may exist, and then all nodes will get it: create it again, which does no harm, \
-                 when more nodes can be reached"
+                "only {holders} of the required {required} nodes confirmed bucket {name}; it may \
+                 exist, and would then reach all nodes: create it again when more nodes are \
+                 reachable, which is safe"
             ),
         )
     }
@@ -50,8 +50,8 @@ pub(crate) fn ring_not_stored() -> Failure {
         outcome: Outcome::MaybeApplied,
         ..refused(
             FailureKind::Storage,
-            "the node cannot write the change of the ring to its disk, and may forget it: see \
-             `starling ring plan`, and ask another node to change it again, which does no harm"
+            "the node cannot write the ring change to its disk, and may lose it: check `starling \
+             ring plan`, and repeat the change through another node, which is safe"
                 .to_owned(),
         )
     }
@@ -61,7 +61,7 @@ pub(crate) fn ring_not_stored() -> Failure {
 pub(crate) fn too_many_creations() -> Failure {
     busy(
         OVERLOAD_PASSES_MS,
-        "the node is creating too many buckets; this one was not created: try again in a while",
+        "the node is creating too many buckets at once; this one was not created: try again later",
     )
 }
 
@@ -78,7 +78,7 @@ pub(crate) fn of_layout(error: &dyn Display) -> Failure {
     )
 }
 
-/// The bytes are no request.
+/// The bytes are not a request.
 pub(super) fn undecodable(error: &WireError) -> Failure {
     let kind = match error {
         WireError::TooLarge { .. } => FailureKind::TooLarge,
@@ -95,7 +95,7 @@ pub(super) fn undecodable(error: &WireError) -> Failure {
 pub(super) fn response_too_large(error: &WireError) -> Failure {
     refused(
         FailureKind::TooLarge,
-        format!("the answer does not fit into a message: {error}"),
+        format!("the response does not fit in a message: {error}"),
     )
 }
 
@@ -109,12 +109,12 @@ pub(super) fn bad_context(bad: &BadToken) -> Failure {
     refused(FailureKind::BadContext, bad.to_string())
 }
 
-/// The bucket holds another kind than the client asked for.
+/// The bucket's kind differs from the one that the client asked for.
 pub(super) fn wrong_kind(bucket: &str, holds: Kind, asked: Kind) -> Failure {
     refused(
         FailureKind::WrongKind,
         format!(
-            "bucket {bucket} holds kind {holds} and the request is for kind {asked}; nothing was \
+            "bucket {bucket} holds kind {holds}, but the request is for kind {asked}; nothing was \
              done: use another bucket"
         ),
     )
@@ -134,13 +134,13 @@ pub(super) fn name_of(mutation: &Mutation) -> &'static str {
     }
 }
 
-/// The kind has no such mutation.
+/// The kind does not support the mutation.
 pub(super) fn wrong_mutation(bucket: &str, kind: Kind, mutation: &str) -> Failure {
     refused(
         FailureKind::WrongKind,
         format!(
-            "there is no {mutation} in a {kind} (bucket {bucket}); nothing was done: use what the \
-             kind offers, or another bucket or field"
+            "a {kind} does not support {mutation} (bucket {bucket}); nothing was done: use an \
+             operation of that kind, or another bucket or field"
         ),
     )
 }
@@ -154,7 +154,8 @@ pub(super) fn no_change() -> Failure {
 pub(super) fn key_too_large_to_scan() -> Failure {
     refused(
         FailureKind::TooLarge,
-        "a key is too large to be shown in a scan; nothing was read: read it by itself, by pages",
+        "a key is too large to be returned by a scan; nothing was read: read it separately, in \
+         pages",
     )
 }
 
@@ -164,30 +165,33 @@ pub(super) fn field_too_large_to_scan(name: &[u8]) -> Failure {
     refused(
         FailureKind::TooLarge,
         format!(
-            "the field {name} is too large to be shown in a page of its map; nothing was read: \
-             read it by itself, and scan the map up to it and from behind it"
+            "the field {name} is too large to be returned in a page of its map; nothing was read: \
+             read it separately, and scan the fields before and after it"
         ),
     )
 }
 
-/// The node knows no such bucket.
+/// The node does not know the bucket.
 pub(super) fn unknown_bucket(bucket: &str) -> Failure {
     let is_valid = wire::validate_bucket_name(bucket).is_ok();
     let bucket = if is_valid { bucket } else { "of that name" };
     refused(
         FailureKind::UnknownBucket,
         format!(
-            "there is no bucket {bucket}; nothing was done: make it with `starling bucket \
-             create`, a new one is known to all nodes within seconds"
+            "there is no bucket {bucket}; nothing was done: create it with `starling bucket \
+             create`; a new bucket reaches all nodes within seconds"
         ),
     )
 }
 
-/// The node knows no such member.
+/// The node does not know the member.
 pub(crate) fn unknown_member(node: NodeId) -> Failure {
     refused(
         FailureKind::BadRequest,
-        format!("this node knows no member {node}; nothing was done: `starling status` lists them"),
+        format!(
+            "this node does not know member {node}; nothing was done: `starling status` lists the \
+             members"
+        ),
     )
 }
 
@@ -208,7 +212,7 @@ pub(crate) fn not_initialised() -> Failure {
     )
 }
 
-/// The node recovers its vnodes.
+/// The node is recovering its vnodes.
 pub(super) fn starting() -> Failure {
     busy(
         START_TAKES_MS,
@@ -221,7 +225,7 @@ pub(super) fn bad_session(bad: &BadToken) -> Failure {
     tracing::debug!(%bad, "a session token was refused");
     refused(
         FailureKind::BadContext,
-        "the session is damaged, forged, or of another cluster; nothing was done: begin a new \
+        "the session is damaged, forged, or from another cluster; nothing was done: start a new \
          session",
     )
 }
@@ -229,20 +233,19 @@ pub(super) fn bad_session(bad: &BadToken) -> Failure {
 /// What a session has seen does not fit into a token.
 pub(super) fn session_too_large(done: &SessionDone) -> Failure {
     let (outcome, what) = match done {
-        SessionDone::Written(_) => (Outcome::MaybeApplied, "the write is done and kept"),
+        SessionDone::Written(_) => (Outcome::MaybeApplied, "the write was applied"),
         SessionDone::Read(_) | SessionDone::Scanned(_) => {
             (Outcome::NotApplied, "nothing was changed")
         }
     };
-    let message =
-        format!("what the session has seen is over its limit; {what}: begin a new session");
+    let message = format!("the session has exceeded its size limit; {what}: start a new session");
     Failure {
         outcome,
         ..refused(FailureKind::TooLarge, message)
     }
 }
 
-/// The node stops.
+/// The node is shutting down.
 pub(super) fn shutting_down() -> Failure {
     refused(
         FailureKind::ShuttingDown,
@@ -258,12 +261,12 @@ pub(super) fn alarmed(alarm: Alarm) -> Failure {
     )
 }
 
-/// The node does not know by which layout to read.
+/// The node does not know which layout to read from.
 pub(super) fn awaiting_layout() -> Failure {
     refused(
         FailureKind::Unavailable,
-        "the node started with an empty disk during a change of the ring, and serves clients again \
-         after the current step; nothing was done: ask another owner",
+        "the node started with an empty disk during a ring change, and serves clients again after \
+         the current step; nothing was done: ask another owner",
     )
 }
 
@@ -280,8 +283,8 @@ pub(super) fn counter_too_large(value: i128) -> Failure {
     refused(
         FailureKind::TooLarge,
         format!(
-            "the counter's value {value} does not fit into 64 bits; it stays as it is: subtract \
-             from it, or reset it"
+            "the counter's value {value} does not fit in 64 bits; it is unchanged: subtract from \
+             it, or reset it"
         ),
     )
 }
@@ -290,8 +293,8 @@ pub(super) fn counter_too_large(value: i128) -> Failure {
 pub(super) fn context_too_large() -> Failure {
     refused(
         FailureKind::TooLarge,
-        "the key's context does not fit into a token, because too many vnodes have written the \
-         key; nothing was changed",
+        "the key's context does not fit in a token, because too many vnodes have written the key; \
+         nothing was changed",
     )
 }
 
@@ -305,7 +308,7 @@ fn refused(kind: FailureKind, message: impl Into<String>) -> Failure {
     }
 }
 
-/// Returns a failure that changed nothing and passes after a while.
+/// Returns a failure that changed nothing and is temporary.
 fn busy(retry_after_ms: u32, message: impl Into<String>) -> Failure {
     Failure {
         retry_after_ms,

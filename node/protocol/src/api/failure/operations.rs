@@ -32,7 +32,7 @@ pub(crate) fn of_operation(error: OperationError, work: Work) -> Failure {
             required,
             match work {
                 Work::Read => "or ask for fewer replicas",
-                Work::Write => "ask for fewer replicas, or let others stand in with a sloppy write",
+                Work::Write => "ask for fewer replicas, or allow stand-ins with a sloppy write",
             },
         ),
         OperationError::TooFewStandIns {
@@ -58,8 +58,8 @@ pub(crate) fn of_operation(error: OperationError, work: Work) -> Failure {
             outcome: Outcome::MaybeApplied,
             ..refused(
                 FailureKind::Timeout,
-                "the deadline passed before the write was known to be entered; it may be applied \
-                 and then reaches all replicas: try again with the same operation id",
+                "the deadline passed before the node confirmed the write; it may have been \
+                 applied, and would then reach all replicas: try again with the same operation id",
             )
         },
         OperationError::BelowQuorum { acks, required } => Failure {
@@ -67,8 +67,9 @@ pub(crate) fn of_operation(error: OperationError, work: Work) -> Failure {
             ..refused(
                 FailureKind::QuorumNotReached,
                 format!(
-                    "{acks} replicas have the write and {required} were asked for; it stays and \
-                     will reach all of them: try again with the same operation id to wait for more"
+                    "only {acks} of the requested {required} replicas have the write; it is not \
+                     rolled back and will reach all of them: try again with the same operation id \
+                     to wait for more"
                 ),
             )
         },
@@ -77,13 +78,13 @@ pub(crate) fn of_operation(error: OperationError, work: Work) -> Failure {
 
 const SESSION_BEHIND: &str = "the owners that answered in time do not hold everything that the \
                               session has seen; nothing was done: try again, allow more time, or \
-                              go on without the session";
+                              continue without the session";
 const SESSION_LOST: &str = "all owners answered, and none holds what the session has seen: a disk \
-                            or a machine has lost it; nothing was done: begin a new session";
+                            or a machine has lost it; nothing was done: start a new session";
 
-const DISK_FULL: &str = "the node's disk is full; nothing was written, and reads and deletes go \
-                         on: ask another owner, delete something, or add space, and the node \
-                         accepts writes again by itself";
+const DISK_FULL: &str = "the node's disk is full; nothing was written, but reads and deletes still \
+                         work: ask another owner, delete data, or add space; the node then accepts \
+                         writes again automatically";
 
 fn too_few_answers(answered: u8, required: u8, timed_out: bool) -> Failure {
     if timed_out {
@@ -109,9 +110,9 @@ fn unconfirmed(holding: u8, required: u8) -> Failure {
     refused(
         FailureKind::QuorumNotReached,
         format!(
-            "{holding} of {required} owners hold what a monotonic read would show, and the others \
-             could not pull it in time; nothing is shown: try again, allow more time, or read \
-             without `monotonic`"
+            "{holding} of {required} owners hold what a monotonic read would return, and the \
+             others could not fetch it in time; nothing was returned: try again, allow more time, \
+             or read without `monotonic`"
         ),
     )
 }
@@ -120,7 +121,7 @@ fn unreachable(reached: &dyn fmt::Display, required: u8, instead: &str) -> Failu
     refused(
         FailureKind::Unavailable,
         format!(
-            "{reached} can be reached and {required} are needed; nothing was done: try again \
+            "{reached} can be reached, but {required} are needed; nothing was done: try again \
              later, {instead}"
         ),
     )
@@ -130,32 +131,33 @@ fn of_rejected(rejected: Rejected) -> Failure {
     let too_large = |message: String| refused(FailureKind::TooLarge, message);
     match rejected {
         Rejected::TooManySiblings { limit } => too_large(format!(
-            "the key has {limit} concurrent values and may not have more; nothing was written: \
-             read it, and write one value over the context of that read. The limit is the lower \
-             of the bucket's siblings and the node's `limits.siblings`"
+            "the key has reached its limit of {limit} concurrent values; nothing was written: read \
+             it, and write one value with the context of that read. The limit is the lower of the \
+             bucket's siblings and the node's `limits.siblings`"
         )),
         Rejected::TooManyRows { limit } => too_large(format!(
-            "the operation touches more than {limit} rows; nothing was written: remove elements \
-             in parts"
+            "the operation touches more than {limit} rows; nothing was written: remove the \
+             elements in smaller batches"
         )),
         Rejected::RewritesTooMuch { limit } => too_large(format!(
             "the operation touches more than {limit} bytes of values that its context does not \
-             cover; nothing was written: read the key again, or change it in parts"
+             cover; nothing was written: read the key again, or change it in smaller steps"
         )),
         Rejected::TooLate { window_ms } => too_late(window_ms),
         Rejected::OperationReused => refused(
             FailureKind::BadOperation,
-            "the operation id was used for another change; this one was not applied: give every \
-             operation an id of its own",
+            "the operation id was already used for a different change; this one was not applied: \
+             give every operation its own id",
         ),
         Rejected::NotOfKind => refused(
             FailureKind::WrongKind,
-            "the kind has no such change; nothing was written: use what it offers",
+            "this data type does not support the operation; nothing was written: use one that it \
+             supports",
         ),
         Rejected::CounterOverflow => refused(
             FailureKind::BadRequest,
-            "the counter would leave the range of 64 bits; nothing was written: add less, or \
-             reset the counter",
+            "the counter would overflow 64 bits; nothing was written: add less, or reset the \
+             counter",
         ),
         Rejected::Insufficient {
             asked,
@@ -171,29 +173,29 @@ fn of_rejected(rejected: Rejected) -> Failure {
         Rejected::NotWhole { waits_for } => not_fully_synced(waits_for),
         Rejected::NotCurrent => refused(
             FailureKind::NotCurrent,
-            "the key shows something that the context does not cover; nothing was written: read \
-             it, and decide again",
+            "the key has changes that the context does not cover; nothing was written: read it, \
+             and decide again",
         ),
         Rejected::DiskFull => refused(FailureKind::DiskFull, DISK_FULL),
         Rejected::TooManyRecords { limit } => busy(
             RECORDS_EXPIRE_MS,
             format!(
-                "the node remembers {limit} operations, so that their retries count once, and \
-                 cannot remember more; nothing was written: try again in a while"
+                "the node has reached its limit of {limit} operation records, which it keeps to \
+                 recognise retries; nothing was written: try again later"
             ),
         ),
     }
 }
 
-/// An earlier try of the operation may have been applied.
+/// An earlier attempt of the operation may have been applied.
 fn too_late(window_ms: u64) -> Failure {
     Failure {
         outcome: Outcome::MaybeApplied,
         ..refused(
             FailureKind::BadOperation,
             format!(
-                "the operation was first tried over {window_ms} ms ago, too long to know whether \
-                 it was applied; this try was not: read the key to find out"
+                "the operation was first tried over {window_ms} ms ago, too long ago to tell \
+                 whether it was applied; this attempt was not: read the key to find out"
             ),
         )
     }
@@ -206,7 +208,7 @@ fn not_fully_synced(waits_for: NodeId) -> Failure {
         ..refused(
             FailureKind::Unavailable,
             format!(
-                "the node has restarted and changes no bounded counter before it has caught up \
+                "the node has restarted and cannot change bounded counters until it has caught up \
                  with node {waits_for}; nothing was written: try again when that node can be \
                  reached, or ask another owner"
             ),
@@ -214,15 +216,15 @@ fn not_fully_synced(waits_for: NodeId) -> Failure {
     }
 }
 
-/// If the counter has too little in all, a retry does not help. Otherwise the rest is on its way to
+/// If the counter's total is too low, a retry does not help. Otherwise the rest is on its way to
 /// this node.
 fn insufficient(asked: u64, available: u64, value: u64) -> Failure {
     if value < asked {
         return refused(
             FailureKind::Insufficient,
             format!(
-                "{asked} was to be spent and {value} is all that is left; nothing was spent: add \
-                 to it first"
+                "cannot spend {asked}, because only {value} is left; nothing was spent: add to the \
+                 counter first"
             ),
         );
     }
@@ -231,8 +233,8 @@ fn insufficient(asked: u64, available: u64, value: u64) -> Failure {
         ..refused(
             FailureKind::Insufficient,
             format!(
-                "{asked} was to be spent, {value} is left, and this node may spend {available} of \
-                 it now; nothing was spent: more is on its way, so try again in a moment"
+                "cannot spend {asked} yet: {value} is left, but this node may only spend \
+                 {available} of it; nothing was spent: more is on its way, so try again in a moment"
             ),
         )
     }
@@ -241,16 +243,16 @@ fn insufficient(asked: u64, available: u64, value: u64) -> Failure {
 /// The counter has enough, but the reachable owners may not spend it.
 fn rights_out_of_reach(asked: u64, value: u64, away: u64, waits_for: NodeId) -> Failure {
     let why = if away > 0 {
-        format!("of which {away} can be spent only by owners that are out of reach")
+        format!("of which {away} can be spent only by owners that are unreachable")
     } else {
-        "which was added lately and can be spent when every owner holds it".to_owned()
+        "which was added recently and can be spent once every owner has it".to_owned()
     };
     Failure {
         retry_after_ms: OWNERS_RETURN_MS,
         ..refused(
             FailureKind::Insufficient,
             format!(
-                "{asked} was to be spent and {value} is left, {why}; nothing was spent: try again \
+                "cannot spend {asked} yet: {value} is left, {why}; nothing was spent: try again \
                  when node {waits_for} can be reached"
             ),
         )
@@ -266,7 +268,7 @@ fn of_refusal(refusal: Refusal, work: Work) -> Failure {
     match refusal {
         Refusal::NotOwner => refused(
             FailureKind::NotOwner,
-            "the node does not own the key; nothing was done: ask for the topology, and then an \
+            "the node does not own the key; nothing was done: refresh the topology and retry at an \
              owner",
         ),
         Refusal::Starting => starting(),
@@ -274,46 +276,48 @@ fn of_refusal(refusal: Refusal, work: Work) -> Failure {
             outcome: after_store_failure,
             ..refused(
                 FailureKind::DiskFull,
-                "the node's disk became full while it wrote; reads go on, and the write may be \
-                 found in its log later: try again with the same operation id, and add space, \
-                 after which the node accepts writes again by itself",
+                "the node's disk filled up during the write; reads still work, and the write may \
+                 yet be recovered from its log: add space, and try again with the same operation \
+                 id; the node needs no restart",
             )
         },
         Refusal::Storage => Failure {
             outcome: after_store_failure,
             ..refused(
                 FailureKind::Storage,
-                "the node's store failed, other replicas are not affected: try again, and look \
-                 into the node's log",
+                "the node's store failed; other replicas are not affected: try again, and check \
+                 the node's log",
             )
         },
         Refusal::Malformed => refused(
             FailureKind::BadRequest,
             "a replica could not decode the request; nothing was done: check that all nodes run \
-             one version",
+             the same version",
         ),
         Refusal::Overloaded => busy(
             OVERLOAD_PASSES_MS,
-            "the node has too much to do; nothing was done: try again in a while",
+            "the node is overloaded; nothing was done: try again later",
         ),
         Refusal::Behind => refused(
             FailureKind::QuorumNotReached,
-            "a replica lacks earlier increments and pulls them; nothing was done there: try again",
+            "a replica lacks earlier increments and is fetching them; nothing was done there: try \
+             again",
         ),
         Refusal::Quarantined => refused(
             FailureKind::Storage,
-            "the node's copy of this part of the data is damaged and not used until the other \
-             owners have replaced it; nothing was done: try again, and another owner is asked",
+            "the node's copy of this part of the data is damaged and out of use until it is \
+             refilled from the other owners; nothing was done: retry at another owner",
         ),
         Refusal::HintsFull => busy(
             OVERLOAD_PASSES_MS,
-            "no owner can be reached, and the node that would stand in has reached its limit of \
-             hints, or has kept some for too long; nothing was done: bring the owners back, and \
-             see `starling hints list`",
+            "no owner can be reached, and the node that would stand in has reached its hint limit, \
+             or has kept some for too long; nothing was done: bring the owners back, and see \
+             `starling hints list`",
         ),
         Refusal::TooLarge => refused(
             FailureKind::TooLarge,
-            "the key's rows do not fit into one answer; nothing was changed: read single elements",
+            "the key's rows do not fit in one response; nothing was changed: read it in pages, or \
+             read single elements",
         ),
     }
 }

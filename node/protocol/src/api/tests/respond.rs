@@ -226,9 +226,9 @@ fn a_refused_spend_says_what_is_left_and_when_to_retry() {
     assert!(away.retry_after_ms > 5_000 && added.retry_after_ms > 5_000);
     assert!(
         away.message
-            .contains("5 can be spent only by owners that are out of reach")
+            .contains("5 can be spent only by owners that are unreachable")
     );
-    assert!(added.message.contains("when every owner holds it"));
+    assert!(added.message.contains("once every owner has it"));
 }
 
 #[test]

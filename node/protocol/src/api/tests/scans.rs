@@ -118,7 +118,7 @@ fn a_key_too_large_for_a_page_fails_the_scan() {
         }) => {
             assert_eq!(kind, FailureKind::TooLarge);
             assert_eq!(outcome, Applied::NotApplied);
-            assert!(message.contains("read it by itself"), "{message}");
+            assert!(message.contains("read it separately"), "{message}");
         }
         other => panic!("{other:?}"),
     }

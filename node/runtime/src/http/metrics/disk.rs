@@ -1,4 +1,4 @@
-//! The metrics of the disk under the store, and of the store's backlog.
+//! The metrics of the store's disk, and of the store's backlog.
 
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
@@ -23,35 +23,34 @@ impl DiskMetrics {
         let gauges = [
             (
                 "disk_free_bytes",
-                "Bytes free on the disk under the store",
+                "Free bytes on the store's disk",
                 &self.free,
             ),
             (
                 "disk_full",
-                "0 with free space, 1 if writes that grow the store are refused, 2 if all are. \
-                 Above 0, add space",
+                "0 if there is enough space, 1 if writes that grow the store are refused, 2 if all \
+                 are. Above 0, add space",
                 &self.full,
             ),
             (
                 "store_unsorted_files",
-                "Files that the store has not compacted yet, of the table with the most. Usually \
-                 about 4",
+                "Files awaiting compaction, in the table that has the most. Usually about 4",
                 &self.unsorted_files,
             ),
             (
                 "store_unsorted_bytes",
-                "Bytes that the store has not compacted yet, of the table with the most",
+                "Bytes awaiting compaction, in the table that has the most",
                 &self.unsorted_bytes,
             ),
             (
                 "store_pressure",
-                "Thousandths of its clients' writes that the node refuses because its store lags. \
-                 If it stays above 0, the processor is too busy or the disk too slow",
+                "Client writes that the node refuses because its store is falling behind, per \
+                 thousand. If it stays above 0, the CPU is overloaded or the disk is too slow",
                 &self.pressure,
             ),
             (
                 "store_stalls",
-                "Times that the store slowed or stopped its writers since it was opened. Usually 0",
+                "Write stalls and slowdowns since the store was opened. Usually 0",
                 &self.stalls,
             ),
         ];

@@ -37,18 +37,18 @@ type PeerLabels = [(&'static str, String); 2];
 
 impl GossipMetrics {
     pub(super) fn register(&self, registry: &mut Registry) {
-        let phi = "How suspicious a peer's silence is: near 0 as a rule; from 3 on other nodes \
-                   probe it, from 8 on it is suspected";
+        let phi = "How suspicious a peer's silence is: normally near 0. At 3 other nodes probe it, \
+                   and at 8 it is suspected";
         registry.register("phi", phi, self.phi.clone());
         let state = "The state of a peer: 0 up, 1 suspected, 2 down, 3 removed";
         registry.register("member_state", state, self.state.clone());
-        let health = "How much this node distrusts its own observations, from 0 to 8. It waits \
-                      longer before it suspects others";
+        let health = "How much this node distrusts its own observations, from 0 to 8. The higher \
+                      it is, the longer the node waits before suspecting others";
         registry.register("gossip_local_health", health, self.health.clone());
         let counters = [
             (
                 "gossip_sent_messages",
-                "Gossip messages sent: 5 to 17 a second without load",
+                "Gossip messages sent: 5 to 17 per second when idle",
                 &self.sent_messages,
             ),
             (
@@ -73,18 +73,18 @@ impl GossipMetrics {
             ),
             (
                 "members_down",
-                "Times that this node considered a member down",
+                "How often this node has marked a member down",
                 &self.verdicts,
             ),
             (
                 "refutations",
-                "Times that this node was suspected and refuted it",
+                "How often this node has refuted a suspicion against it",
                 &self.refutations,
             ),
             (
                 "pauses",
-                "Times that this process was paused for half a second or longer. If it grows, \
-                 check CPU, memory and disk",
+                "How often this process was paused for half a second or longer. If it grows, check \
+                 CPU, memory and disk",
                 &self.pauses,
             ),
         ];

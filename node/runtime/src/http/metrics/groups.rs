@@ -44,14 +44,14 @@ fn clients(metrics: &Metrics, registry: &mut Registry) {
         ),
         (
             "expired_requests",
-            "Requests of clients and nodes not carried out because their deadline had passed. If \
-             it grows, the node is overloaded",
+            "Requests from clients and nodes that were dropped because their deadline had passed. \
+             If it grows, the node is overloaded",
             &metrics.expired,
         ),
         (
             "malformed_frames",
-            "Frames that could not be decoded. Above 0, something sends another version or \
-             protocol",
+            "Frames that could not be decoded. Above 0, something is sending a different version \
+             or protocol",
             &metrics.malformed_frames,
         ),
     ];
@@ -59,18 +59,19 @@ fn clients(metrics: &Metrics, registry: &mut Registry) {
     let gauges = [
         (
             "client_connections",
-            "Clients connected now",
+            "Clients currently connected",
             &metrics.client_connections,
         ),
         (
             "certificate_end_seconds",
             "When the node's certificate, an intermediate or its authority expires, whichever is \
-             first, as a Unix time. Renew it a month before",
+             first, as a Unix timestamp. Renew it a month ahead",
             &metrics.certificate_end,
         ),
         (
             "client_certificate_end_seconds",
-            "The same for the clients that are connected now. Without any, the largest integer",
+            "The earliest expiry in the certificate chains of connected clients, as a Unix \
+             timestamp. The largest integer if there are none",
             &metrics.client_certificate_end,
         ),
     ];
@@ -89,7 +90,7 @@ fn store(metrics: &Metrics, registry: &mut Registry) {
         ),
         (
             "failed_commits",
-            "Batches given up because the store failed. Nothing in them was acknowledged",
+            "Batches aborted because the store failed. Nothing in them was acknowledged",
             &metrics.failed_commits,
         ),
         (
@@ -104,7 +105,8 @@ fn store(metrics: &Metrics, registry: &mut Registry) {
         ),
         (
             "disk_reads",
-            "Requests to a replica that needed rows from a file. If most do, raise `storage.cache`",
+            "Requests to a replica that had to read rows from disk. If most do, raise \
+             `storage.cache`",
             &metrics.disk_reads,
         ),
     ];
@@ -119,7 +121,7 @@ fn store(metrics: &Metrics, registry: &mut Registry) {
         ),
         (
             "records",
-            "Operation records, which make a repeated write count once: one for each write of the \
+            "Operation records, which make a repeated write count once: one for each write in the \
              last half hour",
             &metrics.records,
         ),
@@ -137,7 +139,7 @@ fn replication(metrics: &Metrics, registry: &mut Registry) {
     let gauges = [
         (
             "peers_reachable",
-            "Peers that this node has a connection to",
+            "Peers that this node is connected to",
             &metrics.peers_reachable,
         ),
         (
@@ -152,14 +154,14 @@ fn replication(metrics: &Metrics, registry: &mut Registry) {
         ),
         (
             "stamps_ahead",
-            "Timestamps of peers that were over half a second in the future. Above 0, check the \
+            "Timestamps from peers that were over half a second in the future. Above 0, check the \
              clocks",
             &metrics.stamps_ahead,
         ),
         (
             "clock_ahead_milliseconds",
-            "How far the wall clock is ahead of those of most nodes; negative if it is behind, 0 \
-             within half a second. If it is not 0, correct this clock",
+            "How far the wall clock is ahead of the cluster's median time; negative if it is \
+             behind, 0 within half a second. If it is not 0, correct this clock",
             &metrics.clock_ahead,
         ),
     ];
@@ -177,17 +179,17 @@ fn repairs(metrics: &Metrics, registry: &mut Registry) {
         ),
         (
             "rows_pulled",
-            "Rows that pulls and full syncs brought",
+            "Rows received through pulls and full syncs",
             &metrics.rows_pulled,
         ),
         (
             "pulled_but_equal_dots",
-            "Pulled writes that this node had already. Usually near 0",
+            "Pulled writes that this node already had. Usually near 0",
             &metrics.pulled_but_equal,
         ),
         (
             "repairs",
-            "Keys that a read found different at two owners",
+            "Keys on which a read found two owners to differ",
             &metrics.repairs,
         ),
         (

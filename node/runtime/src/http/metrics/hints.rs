@@ -20,14 +20,18 @@ impl HintMetrics {
         let gauges = [
             (
                 "hints",
-                "Writes kept as a stand-in for owners that were down. If it grows for long, an \
-                 owner does not come back",
+                "Writes kept as a stand-in for owners that were down. If it keeps growing, an \
+                 owner is still down",
                 &self.events,
             ),
-            ("hints_bytes", "Bytes of these writes", &self.bytes),
+            (
+                "hints_bytes",
+                "Bytes of the hints that this node keeps",
+                &self.bytes,
+            ),
             (
                 "hints_delivered",
-                "Writes delivered to owners since the start",
+                "Hints delivered to owners since the node started",
                 &self.delivered,
             ),
             (

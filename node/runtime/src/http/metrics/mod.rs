@@ -39,8 +39,8 @@ pub struct Metrics {
     registry: Mutex<Registry>,
     operations: Family<[Label; 2], Counter>,
     latency: Latencies,
-    /// What these two have for successful reads and for writes. To look that up costs more than to
-    /// count.
+    /// The series of these two metrics for successful reads and for writes. They are cached,
+    /// because the lookup costs more than the update.
     frequent: [OnceLock<(Counter, Histogram)>; 2],
     commits: Counter,
     batch_inputs: Histogram,
@@ -60,7 +60,7 @@ pub struct Metrics {
     vnodes: VnodeMetrics,
     /// Gossip and membership.
     pub(crate) gossip: GossipMetrics,
-    /// The batches that were given up because the store failed.
+    /// The batches that were aborted because the store failed.
     pub(crate) failed_commits: Counter,
     /// The damaged rows and files that were found.
     pub(crate) corruptions: Counter,
@@ -196,7 +196,7 @@ impl Metrics {
     /// Counts a batch that was written.
     pub(crate) fn count_commit(&self, inputs: usize, bytes: usize) {
         self.commits.inc();
-        // A batch has at most some hundred inputs, so the conversion is exact.
+        // A batch has at most a few hundred inputs, so the conversion is exact.
         self.batch_inputs
             .observe(f64::from(u32::try_from(inputs).unwrap_or(u32::MAX)));
         self.written_bytes

@@ -32,13 +32,13 @@ impl VnodeMetrics {
             ),
             (
                 "vnodes_quarantined",
-                "Vnodes that are damaged or unreadable, and not used. Above 0, check the disk; the \
-                 other owners replace the data",
+                "Vnodes that are out of use because they are damaged or unreadable. Above 0, check \
+                 the disk; the other owners replace the data",
                 &self.quarantined,
             ),
             (
                 "scrub_walks",
-                "Vnodes whose rows were all compared with the other owners, since the start",
+                "Vnodes whose rows were all compared with the other owners since the node started",
                 &self.compared,
             ),
             (
@@ -60,14 +60,14 @@ impl VnodeMetrics {
             ),
             (
                 "scrub_unagreed_seconds",
-                "For how long some vnode was not found equal to all its owners. A pass takes at \
-                 least five seconds for each vnode",
+                "The longest time since any vnode was last found equal on all its owners. A pass \
+                 takes at least five seconds per vnode",
                 &self.unagreed_seconds,
             ),
             (
                 "clock_actors",
-                "Actors in the clocks of the vnodes, about 20 bytes each. Each start of an owner \
-                 that writes adds one",
+                "Actors in the clocks of the vnodes, about 20 bytes each. Each restart of an owner \
+                 adds one when it next writes",
                 &self.clock_actors,
             ),
             (

@@ -110,7 +110,7 @@ fn a_node_that_is_not_ready_says_why_and_what_to_do() {
         (in_state(true, true, false), "certificate"),
         (standing(Standing::Guest), "starling ring join"),
         (standing(Standing::Left), "handed over"),
-        (standing(Standing::Removed), "removed for good"),
+        (standing(Standing::Removed), "removed permanently"),
         (
             with(|statistics| statistics.room = Room::Spent),
             "the disk is full",
