@@ -212,7 +212,7 @@ async fn start_slow_join() -> anyhow::Result<Cluster> {
     run(&cluster, "ring join n4 --apply", 0).await?;
     until("the new node receives data", || async {
         let shown = run(&cluster, "ring transfers", 0).await.ok()?;
-        shown.contains("n4 receives").then_some(())
+        shown.contains("n4 is receiving").then_some(())
     })
     .await?;
     Ok(cluster)

@@ -205,7 +205,7 @@ const REFUSED: &[Refused] = &[
         name: "case.csv",
         content: b"Sku,SKU,quantity\nA,B,12\n",
         options: COUNTS,
-        says: &["the field sku can be \"Sku\" or \"SKU\""],
+        says: &["the field sku could be \"Sku\" or \"SKU\""],
     },
     Refused {
         name: "two-headers.csv",
@@ -217,7 +217,7 @@ const REFUSED: &[Refused] = &[
         name: "case.jsonl",
         content: b"{\"Sku\":\"A\",\"SKU\":\"B\",\"quantity\":1}\n",
         options: COUNTS,
-        says: &["the field sku can be \"SKU\" or \"Sku\""],
+        says: &["the field sku could be \"SKU\" or \"Sku\""],
     },
     Refused {
         name: "cp1252.csv",

@@ -186,8 +186,8 @@ fn nodes() -> Vec<Row> {
     ]
 }
 
-/// Returns the most partitions with which the cluster state fits while the ring changes. Each of the
-/// two live layouts has a table for every n, with one byte for each owner of a partition.
+/// Returns the most partitions with which the cluster state fits while the ring changes. Each of
+/// the two live layouts has a table for every n, with one byte for each owner of a partition.
 fn most_partitions() -> usize {
     let owners: usize = (1..=usize::from(ReplicaCount::MAX)).sum();
     1 << (MAX_STATE / (2 * owners) - 1).ilog2()

@@ -94,7 +94,7 @@ mod tests {
         log.record(Duration::ZERO, 1, true);
         let error = log.finish().unwrap_err().to_string();
         assert!(
-            error.ends_with("some operations are missing from log.csv"),
+            error.contains("some operations are missing from") && error.ends_with("log.csv"),
             "{error}"
         );
     }

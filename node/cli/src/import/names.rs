@@ -74,7 +74,7 @@ mod tests {
     #[test]
     fn a_missing_or_ambiguous_field_is_reported_with_the_existing_ones() {
         let error = find("sku", &["SKU", "Sku"]).unwrap_err();
-        assert!(error.contains("can be \"SKU\" or \"Sku\""), "{error}");
+        assert!(error.contains("could be \"SKU\" or \"Sku\""), "{error}");
         let error = find("sku", &["id", "n"]).unwrap_err();
         assert_eq!(error, "there is no field sku; the fields are \"id\", \"n\"");
     }
