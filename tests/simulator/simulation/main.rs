@@ -1,5 +1,6 @@
 //! Whole clusters in virtual time, one seed after the other.
 
+mod full_stack;
 mod mutants;
 mod over_quic;
 mod ring_changes;

@@ -61,6 +61,9 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
         | Observation::WriteHandled { .. }
         | Observation::Read(_)
         | Observation::RequestExecuted { .. }
+        | Observation::StateAcknowledged { .. }
+        | Observation::MarkAnnounced { .. }
+        | Observation::BucketAcknowledged { .. }
         | Observation::HintDropped { .. } => Ok(()),
     }
 }

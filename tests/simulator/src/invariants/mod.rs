@@ -2,6 +2,7 @@
 //!
 //! | invariant | guarantee | checked at |
 //! |---|---|---|
+//! | `agreed_state` | buckets, roles and marks are stored before any reply | every reply |
 //! | `aliases` | a removal of one copy of a retried write removes all copies | the end |
 //! | `causality` | no sibling vanishes unread, nothing overwritten reappears | commits, the end |
 //! | `contexts` | a context covers only what its reader saw, or what was overwritten | every read |
@@ -21,6 +22,7 @@
 //! | `spans` | an atomic batch arrives as a whole | every commit |
 //! | `trimming` | every owner still has what was trimmed, after any crash | every start |
 
+mod agreed_state;
 mod aliases;
 mod causality;
 mod contexts;
@@ -45,11 +47,14 @@ use crate::sim::queue::Instant;
 use crate::sim::replicas::Replicas;
 use crate::sim::sessions::SeenKey;
 use crdt::Dot;
+use protocol::cluster::ClusterState;
+use protocol::control::StoredState;
 use protocol::coordinator::ReadDone;
 use protocol::event::Event;
 use protocol::keys::RowKey;
 use protocol::storage::Source;
 use protocol::vnode::Vnode;
+use ring::change::Mark;
 
 /// An event of a run, which the invariants compare with the ledger.
 pub(crate) enum Observation<'a> {
@@ -83,6 +88,24 @@ pub(crate) enum Observation<'a> {
     },
     /// A coordinator answered a read.
     Read(AnsweredRead<'a>),
+    /// A node told a peer or an operator that it has this state.
+    StateAcknowledged {
+        node: usize,
+        state: &'a ClusterState,
+        stored: Option<&'a StoredState>,
+    },
+    /// A node told the members how far it is with a change of the ring.
+    MarkAnnounced {
+        node: usize,
+        mark: Option<Mark>,
+        stored: Option<&'a StoredState>,
+    },
+    /// A node acknowledged a bucket, which `holders` of the nodes that own data have stored.
+    BucketAcknowledged {
+        name: &'a str,
+        owners: usize,
+        holders: usize,
+    },
     /// All faults are healed and the cluster has converged.
     Converged(&'a [RestingNode<'a>]),
 }
@@ -201,5 +224,9 @@ pub(crate) const TABLE: &[Invariant] = &[
     Invariant {
         name: "counters",
         check: counters::check,
+    },
+    Invariant {
+        name: "agreed_state",
+        check: agreed_state::check,
     },
 ];

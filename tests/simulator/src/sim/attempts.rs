@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
+
 use super::queue::{Instant, MS};
 use super::simulation::Simulation;
 use crdt::Dot;
-use protocol::coordinator::{ClientOperation, ReadOperation, WriteOperation};
+use protocol::coordinator::{ClientOperation, OperationResult, ReadOperation, WriteOperation};
 use protocol::messages::Selection;
 use protocol::vnode::{Command, Target};
 use wire::Siblings;
@@ -24,18 +26,27 @@ pub(crate) struct Attempt {
     pub(crate) dots: Vec<Dot>,
 }
 
+/// The request for an attempt.
+#[derive(Debug, Clone)]
+pub(crate) enum Order {
+    /// For the coordinator.
+    Operation(Box<ClientOperation>),
+    /// For the API, in runs with the full stack.
+    Encoded(Bytes),
+}
+
+/// The answer to an attempt.
+#[derive(Debug, Clone)]
+pub(crate) struct Answer {
+    /// The result of the coordinator. `None` if the API has refused the request.
+    pub(crate) result: Option<OperationResult>,
+    /// The response of the API, in runs with the full stack. It decides what the client does.
+    pub(crate) response: Option<Bytes>,
+}
+
 impl Simulation {
     /// Builds the request for the next attempt of an operation.
-    pub(crate) fn order(
-        &mut self,
-        client: usize,
-        operation: usize,
-        node: usize,
-    ) -> ClientOperation {
-        let now = self.queue.now();
-        let asked = &self.ledger.operations[operation];
-        let subject = &self.ledger.subjects[asked.subject];
-        let moment = self.nodes[node].moment(now);
+    pub(crate) fn order(&mut self, client: usize, operation: usize, node: usize) -> Order {
         // Some deadlines are so short that the delay of a slow disk exceeds them.
         let is_short = self.next.is_multiple_of(8);
         let timeout = if is_short {
@@ -43,6 +54,24 @@ impl Simulation {
         } else {
             self.plan.call_timeout
         };
+        if self.plan.full_stack {
+            Order::Encoded(self.encode_attempt(client, operation, timeout))
+        } else {
+            Order::Operation(Box::new(self.operation(client, operation, node, timeout)))
+        }
+    }
+
+    fn operation(
+        &mut self,
+        client: usize,
+        operation: usize,
+        node: usize,
+        timeout: Instant,
+    ) -> ClientOperation {
+        let now = self.queue.now();
+        let asked = &self.ledger.operations[operation];
+        let subject = &self.ledger.subjects[asked.subject];
+        let moment = self.nodes[node].moment(now);
         let timeout = Duration::from_micros(timeout);
         let deadline = moment.time.after(timeout);
         let selection = Selection::Key(subject.prefix.clone());

@@ -2,8 +2,10 @@
 //! from what it reads and writes. Sometimes it uses a stale context or none.
 
 use std::collections::BTreeMap;
+use std::iter;
 
-use super::attempts::Attempt;
+use super::api::Tokens;
+use super::attempts::{Answer, Attempt, Order};
 use super::ledger::{Acked, ClientOutcome};
 use super::network::SimMessage;
 use super::node::SimProcess;
@@ -11,19 +13,21 @@ use super::queue::MS;
 use super::sessions::ClientSession;
 use super::simulation::{SimEvent, Simulation};
 use crdt::{Context, Dot};
+use protocol::api::{Accepted, encode_response};
 use protocol::coordinator::{
     ClientOperation, OperationError, OperationResult, ReadDone, WriteDone,
 };
 use protocol::messages::Refusal;
 use ring::NodeId;
+use wire::{FailureKind, Outcome};
 
 /// A client.
 #[derive(Debug)]
 pub(crate) struct Client {
     pub(crate) id: u128,
     pub(crate) sequence: u64,
-    /// The latest context of each key, from reads and writes.
-    pub(crate) contexts: BTreeMap<usize, Context>,
+    /// The latest context of each key, from reads and writes, and its token.
+    pub(crate) contexts: BTreeMap<usize, (Context, Vec<u8>)>,
     pub(crate) current: Option<CurrentOperation>,
     pub(crate) session: ClientSession,
 }
@@ -133,8 +137,7 @@ impl Simulation {
 
     /// Sends the current operation to its coordinator.
     fn send_attempt(&mut self, client: usize) {
-        let attempt = self.next;
-        self.next += 1;
+        let attempt = self.next_number();
         let Some(current) = &mut self.clients[client].current else {
             return;
         };
@@ -155,25 +158,23 @@ impl Simulation {
     }
 
     /// Hands a client's request to the coordinator of a node, if the node is running.
-    pub(crate) fn accept_request(
-        &mut self,
-        client: usize,
-        to: usize,
-        attempt: u64,
-        order: ClientOperation,
-    ) {
+    pub(crate) fn accept_request(&mut self, client: usize, to: usize, attempt: u64, order: Order) {
         let now = self.queue.now();
         let Some(current) = self.clients[client].current else {
             return;
         };
         // Only the client's current attempt is executed, and only once: a real client closes the
         // stream of an earlier attempt, and a node gives each request its own ticket.
-        if current.attempt != attempt || self.attempts.contains_key(&attempt) {
+        let is_repeated = self.attempts.contains_key(&attempt) || self.refused.contains(&attempt);
+        if current.attempt != attempt || is_repeated {
             return;
         }
         if self.nodes[to].process.is_none() || self.nodes[to].paused_until > now {
             return;
         }
+        let Some(order) = self.admit(client, to, attempt, order) else {
+            return;
+        };
         let operation = current.operation;
         self.attempts.insert(
             attempt,
@@ -195,6 +196,44 @@ impl Simulation {
             process.coordinator.handle_operation(moment, attempt, order);
         }
         self.handle_effects(to);
+    }
+
+    /// Returns the operation for the coordinator, unless the API refuses the request.
+    fn admit(
+        &mut self,
+        client: usize,
+        node: usize,
+        attempt: u64,
+        order: Order,
+    ) -> Option<ClientOperation> {
+        let bytes = match order {
+            Order::Operation(operation) => return Some(*operation),
+            Order::Encoded(bytes) => bytes,
+        };
+        let now = self.nodes[node].moment(self.queue.now());
+        let stack = self.stack_mut(node)?;
+        match stack.api.accept(now, &bytes) {
+            Accepted::Operation { operation, format } => {
+                stack.formats.insert(attempt, format);
+                Some(operation)
+            }
+            Accepted::Reply(response) => {
+                self.coverage.count("the API refused a request");
+                self.refused.insert(attempt);
+                let (result, response) = (None, Some(encode_response(&response)));
+                self.answer(client, attempt, Answer { result, response });
+                None
+            }
+            Accepted::Task(task) => panic!("a read or a write became {task:?}"),
+        }
+    }
+
+    fn answer(&mut self, client: usize, attempt: u64, answer: Answer) {
+        self.send_client(SimMessage::ClientAnswer {
+            client,
+            attempt,
+            outcome: Box::new(answer),
+        });
     }
 
     /// Checks the outcome that a coordinator returns, and sends it to the client.
@@ -250,42 +289,42 @@ impl Simulation {
             }
             _ => {}
         }
-        let (client, attempt, outcome) = (attempt.client, ticket, Box::new(outcome));
-        self.send_client(SimMessage::ClientAnswer {
-            client,
-            attempt,
-            outcome,
+        let response = self.stack_mut(node).and_then(|stack| {
+            let format = stack.formats.remove(&ticket)?;
+            Some(encode_response(
+                &stack.api.respond(&format, outcome.clone()),
+            ))
         });
+        let result = Some(outcome);
+        self.answer(attempt.client, ticket, Answer { result, response });
     }
 
     /// Delivers the outcome of an attempt to its client.
-    pub(crate) fn receive_outcome(
-        &mut self,
-        client: usize,
-        attempt: u64,
-        outcome: OperationResult,
-    ) {
+    pub(crate) fn receive_outcome(&mut self, client: usize, attempt: u64, answer: Answer) {
         let Some(mut current) = self.clients[client].current else {
             return;
         };
         if current.attempt != attempt {
             return;
         }
-        let failed = match outcome {
-            OperationResult::Read(Ok(done)) => return self.learn_read(client, current, done),
-            OperationResult::Written(Ok(done)) => return self.learn_write(client, current, done),
-            OperationResult::Read(Err(failed)) | OperationResult::Written(Err(failed)) => failed,
-            OperationResult::Inspected(_) => return,
+        let response = answer.response.map(|bytes| self.read_response(&bytes));
+        let (kind, may_be_applied) = match (answer.result, response.transpose()) {
+            (_, Err(failure)) => (failure.kind, failure.outcome != Outcome::NotApplied),
+            (Some(OperationResult::Read(Ok(done))), Ok(tokens)) => {
+                return self.learn_read(client, current, done, tokens.unwrap_or_default());
+            }
+            (Some(OperationResult::Written(Ok(done))), Ok(tokens)) => {
+                return self.learn_write(client, current, done, tokens.unwrap_or_default());
+            }
+            (
+                Some(OperationResult::Read(Err(error)) | OperationResult::Written(Err(error))),
+                Ok(None),
+            ) => classify(error),
+            (result, Ok(_)) => panic!("the API has reported {result:?} as a success"),
         };
-        let may_be_applied = matches!(
-            failed,
-            OperationError::Unknown
-                | OperationError::BelowQuorum { .. }
-                | OperationError::Refused(Refusal::Storage | Refusal::DiskFull)
-        );
         current.may_be_applied |= may_be_applied;
         let subject = self.ledger.operations[current.operation].subject;
-        self.learn_refused(client, subject, failed);
+        self.learn_refused(client, subject, kind);
         self.clients[client].current = Some(current);
         self.retry_or_give_up(client, current);
     }
@@ -348,23 +387,39 @@ impl Simulation {
         }
     }
 
-    fn learn_read(&mut self, client: usize, current: CurrentOperation, done: ReadDone) {
+    fn learn_read(
+        &mut self,
+        client: usize,
+        current: CurrentOperation,
+        done: ReadDone,
+        tokens: Tokens,
+    ) {
         let subject = self.ledger.operations[current.operation].subject;
-        self.learn_shown(client, subject, &done);
+        self.learn_shown(client, subject, &done, tokens.session);
         // Sometimes the client keeps its old context, so that its next write uses a stale one.
         if self.chance(0.8) {
-            self.clients[client].contexts.insert(subject, done.context);
+            let token = tokens.contexts.into_iter().next().unwrap_or_default();
+            self.clients[client]
+                .contexts
+                .insert(subject, (done.context, token));
         }
         self.end_operation(client, current.operation, ClientOutcome::Succeeded);
     }
 
-    fn learn_write(&mut self, client: usize, current: CurrentOperation, done: WriteDone) {
-        self.learn_written(client, current.operation, done.seen);
+    fn learn_write(
+        &mut self,
+        client: usize,
+        current: CurrentOperation,
+        done: WriteDone,
+        tokens: Tokens,
+    ) {
+        self.learn_written(client, current.operation, done.seen, tokens.session);
         if self.chance(0.8) {
             let changes = self.ledger.operations[current.operation].changes.iter();
+            let tokens = tokens.contexts.into_iter().chain(iter::repeat(Vec::new()));
             let learnt = changes
                 .map(|key_change| key_change.subject)
-                .zip(done.contexts);
+                .zip(done.contexts.into_iter().zip(tokens));
             self.clients[client].contexts.extend(learnt);
         }
         self.end_operation(client, current.operation, ClientOutcome::Succeeded);
@@ -390,5 +445,20 @@ impl Simulation {
                 self.end_operation(client, current.operation, ClientOutcome::Unknown);
             }
         }
+    }
+}
+
+/// Returns what a client has to know of an error in runs without the API: whether it concerns the
+/// session, and whether the write may have been applied.
+fn classify(error: OperationError) -> (FailureKind, bool) {
+    match error {
+        OperationError::SessionLost => (FailureKind::SessionLost, false),
+        OperationError::SessionBehind => (FailureKind::SessionBehind, false),
+        OperationError::Unknown
+        | OperationError::BelowQuorum { .. }
+        | OperationError::Refused(Refusal::Storage | Refusal::DiskFull) => {
+            (FailureKind::Unavailable, true)
+        }
+        _ => (FailureKind::Unavailable, false),
     }
 }

@@ -60,6 +60,7 @@ impl Simulation {
         };
         process.has_tick = false;
         let inputs = std::mem::take(&mut process.inbox);
+        process.has_topology |= inputs.iter().any(|it| matches!(it, Input::Topology { .. }));
         self.trace
             .note(now, format_args!("n{node} takes {} inputs", inputs.len()));
         let expired = process.replica.expired();
@@ -273,7 +274,9 @@ impl Simulation {
             }
             Output::Answer { .. } => self.send_answer(node, output),
             Output::Call { .. } => self.send_call(node, output),
-            Output::PhaseDone(phase) => self.finish_phase(node, *phase),
+            Output::PhaseDone(phase) => self.drive(node, |stack, now| {
+                stack.control.handle_phase_done(now, *phase);
+            }),
         }
     }
 

@@ -17,7 +17,6 @@ impl Simulation {
             .note(self.queue.now(), format_args!("all faults are healed"));
         self.end_all_operations();
         self.cuts.clear();
-        self.repeat_removals();
         if let Some(wire) = &mut self.wire {
             wire.heal();
         }
@@ -92,9 +91,11 @@ impl Simulation {
     }
 
     fn is_at_rest(&self) -> Result<(), String> {
-        self.ring_is_at_rest()?;
+        self.is_state_at_rest()?;
         let resting = self.resting();
-        let removed = self.rings.iter().filter(|ring| ring.is_removed).count();
+        let removed = (0..self.nodes.len())
+            .filter(|&node| self.is_removed(node))
+            .count();
         if resting.len() < self.nodes.len() - removed {
             return Err("not all nodes are running".to_owned());
         }
@@ -140,9 +141,8 @@ impl Simulation {
 
     /// Returns the nodes that are running and have no batch in progress.
     fn resting(&self) -> Vec<RestingNode<'_>> {
-        let is_removed = |node: usize| self.rings.get(node).is_some_and(|ring| ring.is_removed);
         let nodes = self.nodes.iter().enumerate();
-        let nodes = nodes.filter(|(node, _)| !is_removed(*node));
+        let nodes = nodes.filter(|(node, _)| !self.is_removed(*node));
         let resting = nodes.filter_map(|(node, here)| {
             let process = here
                 .process

@@ -5,10 +5,10 @@ use bytes::Bytes;
 use super::N;
 use super::ledger::{KeyChange, SimOperation};
 use super::simulation::Simulation;
+use crdt::OpId;
 use crdt::kinds::map::Path;
 use crdt::kinds::rules::Update;
 use crdt::kinds::{Leaf, hll};
-use crdt::{Context, OpId};
 use protocol::vnode::{Action, FieldEdit};
 use wire::{Durability, Kind};
 
@@ -53,7 +53,7 @@ impl Simulation {
             (quorum, durability)
         };
         let invoked = self.queue.now();
-        SimOperation {
+        let mut operation = SimOperation {
             id,
             subject,
             changes,
@@ -64,13 +64,22 @@ impl Simulation {
             is_monotonic,
             invoked,
             ended: None,
+        };
+        if self.plan.full_stack {
+            self.fit_to_api(&mut operation);
         }
+        operation
     }
 
     /// Returns a change to another key of the same partition, for the same atomic batch.
     fn change_other_key(&mut self, client: usize, subject: usize, id: OpId) -> Option<KeyChange> {
-        let other = self.random.usize(..self.ledger.subjects.len());
         let subjects = &self.ledger.subjects;
+        let other = if self.plan.full_stack {
+            let place = |it: usize| (subjects[it].kind, &subjects[it].key.partition);
+            (0..subjects.len()).find(|&it| it != subject && place(it) == place(subject))?
+        } else {
+            self.random.usize(..subjects.len())
+        };
         if other == subject || subjects[other].vnode != subjects[subject].vnode {
             return None;
         }
@@ -80,7 +89,7 @@ impl Simulation {
     /// Returns a change to a key, with the context that the client passes.
     fn change(&mut self, client: usize, subject: usize, id: OpId) -> Option<KeyChange> {
         let known = self.clients[client].contexts.get(&subject).cloned();
-        let mut context = known.filter(|_| self.chance(0.75)).unwrap_or_default();
+        let mut known = known.filter(|_| self.chance(0.75)).unwrap_or_default();
         let kind = self.ledger.subjects[subject].kind;
         let edits = if kind == Kind::Map {
             self.change_fields(subject, id)
@@ -92,11 +101,13 @@ impl Simulation {
             }]
         };
         if kind == Kind::Counter {
-            context = Context::default();
+            known = Default::default();
         }
+        let (context, token) = known;
         let key_change = KeyChange {
             subject,
             context,
+            token,
             edits,
         };
         Some(key_change).filter(|key_change| !key_change.edits.is_empty())
@@ -162,11 +173,27 @@ impl Simulation {
                 places.truncate(2);
                 Action::each(Leaf::Item, places, &Update::Insert(name))
             }
+            Kind::List if self.plan.full_stack => Action::each(
+                Leaf::Item,
+                vec![self.position(subject, at)?],
+                &Update::Remove,
+            ),
             Kind::List => Action::each(Leaf::Item, elements(self), &Update::Remove),
             Kind::Map => removal(&[]).action,
             // Bounded counters have their own model in `tests/bounded.rs`.
             Kind::BoundedCounter => return None,
         })
+    }
+
+    /// Returns a position that the API has given to an item of a list.
+    fn position(&mut self, subject: usize, at: &Path) -> Option<Bytes> {
+        let entries = self
+            .ledger
+            .entries_of(&self.ledger.subjects[subject].prefix);
+        let rows = entries.map(|entry| &entry.event.row);
+        let items = rows.filter(|row| row.leaf() == Leaf::Item && row.path() == *at);
+        let item = self.random.choice(items.collect::<Vec<_>>())?;
+        Some(Bytes::copy_from_slice(item.part()))
     }
 
     /// Increments by powers of eight, so that the digits of the sum show how often each one
@@ -218,6 +245,12 @@ fn can_expire(changes: &[KeyChange]) -> bool {
         }),
         Action::Increment(_) | Action::Bounded(_) | Action::Clear(_) => false,
     })
+}
+
+/// Returns the kind of a field of the maps. `None` for a key itself.
+pub(crate) fn kind_at(at: &Path) -> Option<Kind> {
+    let field = FIELDS.iter().find(|(names, _)| path(names) == *at);
+    field.map(|(_, kind)| *kind)
 }
 
 fn path(names: &[&'static str]) -> Path {

@@ -7,6 +7,11 @@
 //! released, a timer expires. A crash can happen between any two events. All randomness comes from
 //! the seed, so a seed repeats its run exactly; the hash of `trace` verifies that.
 //!
+//! Runs with the **full stack** also drive [`Control`](protocol::control::Control), with exchange
+//! and gossip, and send all requests through the [`ClientApi`](protocol::api::ClientApi). The ring
+//! changes only in such runs. The others are given their ring and hand operations straight to the
+//! coordinators: that is cheaper, and reaches options that the API does not offer.
+//!
 //! ```text
 //!   seed ─> Plan (which faults, how often)
 //!             │            faults                       healing     convergence
@@ -32,7 +37,9 @@
 //! | `nemesis` | fault injection |
 //! | `observations`, `deadlines` | what the invariants are checked with |
 //! | `damage` | damaged and lost rows |
-//! | `ring_changes` | other owners, in runs that have them |
+//! | `control`, `state_file` | full stack: the control machine, its messages and its file |
+//! | `api`, `operators` | full stack: the requests of clients and of operators |
+//! | `owners` | who is bound by which promises while the ring changes |
 //! | `ledger`, `record` | the record of everything that happened |
 //! | `convergence` | heals all faults and waits until nothing changes |
 //! | `coverage`, `trace`, `summaries` | which paths a run took, its hash, and its log |
@@ -40,9 +47,11 @@
 //!
 //! Method: TigerBeetle's VOPR and FoundationDB's simulation (Zhou et al., SIGMOD'21).
 
+mod api;
 mod attempts;
 mod clients;
 mod committer;
+mod control;
 mod convergence;
 mod coverage;
 mod damage;
@@ -55,14 +64,16 @@ mod nemesis;
 mod network;
 mod node;
 mod observations;
+mod operators;
+mod owners;
 mod plan;
 pub(crate) mod queue;
 mod record;
 pub(crate) mod replicas;
-mod ring_changes;
 mod seed_runner;
 pub(crate) mod sessions;
 mod simulation;
+mod state_file;
 mod summaries;
 mod trace;
 mod trims;
@@ -131,6 +142,8 @@ impl fmt::Display for RunFailure {
             "STARLING_WIRE_SEED"
         } else if plan.changes_ring {
             "STARLING_RING_SEED"
+        } else if plan.full_stack {
+            "STARLING_FULL_SEED"
         } else {
             "STARLING_SEED"
         };
@@ -154,7 +167,15 @@ pub fn run(seed: u64, verbose: bool) -> RunResult {
     Simulation::new(Plan::of(seed), None, verbose).run()
 }
 
-/// Runs one seed with changes of the ring. Records a log if `verbose` is set.
+/// Runs one seed with the full stack and a stable ring. Records a log if `verbose` is set.
+///
+/// # Errors
+/// If an invariant is violated.
+pub fn run_full_stack(seed: u64, verbose: bool) -> RunResult {
+    Simulation::new(Plan::with_full_stack(seed), None, verbose).run()
+}
+
+/// Runs one seed with the full stack and changes of the ring. Records a log if `verbose` is set.
 ///
 /// # Errors
 /// If an invariant is violated.

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::attempts::Attempt;
+use super::ledger::TestKey;
 use super::queue::Instant;
 use super::simulation::Simulation;
 use crate::invariants::monotonic_reads;
@@ -36,11 +37,22 @@ pub(crate) struct DurableRead {
 }
 
 impl DurableRead {
-    pub(crate) fn of(selection: &Selection, durability: Durability) -> Option<Self> {
-        let Selection::Key(prefix) = selection else {
-            return None;
+    pub(crate) fn of(
+        selection: &Selection,
+        durability: Durability,
+        subjects: &[TestKey],
+    ) -> Option<Self> {
+        // The API selects the rows of a key's kind, which are all the rows that the key has.
+        let first = match selection {
+            Selection::Key(prefix) => prefix.as_bytes(),
+            Selection::Row(row) => row.as_bytes(),
+            Selection::Range(range) => &range.from,
+            _ => return None,
         };
-        let prefix = prefix.clone();
+        let mut prefixes = subjects.iter().map(|subject| &subject.prefix);
+        let prefix = prefixes
+            .find(|it| first.starts_with(it.as_bytes()))?
+            .clone();
         Some(Self { prefix, durability })
     }
 }

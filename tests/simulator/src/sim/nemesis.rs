@@ -31,6 +31,7 @@ impl Simulation {
             FaultKind::MachineCrash => self.crash(node, Crash::Machine),
             // The only intact copy of data that is damaged elsewhere may be on this disk.
             FaultKind::Wipe | FaultKind::Restore if self.is_any_row_damaged() => {}
+            FaultKind::Wipe if self.has_only_state_file(node) => {}
             FaultKind::Wipe => self.replace_disk(node, None),
             FaultKind::Restore => {
                 let backups = self.nodes[node].backups.len();
@@ -63,7 +64,13 @@ impl Simulation {
             FaultKind::StoreFault => self.inject_store_fault(node),
             FaultKind::FlipBit => self.flip_bit(node),
             FaultKind::ChangeRole => self.change_role(),
+            FaultKind::Operate => self.operate(node),
         }
+    }
+
+    /// Returns whether this kind of fault can happen now.
+    pub(crate) fn is_exposed_to(&self, fault: FaultKind) -> bool {
+        !self.is_healed && self.plan.faults.iter().any(|(kind, _)| *kind == fault)
     }
 
     fn cut_one_way(&mut self, from: usize) {
@@ -72,7 +79,7 @@ impl Simulation {
         self.cut(from, to, duration);
     }
 
-    fn isolate(&mut self, node: usize) {
+    pub(crate) fn isolate(&mut self, node: usize) {
         let duration = SECOND / 2 + self.up_to(8 * SECOND);
         for other in (0..self.nodes.len()).filter(|&other| other != node) {
             self.cut(node, other, duration);
@@ -149,6 +156,12 @@ impl Simulation {
             .add("an acknowledged write was lost as its level allows", lost);
     }
 
+    /// Returns whether the cluster would cease to exist without the disk of this node.
+    fn has_only_state_file(&self, node: usize) -> bool {
+        let mut others = (0..self.nodes.len()).filter(|&it| it != node && !self.is_removed(it));
+        self.plan.full_stack && others.all(|other| self.nodes[other].state_file.is_none())
+    }
+
     /// Crashes the machine and replaces its disk by an empty one or an older copy.
     fn replace_disk(&mut self, node: usize, backup: Option<&Backup>) {
         if self.nodes[node].process.is_none() {
@@ -171,9 +184,7 @@ impl Simulation {
         self.ledger.has_unknown_loss |= !has_lost_data;
         self.lose_promises(node, Crash::Disk);
         self.stop(node);
-        if backup.is_none() && !self.rings.is_empty() {
-            self.wipe_ring(node);
-        }
+        self.nodes[node].state_file = backup.and_then(|backup| backup.state_file.clone());
         self.nodes[node].engine = engine;
         self.nodes[node].past = backup.map_or_else(Past::default, |backup| backup.past);
         self.nodes[node].disk_since = self.queue.now();
@@ -240,8 +251,11 @@ impl Simulation {
                 self.schedule_reachability(node, delay, other, true);
             }
         }
-        if !self.rings.is_empty() {
-            return self.start_ring(node);
+        if let Some(here) = self.rings.get_mut(node) {
+            here.leaving.clear();
+        }
+        if self.plan.full_stack {
+            return self.start_control(node);
         }
         if let Some(process) = &mut self.nodes[node].process {
             process.set_ring(&self.ring);
@@ -272,8 +286,13 @@ impl Simulation {
             && let Ok(image) = Image::of(&self.nodes[node].engine)
         {
             let past = self.nodes[node].known_past();
+            let state_file = self.nodes[node].state_file.clone();
             let backups = &mut self.nodes[node].backups;
-            backups.push(Backup { image, past });
+            backups.push(Backup {
+                image,
+                state_file,
+                past,
+            });
             let surplus = backups.len().saturating_sub(3);
             backups.drain(..surplus);
         }

@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::control::Stack;
 use super::disk::Image;
 use super::monotonic::DurableRead;
 use super::queue::Instant;
 use super::replicas::Replicas;
 use crdt::Dot;
+use protocol::control::StoredState;
 use protocol::coordinator::{Coordinator, CoordinatorConfig};
 use protocol::event::Event;
 use protocol::keys::RowKey;
@@ -23,6 +25,8 @@ use wire::Durability;
 pub(crate) struct SimNode {
     pub(crate) id: NodeId,
     pub(crate) engine: MemoryEngine,
+    /// What the node has stored of its cluster, in runs with the full stack.
+    pub(crate) state_file: Option<StoredState>,
     /// When the disk was last replaced or lost data to damage.
     pub(crate) disk_since: Instant,
     pub(crate) process: Option<SimProcess>,
@@ -43,6 +47,7 @@ pub(crate) struct SimNode {
 #[derive(Debug, Clone)]
 pub(crate) struct Backup {
     pub(crate) image: Image,
+    pub(crate) state_file: Option<StoredState>,
     pub(crate) past: Past,
 }
 
@@ -51,6 +56,8 @@ pub(crate) struct Backup {
 pub(crate) struct SimProcess {
     pub(crate) replica: Replicas,
     pub(crate) coordinator: Coordinator,
+    /// `None` in runs without the full stack.
+    pub(crate) stack: Option<Box<Stack>>,
     /// Inputs that wait for the committer.
     pub(crate) inbox: Vec<Input>,
     /// Whether a tick is among them.
@@ -61,6 +68,8 @@ pub(crate) struct SimProcess {
     pub(crate) batch: Option<InFlight>,
     /// The result of a sync in the background that the committer has not noticed yet.
     pub(crate) synced: Option<Result<(), StoreError>>,
+    /// Whether the replica has been told its vnodes.
+    pub(crate) has_topology: bool,
     pub(crate) has_recovered: bool,
     /// Whether the recovered state has been checked.
     pub(crate) is_checked: bool,
@@ -96,6 +105,7 @@ impl SimNode {
         Self {
             id,
             engine: MemoryEngine::new(),
+            state_file: None,
             disk_since: 0,
             process: None,
             incarnation: 0,
@@ -122,11 +132,13 @@ impl SimNode {
         self.process = Some(SimProcess {
             replica: Replicas::new(self.id, shards, replica, has_lost_data, seed, self.past),
             coordinator: Coordinator::new(self.id, coordinator),
+            stack: None,
             inbox: Vec::new(),
             has_tick: false,
             is_busy: false,
             batch: None,
             synced: None,
+            has_topology: false,
             has_recovered: false,
             is_checked: false,
             quarantines: 0,

@@ -78,6 +78,9 @@ impl Simulation {
             return Ok(());
         };
         process.has_recovered = true;
+        if !process.has_topology {
+            return Ok(());
+        }
         // Data that is unreadable now is checked when it can be read.
         let replica = &process.replica;
         let unread = replica.unreadable().next();

@@ -18,6 +18,8 @@ pub struct Plan {
     pub seed: u64,
     /// The number of nodes. Each key has three owners among them.
     pub(crate) nodes: usize,
+    /// Whether nodes have their control machine, and requests go through the API.
+    pub(crate) full_stack: bool,
     /// Whether operators change which nodes own something.
     pub(crate) changes_ring: bool,
     /// The number of clients.
@@ -99,6 +101,8 @@ pub(crate) enum FaultKind {
     FlipBit,
     /// An operator gives a node another role.
     ChangeRole,
+    /// An operator creates a bucket or drains a node.
+    Operate,
 }
 
 impl Plan {
@@ -137,6 +141,7 @@ impl Plan {
             } else {
                 random.usize(4..=5)
             },
+            full_stack: false,
             changes_ring: false,
             clients: random.usize(2..=4),
             fault_phase: random.u64(15..=40) * SECOND,
@@ -183,12 +188,22 @@ impl Plan {
         plan
     }
 
+    /// Returns the plan of a seed for a run with the full stack, in which operators create buckets
+    /// and drain nodes.
+    #[must_use]
+    pub fn with_full_stack(seed: u64) -> Self {
+        let mut plan = Self::of(seed);
+        plan.full_stack = true;
+        plan.faults.push((FaultKind::Operate, 5 * SECOND));
+        plan
+    }
+
     /// Returns the plan of a seed for a run in which the ring changes. Three to five of its nodes
     /// own something at first.
     #[must_use]
     pub fn changing(seed: u64) -> Self {
         let mut random = Rng::with_seed(seed ^ RING_SALT);
-        let plan = Self::of(seed);
+        let plan = Self::with_full_stack(seed);
         let mut faults = plan.faults;
         // A damaged vnode is repaired only by owners that have all of it.
         faults.retain(|(fault, _)| *fault != FaultKind::FlipBit);
@@ -216,9 +231,10 @@ impl Plan {
     }
 
     /// Returns the description of each option, and whether it is enabled.
-    fn switches(&self) -> [(bool, &'static str); 16] {
+    fn switches(&self) -> [(bool, &'static str); 17] {
         [
             (self.over_wire, "over real connections"),
+            (self.full_stack, "the full stack"),
             (self.changes_ring, "a changing ring"),
             (self.batches, "batches"),
             (self.expires, "times to live"),

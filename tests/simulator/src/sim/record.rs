@@ -228,7 +228,7 @@ impl Simulation {
     pub(crate) fn record_request(&mut self, node: usize, call: u64, request: &PeerRequest) {
         if let PeerRequest::Read(read) = request
             && let Some(durability) = read.durable
-            && let Some(read) = DurableRead::of(&read.selection, durability)
+            && let Some(read) = DurableRead::of(&read.selection, durability, &self.ledger.subjects)
             && let Some(process) = &mut self.nodes[node].process
         {
             process.durable_reads.insert(call, read);

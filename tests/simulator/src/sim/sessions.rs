@@ -7,14 +7,17 @@ use super::ledger::Ledger;
 use super::simulation::Simulation;
 use crdt::Dot;
 use crdt::dots::DotSet;
-use protocol::coordinator::{OperationError, ReadDone};
+use protocol::coordinator::ReadDone;
 use ring::VnodeId;
+use wire::FailureKind;
 
 /// The session of a client.
 #[derive(Debug, Default)]
 pub(crate) struct ClientSession {
-    /// The session token: the events seen in each vnode, as reported by coordinators.
+    /// The events seen in each vnode, as reported by coordinators.
     seen: BTreeMap<VnodeId, DotSet>,
+    /// The same as the API has sealed it, in runs with the full stack.
+    tokens: BTreeMap<VnodeId, Vec<u8>>,
     /// What the client itself has seen of each key.
     known: BTreeMap<usize, SeenKey>,
 }
@@ -32,6 +35,10 @@ impl ClientSession {
     pub(crate) fn known(&self, subject: usize) -> Option<&SeenKey> {
         self.known.get(&subject)
     }
+
+    pub(crate) fn token(&self, vnode: VnodeId) -> Option<Vec<u8>> {
+        self.tokens.get(&vnode).cloned()
+    }
 }
 
 impl Simulation {
@@ -43,13 +50,20 @@ impl Simulation {
     }
 
     /// Records what a read has shown to a session.
-    pub(crate) fn learn_shown(&mut self, client: usize, subject: usize, done: &ReadDone) {
+    pub(crate) fn learn_shown(
+        &mut self,
+        client: usize,
+        subject: usize,
+        done: &ReadDone,
+        token: Option<Vec<u8>>,
+    ) {
         if !self.plan.sessions {
             return;
         }
         let vnode = self.ledger.subjects[subject].vnode;
         let session = &mut self.clients[client].session;
         session.seen.insert(vnode, done.seen.clone());
+        session.tokens.extend(token.map(|token| (vnode, token)));
         let SeenKey { events, gone } = session.known.entry(subject).or_default();
         let shown = done.rows.values().flat_map(|row| row.versions().keys());
         let shown: BTreeSet<Dot> = shown.copied().collect();
@@ -58,7 +72,13 @@ impl Simulation {
     }
 
     /// Records a successful write of a session.
-    pub(crate) fn learn_written(&mut self, client: usize, operation: usize, seen: DotSet) {
+    pub(crate) fn learn_written(
+        &mut self,
+        client: usize,
+        operation: usize,
+        seen: DotSet,
+        token: Option<Vec<u8>>,
+    ) {
         if !self.plan.sessions {
             return;
         }
@@ -67,6 +87,7 @@ impl Simulation {
         let own = own_dots(&self.ledger, operation, &seen);
         let session = &mut self.clients[client].session;
         session.seen.insert(vnode, seen);
+        session.tokens.extend(token.map(|token| (vnode, token)));
         for (subject, dot) in own {
             let known = session.known.entry(subject).or_default();
             known.events.insert(dot);
@@ -75,11 +96,11 @@ impl Simulation {
 
     /// Handles a request that was refused because of its session. If the session is lost, the
     /// client starts a new one; otherwise it does so sometimes.
-    pub(crate) fn learn_refused(&mut self, client: usize, subject: usize, failed: OperationError) {
-        let is_lost = failed == OperationError::SessionLost;
+    pub(crate) fn learn_refused(&mut self, client: usize, subject: usize, failed: FailureKind) {
+        let is_lost = failed == FailureKind::SessionLost;
         if is_lost {
             self.coverage.count("a session was lost");
-        } else if failed == OperationError::SessionBehind {
+        } else if failed == FailureKind::SessionBehind {
             self.coverage.count("a session read timed out");
         } else {
             return;
@@ -89,6 +110,7 @@ impl Simulation {
             let subjects = &self.ledger.subjects;
             let session = &mut self.clients[client].session;
             session.seen.remove(&vnode);
+            session.tokens.remove(&vnode);
             session.known.retain(|&key, _| subjects[key].vnode != vnode);
         }
     }

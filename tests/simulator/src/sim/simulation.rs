@@ -1,29 +1,32 @@
 //! The event loop: takes the next event from the queue and carries it out.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use fastrand::Rng;
 
 use super::attempts::Attempt;
 use super::clients::Client;
+use super::control::{ControlMessage, bucket_of, first_state};
 use super::coverage::{Coverage, FullSyncs};
 use super::ledger::{Ledger, TestKey};
 use super::network::{Call, SimMessage};
 use super::node::{SimNode, wall_ms};
+use super::owners::NodeRing;
 use super::plan::{FaultKind, Plan};
 use super::queue::{Instant, MS, Queue, SECOND};
-use super::ring_changes::{CLUSTER, NodeRing};
 use super::trace::Trace;
 use super::wire::Wire;
 use super::{N, Report, RunFailure, RunResult, bits};
 use crate::invariants::{Observation, TABLE};
 use crate::rings::of_equal_nodes;
+use protocol::control::StoredState;
 use protocol::coordinator::CoordinatorConfig;
 use protocol::keys::KeyPrefix;
 use protocol::replica::ReplicaConfig;
-use ring::{BucketId, NodeId, ReplicaCount, Ring, VnodeId};
-use wire::Kind;
+use ring::change::Progress;
+use ring::{BucketId, ClusterId, NodeId, ReplicaCount, Ring, VnodeId};
+use wire::{AcceptedHarm, Key, Kind};
 
 /// A simulated cluster and its clients.
 #[derive(Debug)]
@@ -34,8 +37,10 @@ pub(crate) struct Simulation {
     /// The ring at first.
     pub(crate) ring: Ring,
     pub(crate) nodes: Vec<SimNode>,
-    /// What each node knows of the ring. Empty in runs in which that does not change.
+    /// The ring of each node. Empty in runs in which that does not change.
     pub(crate) rings: Vec<NodeRing>,
+    /// The node that operators have decided to remove. A run has at most one.
+    pub(crate) removing: Option<usize>,
     pub(crate) clients: Vec<Client>,
     /// The number of active cuts of each link.
     pub(crate) cuts: BTreeMap<(usize, usize), u32>,
@@ -43,6 +48,8 @@ pub(crate) struct Simulation {
     pub(crate) noticed: BTreeMap<(usize, usize), Instant>,
     pub(crate) calls: BTreeMap<u64, Call>,
     pub(crate) attempts: BTreeMap<u64, Attempt>,
+    /// The attempts that an API has refused.
+    pub(crate) refused: BTreeSet<u64>,
     /// The id of the next call or attempt.
     pub(crate) next: u64,
     pub(crate) ledger: Ledger,
@@ -68,6 +75,10 @@ pub(crate) enum SimEvent {
     },
     /// A message arrives.
     MessageArrives(Box<SimMessage>),
+    /// A message for a control machine arrives.
+    ControlArrives(Box<ControlMessage>),
+    /// An operator checks whether a node has been removed.
+    RemovalIsChecked,
     /// A call fails without a reply.
     CallFails { call: u64 },
     /// A cut of a link ends.
@@ -108,8 +119,18 @@ pub(crate) enum Step {
         reachable: bool,
         due: Instant,
     },
-    TellRing,
-    StoreRing,
+    ControlTimeout,
+    ControlCallFails {
+        call: u64,
+    },
+    WriteState,
+    EndStateWrite {
+        number: u64,
+        has_failed: bool,
+    },
+    FinishLayout,
+    ApplyPlan(AcceptedHarm),
+    EndDrain,
 }
 
 /// The name of a violated invariant, and how it was violated.
@@ -129,13 +150,15 @@ impl Simulation {
         let mut simulation = Self {
             random: Rng::with_seed(plan.seed ^ RUN_SALT),
             queue: Queue::new(),
-            rings: rings.map(|id| NodeRing::new(*id, &ring)).collect(),
+            rings: rings.map(|_| NodeRing::new(&ring)).collect(),
+            removing: None,
             nodes: ids.into_iter().map(SimNode::new).collect(),
             clients: (0..plan.clients).map(Client::new).collect(),
             cuts: BTreeMap::new(),
             noticed: BTreeMap::new(),
             calls: BTreeMap::new(),
             attempts: BTreeMap::new(),
+            refused: BTreeSet::new(),
             next: 0,
             ledger: Ledger::new(plan.clone(), subjects),
             coverage: Coverage::default(),
@@ -148,6 +171,9 @@ impl Simulation {
             plan,
         };
         simulation.trace.say(0, format_args!("{}", simulation.plan));
+        if simulation.plan.full_stack {
+            simulation.create_cluster();
+        }
         for node in 0..simulation.nodes.len() {
             simulation.start(node, false);
             simulation.queue.at(SECOND, SimEvent::BackupStarts { node });
@@ -165,6 +191,19 @@ impl Simulation {
                 .at(first, SimEvent::FaultStarts { fault, mean });
         }
         simulation
+    }
+
+    /// Puts the first state on the disks of the nodes that have a role. The others join later.
+    fn create_cluster(&mut self) {
+        let layout = self.ring.layout();
+        let owners: Vec<NodeId> = layout.roles().iter().map(|(id, _)| id).collect();
+        let stored = StoredState {
+            state: first_state(&owners, &self.plan.kinds),
+            progress: Progress::done(layout.id()),
+        };
+        for node in &mut self.nodes[..owners.len()] {
+            node.state_file = Some(stored.clone());
+        }
     }
 
     pub(crate) fn run(mut self) -> RunResult {
@@ -236,6 +275,8 @@ impl Simulation {
                 return self.step(node, step);
             }
             SimEvent::MessageArrives(message) => self.deliver(*message),
+            SimEvent::ControlArrives(message) => self.deliver_control(message),
+            SimEvent::RemovalIsChecked => self.check_removal(),
             SimEvent::CallFails { call } => self.end_call(call, None),
             SimEvent::LinkHeals { from, to } => self.heal_link(from, to),
             SimEvent::NodeStarts {
@@ -269,8 +310,15 @@ impl Simulation {
                 reachable,
                 due,
             } => self.set_reachable(node, peer, reachable, due),
-            Step::TellRing => self.tell_ring(node),
-            Step::StoreRing => self.store_ring(node),
+            Step::ControlTimeout => self.handle_control_timeout(node),
+            Step::ControlCallFails { call } => self.end_control_call(node, call, None, None),
+            Step::WriteState => self.write_state(node),
+            Step::EndStateWrite { number, has_failed } => {
+                self.end_state_write(node, number, has_failed);
+            }
+            Step::FinishLayout => self.finish_layout(node),
+            Step::ApplyPlan(accepted) => self.apply_plan(node, accepted),
+            Step::EndDrain => self.set_drained(node, false),
         }
         self.take_violation()
     }
@@ -334,6 +382,12 @@ impl Simulation {
             .unwrap_or(0)
     }
 
+    /// Returns a number that no other call, attempt or command has.
+    pub(crate) fn next_number(&mut self) -> u64 {
+        self.next += 1;
+        self.next - 1
+    }
+
     /// Returns a random time up to `most`.
     pub(crate) fn up_to(&mut self, most: Instant) -> Instant {
         self.random.u64(0..=most)
@@ -355,7 +409,7 @@ fn subjects_of(plan: &Plan, ring: &Ring) -> Vec<TestKey> {
     let nodes: Vec<NodeId> = (1..).map(NodeId).take(plan.nodes).collect();
     let mut subjects = Vec::new();
     for &kind in &plan.kinds {
-        let bucket = BucketId::of_name(&format!("{kind:?}"));
+        let bucket = BucketId::of_name(&bucket_of(kind));
         let count = match kind {
             Kind::Value | Kind::Set => plan.keys,
             Kind::Counter => plan.keys + 2,
@@ -363,9 +417,18 @@ fn subjects_of(plan: &Plan, ring: &Ring) -> Vec<TestKey> {
             _ => 1,
         };
         for index in 0..count {
-            let key = format!("k{index}");
-            let token = ring.token(bucket, key.as_bytes());
-            let prefix = KeyPrefix::new(u8::from(n), token, bucket, key.as_bytes(), b"");
+            // The API takes a batch only for keys with one partition key.
+            let (partition, sort) = if plan.full_stack && plan.batches {
+                (format!("k{}", index / 2), format!("s{index}"))
+            } else {
+                (format!("k{index}"), String::new())
+            };
+            let key = Key {
+                partition: partition.into_bytes().into(),
+                sort: sort.into_bytes().into(),
+            };
+            let token = ring.token(bucket, &key.partition);
+            let prefix = KeyPrefix::new(u8::from(n), token, bucket, &key.partition, &key.sort);
             let vnode = VnodeId {
                 n,
                 partition: ring.partition(token),
@@ -375,6 +438,7 @@ fn subjects_of(plan: &Plan, ring: &Ring) -> Vec<TestKey> {
             let owners = owners.iter().flat_map(|list| list.iter());
             subjects.push(TestKey {
                 kind,
+                key,
                 prefix,
                 vnode,
                 // Every node may become an owner if the ring changes.
@@ -392,5 +456,7 @@ fn subjects_of(plan: &Plan, ring: &Ring) -> Vec<TestKey> {
     subjects
 }
 
+/// The cluster of all runs.
+pub(crate) const CLUSTER: ClusterId = ClusterId(0x5eed);
 /// Separates the random numbers of the run from those of the plan.
 const RUN_SALT: u64 = 0x5374_6172_6c69_6e67;

@@ -167,9 +167,9 @@ impl Simulation {
             SimMessage::Reply {
                 from, call, reply, ..
             } => wire.send_reply(from, call, reply),
-            SimMessage::ClientRequest { .. }
-            | SimMessage::ClientAnswer { .. }
-            | SimMessage::Ring { .. } => return Some(message),
+            SimMessage::ClientRequest { .. } | SimMessage::ClientAnswer { .. } => {
+                return Some(message);
+            }
         }
         None
     }
@@ -212,6 +212,7 @@ impl Simulation {
         if let Some(process) = &mut self.nodes[node].process {
             process.coordinator.handle_reachable(id, reachable);
         }
+        self.set_connected(node, peer, reachable);
     }
 
     /// Ends a node's process at any point of its work.

@@ -4,6 +4,7 @@
 mod ownership;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use bytes::Bytes;
 
@@ -17,7 +18,7 @@ use protocol::event::Event;
 use protocol::keys::{KeyPrefix, RowKey};
 use protocol::vnode::{Action, FieldEdit};
 use ring::VnodeId;
-use wire::{Durability, Kind};
+use wire::{Durability, Key, Kind};
 
 /// The record of a run.
 #[derive(Debug)]
@@ -62,6 +63,7 @@ pub(crate) struct Ledger {
 #[derive(Debug, Clone)]
 pub(crate) struct TestKey {
     pub(crate) kind: Kind,
+    pub(crate) key: Key,
     pub(crate) prefix: KeyPrefix,
     pub(crate) vnode: VnodeId,
     pub(crate) owners: Vec<usize>,
@@ -89,12 +91,25 @@ pub(crate) struct SimOperation {
 }
 
 /// The changes of an operation to one key.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct KeyChange {
     pub(crate) subject: usize,
     /// The context that the client passes.
     pub(crate) context: Context,
+    /// Its token, in runs with the API.
+    pub(crate) token: Vec<u8>,
     pub(crate) edits: Vec<FieldEdit>,
+}
+
+/// Leaves out the token, which only repeats the context.
+impl fmt::Debug for KeyChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("KeyChange")
+            .field("subject", &self.subject)
+            .field("context", &self.context)
+            .field("edits", &self.edits)
+            .finish()
+    }
 }
 
 impl SimOperation {

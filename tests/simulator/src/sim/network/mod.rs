@@ -2,15 +2,15 @@
 
 mod requests;
 
+use crate::sim::attempts::{Answer, Order};
 use crate::sim::queue::{Instant, MS};
-use crate::sim::ring_changes::Marks;
 use crate::sim::simulation::{SimEvent, Simulation};
 use crate::sim::summaries::{ReplySummary, RequestSummary};
-use protocol::coordinator::{ClientOperation, Effect, OperationResult};
+use protocol::coordinator::Effect;
 use protocol::messages::{PeerReply, PeerRequest, codec};
 use protocol::replica::{Input, Output};
 use protocol::time::Time;
-use ring::{NodeId, RingState};
+use ring::NodeId;
 
 /// A message in transit.
 #[derive(Debug, Clone)]
@@ -33,18 +33,12 @@ pub(crate) enum SimMessage {
         client: usize,
         to: usize,
         attempt: u64,
-        order: Box<ClientOperation>,
+        order: Box<Order>,
     },
     ClientAnswer {
         client: usize,
         attempt: u64,
-        outcome: Box<OperationResult>,
-    },
-    /// What a node knows of the ring.
-    Ring {
-        to: usize,
-        state: Box<RingState>,
-        marks: Marks,
+        outcome: Box<Answer>,
     },
 }
 
@@ -88,6 +82,12 @@ impl Simulation {
             }
         }
         self.schedule_timeout(node);
+        if self
+            .stack(node)
+            .is_some_and(|it| it.control.awaited_ring().is_some())
+        {
+            self.drain_control(node);
+        }
     }
 
     fn submit(&mut self, node: usize, input: Input) {
@@ -153,8 +153,7 @@ impl Simulation {
         if let PeerRequest::Repair { .. } = request {
             self.coverage.count("a read started a repair");
         }
-        let (call, to) = (self.next, self.index_of(to));
-        self.next += 1;
+        let (call, to) = (self.next_number(), self.index_of(to));
         let incarnation = self.nodes[from].incarnation;
         self.calls.insert(
             call,
@@ -229,9 +228,7 @@ impl Simulation {
                 .note(self.queue.now(), format_args!("n{from} to n{to}: lost"));
             let call = match &message {
                 SimMessage::Request { call, .. } | SimMessage::Reply { call, .. } => *call,
-                SimMessage::ClientRequest { .. }
-                | SimMessage::ClientAnswer { .. }
-                | SimMessage::Ring { .. } => return,
+                SimMessage::ClientRequest { .. } | SimMessage::ClientAnswer { .. } => return,
             };
             // A broken connection ends its calls at once; lost packets let them time out.
             if self.chance(0.5) {
@@ -252,7 +249,7 @@ impl Simulation {
         }
     }
 
-    pub(crate) fn dispatch(&mut self, message: SimMessage) {
+    fn dispatch(&mut self, message: SimMessage) {
         let may_repeat = self.plan.duplicates > 0 && !self.is_healed;
         if may_repeat && self.random.u64(0..1_000) < self.plan.duplicates {
             self.coverage.count("a message was delivered twice");
@@ -323,7 +320,6 @@ impl Simulation {
                 attempt,
                 outcome,
             } => self.receive_outcome(client, attempt, *outcome),
-            SimMessage::Ring { to, state, marks } => self.learn_ring(to, &state, marks),
         }
     }
 
@@ -351,7 +347,7 @@ impl Simulation {
     }
 
     /// Returns a random transit time, which is short for most messages.
-    fn delay(&mut self) -> Instant {
+    pub(crate) fn delay(&mut self) -> Instant {
         let most = if self.is_healed {
             2 * MS
         } else {

@@ -1,0 +1,41 @@
+//! What a node says about the agreed state survives its crash.
+//!
+//! A node has on its disk every state that it acknowledges to a peer or an operator, and every mark
+//! that it announces. A bucket is acknowledged only when it is on the disks of most owners.
+
+use super::Observation;
+use crate::sim::ledger::Ledger;
+use protocol::cluster::ClusterState;
+
+pub(super) fn check(observation: &Observation<'_>, _ledger: &Ledger) -> Result<(), String> {
+    match *observation {
+        Observation::StateAcknowledged {
+            node,
+            state,
+            stored,
+        } if !stored.is_some_and(|stored| includes(&stored.state, state)) => Err(format!(
+            "node {node} acknowledged a state that is not on its disk"
+        )),
+        Observation::MarkAnnounced { node, mark, stored }
+            if mark > stored.and_then(|stored| stored.progress.mark) =>
+        {
+            Err(format!(
+                "node {node} announced {mark:?}, which is not on its disk"
+            ))
+        }
+        Observation::BucketAcknowledged {
+            name,
+            owners,
+            holders,
+        } if 2 * holders <= owners => Err(format!(
+            "bucket {name} was acknowledged, and is on the disks of {holders} of {owners} owners"
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Returns whether joining `part` would change nothing that the nodes agree on.
+fn includes(state: &ClusterState, part: &ClusterState) -> bool {
+    let joined = state.clone().join(part);
+    joined.is_ok_and(|changed| !changed.ring && !changed.buckets)
+}

@@ -1,0 +1,130 @@
+//! Keeps the ledger up to date while the ring changes: which node is bound by which promises.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::queue::SECOND;
+use super::simulation::Simulation;
+use crdt::Dot;
+use ring::{ReplicaCount, Ring, VnodeId};
+
+/// What the simulator has seen of a node's ring.
+#[derive(Debug)]
+pub(crate) struct NodeRing {
+    /// The ring that the node has used last.
+    pub(crate) ring: Ring,
+    /// The node was removed, or is down for good. Its process may live on.
+    is_removed: bool,
+    /// The events that the process had acknowledged when it began to leave a vnode.
+    pub(crate) leaving: BTreeMap<VnodeId, Vec<Dot>>,
+}
+
+impl NodeRing {
+    pub(crate) fn new(ring: &Ring) -> Self {
+        Self {
+            ring: ring.clone(),
+            is_removed: false,
+            leaving: BTreeMap::new(),
+        }
+    }
+}
+
+impl Simulation {
+    /// Records that a node works by a ring from now on.
+    pub(crate) fn observe_ring(&mut self, node: usize, ring: &Ring) {
+        let Some(here) = self.rings.get_mut(node) else {
+            return;
+        };
+        let before = std::mem::replace(&mut here.ring, ring.clone());
+        let (now, reads, newest) = (self.queue.now(), ring.layout().id(), ring.newest().id());
+        let oldest = ring.oldest();
+        let what = format_args!("n{node} has {oldest} to {newest}, reads by {reads}");
+        self.trace.note(now, what);
+        if oldest > before.oldest() {
+            self.coverage.count("a change of owners ended");
+        }
+        for &removed in ring.removed().iter() {
+            let removed = self.index_of(removed);
+            if !self.is_removed(removed) && self.stack(removed).is_some() {
+                self.coverage.count("a running node was removed");
+            }
+            self.note_removed(removed);
+        }
+        let (id, counts) = (self.nodes[node].id, [ReplicaCount::DEFAULT]);
+        let (had, has) = (before.vnodes_of(id, &counts), ring.vnodes_of(id, &counts));
+        for vnode in had.difference(&has) {
+            self.trace.say(now, format_args!("n{node} leaves {vnode}"));
+            self.coverage.count("a vnode was left");
+            self.hand_over(node, *vnode, ring);
+        }
+        for vnode in has.difference(&had) {
+            self.trace.say(now, format_args!("n{node} gets {vnode}"));
+            self.coverage.count("a vnode got a new owner");
+            self.ledger.new_disks.insert(node);
+            self.ledger.get_vnode(node, *vnode, now);
+        }
+    }
+
+    pub(crate) fn is_removed(&self, node: usize) -> bool {
+        self.rings.get(node).is_some_and(|ring| ring.is_removed)
+    }
+
+    /// Releases a node from all its promises.
+    pub(crate) fn note_removed(&mut self, node: usize) {
+        if !std::mem::replace(&mut self.rings[node].is_removed, true) {
+            self.coverage.count("a node was removed");
+            self.ledger.has_loss = true;
+            self.ledger.new_disks.insert(node);
+            self.ledger.remove_node(node);
+        }
+    }
+
+    /// Notes what a node has acknowledged of the vnodes that it is about to leave.
+    pub(crate) fn note_leaving(&mut self, node: usize) {
+        let (id, counts) = (self.nodes[node].id, [ReplicaCount::DEFAULT]);
+        let ring = self.rings[node].ring.clone();
+        let kept: BTreeSet<VnodeId> = ring.newest().vnodes_of(id, &counts).collect();
+        let left = ring.vnodes_of(id, &counts).into_iter();
+        for vnode in left.filter(|vnode| !kept.contains(vnode)) {
+            let process = self.nodes[node].process.as_ref();
+            let clock = process.and_then(|process| process.replica.vnode(vnode));
+            let Some(clock) = clock.map(|vnode| vnode.clock().clone()) else {
+                continue;
+            };
+            let held = self.ledger.promised_of(node, vnode).into_iter();
+            let held = held.filter(|dot| clock.contains(*dot)).collect();
+            self.rings[node].leaving.insert(vnode, held);
+            // The others may trim without this node before it knows that it has left.
+            self.ledger.new_disks.insert(node);
+        }
+    }
+
+    /// A node leaves a vnode. From now on the new owners are bound by what it had acknowledged when
+    /// it began to leave.
+    fn hand_over(&mut self, node: usize, vnode: VnodeId, ring: &Ring) {
+        let now = self.queue.now();
+        self.ledger.leave_vnode(node, vnode);
+        let held = self.rings[node].leaving.remove(&vnode).unwrap_or_default();
+        // The next change may have begun: its new owners hold nothing yet.
+        let owners = ring.owners(vnode.n, vnode.partition);
+        let owners = owners.iter().flat_map(|list| list.iter());
+        for owner in owners.filter(|owner| !ring.is_removed(*owner)) {
+            let owner = self.index_of(owner);
+            let disk_since = self.nodes[owner].disk_since;
+            let is_new_disk = disk_since > 0 && disk_since + STALE_REPORTS > now;
+            if !is_new_disk && !self.rings[owner].is_removed {
+                self.ledger.promise_all(&held, owner, now);
+            }
+        }
+    }
+
+    /// Returns the nodes that reads of a key ask, as some node sees it.
+    pub(crate) fn readable_owners(&mut self, vnode: VnodeId) -> Vec<usize> {
+        let node = self.random.usize(..self.rings.len());
+        let owners = self.rings[node].ring.owners(vnode.n, vnode.partition);
+        let owners = owners.iter().flat_map(|list| list.iter());
+        owners.map(|owner| self.index_of(owner)).collect()
+    }
+}
+
+/// How long after a disk was replaced other nodes may still act on what the old disk contained.
+const STALE_REPORTS: u64 = 12 * SECOND;
