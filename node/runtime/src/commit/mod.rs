@@ -35,9 +35,9 @@ use protocol::replica::{Input, Output, Past, Replica};
 use protocol::shards::{MAX_SHARDS, Shard};
 use protocol::storage::{SourceError, Table};
 use store::{Engine, StoreError};
-use worker::{Preloader, Syncer, Worker};
+use worker::{Syncer, Worker};
 
-pub(crate) use readers::{FinishedRead, PendingRead, READERS, ReaderParts, Readers};
+pub(crate) use readers::{FinishedRead, PendingRead, ReaderParts, Readers};
 pub(crate) use shared_store::SharedStore;
 pub(crate) use view::{RowsWithClock, Views};
 pub(crate) use worker::{DiskParts, Probe};
@@ -70,6 +70,8 @@ pub(crate) struct CommitterParts {
     pub(crate) store: SharedStore,
     /// The disk under the store; `None` for a store in memory.
     pub(crate) disk: Option<DiskParts>,
+    /// The threads that read ahead for the replica.
+    pub(crate) readers: Arc<Readers>,
     /// Where other threads find the clocks of the vnodes.
     pub(crate) views: Arc<Views>,
     /// The node's clocks.
@@ -110,8 +112,7 @@ impl Committer {
         let (sender, inputs) = mpsc::channel();
         let shared = Arc::new(Shared::default());
         let syncer = Syncer::start(parts.store.clone())?;
-        let helpers = (syncer, Preloader::start(parts.store.clone())?);
-        let worker = Worker::new(parts, inputs, Arc::clone(&shared), helpers);
+        let worker = Worker::new(parts, inputs, Arc::clone(&shared), syncer);
         let worker = Arc::new(Mutex::new(worker));
         let locked = Arc::clone(&worker);
         let thread = thread::Builder::new().name("committer".to_owned());

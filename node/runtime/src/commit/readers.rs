@@ -1,16 +1,16 @@
-//! Threads that read rows from files.
+//! The pool of threads that read from the disk for a shard.
 //!
-//! The event loop reads only what is in memory. What a file is needed for is read here, so a disk
-//! that hangs delays the reads that need it, and no heartbeat.
+//! The event loop reads only what is in memory. Reads that need a file run here, so a disk that
+//! hangs delays only them, and no heartbeat.
 //!
-//! The same goes for the rows that a write changes, and for those that another node copies. They
-//! are read here first, so that the committer finds them in memory. While it waits for a disk, all
-//! writes wait.
+//! While the committer waits for the disk, all writes wait. So the pool also preloads what the
+//! committer will need: the rows that a write changes or another node copies, and the ranges that
+//! background work reads next. Such a range goes first, because it is useless once the committer
+//! has got to it. But ranges take only one thread at a time, and leave the others to clients.
 
+use std::collections::VecDeque;
 use std::io;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::mpsc::{self, Receiver, Sender};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 
 use super::Queued;
@@ -18,6 +18,7 @@ use super::shared_store::SharedStore;
 use super::view::{RowsWithClock, Views};
 use crate::clock::Clock;
 use protocol::replica::{Output, ReadAhead};
+use protocol::shards::Shard;
 use protocol::storage::Table;
 use protocol::vnode::Limits;
 
@@ -47,66 +48,118 @@ pub(crate) struct ReaderParts {
     pub(crate) clock: Clock,
 }
 
-/// The handle of the threads.
+/// The handle of the threads. Dropping it finishes the waiting reads and ends the threads.
 #[derive(Debug)]
 pub(crate) struct Readers {
-    sender: Sender<PendingRead>,
-    waiting: Arc<AtomicUsize>,
+    pool: Arc<Pool>,
     threads: Vec<JoinHandle<()>>,
 }
 
+#[derive(Debug, Default)]
+struct Pool {
+    jobs: Mutex<Jobs>,
+    changed: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct Jobs {
+    reads: VecDeque<PendingRead>,
+    ranges: VecDeque<ReadAhead>,
+    is_reading_ahead: bool,
+    is_stopped: bool,
+}
+
 impl Readers {
-    /// Starts so many threads. They hand each finished read to `finish`.
+    /// Starts the threads of a shard. They hand each finished read to `finish`.
     ///
     /// # Errors
-    /// When the system starts no thread.
+    /// When a thread cannot be started.
     pub(crate) fn start(
         parts: &ReaderParts,
-        threads: u64,
+        shard: Shard,
         finish: impl Fn(FinishedRead) + Clone + Send + 'static,
     ) -> io::Result<Self> {
-        let (sender, inputs) = mpsc::channel();
-        let inputs = Arc::new(Mutex::new(inputs));
-        let waiting = Arc::new(AtomicUsize::new(0));
-        let threads = (0..threads).map(|_| {
-            let (parts, finish) = (parts.clone(), finish.clone());
-            let (inputs, waiting) = (Arc::clone(&inputs), Arc::clone(&waiting));
+        let mut readers = Self {
+            pool: Arc::default(),
+            threads: Vec::new(),
+        };
+        // One more, so that a thread is left for clients while another one reads ahead.
+        for _ in 0..=shard.part_of(READERS) {
+            let (parts, pool, finish) = (parts.clone(), Arc::clone(&readers.pool), finish.clone());
             let thread = thread::Builder::new().name("reader".to_owned());
-            thread.spawn(move || {
-                while let Some(read) = next(&inputs) {
-                    let rows = parts.read(&read);
-                    waiting.fetch_sub(1, Ordering::Relaxed);
-                    let queued = read.queued;
-                    finish(FinishedRead { queued, rows });
-                }
-            })
-        });
-        Ok(Self {
-            threads: threads.collect::<io::Result<_>>()?,
-            sender,
-            waiting,
-        })
+            readers
+                .threads
+                .push(thread.spawn(move || pool.work(&parts, finish))?);
+        }
+        Ok(readers)
     }
 
-    /// Submits a read. Returns its refusal when too many reads wait already.
+    /// Submits a read. Returns its refusal if too many reads are already waiting.
     pub(crate) fn submit(&self, read: PendingRead) -> Option<Output> {
-        if self.waiting.load(Ordering::Relaxed) >= MAX_WAITING {
+        let mut jobs = self.pool.lock();
+        if jobs.reads.len() >= MAX_WAITING {
             return read.queued.input.refused();
         }
-        self.waiting.fetch_add(1, Ordering::Relaxed);
-        // The threads end only with this handle.
-        self.sender.send(read).ok();
+        jobs.reads.push_back(read);
+        drop(jobs);
+        self.pool.changed.notify_one();
         None
     }
 
-    /// Finishes the reads that wait, and ends the threads.
-    pub(crate) fn stop(self) {
-        drop(self.sender);
-        for thread in self.threads {
+    /// Preloads a range for background work, unless the disk is so slow that several are waiting.
+    pub(super) fn read_ahead(&self, range: ReadAhead) {
+        let mut jobs = self.pool.lock();
+        if jobs.ranges.len() < MAX_WAITING_RANGES {
+            jobs.ranges.push_back(range);
+            drop(jobs);
+            self.pool.changed.notify_one();
+        }
+    }
+}
+
+impl Drop for Readers {
+    fn drop(&mut self) {
+        self.pool.lock().is_stopped = true;
+        self.pool.changed.notify_all();
+        for thread in self.threads.drain(..) {
             if thread.join().is_err() {
-                tracing::error!("a reader thread had failed");
+                tracing::error!("a reader thread has panicked");
             }
         }
+    }
+}
+
+impl Pool {
+    fn work(&self, parts: &ReaderParts, finish: impl Fn(FinishedRead)) {
+        let mut jobs = self.lock();
+        loop {
+            if !jobs.is_reading_ahead
+                && let Some(range) = jobs.ranges.pop_front()
+            {
+                jobs.is_reading_ahead = true;
+                drop(jobs);
+                // The replica will run into the same error, and handle it.
+                range.run(&*parts.store.borrow()).ok();
+                jobs = self.lock();
+                jobs.is_reading_ahead = false;
+            } else if let Some(read) = jobs.reads.pop_front() {
+                drop(jobs);
+                let (rows, queued) = (parts.read(&read), read.queued);
+                finish(FinishedRead { queued, rows });
+                jobs = self.lock();
+            } else if jobs.is_stopped {
+                return;
+            } else {
+                jobs = self
+                    .changed
+                    .wait(jobs)
+                    .unwrap_or_else(PoisonError::into_inner);
+            }
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Jobs> {
+        self.jobs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -130,13 +183,63 @@ impl ReaderParts {
     }
 }
 
-/// Waits for the next read. `None` when the node stops.
-fn next(reads: &Mutex<Receiver<PendingRead>>) -> Option<PendingRead> {
-    let reads = reads.lock().unwrap_or_else(PoisonError::into_inner);
-    reads.recv().ok()
-}
-
-/// Enough of these threads to keep a fast disk busy.
-pub(crate) const READERS: u64 = 8;
+/// Enough threads to keep a fast disk busy. The shards divide them among themselves.
+const READERS: u64 = 8;
 /// The most reads that wait for the disk. More are refused as overload, and other owners are asked.
 const MAX_WAITING: usize = 4_096;
+const MAX_WAITING_RANGES: usize = 4;
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+    use std::time::Duration;
+
+    use serde_bytes::ByteBuf;
+
+    use super::{
+        Arc, Clock, Limits, PendingRead, Queued, ReaderParts, Readers, Shard, SharedStore,
+    };
+    use protocol::messages::{Examine, PeerRequest};
+    use protocol::replica::Input;
+    use protocol::time::Time;
+    use ring::{NodeId, PartitionId, QBits, ReplicaCount, VnodeId};
+    use store::MemoryEngine;
+
+    #[test]
+    fn ranges_that_hang_leave_a_thread_for_other_reads() {
+        let parts = ReaderParts {
+            store: SharedStore::fixed(Arc::new(MemoryEngine::new())),
+            views: Arc::default(),
+            limits: Limits::default(),
+            clock: Clock::start(),
+        };
+        let (sender, finished) = mpsc::channel();
+        let smallest = Shard::all(8).next().unwrap();
+        let readers = Readers::start(&parts, smallest, move |read| drop(sender.send(read)));
+        let readers = readers.unwrap();
+        let examine = Examine {
+            vnode: VnodeId {
+                n: ReplicaCount::DEFAULT,
+                partition: PartitionId(0),
+            },
+            bounds: vec![ByteBuf::from("a"), ByteBuf::from("b")],
+        };
+        // It is overdue, so it finishes without the store.
+        let input = Input::Request {
+            from: NodeId(1),
+            call: 1,
+            request: PeerRequest::Examine(examine),
+            until: Time::default(),
+        };
+        // While the store is being reopened, everything that uses it hangs.
+        let reopened = parts.store.reopen(0, || {
+            for _ in 0..10 {
+                readers.read_ahead(input.range_to_read(QBits::DEMO).unwrap());
+            }
+            let (queued, range) = (Queued::small(input), None);
+            assert!(readers.submit(PendingRead { queued, range }).is_none());
+            assert!(finished.recv_timeout(Duration::from_secs(60)).is_ok());
+        });
+        assert_eq!(reopened, Ok(()));
+    }
+}

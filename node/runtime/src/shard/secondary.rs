@@ -109,7 +109,7 @@ impl ShardParts {
         tokio::time::timeout(CLOSE_TIMEOUT, accepting).await.ok();
         let connector = self.connector;
         connector.close(CloseCode::SHUTDOWN, "the node stops").await;
-        handler.readers.stop();
+        drop(handler);
     }
 }
 

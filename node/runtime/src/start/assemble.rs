@@ -14,7 +14,7 @@ use super::open::{Opened, Ports};
 use crate::clock::Clock;
 use crate::cluster_file::StateWriter;
 use crate::commit::{
-    Committer, CommitterParts, DiskParts, Probe, READERS, ReaderParts, Readers, SharedStore, Views,
+    Committer, CommitterParts, DiskParts, Probe, ReaderParts, Readers, SharedStore, Views,
 };
 use crate::config::{Config, EngineKind};
 use crate::event_loop::{EventLoop, Tickets};
@@ -139,7 +139,7 @@ fn build(
     let dialler = common.dialler(Arc::clone(connector), started.inbox.clone());
     let first = Shard::all(shards).next().unwrap_or(Shard::ONLY);
     let event_loop = EventLoop {
-        handler: common.handler(first, dialler.clone())?,
+        handler: common.handler(first, dialler.clone()),
         others: Secondaries::new(common.start_others(others, &started.inbox, accepting)?),
         node: here.node,
         seeds: Seeds::start(dialler, opened.config.node.seeds),
@@ -211,6 +211,7 @@ struct Common {
     limits: Limits,
     views: Arc<Views>,
     traffic: Arc<Traffic>,
+    readers: Vec<Arc<Readers>>,
     committers: Arc<Vec<Committer>>,
     outlets: Outlets,
 }
@@ -223,7 +224,7 @@ struct Accepting {
 }
 
 impl Common {
-    /// Starts the committers, whose outputs go to the event loops behind `outlets`.
+    /// Starts the readers and committers, whose outputs go to the event loops behind `outlets`.
     fn start(
         opened: &Opened,
         clock: Clock,
@@ -236,8 +237,19 @@ impl Common {
         let shards = config.node.shards.get();
         let statistics = SharedStatistics::new(shards);
         let mut seeds = fastrand::Rng::with_seed(opened.seed);
-        let mut committers = Vec::new();
-        for shard in Shard::all(shards) {
+        let reading = ReaderParts {
+            store: opened.store.clone(),
+            views: Arc::clone(&views),
+            limits: limits.clone(),
+            clock: clock.clone(),
+        };
+        let (mut committers, mut readers) = (Vec::new(), Vec::new());
+        for (shard, inbox) in Shard::all(shards).zip(outlets.0.clone()) {
+            // If the event loop has ended, nothing waits for the read.
+            let finish = move |read| drop(inbox.send(LoopEvent::Read(read)));
+            let pool = Readers::start(&reading, shard, finish).map_err(StartError::system)?;
+            let pool = Arc::new(pool);
+            readers.push(Arc::clone(&pool));
             let replica = Replica::new(
                 opened.here.node,
                 replica_config(&config, shard, limits.clone()),
@@ -249,6 +261,7 @@ impl Common {
                 replica,
                 store: opened.store.clone(),
                 disk: disk(&config, &opened.directory),
+                readers: pool,
                 views: Arc::clone(&views),
                 clock: clock.clone(),
                 metrics: Arc::clone(&metrics),
@@ -269,6 +282,7 @@ impl Common {
             limits,
             views,
             traffic: Arc::default(),
+            readers,
             committers: Arc::new(committers),
             outlets: outlets.clone(),
         })
@@ -289,19 +303,10 @@ impl Common {
     }
 
     /// Creates the handler of requests of a shard.
-    fn handler(&self, shard: Shard, dialler: Dialler) -> Result<RequestHandler, StartError> {
-        let parts = ReaderParts {
-            store: self.store.clone(),
-            views: Arc::clone(&self.views),
-            limits: self.limits.clone(),
-            clock: self.clock.clone(),
-        };
+    fn handler(&self, shard: Shard, dialler: Dialler) -> RequestHandler {
         let thread = NetworkThread::new(shard.index(), self.outlets.clone(), self.clock.clone());
-        let inbox = self.outlets.0[shard.index()].clone();
-        // If the event loop has ended, nothing waits for the read.
-        let finish = move |read| drop(inbox.send(LoopEvent::Read(read)));
         let node = self.here.node;
-        Ok(RequestHandler {
+        RequestHandler {
             config: Arc::clone(&self.config),
             clock: self.clock.clone(),
             limits: self.limits.clone(),
@@ -309,15 +314,14 @@ impl Common {
             views: Arc::clone(&self.views),
             committers: Arc::clone(&self.committers),
             thread: Arc::new(thread),
-            readers: Readers::start(&parts, shard.part_of(READERS), finish)
-                .map_err(StartError::system)?,
+            readers: Arc::clone(&self.readers[shard.index()]),
             coordinator: Coordinator::new(node, coordinator_config(&self.config, shard)),
             api: ClientApi::new(node).with_sibling_limit(self.limits.siblings),
             peers: Peers::new(dialler),
             metrics: Arc::clone(&self.metrics),
             traffic: Arc::clone(&self.traffic),
             state: HandlerState::new(shard),
-        })
+        }
     }
 
     /// Starts the network threads of all shards but the first one, which have these queues.
@@ -333,7 +337,7 @@ impl Common {
             let dialler = self.dialler(Arc::clone(&connector), queue.0.clone());
             let parts = ShardParts {
                 here: self.here,
-                handler: self.handler(shard, dialler)?,
+                handler: self.handler(shard, dialler),
                 endpoint: Arc::clone(&accepting.endpoint),
                 connector,
                 inbox: queue,

@@ -19,7 +19,7 @@ use super::open::Opened;
 use crate::commit::Committer;
 use crate::config::Config;
 use crate::net::{CLOSE_TIMEOUT, Closing};
-use crate::shard::{LoopEvent, RequestHandler};
+use crate::shard::LoopEvent;
 use ring::NodeId;
 use store::{DirectoryError, StoreError};
 use transport::CloseCode;
@@ -230,15 +230,8 @@ fn drive(runtime: &Runtime, node: Assembled) -> Result<(), StopError> {
         connector.close(CloseCode::SHUTDOWN, "the node stops").await;
         (event_loop.handler, event_loop.state_writer)
     });
-    drop(committers);
     let (handler, state_writer) = ended.ok_or(StopError::Failed)?;
-    let RequestHandler {
-        committers,
-        readers,
-        store,
-        ..
-    } = handler;
-    readers.stop();
+    drop(handler);
     state_writer.stop();
     // The threads of the other shards have ended, so nobody else has the committers.
     let committers = Arc::into_inner(committers).ok_or(StopError::Failed)?;
@@ -247,7 +240,7 @@ fn drive(runtime: &Runtime, node: Assembled) -> Result<(), StopError> {
     stopped
         .fold(Ok(()), Result::and)
         .map_err(StopError::Store)?;
-    drop(store);
+    // The committers were the last users of the store, so it is closed now.
     directory.mark_clean().map_err(StopError::Directory)?;
     tracing::info!("stopped");
     Ok(())

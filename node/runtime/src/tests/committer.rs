@@ -9,12 +9,15 @@ use bytes::Bytes;
 
 use super::harness::eventually;
 use crate::clock::Clock;
-use crate::commit::{Committer, CommitterParts, Queued, SharedStore, Views, past};
+use crate::commit::{
+    Committer, CommitterParts, Queued, ReaderParts, Readers, SharedStore, Views, past,
+};
 use crate::http::{Metrics, SharedStatistics};
 use crdt::{Context, Hlc, OpId};
 use protocol::keys::KeyPrefix;
 use protocol::messages::{ReadRows, Refusal, Selection};
 use protocol::replica::{Input, Output, Past, Replica, ReplicaConfig, WriteError};
+use protocol::shards::Shard;
 use protocol::time::Time;
 use protocol::vnode::{Action, Command, Limits};
 use ring::{
@@ -51,6 +54,7 @@ fn committer_over(
     let views = Arc::new(Views::default());
     let parts = CommitterParts {
         replica: Replica::new(NODE, ReplicaConfig::default(), false, 7, Past::default()),
+        readers: readers(&store),
         store,
         disk: None,
         views: Arc::clone(&views),
@@ -61,6 +65,17 @@ fn committer_over(
     // The test may have ended.
     let committer = Committer::start(parts, move |written| drop(outputs.send(written)));
     (committer.expect("a thread"), views)
+}
+
+/// Readers that only read ahead.
+pub(super) fn readers(store: &SharedStore) -> Arc<Readers> {
+    let parts = ReaderParts {
+        store: store.clone(),
+        views: Arc::default(),
+        limits: Limits::default(),
+        clock: Clock::start(),
+    };
+    Arc::new(Readers::start(&parts, Shard::ONLY, drop).expect("threads"))
 }
 
 /// A ring that this node owns alone.

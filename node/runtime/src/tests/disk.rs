@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::committer::{VNODE, one_node_ring};
+use super::committer::{VNODE, one_node_ring, readers};
 use super::harness::eventually;
 use crate::clock::Clock;
 use crate::commit::{Committer, CommitterParts, DiskParts, Probe, Queued, SharedStore, Views};
@@ -45,6 +45,7 @@ impl Case {
             free => Ok(free),
         });
         let statistics = SharedStatistics::new(1);
+        let store = store(&engine, &openings);
         let parts = CommitterParts {
             replica: Replica::new(
                 NodeId(1),
@@ -53,7 +54,8 @@ impl Case {
                 7,
                 Past::default(),
             ),
-            store: store(&engine, &openings),
+            readers: readers(&store),
+            store,
             disk: Some(DiskParts {
                 probe,
                 reserve: RoomGauge::LEAST,

@@ -2,7 +2,6 @@
 
 mod backlog;
 mod disk;
-mod preloader;
 mod queue;
 mod statistics;
 mod syncer;
@@ -23,7 +22,6 @@ use store::{Engine, StoreError};
 use wire::Durability;
 
 pub(crate) use disk::{DiskParts, Probe};
-pub(super) use preloader::Preloader;
 pub(super) use syncer::Syncer;
 
 /// The state of a committer.
@@ -32,7 +30,6 @@ pub(super) struct Worker {
     inputs: Receiver<Vec<Queued>>,
     shared: Arc<Shared>,
     syncer: Syncer,
-    preloader: Preloader,
     queue: Queue,
     /// Which opening of the store the vnodes have started from.
     opening: u64,
@@ -59,7 +56,7 @@ impl Worker {
         mut parts: CommitterParts,
         inputs: Receiver<Vec<Queued>>,
         shared: Arc<Shared>,
-        (syncer, preloader): (Syncer, Preloader),
+        syncer: Syncer,
     ) -> Self {
         let disk = parts.disk.take();
         Self {
@@ -68,7 +65,6 @@ impl Worker {
             inputs,
             shared,
             syncer,
-            preloader,
             queue: Queue::default(),
             opening: 0,
             watch: Watch::default(),
@@ -148,11 +144,10 @@ impl Worker {
         timeouts.fold(now.after(LONGEST_SLEEP), Time::min)
     }
 
-    /// Ends the other threads and syncs the store.
+    /// Ends the syncer thread and syncs the store.
     pub(super) fn finish(mut self) -> Result<(), StoreError> {
         let synced = self.syncer.wait().unwrap_or(Ok(()));
         self.syncer.stop();
-        self.preloader.stop();
         synced.and_then(|()| self.parts.store.borrow().barrier(Durability::Synced))
     }
 
@@ -221,7 +216,7 @@ impl Worker {
             self.syncer.begin(self.parts.clock.time());
         }
         let read_ahead = commit.read_ahead.into_iter();
-        read_ahead.for_each(|read| self.preloader.submit(read));
+        read_ahead.for_each(|range| self.parts.readers.read_ahead(range));
         Ok(commit.outputs)
     }
 

@@ -48,7 +48,7 @@ pub(crate) struct RequestHandler {
     /// Those of all shards, in their order.
     pub(crate) committers: Arc<Vec<Committer>>,
     pub(crate) thread: Arc<NetworkThread>,
-    pub(crate) readers: Readers,
+    pub(crate) readers: Arc<Readers>,
     pub(crate) coordinator: Coordinator,
     pub(crate) api: ClientApi,
     pub(crate) peers: Peers,
