@@ -190,7 +190,9 @@
 
 #![deny(clippy::expect_used)]
 
+mod admission;
 mod bucket;
+mod call;
 mod client;
 mod clock;
 mod context;
@@ -202,12 +204,14 @@ mod operation;
 pub mod prelude;
 mod retry;
 mod routing;
-mod session;
-mod typed;
 
 #[doc(inline)]
 pub use {transport, wire};
 
+pub use bucket::session::{MAX_SESSION_BYTES, Session};
+#[cfg(feature = "json")]
+pub use bucket::typed::Json;
+pub use bucket::typed::{Codec, MessagePack, ModifyTyped, Typed};
 pub use bucket::{
     Adding, Batch, BatchEdits, BatchItem, Batched, BoundedCounter, Bucket, Bulk, BulkReport,
     Conflict, Contents, Count, Counter, CounterEdits, Elements, Entry, Extreme, FieldState, Flag,
@@ -216,15 +220,12 @@ pub use bucket::{
     NumberEdits, Plain, Position, Query, Read, Register, RegisterEdits, Scan, Set, SetEdits,
     Sketch, SketchEdits, Update, Value, ValueEdits, Write, Written,
 };
-pub use client::{AdminRequest, Client, ClientBuilder, NewBucket, Profile, Tls};
+pub use call::Profile;
+pub use client::{AdminRequest, Client, ClientBuilder, NewBucket, Tls};
 pub use context::{BadContextToken, Context};
 pub use error::{Error, ErrorKind, FailedAttempt};
 pub use observer::{Observation, Observer, OperationEnd};
 pub use routing::{ClusterMap, NodeInfo};
-pub use session::{MAX_SESSION_BYTES, Session};
-#[cfg(feature = "json")]
-pub use typed::Json;
-pub use typed::{Codec, MessagePack, ModifyTyped, Typed};
 pub use wire::{
     BadDuration, BadOperationId, Bucket as BucketProperties, Durability, Inspection, Key, Kind,
     MemberInfo, NodeStatus, OperationId, Outcome, Siblings, State, Status, parse_duration,

@@ -10,7 +10,7 @@ use super::options::read_options;
 use super::send::Draft;
 use super::write::{Plain, Write};
 use super::{Bucket, KeyTarget};
-use crate::client::{CallOptions, Route};
+use crate::call::{CallOptions, Route};
 use crate::error::{Error, ErrorKind};
 use wire::{Content, ContentsRequest, Edit, Key, Kind, Outcome, Request, Response};
 
@@ -94,7 +94,7 @@ impl Contents {
             r: self.r,
             timeout_ms: 0,
         });
-        let response = match self.target.client.inner().call(options, request).await {
+        let response = match self.target.client.call(options, request).await {
             Ok(reply) => match reply.response {
                 Response::Contents(response) => response,
                 _ => return Err(Error::unexpected(reply.node, Outcome::NotApplied)),

@@ -9,10 +9,9 @@ use std::time::Duration;
 
 use serde_bytes::ByteBuf;
 
-use super::KeyTarget;
-use super::cursor;
 use super::options::read_options;
-use crate::client::{CallOptions, Route};
+use super::{KeyTarget, cursor};
+use crate::call::{CallOptions, Route};
 use crate::context::hash;
 use crate::error::{Error, ErrorKind};
 use wire::{Key, KeysRequest, Outcome, Request, Response, validate_bucket_name};
@@ -62,7 +61,7 @@ impl Keys {
     pub(super) fn new(target: KeyTarget) -> Self {
         let (r, partitions) = {
             let client = &target.client;
-            (client.profile().default_r(), client.topology().partitions())
+            (client.profile().default_r(), client.map().partitions())
         };
         Self {
             target,
@@ -158,7 +157,7 @@ impl Keys {
 
     async fn fetch(&mut self) -> Result<(), Error> {
         validate_bucket_name(&self.target.bucket)?;
-        if self.target.client.topology().partitions() != self.partitions {
+        if self.target.client.map().partitions() != self.partitions {
             return Err(Error::local(ErrorKind::BadRequest, RING_CHANGED));
         }
         if self.has_paged && !self.pause.is_zero() {

@@ -5,9 +5,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::answers::{Count, Found, Read, ReadAnswer};
+use super::typed::{MessagePack, Typed};
 use super::write::{Adding, Plain, Write, buffer, buffers};
 use super::{IntoBytes, KeyTarget, Query};
-use crate::typed::{MessagePack, Typed};
 use wire::{Kind, Mutation};
 
 /// A value: opaque bytes. Concurrent writes create siblings.

@@ -8,10 +8,10 @@ use serde::de::DeserializeOwned;
 use super::answers::{Gap, Items, ListItem, Position, Written};
 use super::edits::insertion;
 use super::length::estimated_length;
+use super::typed::{MessagePack, Typed};
 use super::write::{Plain, Write};
 use super::{IntoBytes, KeyTarget, Length, Query, Scan};
 use crate::error::Error;
-use crate::typed::{MessagePack, Typed};
 use wire::{Kind, Mutation, Page, Part};
 
 /// Items in an order. Items that several writers insert at the same place concurrently stay

@@ -17,14 +17,18 @@ mod multi_get;
 mod options;
 mod read;
 mod scan;
+mod scan_by_kind;
 mod send;
+pub(crate) mod session;
 mod set;
 mod stream;
+pub(crate) mod typed;
 mod update;
 mod write;
 
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::Either;
@@ -32,10 +36,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_bytes::ByteBuf;
 
-use crate::client::{CallOptions, CallReply, Client};
+use crate::call::{CallOptions, CallReply, ClientCore};
 use crate::error::{Error, ErrorKind};
-use crate::session::Session;
-use crate::typed::{MessagePack, Typed};
+use session::Session;
+use typed::{MessagePack, Typed};
 use wire::{Edit, Key, Kind, Mutation, Part, Request, SessionWork};
 
 pub use answers::{
@@ -74,7 +78,7 @@ pub(crate) type OperationFuture<T> = Pin<Box<dyn Future<Output = Result<T, Error
 /// [`keys`](Bucket::keys) work for all kinds.
 #[derive(Debug, Clone)]
 pub struct Bucket {
-    client: Client,
+    client: Arc<ClientCore>,
     name: String,
     session: Option<Session>,
 }
@@ -82,7 +86,7 @@ pub struct Bucket {
 /// The key or the field of a map that an operation reads or writes.
 #[derive(Debug, Clone)]
 pub(crate) struct KeyTarget {
-    pub(crate) client: Client,
+    pub(crate) client: Arc<ClientCore>,
     pub(crate) bucket: String,
     pub(crate) key: Key,
     /// The names on the way to a field of a map, outermost first. Empty for the key itself.
@@ -91,7 +95,7 @@ pub(crate) struct KeyTarget {
 }
 
 impl Bucket {
-    pub(crate) fn new(client: Client, name: String) -> Self {
+    pub(crate) fn new(client: Arc<ClientCore>, name: String) -> Self {
         Self {
             client,
             name,
@@ -269,7 +273,7 @@ impl Bucket {
 
     pub(crate) fn target(&self, key: impl Into<Key>) -> KeyTarget {
         KeyTarget {
-            client: self.client.clone(),
+            client: Arc::clone(&self.client),
             bucket: self.name.clone(),
             key: key.into(),
             path: Vec::new(),
@@ -286,7 +290,7 @@ impl KeyTarget {
         request: Request,
     ) -> impl Future<Output = Result<CallReply, Error>> + Send {
         let Some(session) = &self.session else {
-            return Either::Left(self.client.inner().call(options, request));
+            return Either::Left(self.client.call(options, request));
         };
         // Boxed, so that operations without a session do not take this memory.
         Either::Right(Box::pin(async move {

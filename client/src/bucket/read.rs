@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::answers::ReadAnswer;
 use super::{KeyTarget, OperationFuture};
-use crate::client::{CallOptions, CallReply, Route};
+use crate::call::{CallOptions, CallReply, Route};
 use crate::error::Error;
 use ring::NodeId;
 use wire::{Kind, Outcome, Part, ReadRequest, Request, Response};

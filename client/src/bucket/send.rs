@@ -1,5 +1,6 @@
 //! Sends writes of one key, and of several keys as a batch.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_bytes::ByteBuf;
@@ -7,7 +8,7 @@ use serde_bytes::ByteBuf;
 use super::KeyTarget;
 use super::answers::WriteInfo;
 use super::edits::push_edit;
-use crate::client::{CallOptions, Client, Profile, Route};
+use crate::call::{CallOptions, ClientCore, Profile, Route};
 use crate::context::Context;
 use crate::error::{Error, ErrorKind};
 use crate::retry::Access;
@@ -190,7 +191,7 @@ pub(crate) async fn send(
 
 /// Returns whether a node is the first owner, which all calls with one operation id ask first.
 fn is_first_owner(target: &KeyTarget, node: NodeId) -> bool {
-    let map = target.client.topology();
+    let map = target.client.map();
     map.owners(&target.bucket, &target.key).first() == node
 }
 
@@ -240,12 +241,12 @@ fn request(
 
 /// Returns the kind of a bucket, after a refresh if this client does not know the bucket. If no
 /// node knows it, the kind does not matter: the write will fail.
-async fn bucket_kind(client: &Client, bucket: &str) -> Kind {
-    let known = || client.topology().bucket(bucket).map(|bucket| bucket.kind);
+async fn bucket_kind(client: &Arc<ClientCore>, bucket: &str) -> Kind {
+    let known = || client.map().bucket(bucket).map(|bucket| bucket.kind);
     if let Some(kind) = known() {
         return kind;
     }
-    if let Err(error) = client.refresh().await {
+    if let Err(error) = client.refresh(None).await {
         tracing::debug!(%error, bucket, "the kind of a bucket could not be found out");
     }
     known().unwrap_or(Kind::Value)

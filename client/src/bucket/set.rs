@@ -6,9 +6,9 @@ use serde::de::DeserializeOwned;
 
 use super::answers::{Members, ReadAnswer};
 use super::length::estimated_length;
+use super::typed::{MessagePack, Typed};
 use super::write::{Adding, Elements, Plain, Write, buffer, buffers};
 use super::{IntoBytes, KeyTarget, Length, Query, Scan};
-use crate::typed::{MessagePack, Typed};
 use wire::{Kind, Mutation, Part};
 
 /// A set of byte strings. If an element is added and removed concurrently, the add wins; in a

@@ -3,8 +3,9 @@
 use std::future::IntoFuture;
 use std::time::Duration;
 
-use super::{CallOptions, Client, Route};
+use super::Client;
 use crate::bucket::OperationFuture;
+use crate::call::{CallOptions, Route};
 use crate::error::Error;
 use crate::retry::Access;
 use ring::NodeId;
@@ -235,7 +236,7 @@ impl<T: 'static> IntoFuture for AdminRequest<T> {
         } = self;
         Box::pin(async move {
             let options = CallOptions::read(route, timeout);
-            let reply = client.inner().call(options, request).await?;
+            let reply = client.core.call(options, request).await?;
             let unexpected = || Error::unexpected(reply.node, Outcome::NotApplied);
             finish(reply.response).ok_or_else(unexpected)
         })
@@ -261,11 +262,11 @@ impl IntoFuture for NewBucket {
                 operation: None,
             };
             let request = Request::CreateBucket(bucket);
-            let reply = client.inner().call(options, request).await?;
+            let reply = client.core.call(options, request).await?;
             match reply.response {
                 Response::Bucket(bucket) => {
                     client
-                        .inner()
+                        .core
                         .change_map(|map| map.with_bucket(bucket.clone()));
                     Ok(bucket)
                 }

@@ -2,23 +2,13 @@
 
 use std::net::Ipv6Addr;
 use std::path::PathBuf;
-use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
-use super::call_limit::CallLimiter;
-use super::connections::{Connections, NodeError};
-use super::map_refresh::{fetch_map, fetch_unreachable, refresh_regularly};
-use super::{Client, ClientInner, Profile};
-use crate::clock::{self, Clock};
+use super::Client;
+use crate::call::{ClientCore, Profile};
 use crate::error::{Error, ErrorKind};
-use crate::lock::lock;
 use crate::observer::{Observer, OptionalObserver};
-use crate::operation::FIRST_SEQUENCE;
-use crate::retry::{Budget, Cause, Throttle};
-use crate::routing::{ClusterMap, Latencies, NodeHealth};
-use ring::NodeId;
-use transport::race::first_success;
 use transport::{EndpointConfig, Expiry, Identity, IdentityError, Limits, Pem, TrustRoots};
 
 /// The settings of a client that is not connected yet.
@@ -133,50 +123,9 @@ impl ClientBuilder {
             accept: None,
             limits: self.limits,
         };
-        let connections = Connections::new(&config);
-        let connections =
-            connections.map_err(|error| Error::local(ErrorKind::Setup, error.to_string()))?;
-        let connections = Arc::new(connections);
-        let (map, unreachable) = first_map(&connections, &self.seeds).await?;
-        tracing::debug!(app = self.app_name, cluster = %map.cluster(), "connected");
-        let client = self.finish(connections, map)?;
-        let map = client.topology();
-        for node in unreachable
-            .into_iter()
-            .filter(|&node| map.node(node).is_some())
-        {
-            client.inner.ask_last(node);
-        }
-        Ok(client)
-    }
-
-    fn finish(self, connections: Arc<Connections>, map: ClusterMap) -> Result<Client, Error> {
-        let id = clock::random_client_id().map_err(|error| {
-            let message = format!("the operating system provides no random numbers: {error}");
-            Error::local(ErrorKind::Setup, message)
-        })?;
-        let clock = Clock::new();
-        let inner = Arc::new(ClientInner {
-            clock,
-            connections,
-            map: RwLock::new(Arc::new(map)),
-            health: Mutex::new(NodeHealth::default()),
-            latencies: Mutex::new(Latencies::new()),
-            budget: Mutex::new(Budget::new(clock.now())),
-            throttle: Mutex::new(Throttle::default()),
-            call_limiter: CallLimiter::default(),
-            profile: self.profile,
-            observer: self.observer,
-            app_name: self.app_name,
-            seeds: self.seeds,
-            refreshed: Mutex::new(None),
-            id,
-            sequence: AtomicU64::new(FIRST_SEQUENCE),
-            refresh_task: Mutex::new(None),
-        });
-        let task = tokio::spawn(refresh_regularly(Arc::downgrade(&inner)));
-        *lock(&inner.refresh_task) = Some(task.abort_handle());
-        Ok(Client { inner })
+        let (profile, observer) = (self.profile, self.observer);
+        let core = ClientCore::start(&config, self.seeds, self.app_name, profile, observer);
+        Ok(Client { core: core.await? })
     }
 }
 
@@ -227,45 +176,6 @@ impl Tls {
             .map(|(certificates, key)| Identity::read(certificates, key))
             .transpose()
     }
-}
-
-/// Fetches the map from the first seed that has one, and the nodes that this seed cannot reach.
-/// Asks the seeds one shortly after the other.
-async fn first_map(
-    connections: &Arc<Connections>,
-    seeds: &[String],
-) -> Result<(ClusterMap, Vec<NodeId>), Error> {
-    let asked = seeds.iter().map(|seed| {
-        let (connections, seed) = (Arc::clone(connections), seed.clone());
-        async move {
-            let (_, connection) = connections.dial_seed(&seed, None).await?;
-            let cluster = connection.peer().map(|peer| peer.cluster);
-            let map = fetch_map(&connection, cluster);
-            let (map, unreachable) = tokio::join!(map, fetch_unreachable(&connection));
-            Ok::<_, NodeError>((map?, unreachable))
-        }
-    });
-    let errors = match first_success(asked.collect::<Vec<_>>()).await {
-        Ok(found) => return Ok(found),
-        Err(errors) => errors,
-    };
-    let mut reasons = Vec::new();
-    let mut kind = ErrorKind::Unreachable;
-    for error in errors {
-        match error.cause {
-            Cause::Denied => kind = ErrorKind::Denied,
-            Cause::Failed(failure) => kind = failure.into(),
-            Cause::Unreadable => kind = ErrorKind::Protocol,
-            Cause::Unreachable
-            | Cause::ConnectionLost
-            | Cause::NoAnswer
-            | Cause::QueueFull
-            | Cause::TooLarge => {}
-        }
-        reasons.push(error.message);
-    }
-    let message = format!("no seed accepts this client: {}", reasons.join("; "));
-    Err(Error::local(kind, message))
 }
 
 fn with_port(seed: &str) -> String {

@@ -14,11 +14,9 @@
 //! exponential backoff with full jitter (Brooker, "Exponential Backoff And Jitter", 2015).
 
 mod budget;
-mod call_window;
 mod policy;
 #[cfg(test)]
 mod tests;
-mod throttle;
 
 use std::time::Duration;
 
@@ -27,9 +25,7 @@ use transport::race::HEAD_START;
 use wire::{FailureKind, Outcome};
 
 pub(crate) use budget::Budget;
-pub(crate) use call_window::CallWindow;
 pub(crate) use policy::{Access, Cause, NextStep, RetryPolicy, policy};
-pub(crate) use throttle::Throttle;
 
 /// The state of a call in progress.
 #[derive(Debug)]

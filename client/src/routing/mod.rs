@@ -1,8 +1,7 @@
-//! Where requests go: the client's copy of the ring, the members and the buckets. It does no I/O;
-//! each change creates a new copy.
+//! Where requests go: the client's copy of the ring, the members and the buckets, and the order in
+//! which it asks nodes. Nothing here does I/O. Each change of the map creates a new copy.
 
-mod health;
-mod latencies;
+mod ranking;
 #[cfg(test)]
 mod tests;
 mod write_affinity;
@@ -15,8 +14,7 @@ use ring::{
 };
 use wire::{Bucket as BucketProperties, Key, MemberAddress, Topology, WriteRequest};
 
-pub(crate) use health::NodeHealth;
-pub(crate) use latencies::Latencies;
+pub(crate) use ranking::Ranking;
 pub(crate) use write_affinity::has_write_affinity;
 
 /// A node of the cluster.

@@ -10,7 +10,6 @@
 //!   2 | cursor of the node    where the node's page ended
 //! ```
 
-mod by_kind;
 mod sources;
 
 use std::collections::VecDeque;
@@ -21,10 +20,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde_bytes::ByteBuf;
 
-use super::KeyTarget;
-use super::cursor;
 use super::options::read_options;
-use crate::client::{CallOptions, Route};
+use super::{KeyTarget, cursor};
+use crate::call::{CallOptions, Route};
 use crate::context::hash;
 use crate::error::Error;
 use ring::NodeId;

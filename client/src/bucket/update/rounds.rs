@@ -22,6 +22,7 @@
 use std::future::{Future, IntoFuture};
 use std::ops::ControlFlow;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -29,6 +30,7 @@ use bytes::Bytes;
 use super::Modify;
 use crate::bucket::answers::WriteInfo;
 use crate::bucket::send::WriteOptions;
+use crate::bucket::session::Session;
 use crate::bucket::write::buffer;
 use crate::bucket::{Draft, KeyTarget, OperationFuture, Plain, Read, Write, Written};
 use crate::clock;
@@ -103,7 +105,9 @@ impl<M: Modify> UpdateRounds<M> {
 
     fn begin_session(&mut self) {
         let client = &self.target.client;
-        self.target.session.get_or_insert_with(|| client.session());
+        self.target
+            .session
+            .get_or_insert_with(|| Session::new(Arc::clone(client)));
     }
 
     pub(super) fn read(&self) -> UpdateStage<M::Kept> {
@@ -215,7 +219,7 @@ impl<M: Modify> UpdateRounds<M> {
         if at >= self.deadline {
             return ControlFlow::Break(Err(self.report(error)));
         }
-        let clock = self.target.client.inner().clock();
+        let clock = self.target.client.clock();
         let pause = async move { clock.sleep_until(at).await };
         ControlFlow::Continue(UpdateStage::Pausing(Box::pin(pause)))
     }
@@ -226,7 +230,13 @@ impl<M: Modify> UpdateRounds<M> {
         unused: M::Kept,
     ) -> NextStage<M> {
         let KeyTarget { bucket, key, .. } = &self.target;
-        let owners = self.target.client.owners(bucket, key).len();
+        let owners = self
+            .target
+            .client
+            .map()
+            .owners(bucket, key)
+            .as_slice()
+            .len();
         let found = read.and_then(|read| {
             let info = WriteInfo {
                 acks: read.answered(),
@@ -268,7 +278,7 @@ impl<M: Modify> UpdateRounds<M> {
     }
 
     fn now(&self) -> Duration {
-        self.target.client.inner().clock().now()
+        self.target.client.clock().now()
     }
 
     fn left(&self) -> Duration {

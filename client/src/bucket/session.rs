@@ -1,4 +1,4 @@
-//! Sessions: a program reads its own writes, and never an older state than before.
+//! Sessions: a program reads its own writes, and never sees an older state than before.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,15 +6,15 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use serde_bytes::ByteBuf;
 
-use crate::bucket::Bucket;
-use crate::client::{CallOptions, CallReply, Client};
+use super::Bucket;
+use crate::call::{CallOptions, CallReply, ClientCore};
 use crate::error::{Error, ErrorKind};
 use crate::hex;
 use crate::lock::lock;
 use wire::{Outcome, Request, Response, SessionRequest, SessionWork};
 
 /// Operations that build on each other, in one or several processes. [`Session::token`] converts a
-/// session to text, with which [`Client::resume`] continues it elsewhere.
+/// session to text, with which [`Client::resume`](crate::Client::resume) continues it elsewhere.
 ///
 /// Whichever nodes answer, and with any r and w, an operation of a session
 ///
@@ -49,7 +49,7 @@ use wire::{Outcome, Request, Response, SessionRequest, SessionWork};
 /// ```
 #[derive(Clone)]
 pub struct Session {
-    client: Client,
+    client: Arc<ClientCore>,
     seen: Arc<Mutex<SeenTokens>>,
 }
 
@@ -58,14 +58,14 @@ pub struct Session {
 type SeenTokens = BTreeMap<u32, Vec<ByteBuf>>;
 
 impl Session {
-    pub(crate) fn new(client: Client) -> Self {
+    pub(crate) fn new(client: Arc<ClientCore>) -> Self {
         Self {
             client,
             seen: Arc::default(),
         }
     }
 
-    pub(crate) fn resume(client: Client, token: &str) -> Result<Self, Error> {
+    pub(crate) fn resume(client: Arc<ClientCore>, token: &str) -> Result<Self, Error> {
         let seen = decode(token);
         let seen = seen.ok_or_else(|| Error::local(ErrorKind::BadContext, DAMAGED))?;
         let seen = Arc::new(Mutex::new(seen));
@@ -74,7 +74,7 @@ impl Session {
 
     /// Returns a bucket with all its operations in this session.
     pub fn bucket(&self, name: impl Into<String>) -> Bucket {
-        self.client.bucket(name).in_session(self)
+        Bucket::new(Arc::clone(&self.client), name.into()).in_session(self)
     }
 
     /// Returns the current state of the session as hexadecimal text.
@@ -100,7 +100,7 @@ impl Session {
         work: SessionWork,
     ) -> Result<CallReply, Error> {
         let (bucket, partition_key) = work.bucket_and_partition_key();
-        let map = self.client.topology();
+        let map = self.client.map();
         let partition = map.ring_partition(bucket, partition_key);
         let sent = self.tokens_to_send(partition)?;
         let is_write = matches!(work, SessionWork::Write(_));
@@ -108,7 +108,7 @@ impl Session {
         let request = SessionRequest { seen, work };
         request.check()?;
         let request = Request::InSession(Box::new(request));
-        let reply = self.client.inner().call(options, request).await?;
+        let reply = self.client.call(options, request).await?;
         let Response::InSession(response) = reply.response else {
             let outcome = if is_write {
                 Outcome::MaybeApplied

@@ -4,17 +4,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use super::ClientInner;
-use super::attempt::measured_access;
-use super::call_limit::{AdmittedCall, is_large};
+use super::ClientCore;
 use super::progress::{AttemptError, CallProgress};
+use super::request::{
+    Location, as_write, is_large, location, measured_access, queued_access, weight,
+};
+use crate::admission::CallPermit;
 use crate::clock;
 use crate::error::{Error, ErrorKind};
 use crate::operation::is_of_idempotency_key;
 use crate::retry::{Access, Cause, Decision, RetryState, StopReason};
 use crate::routing::has_write_affinity;
 use ring::{NodeId, PreferenceList};
-use wire::{FailureKind, OperationId, Request, Response, SessionWork, WriteRequest};
+use wire::{FailureKind, OperationId, Request, Response};
 
 /// How to run a call, besides the request itself.
 #[derive(Debug)]
@@ -43,6 +45,13 @@ pub(super) struct OutgoingCall {
     pub(super) request: Request,
 }
 
+/// The nodes that a call may ask, the best one first, and its permit for that node.
+struct AdmittedCall {
+    nodes: Vec<NodeId>,
+    /// `None` for a request that does not wait in a queue.
+    permit: Option<CallPermit>,
+}
+
 /// The answer to a call that succeeded.
 #[derive(Debug)]
 pub(crate) struct CallReply {
@@ -64,9 +73,9 @@ impl CallOptions {
     }
 }
 
-impl ClientInner {
+impl ClientCore {
     /// Waits for a permit of a node, then tries until the deadline. `attempts` is kept up to date
-    /// with the number of attempts. [`ClientInner::call`] adds the span and the observer.
+    /// with the number of attempts. [`ClientCore::call`] adds the span and the observer.
     pub(super) async fn run_call(
         self: &Arc<Self>,
         call: Box<OutgoingCall>,
@@ -75,6 +84,46 @@ impl ClientInner {
         let admitted = self.wait_for_permit(&call.options, &call.request).await?;
         // Boxed, so that a waiting call does not take the memory of this much larger future.
         Box::pin(self.try_until_deadline(*call, admitted, attempts)).await
+    }
+
+    /// Waits until a node can take one more call.
+    async fn wait_for_permit(
+        &self,
+        options: &CallOptions,
+        request: &Request,
+    ) -> Result<AdmittedCall, Error> {
+        let (begun, weight) = (self.clock.now(), weight(request));
+        let admitted_at = |node, mut nodes: Vec<NodeId>, permit| {
+            nodes.sort_by_key(|&other| other != node);
+            let permit = Some(permit);
+            Ok(AdmittedCall { nodes, permit })
+        };
+        loop {
+            let nodes = self.nodes_for(&options.route, request);
+            let (Some(access), Some(&first)) = (queued_access(request), nodes.first()) else {
+                let permit = None;
+                return Ok(AdmittedCall { nodes, permit });
+            };
+            let (node, queue) = {
+                let others = nodes.iter().skip(1).copied();
+                let others = others.filter(|&node| !self.ranking().is_avoided(node));
+                self.admission.shortest_queue(first, others, access)
+            };
+            if let Some(permit) = queue.try_acquire(weight) {
+                return admitted_at(node, nodes, permit);
+            }
+            // There may be many waiting calls, so each keeps as little memory as possible.
+            drop(nodes);
+            let timeout = options.timeout.unwrap_or(self.profile.timeout);
+            let limit = self.profile.queue_timeout;
+            if let Some(permit) = self
+                .admission
+                .wait_in(queue, weight, begun, timeout, limit)
+                .await?
+            {
+                return admitted_at(node, self.nodes_for(&options.route, request), permit);
+            }
+        }
     }
 
     async fn try_until_deadline(
@@ -165,7 +214,7 @@ impl ClientInner {
 
     /// Returns the nodes to ask, the best one first. If any node will do, the order starts at a
     /// random one.
-    pub(super) fn nodes_for(&self, route: &Route, request: &Request) -> Vec<NodeId> {
+    fn nodes_for(&self, route: &Route, request: &Request) -> Vec<NodeId> {
         let map = self.map();
         let owners = |owners: PreferenceList| owners.as_slice().to_vec();
         let is_sloppy = as_write(request).is_some_and(|write| map.is_sloppy(write));
@@ -191,18 +240,16 @@ impl ClientInner {
                 nodes
             }
         };
-        let now = self.clock.now();
+        let (now, ranking) = (self.clock.now(), self.ranking());
         match (measured_access(request), as_write(request)) {
             (_, Some(write)) => {
                 let has_affinity =
                     has_write_affinity(&write.items) || is_of_idempotency_key(write.operation);
-                self.latencies()
-                    .order_for_write(now, has_affinity, &mut nodes);
+                ranking.order_for_write(now, has_affinity, &mut nodes);
             }
-            (Some(_), None) => self.latencies().order_for_read(now, &mut nodes),
-            (None, None) => {}
+            (Some(_), None) => ranking.order_for_read(now, &mut nodes),
+            (None, None) => ranking.order(&mut nodes),
         }
-        self.health().order(&mut nodes);
         nodes
     }
 
@@ -223,50 +270,6 @@ impl ClientInner {
             _ => false,
         }
     }
-}
-
-/// Returns the write that a request carries, if any.
-pub(super) fn as_write(request: &Request) -> Option<&WriteRequest> {
-    match request {
-        Request::Write(write) => Some(write),
-        Request::InSession(session) => match &session.work {
-            SessionWork::Write(write) => Some(write),
-            SessionWork::Read(_) | SessionWork::Scan(_) => None,
-        },
-        _ => None,
-    }
-}
-
-/// Where on the ring the data of a request lies, which decides who owns it.
-pub(super) enum Location<'a> {
-    PartitionKey(&'a [u8]),
-    RingPartition(u32),
-}
-
-/// Returns the bucket of a request and the location of its data.
-pub(super) fn location(request: &Request) -> Option<(&str, Location<'_>)> {
-    let (bucket, partition_key) = match request {
-        Request::Read(read) => (&read.bucket, &read.key.partition),
-        Request::Scan(scan) => (&scan.bucket, &scan.partition),
-        Request::Keys(keys) => {
-            return Some((&keys.bucket, Location::RingPartition(keys.ring_partition)));
-        }
-        Request::Write(write) => (&write.bucket, &write.partition),
-        Request::InSession(session) => session.work.bucket_and_partition_key(),
-        Request::Inspect(inspect) => (&inspect.bucket, &inspect.key.partition),
-        Request::Contents(contents) => (&contents.bucket, &contents.key.partition),
-        Request::Topology
-        | Request::CreateBucket(_)
-        | Request::Status
-        | Request::NodeStatus
-        | Request::MemberInfo { .. }
-        | Request::Vnodes { .. }
-        | Request::Unreachable
-        | Request::Ring(_)
-        | Request::Drain(_)
-        | Request::DrainAcceptingOutage => return None,
-    };
-    Some((bucket, Location::PartitionKey(partition_key)))
 }
 
 const UNKNOWN_NODE: &str =

@@ -11,20 +11,12 @@
 //!   both counts halve every two seconds, so the client notices when the node has capacity again
 //! ```
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ring::NodeId;
-
-/// The recent requests to each node that has refused any.
+/// The recent requests to a node, in counts that decay with time. They are zero unless the node has
+/// recently refused a request.
 #[derive(Debug, Default)]
-pub(crate) struct Throttle {
-    nodes: BTreeMap<NodeId, RecentRequests>,
-}
-
-/// Counts that decay with time.
-#[derive(Debug)]
-struct RecentRequests {
+pub(super) struct Throttle {
     requests: f64,
     accepted: f64,
     decayed: Duration,
@@ -32,50 +24,36 @@ struct RecentRequests {
 
 impl Throttle {
     /// Decides whether to drop a request. `fraction` is a random number from 0 to 1.
-    pub(crate) fn rejects(&mut self, now: Duration, node: NodeId, fraction: f64) -> bool {
-        let Some(recent) = self.nodes.get_mut(&node) else {
-            return false;
-        };
-        recent.decay(now);
-        let excess = recent.requests - ACCEPTED_FACTOR * recent.accepted - FREE_REFUSALS;
-        let rejects = fraction < excess / recent.requests;
+    pub(super) fn rejects(&mut self, now: Duration, fraction: f64) -> bool {
+        self.decay(now);
+        let excess = self.requests - ACCEPTED_FACTOR * self.accepted - FREE_REFUSALS;
+        let rejects = fraction * self.requests < excess;
         if rejects {
-            recent.requests += 1.0;
+            self.requests += 1.0;
         }
         rejects
     }
 
-    /// Records that a node accepted a request, even if the request failed later.
-    pub(crate) fn handle_accepted(&mut self, now: Duration, node: NodeId) {
-        if let Some(recent) = self.nodes.get_mut(&node) {
-            recent.decay(now);
-            recent.requests += 1.0;
-            recent.accepted += 1.0;
-            if recent.requests - recent.accepted < 1.0 {
-                self.nodes.remove(&node);
+    /// Records that the node accepted a request, even one that failed later, or that it refused the
+    /// request because it is overloaded.
+    pub(super) fn handle_answer(&mut self, now: Duration, is_accepted: bool) {
+        self.decay(now);
+        self.requests += 1.0;
+        if is_accepted {
+            self.accepted += 1.0;
+            if self.requests - self.accepted < 1.0 {
+                *self = Self::default();
             }
         }
     }
 
-    /// Records that a node refused a request because it is overloaded.
-    pub(crate) fn handle_refused(&mut self, now: Duration, node: NodeId) {
-        let recent = self.nodes.entry(node).or_insert(RecentRequests {
-            requests: 0.0,
-            accepted: 0.0,
-            decayed: now,
-        });
-        recent.decay(now);
-        recent.requests += 1.0;
-    }
-}
-
-impl RecentRequests {
     fn decay(&mut self, now: Duration) {
-        let passed = now.saturating_sub(self.decayed);
-        let left = 0.5_f64.powf(passed.as_secs_f64() / HALF_LIFE.as_secs_f64());
-        self.requests *= left;
-        self.accepted *= left;
-        self.decayed = now;
+        let passed = now.saturating_sub(std::mem::replace(&mut self.decayed, now));
+        if self.requests > 0.0 {
+            let left = 0.5_f64.powf(passed.as_secs_f64() / HALF_LIFE.as_secs_f64());
+            self.requests *= left;
+            self.accepted *= left;
+        }
     }
 }
 
@@ -88,9 +66,7 @@ const HALF_LIFE: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, NodeId, Throttle};
-
-    const NODE: NodeId = NodeId(1);
+    use super::{Duration, Throttle};
 
     /// Sends `rate` requests a second to a node that accepts `capacity` of them. Returns how many
     /// requests were sent in the last second, and how many of these were accepted.
@@ -107,7 +83,7 @@ mod tests {
             last = [0, 0];
             for request in 0..rate {
                 let now = Duration::from_secs(second) + Duration::from_secs(1) * request / rate;
-                if throttle.rejects(now, NODE, random.f64()) {
+                if throttle.rejects(now, random.f64()) {
                     continue;
                 }
                 last[0] += 1;
@@ -115,9 +91,9 @@ mod tests {
                 if u64::from(last[1]) * u64::from(rate) <= u64::from(capacity) * u64::from(request)
                 {
                     last[1] += 1;
-                    throttle.handle_accepted(now, NODE);
+                    throttle.handle_answer(now, true);
                 } else {
-                    throttle.handle_refused(now, NODE);
+                    throttle.handle_answer(now, false);
                 }
             }
         }
@@ -134,20 +110,19 @@ mod tests {
         let [sent, accepted] = send(&mut throttle, 10, 12, 3_000, 3_000);
         assert!(sent == accepted && accepted >= 2_950, "{sent} {accepted}");
         send(&mut throttle, 22, 20, 100, 100);
-        assert!(throttle.nodes.is_empty());
+        assert!(throttle.requests < f64::EPSILON);
     }
 
     #[test]
     fn a_few_refusals_have_no_effect() {
         let mut throttle = Throttle::default();
         let now = Duration::ZERO;
-        assert!(!throttle.rejects(now, NODE, 0.0));
-        (0..20).for_each(|_| throttle.handle_refused(now, NODE));
-        assert!(!throttle.rejects(now, NODE, 0.0));
-        (0..20).for_each(|_| throttle.handle_refused(now, NODE));
-        assert!(throttle.rejects(now, NODE, 0.4));
-        assert!(!throttle.rejects(now, NodeId(2), 0.0));
+        assert!(!throttle.rejects(now, 0.0));
+        (0..20).for_each(|_| throttle.handle_answer(now, false));
+        assert!(!throttle.rejects(now, 0.0));
+        (0..20).for_each(|_| throttle.handle_answer(now, false));
+        assert!(throttle.rejects(now, 0.4));
         // After a minute the refusals are forgotten.
-        assert!(!throttle.rejects(Duration::from_secs(60), NODE, 0.0));
+        assert!(!throttle.rejects(Duration::from_secs(60), 0.0));
     }
 }

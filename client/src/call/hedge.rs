@@ -15,11 +15,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::ClientInner;
-use super::attempt::measured_access;
-use super::call::{CallOptions, Route};
-use super::call_limit::CallPermit;
+use super::ClientCore;
 use super::progress::{AttemptError, CallProgress};
+use super::request::measured_access;
+use super::run::{CallOptions, Route};
+use crate::admission::CallPermit;
 use crate::retry::{Access, AttemptTiming, RetryState};
 use ring::NodeId;
 use wire::{Request, Response};
@@ -38,7 +38,7 @@ struct FirstAttempt {
     result: AttemptFuture,
 }
 
-impl ClientInner {
+impl ClientCore {
     /// Asks a node, and a second one if the first is slow to answer a read or silent. Returns the
     /// first answer and its node. The other attempt goes on, so that its latency is recorded.
     pub(super) async fn ask(
@@ -103,10 +103,10 @@ impl ClientInner {
         nodes: &[NodeId],
         retry: &mut RetryState,
     ) -> FirstWait {
-        self.latencies().of(Access::Read).handle_started();
+        self.ranking().latencies(Access::Read).handle_started();
         let waits = {
-            let mut latencies = self.latencies();
-            let reads = latencies.of(Access::Read);
+            let mut ranking = self.ranking();
+            let reads = ranking.latencies(Access::Read);
             [reads.hedge_delay(), reads.stall_timeout()]
         };
         for wait in waits {
@@ -117,8 +117,8 @@ impl ClientInner {
             let now = self.clock.now();
             let may_hedge = |next| {
                 let asked = std::iter::once(first.node);
-                let mut latencies = self.latencies();
-                latencies.of(Access::Read).may_hedge(now, asked, next)
+                let mut ranking = self.ranking();
+                ranking.latencies(Access::Read).may_hedge(now, asked, next)
             };
             if let Some(second) = retry.choose_second(nodes, may_hedge) {
                 return ControlFlow::Continue(second);
@@ -136,7 +136,7 @@ impl ClientInner {
     ) -> FirstWait {
         let mut since = first.begun;
         loop {
-            let silent_at = self.latencies().silent_at(first.node, since);
+            let silent_at = self.ranking().silent_at(first.node, since);
             let left = silent_at.saturating_sub(self.clock.now());
             if let Ok(result) = tokio::time::timeout(left, &mut first.result).await {
                 return ControlFlow::Break(result);
@@ -146,7 +146,7 @@ impl ClientInner {
                 // This process was stopped itself. Answers may have arrived that it has not read.
                 since = now;
             }
-            if self.latencies().silent_at(first.node, since) <= now {
+            if self.ranking().silent_at(first.node, since) <= now {
                 break;
             }
         }

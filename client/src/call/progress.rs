@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::call::CallOptions;
+use super::run::CallOptions;
 use crate::error::{Details, Error, ErrorKind, FailedAttempt};
 use crate::retry::{Access, AttemptReport, Cause, RetryState, StopReason};
 use ring::NodeId;

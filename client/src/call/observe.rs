@@ -7,8 +7,9 @@ use std::time::Duration;
 use tracing::field::{Empty, display};
 use tracing::{Instrument, Span};
 
-use super::ClientInner;
-use super::call::{CallOptions, CallReply, Location, OutgoingCall, location};
+use super::ClientCore;
+use super::request::{Location, location};
+use super::run::{CallOptions, CallReply, OutgoingCall};
 use crate::error::Error;
 use crate::observer::{Observation, OperationEnd};
 use ring::{BucketId, Token};
@@ -16,7 +17,7 @@ use wire::{Part, ReadRequest, Request, SessionWork};
 
 /// A call in flight. If it is dropped before it ends, it is reported as cancelled.
 struct ReportedCall<'a> {
-    client: &'a ClientInner,
+    client: &'a ClientCore,
     span: Span,
     attempts: AtomicU32,
     /// What the observer will be told, if there is one.
@@ -32,7 +33,7 @@ struct Subject {
     begun: Duration,
 }
 
-impl ClientInner {
+impl ClientCore {
     /// Runs a request, with retries, until its deadline. Fails if the last answer is a failure.
     pub(crate) fn call(
         self: &Arc<Self>,
@@ -72,7 +73,7 @@ impl ClientInner {
 }
 
 impl<'a> ReportedCall<'a> {
-    fn new(client: &'a ClientInner, request: &Request) -> Self {
+    fn new(client: &'a ClientCore, request: &Request) -> Self {
         let span = tracing::debug_span!(
             target: "starling::operation",
             "operation",

@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::weight::ROOM;
+use super::window::CallWindow;
 use crate::lock::lock;
-use crate::retry::CallWindow;
 
 /// The queue of a node for reads or for writes.
 #[derive(Debug)]
-pub(super) struct NodeQueue {
+pub(crate) struct NodeQueue {
     first_attempts: Permits,
     retries: Permits,
     waiting: AtomicUsize,
@@ -44,7 +43,7 @@ pub(super) enum PermitKind {
 
 /// The permission to have a call in flight at a node. It is returned when this is dropped.
 #[derive(Debug)]
-pub(in crate::client) struct CallPermit {
+pub(crate) struct CallPermit {
     queue: Arc<NodeQueue>,
     kind: PermitKind,
     /// The room that a large request takes.
@@ -101,7 +100,7 @@ impl NodeQueue {
         self.retries.close();
     }
 
-    pub(super) fn try_acquire(self: &Arc<Self>, weight: u32) -> Option<CallPermit> {
+    pub(crate) fn try_acquire(self: &Arc<Self>, weight: u32) -> Option<CallPermit> {
         let Permits { calls, room } = &self.first_attempts;
         let room = match weight {
             0 => None,
@@ -174,14 +173,14 @@ impl CallPermit {
     }
 
     /// Records that the call is sent now, and the current estimate of the round trip.
-    pub(in crate::client) fn handle_sent(&mut self, now: Duration, round_trip: Duration) {
+    pub(crate) fn handle_sent(&mut self, now: Duration, round_trip: Duration) {
         self.sent = now;
         let mut limit = lock(&self.queue.limit);
         limit.round_trip = limit.round_trip.min(round_trip);
     }
 
     /// Records an answer. `is_measured` says whether the time it took shows how busy the node is.
-    pub(in crate::client) fn handle_answer(&self, now: Duration, is_measured: bool) {
+    pub(super) fn handle_answer(&self, now: Duration, is_measured: bool) {
         let round_trip = self.queue.round_trip();
         let took = now.saturating_sub(self.sent).saturating_sub(round_trip);
         let is_full = !self.queue.has_free_permit();
@@ -191,7 +190,7 @@ impl CallPermit {
 
     /// Records that the node refused the call because it is overloaded. The permit is returned only
     /// after the time that the node asks the client to wait.
-    pub(in crate::client) fn handle_refusal(self, retry_after: Duration) {
+    pub(super) fn handle_refusal(self, retry_after: Duration) {
         self.queue.update_window(CallWindow::handle_refusal);
         if !retry_after.is_zero() {
             tokio::spawn(async move {
@@ -227,3 +226,5 @@ impl Drop for WaitingCount<'_> {
 
 /// The most calls that can wait for one node.
 pub(super) const MAX_WAITING: usize = 1 << 20;
+/// The weight of all large requests that are on their way to a node at one time: 2 MiB.
+pub(crate) const ROOM: u32 = 32;

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 
-use super::{Entry, Scan};
-use crate::bucket::Bucket;
-use crate::bucket::answers::{Count, Found, Items, MapState, Members, Read, ReadAnswer};
+use super::Bucket;
+use super::answers::{Count, Found, Items, MapState, Members, Read, ReadAnswer};
+use super::scan::{Entry, Scan};
 use crate::error::Error;
 use wire::{Key, Kind};
 

@@ -22,7 +22,7 @@ use std::time::Duration;
 
 /// The limit of calls in flight at one node.
 #[derive(Debug)]
-pub(crate) struct CallWindow {
+pub(super) struct CallWindow {
     size: usize,
     round: Round,
     /// Whether no answer was slow and no call refused so far.
@@ -42,7 +42,7 @@ struct Round {
 }
 
 impl CallWindow {
-    pub(crate) fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
             size: SLOW_MIN,
             round: Round::default(),
@@ -51,13 +51,13 @@ impl CallWindow {
     }
 
     /// Returns how many calls may be in flight.
-    pub(crate) fn size(&self) -> usize {
+    pub(super) fn size(&self) -> usize {
         self.size
     }
 
     /// Records an answer. `took` is the time that the node needed, without the round trip, if it
     /// says something about the node's load. `is_full` says whether the window is used up.
-    pub(crate) fn handle_answer(&mut self, took: Option<Duration>, is_full: bool) {
+    pub(super) fn handle_answer(&mut self, took: Option<Duration>, is_full: bool) {
         let round = &mut self.round;
         round.answers += 1;
         round.was_full |= is_full;
@@ -72,7 +72,7 @@ impl CallWindow {
     }
 
     /// Records that the node refused a call because it is overloaded.
-    pub(crate) fn handle_refusal(&mut self) {
+    pub(super) fn handle_refusal(&mut self) {
         self.is_growing_fast = false;
         if self.round.sent_before_refusal.is_none() {
             self.round = Round {

@@ -18,7 +18,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_bytes::ByteBuf;
 
-use crate::bucket::{Bucket, Draft, KeyTarget, Plain, Write};
+use super::{Bucket, Draft, KeyTarget, Plain, Write};
 use crate::error::{Error, ErrorKind};
 use wire::{Edit, Kind, Mutation};
 

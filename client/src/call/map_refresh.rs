@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 
-use super::ClientInner;
-use super::connections::NodeError;
+use super::ClientCore;
+use super::connections::{Connections, NodeError};
 use crate::error::{Error, ErrorKind};
 use crate::lock::lock;
 use crate::retry::Cause;
@@ -23,7 +23,7 @@ use wire::{Request, Response};
 
 type MapFuture = Pin<Box<dyn Future<Output = Result<ClusterMap, NodeError>> + Send>>;
 
-impl ClientInner {
+impl ClientCore {
     /// Refreshes the map, unless another call has just done so.
     pub(super) async fn refresh_if_due(self: &Arc<Self>, hint: Option<NodeId>) {
         let now = self.clock.now();
@@ -41,10 +41,10 @@ impl ClientInner {
 
     /// Asks for the map until a node answers: first the node that hinted at a change, then healthy
     /// nodes, then the others, and last the seeds.
-    pub(super) async fn refresh(self: &Arc<Self>, hint: Option<NodeId>) -> Result<(), Error> {
+    pub(crate) async fn refresh(self: &Arc<Self>, hint: Option<NodeId>) -> Result<(), Error> {
         let map = self.map();
         let mut nodes: Vec<NodeId> = map.nodes().map(|info| info.node).collect();
-        self.health().order(&mut nodes);
+        self.ranking().order(&mut nodes);
         nodes.sort_by_key(|node| Some(*node) != hint);
         let of_nodes = nodes.into_iter().map(|node| {
             let client = Arc::clone(self);
@@ -84,10 +84,10 @@ impl ClientInner {
     /// Asks a node only after all others, until a probe of it succeeds. Returns whether the node
     /// was in good health before.
     pub(super) fn ask_last(self: &Arc<Self>, node: NodeId) -> bool {
-        let Some(pause) = self.health().handle_failure(node) else {
+        let Some(pause) = self.ranking().handle_failure(node) else {
             return false;
         };
-        self.call_limiter.close(node);
+        self.admission.close(node);
         tokio::spawn(probe(Arc::downgrade(self), node, pause));
         true
     }
@@ -104,8 +104,47 @@ impl ClientInner {
     }
 }
 
+/// Fetches the map from the first seed that has one, and the nodes that this seed cannot reach.
+/// Asks the seeds one shortly after the other.
+pub(super) async fn first_map(
+    connections: &Arc<Connections>,
+    seeds: &[String],
+) -> Result<(ClusterMap, Vec<NodeId>), Error> {
+    let asked = seeds.iter().map(|seed| {
+        let (connections, seed) = (Arc::clone(connections), seed.clone());
+        async move {
+            let (_, connection) = connections.dial_seed(&seed, None).await?;
+            let cluster = connection.peer().map(|peer| peer.cluster);
+            let map = fetch_map(&connection, cluster);
+            let (map, unreachable) = tokio::join!(map, fetch_unreachable(&connection));
+            Ok::<_, NodeError>((map?, unreachable))
+        }
+    });
+    let errors = match first_success(asked.collect::<Vec<_>>()).await {
+        Ok(found) => return Ok(found),
+        Err(errors) => errors,
+    };
+    let mut reasons = Vec::new();
+    let mut kind = ErrorKind::Unreachable;
+    for error in errors {
+        match error.cause {
+            Cause::Denied => kind = ErrorKind::Denied,
+            Cause::Failed(failure) => kind = failure.into(),
+            Cause::Unreadable => kind = ErrorKind::Protocol,
+            Cause::Unreachable
+            | Cause::ConnectionLost
+            | Cause::NoAnswer
+            | Cause::QueueFull
+            | Cause::TooLarge => {}
+        }
+        reasons.push(error.message);
+    }
+    let message = format!("no seed accepts this client: {}", reasons.join("; "));
+    Err(Error::local(kind, message))
+}
+
 /// Asks the node at the other end of a connection for its map.
-pub(super) async fn fetch_map(
+async fn fetch_map(
     connection: &Connection,
     cluster: Option<ClusterId>,
 ) -> Result<ClusterMap, NodeError> {
@@ -131,7 +170,7 @@ pub(super) async fn fetch_map(
 
 /// Asks which members the node at the other end cannot reach. An older node does not know this
 /// request; the list is then empty.
-pub(super) async fn fetch_unreachable(connection: &Connection) -> Vec<NodeId> {
+async fn fetch_unreachable(connection: &Connection) -> Vec<NodeId> {
     match fetch(connection, &Request::Unreachable).await {
         Ok(Response::Unreachable(nodes)) => nodes.into_iter().map(NodeId).collect(),
         Ok(_) | Err(_) => Vec::new(),
@@ -157,7 +196,7 @@ async fn fetch(connection: &Connection, request: &Request) -> Result<Response, N
 }
 
 /// The task that refreshes the map regularly, for as long as the client exists.
-pub(super) async fn refresh_regularly(client: Weak<ClientInner>) {
+pub(super) async fn refresh_regularly(client: Weak<ClientCore>) {
     loop {
         tokio::time::sleep(REFRESH_INTERVAL).await;
         let Some(client) = client.upgrade() else {
@@ -168,7 +207,7 @@ pub(super) async fn refresh_regularly(client: Weak<ClientInner>) {
 }
 
 /// The task that probes an avoided node until it answers.
-async fn probe(client: Weak<ClientInner>, node: NodeId, mut pause: Duration) {
+async fn probe(client: Weak<ClientCore>, node: NodeId, mut pause: Duration) {
     loop {
         tokio::time::sleep(pause).await;
         let Some(client) = client.upgrade() else {
@@ -185,7 +224,7 @@ async fn probe(client: Weak<ClientInner>, node: NodeId, mut pause: Duration) {
                 false
             }
         };
-        match client.health().handle_probe(node, succeeded) {
+        match client.ranking().handle_probe(node, succeeded) {
             Some(next) => pause = next,
             None => return,
         }

@@ -1,0 +1,163 @@
+//! Runs calls: the state that all handles of a client share, and the way of a request to a node.
+//!
+//! ```text
+//!   observe ──> run: order the nodes, wait for admission ──> hedge ──> attempt ──> connections
+//!                ^                                                        │
+//!                └───────────────── retry, after a failure ───────────────┘
+//! ```
+
+mod attempt;
+mod connections;
+mod hedge;
+mod map_refresh;
+mod observe;
+mod profile;
+mod progress;
+mod request;
+mod run;
+
+use std::fmt;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::time::Duration;
+
+use tokio::task::AbortHandle;
+
+use crate::admission::Admission;
+use crate::clock::{self, Clock};
+use crate::error::{Error, ErrorKind};
+use crate::lock::lock;
+use crate::observer::OptionalObserver;
+use crate::operation::FIRST_SEQUENCE;
+use crate::retry::Budget;
+use crate::routing::{ClusterMap, Ranking};
+use connections::Connections;
+use map_refresh::{first_map, refresh_regularly};
+use transport::EndpointConfig;
+use wire::OperationId;
+
+pub use profile::Profile;
+pub(crate) use run::{CallOptions, CallReply, Route};
+
+/// What a client shares with its clones, buckets, sessions and operations.
+pub(crate) struct ClientCore {
+    clock: Clock,
+    connections: Arc<Connections>,
+    map: RwLock<Arc<ClusterMap>>,
+    ranking: Mutex<Ranking>,
+    admission: Admission,
+    budget: Mutex<Budget>,
+    profile: Profile,
+    observer: OptionalObserver,
+    app_name: String,
+    seeds: Vec<String>,
+    /// When the map was last refreshed.
+    refreshed: Mutex<Option<Duration>>,
+    /// The first 128 bits of all operation ids.
+    id: (u64, u64),
+    sequence: AtomicU64,
+    /// The task that refreshes the map.
+    refresh_task: Mutex<Option<AbortHandle>>,
+}
+
+impl ClientCore {
+    /// Fetches the map from the first seed that answers, and starts to refresh it regularly.
+    pub(crate) async fn start(
+        config: &EndpointConfig,
+        seeds: Vec<String>,
+        app_name: String,
+        profile: Profile,
+        observer: OptionalObserver,
+    ) -> Result<Arc<Self>, Error> {
+        let connections = Connections::new(config);
+        let connections =
+            connections.map_err(|error| Error::local(ErrorKind::Setup, error.to_string()))?;
+        let connections = Arc::new(connections);
+        let (map, mut unreachable) = first_map(&connections, &seeds).await?;
+        tracing::debug!(app = app_name, cluster = %map.cluster(), "connected");
+        unreachable.retain(|&node| map.node(node).is_some());
+        let id = clock::random_client_id().map_err(|error| {
+            let message = format!("the operating system provides no random numbers: {error}");
+            Error::local(ErrorKind::Setup, message)
+        })?;
+        let clock = Clock::new();
+        let core = Arc::new(Self {
+            clock,
+            connections,
+            map: RwLock::new(Arc::new(map)),
+            ranking: Mutex::new(Ranking::new()),
+            admission: Admission::new(clock),
+            budget: Mutex::new(Budget::new(clock.now())),
+            profile,
+            observer,
+            app_name,
+            seeds,
+            refreshed: Mutex::new(None),
+            id,
+            sequence: AtomicU64::new(FIRST_SEQUENCE),
+            refresh_task: Mutex::new(None),
+        });
+        let task = tokio::spawn(refresh_regularly(Arc::downgrade(&core)));
+        *lock(&core.refresh_task) = Some(task.abort_handle());
+        for node in unreachable {
+            core.ask_last(node);
+        }
+        Ok(core)
+    }
+
+    /// Closes all connections and opens no new ones.
+    pub(crate) async fn close(&self) {
+        self.connections.close().await;
+    }
+
+    pub(crate) fn next_operation(&self) -> OperationId {
+        OperationId {
+            client: self.id,
+            sequence: self.sequence.fetch_add(1, Ordering::Relaxed),
+        }
+    }
+
+    pub(crate) fn profile(&self) -> &Profile {
+        &self.profile
+    }
+
+    pub(crate) fn clock(&self) -> Clock {
+        self.clock
+    }
+
+    pub(crate) fn map(&self) -> Arc<ClusterMap> {
+        Arc::clone(&self.map.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Replaces the map with the result of `change`.
+    pub(crate) fn change_map(&self, change: impl FnOnce(&ClusterMap) -> ClusterMap) {
+        let mut map = self.map.write().unwrap_or_else(PoisonError::into_inner);
+        *map = Arc::new(change(&map));
+    }
+
+    fn ranking(&self) -> MutexGuard<'_, Ranking> {
+        lock(&self.ranking)
+    }
+
+    fn budget(&self) -> MutexGuard<'_, Budget> {
+        lock(&self.budget)
+    }
+}
+
+/// Uses the name under which programs know it.
+impl fmt::Debug for ClientCore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Client")
+            .field("app_name", &self.app_name)
+            .field("cluster", &self.map().cluster())
+            .finish_non_exhaustive()
+    }
+}
+
+impl Drop for ClientCore {
+    fn drop(&mut self) {
+        if let Some(task) = lock(&self.refresh_task).take() {
+            task.abort();
+        }
+    }
+}

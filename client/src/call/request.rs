@@ -1,0 +1,197 @@
+//! What the client needs to know about a request: where its data lies, whether it reads or writes,
+//! and how large it is.
+
+use std::time::Duration;
+
+use crate::admission::ROOM;
+use crate::retry::Access;
+use wire::{Mutation, Part, Request, SessionWork, WriteRequest};
+
+/// Returns the write that a request carries, if any.
+pub(super) fn as_write(request: &Request) -> Option<&WriteRequest> {
+    match request {
+        Request::Write(write) => Some(write),
+        Request::InSession(session) => match &session.work {
+            SessionWork::Write(write) => Some(write),
+            SessionWork::Read(_) | SessionWork::Scan(_) => None,
+        },
+        _ => None,
+    }
+}
+
+/// Where on the ring the data of a request lies, which decides who owns it.
+pub(super) enum Location<'a> {
+    PartitionKey(&'a [u8]),
+    RingPartition(u32),
+}
+
+/// Returns the bucket of a request and the location of its data.
+pub(super) fn location(request: &Request) -> Option<(&str, Location<'_>)> {
+    let (bucket, partition_key) = match request {
+        Request::Read(read) => (&read.bucket, &read.key.partition),
+        Request::Scan(scan) => (&scan.bucket, &scan.partition),
+        Request::Keys(keys) => {
+            return Some((&keys.bucket, Location::RingPartition(keys.ring_partition)));
+        }
+        Request::Write(write) => (&write.bucket, &write.partition),
+        Request::InSession(session) => session.work.bucket_and_partition_key(),
+        Request::Inspect(inspect) => (&inspect.bucket, &inspect.key.partition),
+        Request::Contents(contents) => (&contents.bucket, &contents.key.partition),
+        Request::Topology
+        | Request::CreateBucket(_)
+        | Request::Status
+        | Request::NodeStatus
+        | Request::MemberInfo { .. }
+        | Request::Vnodes { .. }
+        | Request::Unreachable
+        | Request::Ring(_)
+        | Request::Drain(_)
+        | Request::DrainAcceptingOutage => return None,
+    };
+    Some((bucket, Location::PartitionKey(partition_key)))
+}
+
+/// Returns in which of a node's queues a request waits. `None` for a request about the cluster,
+/// which a node answers from memory.
+pub(super) fn queued_access(request: &Request) -> Option<Access> {
+    let access = as_write(request).map_or(Access::Read, |_| Access::Write);
+    location(request).map(|_| access)
+}
+
+/// Returns whether a request counts towards the latency of reads or of writes. Pages and listings
+/// count towards neither: how long they take depends on their size, not on the node.
+pub(super) fn measured_access(request: &Request) -> Option<Access> {
+    let read = match request {
+        Request::Read(read) => read,
+        Request::InSession(session) => match &session.work {
+            SessionWork::Read(read) => read,
+            SessionWork::Scan(_) => return None,
+            SessionWork::Write(_) => return Some(Access::Write),
+        },
+        _ => return as_write(request).map(|_| Access::Write),
+    };
+    match read.part {
+        Part::Whole | Part::Element(_) => (!read.local).then_some(Access::Read),
+        Part::Page(_) | Part::Count(_) | Part::Estimate => None,
+    }
+}
+
+/// Returns whether a request is so large that it takes turns with others.
+pub(super) fn is_large(request: &Request) -> bool {
+    weight(request) > 0
+}
+
+/// Returns the weight of a request, in units of [`UNIT`] bytes. Requests below one unit weigh
+/// nothing.
+pub(super) fn weight(request: &Request) -> u32 {
+    let edits = as_write(request).into_iter().flat_map(|write| &write.items);
+    let edits = edits.flat_map(|item| &item.edits);
+    let bytes: usize = edits.map(|edit| size(&edit.mutation)).sum();
+    u32::try_from(bytes / UNIT).unwrap_or(u32::MAX).min(ROOM)
+}
+
+fn size(mutation: &Mutation) -> usize {
+    match mutation {
+        Mutation::Put(value) => value.len(),
+        Mutation::Add(elements)
+        | Mutation::Remove(elements)
+        | Mutation::Insert {
+            items: elements, ..
+        } => elements.iter().map(|element| element.len()).sum(),
+        Mutation::Delete | Mutation::Increment(_) | Mutation::Offer(_) | Mutation::Switch(_) => 0,
+    }
+}
+
+/// Sets how long the node may work on a request: a little less than the client waits, so that the
+/// node's own report of a timeout still arrives, and at most what nodes allow. `age` is the age of
+/// the operation, if an earlier attempt may have been applied.
+pub(super) fn set_times(request: &mut Request, timeout: Duration, age: Option<Duration>) {
+    let allowed = timeout.saturating_sub((timeout / 10).min(LARGEST_MARGIN));
+    let allowed_ms = u32::try_from(allowed.min(LONGEST_TIMEOUT).as_millis())
+        .unwrap_or(u32::MAX)
+        .max(1);
+    match request {
+        Request::Read(read) => read.timeout_ms = allowed_ms,
+        Request::Scan(scan) => scan.timeout_ms = allowed_ms,
+        Request::Keys(keys) => keys.timeout_ms = allowed_ms,
+        Request::Write(write) => set_write_times(write, allowed_ms, age),
+        Request::InSession(session) => match &mut session.work {
+            SessionWork::Read(read) => read.timeout_ms = allowed_ms,
+            SessionWork::Scan(scan) => scan.timeout_ms = allowed_ms,
+            SessionWork::Write(write) => set_write_times(write, allowed_ms, age),
+        },
+        Request::Inspect(inspect) => inspect.timeout_ms = allowed_ms,
+        Request::Contents(contents) => contents.timeout_ms = allowed_ms,
+        Request::Topology
+        | Request::CreateBucket(_)
+        | Request::Status
+        | Request::NodeStatus
+        | Request::MemberInfo { .. }
+        | Request::Vnodes { .. }
+        | Request::Unreachable
+        | Request::Ring(_)
+        | Request::Drain(_)
+        | Request::DrainAcceptingOutage => {}
+    }
+}
+
+fn set_write_times(write: &mut WriteRequest, allowed_ms: u32, age: Option<Duration>) {
+    write.timeout_ms = allowed_ms;
+    // Rounded up, because an age of 0 marks a first attempt.
+    let age_ms = |age: Duration| u64::try_from(age.as_millis()).map_or(u64::MAX, |ms| ms + 1);
+    write.age_ms = age.map_or(0, age_ms);
+}
+
+/// The most by which the node's time is shorter than the client's.
+const LARGEST_MARGIN: Duration = Duration::from_millis(50);
+/// Nodes refuse to work longer on one request. A call with a longer timeout sends it again.
+const LONGEST_TIMEOUT: Duration = Duration::from_secs(60);
+const UNIT: usize = 64 << 10;
+
+#[cfg(test)]
+mod tests {
+    use serde_bytes::ByteBuf;
+
+    use super::{Mutation, ROOM, Request, UNIT, weight};
+    use wire::{Edit, OperationId, WriteItem, WriteRequest};
+
+    fn write(mutation: Mutation) -> Request {
+        let edit = Edit {
+            path: Vec::new(),
+            kind: wire::Kind::Value,
+            mutation,
+        };
+        Request::Write(WriteRequest {
+            bucket: "b".to_owned(),
+            partition: ByteBuf::new(),
+            items: vec![WriteItem {
+                sort: ByteBuf::new(),
+                edits: vec![edit],
+                context: ByteBuf::new(),
+                only_if_current: false,
+            }],
+            operation: OperationId {
+                client: (1, 1),
+                sequence: 1,
+            },
+            age_ms: 0,
+            ttl_ms: None,
+            w: None,
+            durability: None,
+            return_value: false,
+            timeout_ms: 1,
+            sloppy: None,
+            pw: None,
+        })
+    }
+
+    #[test]
+    fn only_large_requests_have_a_weight_and_each_fits() {
+        let of = |length| weight(&write(Mutation::Put(ByteBuf::from(vec![0; length]))));
+        assert_eq!([of(0), of(UNIT - 1), of(UNIT), of(3 * UNIT)], [0, 0, 1, 3]);
+        assert_eq!(of(100 * UNIT), ROOM);
+        let elements = vec![ByteBuf::from(vec![0; 4_096]); 32];
+        assert_eq!(weight(&write(Mutation::Add(elements))), 2);
+        assert_eq!(weight(&Request::Topology), 0);
+    }
+}

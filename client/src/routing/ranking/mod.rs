@@ -1,0 +1,157 @@
+//! The order in which this client asks nodes: those whose calls fail come last, before them those
+//! with an overdue answer, and the fastest come first.
+//!
+//! Failures work like a circuit breaker. A node whose call failed is avoided until a probe
+//! succeeds. The pause before a probe doubles with every failure, from [`FIRST_PROBE`] to
+//! [`LONGEST_PROBE`], and is reset only when a real call succeeds. So a node that answers probes
+//! but fails calls is not asked over and over. An avoided node is still asked if there is no other.
+//!
+//! A node that hangs fails a call only after a long timeout. Its answer is overdue much earlier:
+//! after several times the usual latency, which is measured separately for reads and writes.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::retry::Access;
+use ring::NodeId;
+use ring::latency::{LatencyTracker, SentRequest};
+
+/// What this client has observed of all nodes.
+#[derive(Debug)]
+pub(crate) struct Ranking {
+    reads: LatencyTracker,
+    writes: LatencyTracker,
+    nodes: BTreeMap<NodeId, NodeHealth>,
+    last_request: u64,
+}
+
+#[derive(Debug, Default)]
+struct NodeHealth {
+    /// When the node last answered any request.
+    heard: Duration,
+    /// The failed calls and probes since the last successful call.
+    failures: u32,
+    is_avoided: bool,
+}
+
+impl Ranking {
+    pub(crate) fn new() -> Self {
+        Self {
+            reads: LatencyTracker::new(LONGEST),
+            writes: LatencyTracker::new(LONGEST),
+            nodes: BTreeMap::new(),
+            last_request: 0,
+        }
+    }
+
+    /// Moves avoided nodes to the end, and keeps the order otherwise.
+    pub(crate) fn order(&self, nodes: &mut [NodeId]) {
+        nodes.sort_by_key(|&node| self.is_avoided(node));
+    }
+
+    /// Orders nodes for a read: the faster ones first.
+    pub(crate) fn order_for_read(&self, now: Duration, nodes: &mut [NodeId]) {
+        nodes.sort_by_key(|&node| (self.trouble(now, node), self.reads.rank(now, node)));
+    }
+
+    /// Orders nodes for a write. A healthy first owner stays first, so that concurrent writes of a
+    /// key reach the same coordinator. Only a write without affinity moves away from a slow one.
+    pub(crate) fn order_for_write(&self, now: Duration, has_affinity: bool, nodes: &mut [NodeId]) {
+        let all = nodes.to_vec();
+        let is_slow = |node| {
+            let others = all.iter().copied().filter(|&other| other != node);
+            !has_affinity && self.writes.is_slow(now, node, others)
+        };
+        nodes.sort_by_key(|&node| (self.trouble(now, node), is_slow(node)));
+    }
+
+    /// Returns whether calls should go to another node if there is one.
+    pub(crate) fn is_avoided(&self, node: NodeId) -> bool {
+        self.nodes.get(&node).is_some_and(|node| node.is_avoided)
+    }
+
+    /// Returns when a node counts as silent if it answers nothing until then. It was sent a request
+    /// at `since`.
+    pub(crate) fn silent_at(&self, node: NodeId, since: Duration) -> Duration {
+        let heard = self.nodes.get(&node).map_or(since, |node| node.heard);
+        let patience = self.writes.stall_timeout().max(SHORTEST_SILENCE);
+        heard.max(since).saturating_add(patience)
+    }
+
+    /// Returns the latencies of reads or of writes.
+    pub(crate) fn latencies(&mut self, access: Access) -> &mut LatencyTracker {
+        match access {
+            Access::Read => &mut self.reads,
+            Access::Write => &mut self.writes,
+        }
+    }
+
+    /// Records that a request is sent to a node.
+    pub(crate) fn handle_sent(
+        &mut self,
+        now: Duration,
+        node: NodeId,
+        access: Access,
+    ) -> SentRequest {
+        self.last_request += 1;
+        let request = (now, self.last_request);
+        self.latencies(access).handle_sent(node, request);
+        request
+    }
+
+    /// Records that a node has answered any request, even with an error.
+    pub(crate) fn handle_heard(&mut self, now: Duration, node: NodeId) {
+        self.nodes.entry(node).or_default().heard = now;
+    }
+
+    /// Records a successful call.
+    pub(crate) fn handle_success(&mut self, now: Duration, node: NodeId) {
+        let healthy = NodeHealth {
+            heard: now,
+            ..NodeHealth::default()
+        };
+        self.nodes.insert(node, healthy);
+    }
+
+    /// Records a failed call. Returns the pause before the node should be probed, or `None` if it
+    /// is already being probed.
+    pub(crate) fn handle_failure(&mut self, node: NodeId) -> Option<Duration> {
+        let node = self.nodes.entry(node).or_default();
+        let was_avoided = std::mem::replace(&mut node.is_avoided, true);
+        (!was_avoided).then(|| node.count_failure())
+    }
+
+    /// Records the result of a probe. Returns the pause before the next one, if one is needed.
+    pub(crate) fn handle_probe(&mut self, node: NodeId, succeeded: bool) -> Option<Duration> {
+        let node = self.nodes.get_mut(&node)?;
+        node.is_avoided &= !succeeded;
+        node.is_avoided.then(|| node.count_failure())
+    }
+
+    /// Returns whether a node is avoided, and whether an answer of it is overdue.
+    fn trouble(&self, now: Duration, node: NodeId) -> (bool, bool) {
+        let is_overdue = self.reads.is_stalled(now, node) || self.writes.is_stalled(now, node);
+        (self.is_avoided(node), is_overdue)
+    }
+}
+
+impl NodeHealth {
+    /// Returns the pause before the next probe.
+    fn count_failure(&mut self) -> Duration {
+        let pause = FIRST_PROBE.saturating_mul(1 << self.failures.min(10));
+        self.failures = self.failures.saturating_add(1);
+        pause.min(LONGEST_PROBE)
+    }
+}
+
+const FIRST_PROBE: Duration = Duration::from_millis(100);
+const LONGEST_PROBE: Duration = Duration::from_secs(5);
+/// The longest that a read waits before it is hedged, and the assumed usual latency while there are
+/// too few measurements.
+const LONGEST: Duration = Duration::from_millis(250);
+
+/// A node is not silent any earlier: a busy machine may not run a process for this long.
+const SHORTEST_SILENCE: Duration = Duration::from_millis(50);
