@@ -4,6 +4,7 @@
 //! ends. Only the temporary directory `starling-demo-…` stays behind after SIGKILL.
 
 use std::fs::{self, File};
+use std::future::pending;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
@@ -142,16 +143,7 @@ impl DemoCluster {
 
     /// Stops a node that has no data any more, and forgets it.
     pub(super) async fn retire(&mut self, node: usize) -> anyhow::Result<()> {
-        if let Some(mut child) = self.node_mut(node)?.child.take() {
-            // A node stops when its standard input closes.
-            drop(child.stdin.take());
-            if tokio::time::timeout(STOP_TIMEOUT, child.wait())
-                .await
-                .is_err()
-            {
-                child.kill().await?;
-            }
-        }
+        stop(std::slice::from_mut(self.node_mut(node)?), pending()).await;
         self.forget(node)
     }
 
@@ -162,33 +154,9 @@ impl DemoCluster {
         Ok(())
     }
 
-    /// Stops all nodes in order. Kills those that take too long, or all of them when `hurry`
-    /// completes.
+    /// Stops all nodes. They are killed when `hurry` completes.
     pub(super) async fn stop(&mut self, hurry: impl Future<Output = ()>) {
-        let mut children: Vec<&mut Child> = self
-            .nodes
-            .iter_mut()
-            .filter_map(|node| node.child.as_mut())
-            .collect();
-        for child in &mut children {
-            // A node stops when its standard input closes.
-            drop(child.stdin.take());
-        }
-        let all_stopped = async {
-            for child in &mut children {
-                // If waiting fails, the node is killed below.
-                child.wait().await.map(drop).unwrap_or_default();
-            }
-        };
-        tokio::select! {
-            () = all_stopped => {}
-            () = tokio::time::sleep(STOP_TIMEOUT) => {}
-            () = hurry => {}
-        }
-        for child in children {
-            // Fails if the process has already ended.
-            child.kill().await.unwrap_or_default();
-        }
+        stop(&mut self.nodes, hurry).await;
     }
 
     /// Returns the URL that clients connect to.
@@ -292,6 +260,31 @@ impl DemoNode {
         self.child
             .as_mut()
             .is_none_or(|child| !matches!(child.try_wait(), Ok(None)))
+    }
+}
+
+/// Stops nodes cleanly. Kills those that take too long, or all of them when `hurry` completes.
+async fn stop(nodes: &mut [DemoNode], hurry: impl Future<Output = ()>) {
+    let children = nodes.iter_mut().filter_map(|node| node.child.as_mut());
+    let mut children: Vec<&mut Child> = children.collect();
+    for child in &mut children {
+        // A node stops when its standard input closes.
+        drop(child.stdin.take());
+    }
+    let all_stopped = async {
+        for child in &mut children {
+            // If waiting fails, the node is killed below.
+            child.wait().await.map(drop).unwrap_or_default();
+        }
+    };
+    tokio::select! {
+        () = all_stopped => {}
+        () = tokio::time::sleep(STOP_TIMEOUT) => {}
+        () = hurry => {}
+    }
+    for child in children {
+        // Fails if the process has already ended.
+        child.kill().await.unwrap_or_default();
     }
 }
 

@@ -27,7 +27,6 @@ use store::free_bytes;
 pub(super) struct DemoDirectory {
     path: PathBuf,
     is_temporary: bool,
-    is_new: bool,
 }
 
 /// A node that is ready to be started.
@@ -58,20 +57,14 @@ impl DemoDirectory {
             format!("the demo's directory {} cannot be created", path.display())
         })?;
         let path = fs::canonicalize(&path)?;
-        let mut directory = Self {
-            path,
-            is_temporary,
-            is_new: true,
-        };
-        directory.is_new = directory.numbers()?.is_empty();
-        Ok(directory)
+        Ok(Self { path, is_temporary })
     }
 
     /// Returns the nodes of an earlier demo, or prepares `count` new ones.
     pub(super) fn nodes(&self, count: usize) -> anyhow::Result<Vec<PreparedNode>> {
         self.check_free_space()?;
         self.refuse_foreign_files()?;
-        if self.is_new {
+        if self.numbers()?.is_empty() {
             self.prepare(count)
         } else {
             self.load()
@@ -297,14 +290,10 @@ fn percent_encode(path: &Path) -> String {
         if byte.is_ascii_alphanumeric() || b"/._-".contains(byte) {
             text.push(char::from(*byte));
         } else {
-            text.extend(['%', digit(byte >> 4), digit(byte & 15)]);
+            text += &format!("%{byte:02x}");
         }
     }
     text
-}
-
-fn digit(value: u8) -> char {
-    char::from_digit(u32::from(value), 16).unwrap_or('0')
 }
 
 const CLIENT: &str = "demo";
@@ -336,10 +325,9 @@ mod tests {
         let open = || DemoDirectory::open(Some(directory.path().to_owned())).unwrap();
         let first = open();
         let nodes = first.nodes(2).unwrap();
-        assert!(first.is_new);
+        assert_eq!(nodes.len(), 2);
         let second = open();
         let same = second.nodes(3).unwrap();
-        assert!(!second.is_new);
         assert_eq!(same.len(), 2);
         for (old, new) in nodes.iter().zip(&same) {
             assert_eq!((old.node, &old.config), (new.node, &new.config));

@@ -2,16 +2,11 @@
 //!
 //! The nodes are child processes of this binary, so killing one is a real SIGKILL, and starting it
 //! a real recovery. The job imports the machine's package database and counts the words of the
-//! licence texts that every Debian has. The result is compared with that of standard tools.
+//! licence texts that every Debian system has. The result is compared with that of standard tools.
 //! Differences are printed, and make the exit code 1.
 //!
 //! Without a terminal, the demo provides a cluster for other programs' tests: it prints one line
 //! when the cluster is ready, and runs until it is told to stop.
-//!
-//! Files: `cluster` the child processes · `directory` their files · `ports` their ports · `steps`
-//! the progress that is printed · `packages`, `word_count` the two parts of the job · `check` the
-//! comparison · `shell` the commands on the running cluster · `suggestions` examples for the shell
-//! · `ready_file` the connection line for scripts · `stop` signals.
 
 mod check;
 mod cluster;
@@ -23,7 +18,6 @@ mod ring_changes;
 mod shell;
 mod steps;
 mod stop;
-mod suggestions;
 mod word_count;
 
 use std::io::{self, IsTerminal};

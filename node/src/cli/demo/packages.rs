@@ -42,7 +42,7 @@ pub(super) async fn import(
 ) -> anyhow::Result<Packages> {
     let watch = Stopwatch::start();
     let records = query()?;
-    let packages = Packages::from_records(&records)?;
+    let packages = Packages::from_records(&records);
     let file = directory.join("packages.jsonl");
     let lines: Vec<String> = records.iter().map(Value::to_string).collect();
     fs::write(&file, lines.join("\n") + "\n").context("writing the package file")?;
@@ -51,20 +51,11 @@ pub(super) async fn import(
         format_args!("dpkg-query lists {count} packages"),
         watch.elapsed(),
     )?;
+    let field = |name: &str| ValueSpec::Field(name.to_owned());
     for (bucket, kind, key, value) in [
         (PACKAGES, Kind::Value, "key", ValueSpec::Record),
-        (
-            SECTIONS,
-            Kind::Set,
-            "section",
-            ValueSpec::Field("key".to_owned()),
-        ),
-        (
-            SIZES,
-            Kind::Counter,
-            "section",
-            ValueSpec::Field("installed_size".to_owned()),
-        ),
+        (SECTIONS, Kind::Set, "section", field("key")),
+        (SIZES, Kind::Counter, "section", field("installed_size")),
     ] {
         let plan = ImportPlan {
             bucket: bucket.to_owned(),
@@ -119,36 +110,24 @@ async fn import_into(
 }
 
 impl Packages {
-    fn from_records(records: &[Value]) -> anyhow::Result<Self> {
+    fn from_records(records: &[Value]) -> Self {
         let mut packages = Self::default();
         for record in records {
-            let text = |field: &str| -> anyhow::Result<String> {
-                let value = record.get(field).and_then(Value::as_str);
-                Ok(value
-                    .with_context(|| format!("a record without {field}"))?
-                    .to_owned())
-            };
-            let (key, section) = (text("key")?, text("section")?);
-            let size = record
-                .get("installed_size")
-                .and_then(Value::as_i64)
-                .unwrap_or(0);
-            packages
-                .sections
-                .entry(section.clone())
-                .or_default()
-                .insert(key.clone());
-            *packages.sizes.entry(section).or_default() += size;
-            packages.records.insert(key, record.to_string());
+            let text = |field| record[field].as_str().unwrap_or_default().to_owned();
+            let size = record["installed_size"].as_i64().unwrap_or(0);
+            *packages.sizes.entry(text("section")).or_default() += size;
+            let section = packages.sections.entry(text("section")).or_default();
+            section.insert(text("key"));
+            packages.records.insert(text("key"), record.to_string());
         }
-        Ok(packages)
+        packages
     }
 }
 
 /// Reads the machine's package database.
 fn query() -> anyhow::Result<Vec<Value>> {
     let text = run_tool(Command::new("dpkg-query").args(["-W", "-f", FIELDS]))
-        .context("the job needs a Debian; elsewhere use --job none")?;
+        .context("the job needs Debian; elsewhere use --job none")?;
     text.lines().map(record).collect()
 }
 
@@ -190,7 +169,7 @@ mod tests {
             "c\tall\t1\t\t\tok\t",
         ];
         let records: Vec<_> = lines.iter().map(|line| record(line).unwrap()).collect();
-        let packages = Packages::from_records(&records).unwrap();
+        let packages = Packages::from_records(&records);
         assert_eq!(packages.records.len(), 3);
         assert_eq!(packages.sizes["libs"], 15);
         assert_eq!(packages.sizes["none"], 0);

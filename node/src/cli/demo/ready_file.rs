@@ -20,16 +20,10 @@ use tempfile::NamedTempFile;
 #[derive(Debug)]
 pub(super) struct ReadyFile {
     path: PathBuf,
-    state: FileState,
-}
-
-#[derive(Debug)]
-enum FileState {
     /// The temporary file exists from the start, so that a directory that is not writable is
     /// reported at once.
-    Prepared(NamedTempFile),
-    Written(String),
-    Closed,
+    prepared: Option<NamedTempFile>,
+    written: Option<String>,
 }
 
 /// Formats the line that tells other programs how to connect.
@@ -71,15 +65,14 @@ impl ReadyFile {
         })?;
         Ok(Self {
             path: path.to_owned(),
-            state: FileState::Prepared(prepared),
+            prepared: Some(prepared),
+            written: None,
         })
     }
 
     /// Writes the line, and makes the file appear.
     pub(super) fn write(&mut self, line: &str) -> anyhow::Result<()> {
-        let FileState::Prepared(mut prepared) =
-            std::mem::replace(&mut self.state, FileState::Closed)
-        else {
+        let Some(mut prepared) = self.prepared.take() else {
             return Ok(());
         };
         let text = format!("{line}\n");
@@ -87,7 +80,7 @@ impl ReadyFile {
             .write_all(text.as_bytes())
             .and_then(|()| Ok(prepared.persist(&self.path)?))
             .with_context(|| format!("{} cannot be written", self.path.display()))?;
-        self.state = FileState::Written(text);
+        self.written = Some(text);
         Ok(())
     }
 }
@@ -95,7 +88,7 @@ impl ReadyFile {
 impl Drop for ReadyFile {
     fn drop(&mut self) {
         // Another demo may have replaced the file.
-        if let FileState::Written(text) = &self.state
+        if let Some(text) = &self.written
             && fs::read_to_string(&self.path).is_ok_and(|found| found == *text)
         {
             // If this fails, there is nobody to tell.

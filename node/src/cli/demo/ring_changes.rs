@@ -12,7 +12,7 @@ use starling_cli::clock::Stopwatch;
 use starling_cli::ring::under_way;
 use starling_cli::status::ClusterReport;
 
-/// Starts a new node and gives it a share of the data. Returns its number before that has moved.
+/// Starts a new node and gives it a share of the data. Returns its index before the data moves.
 pub(super) async fn join(client: &Client, cluster: &mut DemoCluster) -> anyhow::Result<usize> {
     let new = cluster.add().await?;
     let node = cluster.id(new)?;
@@ -30,7 +30,7 @@ pub(super) async fn leave(client: &Client, node: NodeId) -> anyhow::Result<()> {
     apply(client, node, RoleChange::Leave { node: node.0 }).await
 }
 
-/// Loses a node with its disk, and puts a new one into its place. Returns the number of that.
+/// Loses a node with its disk, and replaces it with a new one. Returns the new node's index.
 pub(super) async fn replace(
     client: &Client,
     cluster: &mut DemoCluster,
@@ -75,7 +75,7 @@ async fn apply(client: &Client, node: NodeId, change: RoleChange) -> anyhow::Res
             break NodeId(report.node);
         }
         if watch.elapsed() > PATIENCE {
-            bail!("the cluster does not hear the new node");
+            bail!("the cluster has not heard from the new node");
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     };

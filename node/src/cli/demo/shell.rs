@@ -14,8 +14,9 @@ use rustix::termios::{OptionalActions, Termios, tcgetattr, tcsetattr};
 use tokio::sync::mpsc;
 
 use super::cluster::DemoCluster;
+use super::packages::SECTIONS;
 use super::ring_changes;
-use super::suggestions::{self, Suggestion};
+use super::word_count::WORDS;
 use crate::cli::{examples, inspect, report, status};
 use starling::Client;
 use starling_cli::bucket::BucketCommand;
@@ -106,7 +107,7 @@ enum NodesCommand {
         /// The node's number or name.
         node: String,
     },
-    /// Lose a node with its disk, and put a new one into its place.
+    /// Lose a node with its disk, and replace it with a new one.
     #[command(name = r"\replace", alias = "replace")]
     Replace {
         /// The node's number or name.
@@ -120,10 +121,7 @@ pub(super) async fn run(
     cluster: &mut DemoCluster,
     output: Output,
 ) -> anyhow::Result<()> {
-    output.line(introduction(
-        &suggestions::of(client, cluster.len()),
-        output,
-    ))?;
+    output.line(introduction(&suggestions(client, cluster.len()), output))?;
     let _mode = TerminalMode::save();
     let (mut lines, next_line) = read_lines();
     while next_line.send(()).is_ok() {
@@ -217,32 +215,19 @@ async fn execute(
     if !matches!(command, ShellCommand::Data(_)) {
         request.refuse_session()?;
     }
+    // The shell has no use for the exit code.
     match command {
-        ShellCommand::Data(command) => {
-            command.run(client, &request, output).await?;
-        }
-        ShellCommand::Bucket(command) => {
-            command.run(client, output).await?;
-        }
+        ShellCommand::Data(command) => command.run(client, &request, output).await.map(drop)?,
+        ShellCommand::Bucket(command) => command.run(client, output).await.map(drop)?,
         ShellCommand::Inspect { target } => {
-            inspect::run(client, &target, output).await?;
+            inspect::run(client, &target, output).await.map(drop)?;
         }
-        ShellCommand::Ring(command) => {
-            command.run(client, output).await?;
-        }
-        ShellCommand::Node(command) => {
-            command.run(client, output).await?;
-        }
-        ShellCommand::Hints(command) => {
-            command.run(client, output).await?;
-        }
-        ShellCommand::Repair(command) => {
-            command.run(client, output).await?;
-        }
+        ShellCommand::Ring(command) => command.run(client, output).await.map(drop)?,
+        ShellCommand::Node(command) => command.run(client, output).await.map(drop)?,
+        ShellCommand::Hints(command) => command.run(client, output).await.map(drop)?,
+        ShellCommand::Repair(command) => command.run(client, output).await.map(drop)?,
         ShellCommand::Nodes(command) => command.run(client, cluster, output).await?,
-        ShellCommand::Status => {
-            status::run(client, output).await?;
-        }
+        ShellCommand::Status => status::run(client, output).await.map(drop)?,
         ShellCommand::Quit => return Ok(false),
         ShellCommand::Help => output.line(help(output))?,
     }
@@ -341,6 +326,35 @@ fn read_lines() -> (mpsc::UnboundedReceiver<String>, std_mpsc::Sender<()>) {
     (lines, next_line)
 }
 
+/// A line to type, and what it shows.
+type Suggestion = (&'static str, &'static str);
+
+/// Returns suggestions for a cluster of `nodes` nodes, with or without the data of the job.
+fn suggestions(client: &Client, nodes: usize) -> Vec<Suggestion> {
+    let has_bucket = |bucket: &str| client.topology().buckets().any(|b| b.name == bucket);
+    let has_data = has_bucket(SECTIONS) && has_bucket(WORDS);
+    choose(has_data, nodes)
+}
+
+fn choose(has_data: bool, nodes: usize) -> Vec<Suggestion> {
+    let (first, while_down) = if has_data { WITH_DATA } else { WITHOUT_DATA };
+    let mut lines = first.to_vec();
+    // With fewer than three replicas, a write waits for the node that is down.
+    if nodes >= 3 {
+        lines.push((r"\kill 2", "kill n2, as kill -9 does"));
+        lines.extend_from_slice(while_down);
+        lines.push((
+            r"\start 2",
+            "restart n2, which fetches the writes that it missed",
+        ));
+    }
+    lines.extend_from_slice(ALWAYS);
+    lines
+}
+
+/// Lines to type first, and lines to type while a node is down.
+type Stages = (&'static [Suggestion], &'static [Suggestion]);
+
 /// How often to check that the terminal is still open.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -349,12 +363,43 @@ Nodes
   \kill N   \start N   \join   \leave N   \replace N   \status   \help   \quit
 
 All options of the command line work here, too. Put words with spaces in 'quotes' or "quotes"."#;
+const WITH_DATA: Stages = (
+    &[
+        (
+            "smembers sections shells",
+            "a set: the packages of a section",
+        ),
+        ("get words the", "a counter: how often the word was counted"),
+    ],
+    &[
+        ("incr words the", "the other nodes accept the write"),
+        ("inspect words the", "which replicas have it"),
+    ],
+);
+const WITHOUT_DATA: Stages = (
+    &[
+        (
+            "bucket create carts --kind set",
+            "a bucket holds keys of one kind",
+        ),
+        ("sadd carts ada milk bread", "add to a set"),
+        ("smembers carts ada", "read it"),
+    ],
+    &[
+        ("sadd carts ada eggs", "the other nodes accept the write"),
+        ("inspect carts ada", "which replicas have it"),
+    ],
+);
+const ALWAYS: &[Suggestion] = &[
+    (r"\status", "the state of the cluster"),
+    (r"\help", "all commands; \\quit ends the demo"),
+];
 
 #[cfg(test)]
 mod tests {
     use clap::CommandFactory;
 
-    use super::{NodesCommand, Parser, ShellCommand, ShellLine, help, parse};
+    use super::{NodesCommand, Parser, ShellCommand, ShellLine, choose, help, parse};
     use crate::cli::examples::GROUPS;
     use starling_cli::output::{Color, Output};
     use starling_cli::text::split_line;
@@ -397,5 +442,15 @@ mod tests {
                 panic!("{row}: {error}");
             }
         }
+    }
+
+    #[test]
+    fn a_kill_is_suggested_only_if_writes_still_work() {
+        let kills = |nodes| {
+            choose(false, nodes)
+                .iter()
+                .any(|(line, _)| line.starts_with(r"\kill"))
+        };
+        assert!(kills(3) && !kills(2) && !kills(1));
     }
 }

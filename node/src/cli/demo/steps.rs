@@ -4,7 +4,6 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use super::Output;
-use super::check::Differences;
 use starling_cli::clock::Stopwatch;
 use starling_cli::output::Style;
 use starling_cli::text::{group_digits, seconds};
@@ -39,7 +38,8 @@ impl Steps {
 
     /// Prints a completed step and its duration.
     pub(super) fn done(&self, text: impl Display, took: Duration) -> anyhow::Result<()> {
-        let (tick, took) = (self.tick(), self.output.styled(Style::Dim, seconds(took)));
+        let tick = self.output.styled(Style::Good, "✓");
+        let took = self.output.styled(Style::Dim, seconds(took));
         self.plain(format_args!("{tick} {text}   {took}"))
     }
 
@@ -59,24 +59,23 @@ impl Steps {
     }
 
     /// Prints the final result: success, or the first differences.
-    pub(super) fn verdict(&self, differences: &Differences) -> anyhow::Result<()> {
+    pub(super) fn verdict(&self, differences: &[String]) -> anyhow::Result<()> {
         let took = seconds(self.watch.elapsed());
         if differences.is_empty() {
             let word = self.output.styled(Style::Good, "Everything is equal.");
             return self.plain(format_args!("{word} {took} in all."));
         }
-        let count = group_digits(differences.count());
+        let count = group_digits(differences.len() as u64);
         let word = self
             .output
             .styled(Style::Error, format_args!("{count} differences."));
         self.plain(format_args!("{word} The first of them:"))?;
-        for difference in differences.first() {
+        for difference in differences.iter().take(MAX_SHOWN) {
             self.plain(format_args!("  {difference}"))?;
         }
         Ok(())
     }
-
-    fn tick(&self) -> String {
-        self.output.styled(Style::Good, "✓")
-    }
 }
+
+/// How many differences are printed.
+const MAX_SHOWN: usize = 10;

@@ -217,7 +217,7 @@ fn read_licences() -> anyhow::Result<Vec<u8>> {
 /// Lists the files in a directory. Links are resolved, so that each text appears once.
 fn files(directory: &Path) -> anyhow::Result<BTreeSet<PathBuf>> {
     let entries = fs::read_dir(directory).with_context(|| {
-        format!("{LICENCES} cannot be read: the job needs a Debian; elsewhere use --job none")
+        format!("{LICENCES} cannot be read: the job needs Debian; elsewhere use --job none")
     })?;
     let mut files = BTreeSet::new();
     for entry in entries {
