@@ -25,7 +25,7 @@ impl Clock {
     pub(crate) async fn sleep_until(&self, at: Duration) {
         match self.start.checked_add(at) {
             Some(instant) => tokio::time::sleep_until(instant).await,
-            // An instant after the end of time is never reached.
+            // An instant that overflows the clock is never reached.
             None => std::future::pending().await,
         }
     }

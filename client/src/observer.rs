@@ -7,8 +7,8 @@ use std::time::Duration;
 use crate::error::Error;
 use ring::{NodeId, Token};
 
-/// Is called when an operation of a client ends, for example to count it in metrics. See
-/// [`ClientBuilder::observer`](crate::ClientBuilder::observer).
+/// A hook that is called when an operation of a client ends, for example to count it in metrics.
+/// See [`ClientBuilder::observer`](crate::ClientBuilder::observer).
 ///
 /// ```
 /// use std::sync::atomic::{AtomicU64, Ordering};
@@ -28,7 +28,7 @@ use ring::{NodeId, Token};
 /// }
 /// ```
 pub trait Observer: Send + Sync + 'static {
-    /// Is called when an operation has ended, in the task that awaits the operation. It should
+    /// Called when an operation has ended, in the task that awaits the operation. It should
     /// return quickly.
     fn operation_ended(&self, operation: &Observation<'_>);
 }

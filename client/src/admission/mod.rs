@@ -209,7 +209,7 @@ fn waited_too_long(waited: Duration, reached_limit: bool) -> Error {
     let reason = if reached_limit {
         "the `queue_timeout` of its profile: start fewer calls at a time, or raise it"
     } else {
-        "and no node has completed a call lately: check that the nodes can be reached"
+        "and no node has completed a call recently: check that the nodes can be reached"
     };
     let waited = waited.as_millis();
     let message =
@@ -219,8 +219,8 @@ fn waited_too_long(waited: Duration, reached_limit: bool) -> Error {
 
 fn too_many_waiting() -> Error {
     let message = format!(
-        "{MAX_WAITING} calls already wait in this client for one node; nothing was sent: let some \
-         of them finish first"
+        "{MAX_WAITING} calls are already waiting in this client for one node; nothing was sent: \
+         let some of them finish first"
     );
     Error::local(ErrorKind::Overloaded, message)
 }

@@ -94,7 +94,7 @@ impl NodeQueue {
         lock(&self.limit).round_trip
     }
 
-    /// Gives no more permits, and wakes up all waiting calls.
+    /// Issues no more permits, and wakes up all waiting calls.
     pub(super) fn close(&self) {
         self.first_attempts.close();
         self.retries.close();
@@ -211,7 +211,7 @@ impl Drop for CallPermit {
 pub(super) struct WaitingCount<'a>(&'a NodeQueue);
 
 impl<'a> WaitingCount<'a> {
-    /// Returns `None` if too many calls wait already.
+    /// Returns `None` if too many calls are already waiting.
     pub(super) fn new(queue: &'a NodeQueue) -> Option<Self> {
         let before = queue.waiting.fetch_add(1, Ordering::Relaxed);
         Some(Self(queue)).filter(|_| before < MAX_WAITING)

@@ -1,9 +1,9 @@
-//! Client-side throttling. A node with too much load spends time even on the requests that it
+//! Client-side throttling. An overloaded node spends time even on the requests that it
 //! refuses, and has less left for the others. So the client drops requests that the node would
 //! probably refuse.
 //!
-//! The client sends up to 1.5 times as many requests as the node has lately accepted, and drops the
-//! rest at random before anything is sent (Beyer et al., *Site Reliability Engineering*, 2016,
+//! The client sends up to 1.5 times as many requests as the node has recently accepted, and drops
+//! the rest at random before anything is sent (Beyer et al., *Site Reliability Engineering*, 2016,
 //! chapter 21, "Handling Overload").
 //!
 //! ```text
@@ -57,7 +57,7 @@ impl Throttle {
     }
 }
 
-/// How many requests are sent for each one that was accepted lately.
+/// How many requests are sent for each one that was accepted recently.
 const ACCEPTED_FACTOR: f64 = 1.5;
 /// This many refusals have no effect, so that a client that sends little asks the node itself.
 const FREE_REFUSALS: f64 = 20.0;

@@ -14,7 +14,7 @@ use crate::call::{CallOptions, Route};
 use crate::error::{Error, ErrorKind};
 use wire::{Content, ContentsRequest, Edit, Key, Kind, Outcome, Request, Response};
 
-/// The contents of a key, by pages. Call [`next_page`](Contents::next_page) until it returns
+/// The contents of a key, page by page. Call [`next_page`](Contents::next_page) until it returns
 /// `None`.
 ///
 /// Each piece is a change with its own expiry. Applied to an empty key of another bucket by

@@ -38,4 +38,5 @@ const VERSION: u8 = 1;
 const DAMAGED: &str =
     "the cursor is damaged or of another version; nothing was read: start from the beginning";
 const FOREIGN: &str = "the cursor belongs to another scan, list of keys or cluster; nothing was \
-                       read: read what it was made for, or start from the beginning";
+                       read: use it with the scan or list that returned it, or start from the \
+                       beginning";

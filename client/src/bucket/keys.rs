@@ -16,8 +16,8 @@ use crate::context::hash;
 use crate::error::{Error, ErrorKind};
 use wire::{Key, KeysRequest, Outcome, Request, Response, validate_bucket_name};
 
-/// The keys of a bucket, by pages, in no particular order. Call [`try_next`](Keys::try_next) until
-/// it returns `None`.
+/// The keys of a bucket, page by page, in no particular order. Call [`try_next`](Keys::try_next)
+/// until it returns `None`.
 ///
 /// ```no_run
 /// # async fn run(users: starling::Bucket) -> Result<(), starling::Error> {

@@ -22,7 +22,8 @@ pub struct Counter {
     target: KeyTarget,
 }
 
-/// A counter that never falls below 0, whichever node takes a spend and whichever nodes it reaches.
+/// A counter that never falls below 0, whichever node accepts a spend and however the network is
+/// split.
 ///
 /// Each owner has rights to spend a part of the value, and asks the other owners for more when they
 /// run low. So a spend can fail as [`Insufficient`](crate::ErrorKind::Insufficient) although

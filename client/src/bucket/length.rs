@@ -16,15 +16,15 @@ use wire::{Kind, MAX_PAGE};
 ///
 /// A field name in a map counts once, whatever the kind and size of its fields.
 ///
-/// `len` counts at the nodes, by pages, and sends no elements to the client. The result is exact
-/// but not a snapshot: an element that exists the whole time is counted once, and one that is added
-/// or removed meanwhile may be counted or not. One replica reads the page, and r replicas
+/// `len` counts at the nodes, page by page, and sends no elements to the client. The result is
+/// exact but not a snapshot: an element that exists the whole time is counted once, and one that is
+/// added or removed meanwhile may be counted or not. One replica reads the page, and r replicas
 /// compare their clocks. If it lacks a write, the page is joined from all of them. With
 /// [`r(1)`](Length::r) only one replica is asked, and elements that it lacks are not counted.
 ///
-/// `approximate_len` looks at up to 1,024 elements, items or names, which all replicas choose alike
-/// by their hashes. Like a read it asks r replicas, and it skips removed and expired ones. A
-/// replica looks at no more than 256 rows of a name to find one that still exists.
+/// `approximate_len` looks at up to 1,024 elements, items or names, chosen by hash, so that all
+/// replicas choose the same ones. Like a read it asks r replicas, and it skips removed and expired
+/// ones. A replica looks at no more than 256 rows of a name to find one that still exists.
 #[derive(Debug)]
 #[must_use = "nothing is counted until this is awaited"]
 pub struct Length {

@@ -47,7 +47,7 @@ impl List {
         self.target.read(Kind::List, Items::new)
     }
 
-    /// Reads the items by pages, in order. Ranges are of [positions](Position::as_bytes).
+    /// Reads the items page by page, in order. Ranges are of [positions](Position::as_bytes).
     pub fn scan(&self) -> Scan<ListItem> {
         Scan::of_items(self.target.clone(), |_, item| Ok(item))
     }

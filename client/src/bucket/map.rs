@@ -53,7 +53,7 @@ impl Map {
         self.target.read(Kind::Map, ReadAnswer::map)
     }
 
-    /// Reads the fields by pages, in byte order of their names, each with its whole content.
+    /// Reads the fields page by page, in byte order of their names, each with its whole content.
     ///
     /// A field with more than 4,096 rows (elements, items and nested fields) or 4 MiB is never
     /// shown in part. The page that starts with it fails (`TooLarge`) and names the field. Read

@@ -25,9 +25,9 @@ macro_rules! read_options {
 macro_rules! write_options {
     ($($options:ident).+, $($target:ident).+) => {
         /// Sets a time to live of 1 ms to ten years for the written data. It starts when the
-        /// coordinator accepts the write, and ends at all replicas alike. Values, registers, lists
-        /// and most sets can expire; other kinds refuse this option, as do sets in which a removal
-        /// wins.
+        /// coordinator accepts the write, and the data expires at the same time at all replicas.
+        /// Values, registers, lists and most sets can expire; other kinds refuse this option, as do
+        /// sets in which a removal wins.
         pub fn ttl(mut self, ttl: std::time::Duration) -> Self {
             self.$($options).+.ttl = Some(ttl);
             self
@@ -59,8 +59,8 @@ macro_rules! write_options {
             self
         }
 
-        /// Derives the operation id from a text of the program's own, such as an order number. The
-        /// same text on the same key is the same operation, in every process.
+        /// Derives the operation id from a string that the program chooses, such as an order
+        /// number. The same string on the same key is the same operation, in every process.
         pub fn idempotency_key(self, name: &str) -> Self {
             let target = &self.$($target).+;
             let operation =

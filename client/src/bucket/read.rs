@@ -74,7 +74,7 @@ impl<T> Query<T> {
     /// Makes the read monotonic. If one monotonic read of a key starts after another one has ended,
     /// it never shows an older state, even if different clients run them. To ensure this, the nodes
     /// bring more than half of the owners to the state of the answer before they return it. If that
-    /// fails in time, so does the read, with
+    /// does not finish in time, the read fails with
     /// [`QuorumNotReached`](crate::ErrorKind::QuorumNotReached).
     ///
     /// The read uses an r of more than half of the owners, or that of [`r`](Query::r) if it is

@@ -247,7 +247,7 @@ async fn bucket_kind(client: &Arc<ClientCore>, bucket: &str) -> Kind {
         return kind;
     }
     if let Err(error) = client.refresh(None).await {
-        tracing::debug!(%error, bucket, "the kind of a bucket could not be found out");
+        tracing::debug!(%error, bucket, "the kind of a bucket could not be determined");
     }
     known().unwrap_or(Kind::Value)
 }

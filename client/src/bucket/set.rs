@@ -69,7 +69,7 @@ impl Set {
         self.target.read(self.kind, Members::new)
     }
 
-    /// Reads the elements by pages, in byte order.
+    /// Reads the elements page by page, in byte order.
     pub fn scan(&self) -> Scan<Bytes> {
         Scan::of_elements(self.target.clone(), self.kind, |_, element| Ok(element))
     }
@@ -126,7 +126,7 @@ impl GrowSet {
         self.set.members()
     }
 
-    /// Reads the elements by pages, in byte order.
+    /// Reads the elements page by page, in byte order.
     pub fn scan(&self) -> Scan<Bytes> {
         self.set.scan()
     }

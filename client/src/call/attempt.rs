@@ -51,7 +51,7 @@ impl ClientCore {
         };
         let access = measured_access(request);
         if access.is_some() && self.admission.is_throttled(node) {
-            return not_sent("has lately refused too many calls of this client");
+            return not_sent("has recently refused too many calls of this client");
         }
         let result = self.exchange(node, request, timing, permit).await;
         match &result {
@@ -176,7 +176,8 @@ impl ClientCore {
         }
     }
 
-    /// Waits for the reply to a large request. A node that takes in its bytes is not silent.
+    /// Waits for the reply to a large request. A node that keeps acknowledging its bytes is not
+    /// silent.
     async fn while_moving<T>(
         &self,
         node: NodeId,

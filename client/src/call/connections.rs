@@ -120,7 +120,7 @@ impl Connections {
     /// Closes all connections and opens no new ones.
     pub(super) async fn close(&self) {
         self.connector
-            .close(CloseCode::SHUTDOWN, "the client stops")
+            .close(CloseCode::SHUTDOWN, "the client is closing")
             .await;
     }
 

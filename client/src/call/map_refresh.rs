@@ -82,7 +82,7 @@ impl ClientCore {
     }
 
     /// Asks a node only after all others, until a probe of it succeeds. Returns whether the node
-    /// was in good health before.
+    /// was healthy before.
     pub(super) fn ask_last(self: &Arc<Self>, node: NodeId) -> bool {
         let Some(pause) = self.ranking().handle_failure(node) else {
             return false;

@@ -49,7 +49,8 @@ impl Profile {
         self
     }
 
-    /// Sets how many paid retries an operation may have. 0 turns automatic retries off.
+    /// Sets how many retries an operation may take from the retry budget. 0 turns automatic retries
+    /// off.
     pub fn max_retries(mut self, max_retries: u32) -> Self {
         self.max_retries = max_retries;
         self

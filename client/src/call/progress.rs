@@ -107,7 +107,7 @@ impl CallProgress {
             StopReason::Final | StopReason::Attempts => message,
             StopReason::Deadline => format!("{message}; no time is left for another attempt"),
             StopReason::Budget => {
-                format!("{message}; not retried, because this client has retried too much lately")
+                format!("{message}; not retried, because this client has used up its retry budget")
             }
         };
         let retry_after = Some(report.retry_after).filter(|after| !after.is_zero());

@@ -142,7 +142,7 @@ fn set_write_times(write: &mut WriteRequest, allowed_ms: u32, age: Option<Durati
     write.age_ms = age.map_or(0, age_ms);
 }
 
-/// The most by which the node's time is shorter than the client's.
+/// The largest difference between the client's timeout and the node's.
 const LARGEST_MARGIN: Duration = Duration::from_millis(50);
 /// Nodes refuse to work longer on one request. A call with a longer timeout sends it again.
 const LONGEST_TIMEOUT: Duration = Duration::from_secs(60);

@@ -36,9 +36,10 @@ impl Client {
         self.ask_for_node_status(Request::NodeStatus)
     }
 
-    /// Makes a node refuse to coordinate, so that clients use the others, or ends that. No client
-    /// sees an error: if the node is the last owner that serves some keys, it reports a
-    /// [bad request](crate::ErrorKind::BadRequest). [`AdminRequest::on_node`] chooses the node.
+    /// Drains a node, or returns it to service. A drained node refuses to coordinate, so clients
+    /// use the others. No client sees an error: if the node is the last owner that serves some
+    /// keys, it reports a [bad request](crate::ErrorKind::BadRequest). [`AdminRequest::on_node`]
+    /// chooses the node.
     pub fn drain(&self, drains: bool) -> AdminRequest<NodeStatus> {
         self.ask_for_node_status(Request::Drain(drains))
     }
@@ -85,7 +86,7 @@ impl Client {
         })
     }
 
-    /// Shows or changes which nodes own data. Every change is repeatable, so a request that was
+    /// Shows or changes which nodes own data. Every change is idempotent, so a request that was
     /// lost is sent again.
     pub fn change_ring(&self, request: RingRequest) -> AdminRequest<RingReport> {
         AdminRequest::new(

@@ -49,7 +49,7 @@ impl ClientBuilder {
     }
 
     /// Adds nodes to connect to first, as `host:port`. The default port is 7401. One node that
-    /// answers is enough, because it names the others.
+    /// answers is enough, because it knows the others.
     pub fn seeds<S: Into<String>>(mut self, seeds: impl IntoIterator<Item = S>) -> Self {
         self.seeds
             .extend(seeds.into_iter().map(|seed| with_port(&seed.into())));

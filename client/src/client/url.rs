@@ -4,7 +4,7 @@
 //!   starling://host:port,host:port/?ca=FILE&cert=FILE&key=FILE&timeout=800ms&app=NAME
 //! ```
 //!
-//! White space around the URL is ignored, because files and editors end lines.
+//! White space around the URL is ignored, because a URL from a file usually ends with a line break.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ pub(super) fn parse(url: &str) -> Result<ClientBuilder, Error> {
     }
     if seeds.contains(['/', '@', '#']) {
         return Err(bad(
-            "only host:port may stand between starling:// and /?, separated by commas",
+            "only host:port may appear between starling:// and /?, separated by commas",
         ));
     }
     let seeds = seeds.split(',').filter(|seed| !seed.is_empty());

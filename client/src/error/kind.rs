@@ -13,10 +13,11 @@ use wire::FailureKind;
 pub enum ErrorKind {
     /// No node could be reached. Nothing was sent. Check the addresses and the network.
     Unreachable,
-    /// The connection was lost, and retries did not help. The outcome says whether a write may be
-    /// applied.
+    /// The connection was lost, and retries did not help. The outcome says whether a write may have
+    /// been applied.
     ConnectionLost,
-    /// The time was up. The outcome says whether a write may be applied. Allow more time.
+    /// The operation timed out. The outcome says whether a write may have been applied. Allow more
+    /// time.
     Timeout,
     /// The nodes or the queues of this client are full. Nothing was done. Send less, and wait as
     /// long as `retry_after` says.
@@ -42,7 +43,7 @@ pub enum ErrorKind {
     /// and node.
     BadRequest,
     /// The operation id was used for another operation, or is too old to be recognised. This
-    /// attempt was not applied. An earlier one may be, if the id is too old: read the key.
+    /// attempt was not applied. An earlier one may have been, if the id is too old: read the key.
     BadOperation,
     /// There are siblings, but a single value was requested. All of them are kept. Merge them, and
     /// write the result with the context of that read.
@@ -54,7 +55,7 @@ pub enum ErrorKind {
     /// was spent. Add to the counter, or wait as long as `retry_after` says.
     Insufficient,
     /// No owner that answered in time has everything that the session has seen. Nothing was done.
-    /// Allow more time, or go on without the session.
+    /// Allow more time, or continue without the session.
     SessionBehind,
     /// All owners answered, and none has everything that the session has seen: a disk or a machine
     /// has lost it. Nothing was done. Start a new session.
@@ -63,7 +64,7 @@ pub enum ErrorKind {
     /// space or delete something; the nodes then accept writes again.
     DiskFull,
     /// The storage of a node failed, or its copy of the data is damaged. Other replicas are not
-    /// affected. Look into the log of the node.
+    /// affected. Check the node's log.
     Storage,
     /// The nodes that were asked are shutting down. Nothing was done.
     ShuttingDown,
@@ -74,8 +75,8 @@ pub enum ErrorKind {
     /// The cluster does not accept this client: the certificate, its authority or the cluster is
     /// wrong. Nothing was sent. Check the certificates and the addresses.
     Denied,
-    /// This client does not understand the answer of a node. A write may be applied. Compare the
-    /// versions.
+    /// This client does not understand the answer of a node. A write may have been applied. Compare
+    /// the versions.
     Protocol,
     /// The client's settings are unusable: a URL, a certificate or a file. Nothing was sent.
     /// Correct them.
@@ -88,7 +89,7 @@ pub enum ErrorKind {
 impl ErrorKind {
     pub(super) fn is_retryable(self) -> bool {
         match self {
-            // These problems can pass without any action.
+            // These problems can resolve themselves.
             Self::Unreachable
             | Self::ConnectionLost
             | Self::Timeout

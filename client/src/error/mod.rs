@@ -113,7 +113,7 @@ impl Error {
         self.details.kind.is_retryable() && !self.is_sold_out()
     }
 
-    /// Whether a bounded counter has less left than was to be spent. If a spend fails as
+    /// Whether a bounded counter has less left than the requested amount. If a spend fails as
     /// [`ErrorKind::Insufficient`] and this is false, enough is left, but too much of it is at
     /// owners that cannot be reached, or on its way. [`retry_after`](Error::retry_after) says when
     /// to try again.

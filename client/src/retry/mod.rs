@@ -117,7 +117,7 @@ pub(crate) enum StopReason {
     Final,
     /// The deadline comes before the next attempt.
     Deadline,
-    /// The client has retried too much lately.
+    /// The client's retry budget is used up.
     Budget,
     /// The call has used up its retries.
     Attempts,

@@ -20,7 +20,7 @@ pub(crate) use write_affinity::has_write_affinity;
 /// A node of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeInfo {
-    /// The node's number.
+    /// The node's id.
     pub node: NodeId,
     /// The node's name.
     pub name: String,
@@ -102,12 +102,12 @@ impl ClusterMap {
         &self.ring
     }
 
-    /// The nodes, ordered by number.
+    /// The nodes, ordered by id.
     pub fn nodes(&self) -> impl Iterator<Item = &NodeInfo> {
         self.nodes.values()
     }
 
-    /// A node by its number.
+    /// A node by its id.
     pub fn node(&self, node: NodeId) -> Option<&NodeInfo> {
         self.nodes.get(&node)
     }

@@ -33,8 +33,8 @@ impl Steady {
 pub struct Clock {
     steady: Steady,
     /// The corrected wall clock at the start of the steady clock, in milliseconds. Only a
-    /// correction reads the wall clock again. So when somebody sets the wall clock, the change has
-    /// no effect before it was compared with the other nodes.
+    /// correction reads the wall clock again. So a change of the system's clock has no effect until
+    /// it has been compared with the other nodes.
     began_ms: Arc<AtomicI64>,
 }
 
@@ -70,7 +70,7 @@ impl Clock {
 
     /// Both clocks, the wall clock uncorrected.
     pub(crate) fn own(&self) -> Moment {
-        // A wall clock before 1970 is as good as none.
+        // A wall clock before 1970 is useless.
         let wall = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();
@@ -91,7 +91,7 @@ impl Clock {
         time.since(self.time())
     }
 
-    /// Waits until `time`, or for ever if there is none.
+    /// Waits until `time`, or forever if there is none.
     pub(crate) async fn sleep_until(&self, time: Option<Time>) {
         match time {
             Some(time) => {

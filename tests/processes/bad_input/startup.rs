@@ -120,7 +120,7 @@ async fn certificates_of_clients_are_refused_for_nodes() -> anyhow::Result<()> {
     let message = setup.refusal(&mut node, &config).await?;
     contains(
         &message,
-        &["admin/test", "is no node", "starling cert node"],
+        &["admin/test", "not to a node", "starling cert node"],
     )?;
     config.certificate.private_key = setup.directory.path().join("no-such.key");
     let message = setup.refusal(&mut node, &config).await?;

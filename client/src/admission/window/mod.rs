@@ -7,7 +7,7 @@
 //! Networks", 1989).
 //!
 //! ```text
-//!   a round ends after as many answers as the window is large
+//!   a round ends after as many answers as the window holds calls
 //!
 //!     a call was refused          halve the window at once, and leave it at the end of the round
 //!     the answers were slow       a tenth less, but at least SLOW_MIN
@@ -106,7 +106,7 @@ impl CallWindow {
     }
 }
 
-/// The first size. Slow answers do not reduce the window further, because this many calls keep a
+/// The initial size. Slow answers do not reduce the window further, because this many calls keep a
 /// node busy.
 const SLOW_MIN: usize = 64;
 /// Very slow answers do not reduce the window further. Only refusals do.
@@ -115,5 +115,5 @@ const VERY_SLOW_MIN: usize = 8;
 const MAX: usize = 8_192;
 /// A node that takes longer has a queue, in which the calls of other clients wait too.
 const SLOW: Duration = Duration::from_millis(20);
-/// If a node takes longer, and many calls share it, they run out of time.
+/// If a node takes longer, and many calls share it, they time out.
 const VERY_SLOW: Duration = Duration::from_millis(500);

@@ -26,7 +26,7 @@ pub(crate) struct WriteInfo {
 }
 
 impl ReadInfo {
-    /// Returns the error for an answer of another kind than was asked for.
+    /// Returns the error for an answer of a different kind than was requested.
     pub(crate) fn unexpected(&self) -> Error {
         Error::unexpected(self.node, Outcome::NotApplied)
     }
@@ -82,10 +82,10 @@ macro_rules! write_info {
         /// calls with the same id gets `Some(true)`.
         ///
         /// `None` means that this is unknown: either an answer was lost and the client's own retry
-        /// found the write applied, or another node than the key's first owner answered. A program
+        /// found the write applied, or a node other than the key's first owner answered. A program
         /// that acts once on each new operation then has to check its own data. Two calls can get
-        /// `Some(true)` only if the first owner has lost its disk, or if the key has got another
-        /// first owner in between.
+        /// `Some(true)` only if the first owner has lost its disk, or if the key's first owner has
+        /// changed in between.
         pub fn is_new(&self) -> Option<bool> {
             self.info.is_new
         }

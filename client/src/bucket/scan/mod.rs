@@ -1,4 +1,4 @@
-//! Ordered scans by pages: the keys with one partition key, the elements of a set, the items of a
+//! Ordered, paged scans: the keys with one partition key, the elements of a set, the items of a
 //! list, the fields of a map.
 //!
 //! A scan holds one page and requests the next when that is used up. Its position can be stored as
@@ -28,7 +28,7 @@ use crate::error::Error;
 use ring::NodeId;
 use wire::{Key, Page, Request, Response};
 
-/// A range of something ordered, read by pages. Choose the range, then call
+/// A range of something ordered, read page by page. Choose the range, then call
 /// [`try_next`](Scan::try_next) until it returns `None`.
 ///
 /// ```no_run

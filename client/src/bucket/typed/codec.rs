@@ -12,14 +12,14 @@ pub trait Codec: 'static {
     /// Encodes a value.
     ///
     /// # Errors
-    /// If the format cannot express the value. The text is a reason for people.
+    /// If the format cannot express the value. The error is a human-readable reason.
     fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, String>;
 
     /// Decodes a value from all of the bytes.
     ///
     /// # Errors
-    /// If the bytes are not a value of this type, or continue after it. The text is a reason for
-    /// people.
+    /// If the bytes are not a value of this type, or continue after it. The error is a
+    /// human-readable reason.
     fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String>;
 }
 
@@ -44,7 +44,8 @@ impl Codec for MessagePack {
         let mut rest = bytes;
         let decoded = T::deserialize(&mut rmp_serde::Deserializer::new(&mut rest));
         let decoded = decoded.map_err(|error| error.to_string())?;
-        // Most texts start with a byte that is also a small number: "42" would be 52, and a rest.
+        // Most texts start with a byte that is also a small number: "42" would decode as 52,
+        // followed by extra bytes.
         match rest.len() {
             0 => Ok(decoded),
             more => Err(format!(

@@ -19,7 +19,7 @@ impl<T: Serialize + DeserializeOwned + 'static, C: Codec> Typed<T, C, List> {
         self.handle.target.read(Kind::List, decoded::<T, C>)
     }
 
-    /// Reads the items by pages, in order.
+    /// Reads the items page by page, in order.
     pub fn scan(&self) -> Scan<ListItem<T>> {
         let target = self.handle.target.clone();
         Scan::of_items(target, |target, bytes| decode::<T, C>(target, &bytes))

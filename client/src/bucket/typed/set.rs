@@ -40,7 +40,7 @@ impl<T: Serialize + DeserializeOwned + 'static, C: Codec> Typed<T, C, Set> {
         target.read(*kind, decoded::<T, C>)
     }
 
-    /// Reads the elements by pages, in the order of their bytes.
+    /// Reads the elements page by page, in the order of their bytes.
     pub fn scan(&self) -> Scan<T> {
         let Set { target, kind } = self.handle.clone();
         Scan::of_elements(target, kind, |target, bytes| decode::<T, C>(target, &bytes))
@@ -71,7 +71,7 @@ impl<T: Serialize + DeserializeOwned + 'static, C: Codec> Typed<T, C, GrowSet> {
         self.set().members()
     }
 
-    /// Reads the elements by pages, in the order of their bytes.
+    /// Reads the elements page by page, in the order of their bytes.
     pub fn scan(&self) -> Scan<T> {
         self.set().scan()
     }

@@ -2,12 +2,12 @@
 //! one.
 //!
 //! ```text
-//!   node loop ──Vec<Queued>──> everything waiting, up to a cap
+//!   event loop ─Vec<Queued>──> everything waiting, up to a cap
 //!                                 │ Replica::handle_batch
 //!                                 │ views odd · one engine.write · views even
 //!                                 │ one engine.barrier
 //!                                 │ Replica::handle_committed
-//!   node loop <──Vec<Output>──────┘ one message
+//!   event loop <─Vec<Output>──────┘ one message
 //! ```
 //!
 //! Inputs gather while a batch is being written, so batches grow with the load. No output leaves
@@ -148,13 +148,13 @@ impl Committer {
         }
     }
 
-    /// Queues inputs. Beyond [`MOST_WAITING`] waiting inputs, reads, writes and requests are
+    /// Queues inputs. Beyond [`MAX_WAITING`] waiting inputs, reads, writes and requests are
     /// refused as overload, and the refusals are returned. Repairs and reports of unreadable rows
-    /// are dropped. All other inputs are always accepted: the calls of this node that are under way
-    /// bound them.
+    /// are dropped. All other inputs are always accepted: their number is bounded by this node's
+    /// calls in flight.
     pub(crate) fn enqueue(&self, mut queued: Vec<Queued>) -> Vec<Output> {
         let mut refused = Vec::new();
-        if self.shared.waiting.load(Ordering::Relaxed) > MOST_WAITING {
+        if self.shared.waiting.load(Ordering::Relaxed) > MAX_WAITING {
             queued.retain(|queued| match queued.input.refused() {
                 Some(output) => {
                     refused.push(output);
@@ -166,7 +166,7 @@ impl Committer {
         if !queued.is_empty() {
             let waiting = &self.shared.waiting;
             waiting.fetch_add(queued.len(), Ordering::Relaxed);
-            // If the thread has failed, the node loop notices it and ends.
+            // If the thread has failed, the event loop notices it and ends.
             self.sender.send(queued).ok();
         }
         refused
@@ -200,7 +200,7 @@ impl Committer {
             None => Err(StoreError::Io {
                 action: "finish writing to",
                 path: "the store".into(),
-                detail: "the committer thread had failed".to_owned(),
+                detail: "the committer thread has panicked".to_owned(),
             }),
         }
     }
@@ -257,4 +257,4 @@ fn past_keys(shard: Shard) -> [Vec<u8>; 2] {
 }
 
 /// The most waiting inputs: about half a second of work, at 20 microseconds each.
-const MOST_WAITING: usize = 32_768;
+const MAX_WAITING: usize = 32_768;

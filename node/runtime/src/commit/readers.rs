@@ -171,7 +171,7 @@ impl ReaderParts {
         }
         let store = self.store.borrow();
         let Some(read) = queued.input.as_read() else {
-            // If a row cannot be read, the committer finds that, too.
+            // The committer will run into the same error, and handle it.
             let source = &*store;
             queued
                 .input

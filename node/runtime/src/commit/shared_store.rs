@@ -30,7 +30,7 @@ struct Slot {
 /// Opens the engine.
 pub(crate) type Open = Arc<dyn Fn() -> Result<Arc<dyn Engine>, StoreError> + Send + Sync>;
 
-/// A borrowed engine. Keep it short: the engine cannot be replaced meanwhile.
+/// A borrowed engine. Release it soon: the engine cannot be replaced meanwhile.
 pub(crate) struct InUse<'a>(RwLockReadGuard<'a, Slot>);
 
 impl SharedStore {
@@ -68,7 +68,7 @@ impl SharedStore {
     }
 
     /// Closes the engine and reopens it, unless that was done since it was borrowed with the number
-    /// `opening`. Writes that no barrier covers may be lost. `begin` is called before, while nobody
+    /// `opening`. Writes that no barrier covers may be lost. `begin` is called first, while nobody
     /// uses the engine.
     ///
     /// # Errors

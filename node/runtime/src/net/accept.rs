@@ -18,7 +18,7 @@ use protocol::cluster::ClusterRequest;
 use ring::NodeId;
 use transport::{Acceptor, Alpn, CloseCode, Connection, Incoming};
 
-/// How far the shutdown of a node is.
+/// The stage of a node's shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Closing {
     /// The node is not stopping.

@@ -65,7 +65,7 @@ impl Peers {
         }
     }
 
-    /// Keeps connections to all members except for the removed ones.
+    /// Keeps connections to all members except removed ones.
     pub(crate) fn set_members(&mut self, members: &MemberMap) {
         let here = self.dialler.node;
         let wanted = |id: NodeId| {
@@ -121,8 +121,8 @@ impl Peers {
         }
     }
 
-    /// Sends a gossip message, as a datagram if that is allowed and large enough. Returns whether
-    /// the message was sent; gossip tolerates losses.
+    /// Sends a gossip message, as a datagram if that is allowed and the message fits. Returns
+    /// whether the message was sent; gossip tolerates losses.
     pub(crate) fn send_gossip(&self, to: NodeId, bytes: Vec<u8>, delivery: Delivery) -> bool {
         let Some(connection) = self.connection(to) else {
             return false;

@@ -44,7 +44,7 @@ pub(crate) enum LoopEvent {
     },
     /// What the first shard tells the others.
     Update(Update),
-    /// A shard beside the first one has finished its requests.
+    /// A secondary shard has finished its requests.
     Drained,
     /// The request to stop.
     Stop,

@@ -26,7 +26,7 @@ use transport::{CloseCode, Connector, Endpoint};
 pub(crate) struct ShardParts {
     pub(crate) here: Hello,
     pub(crate) handler: RequestHandler,
-    /// The socket of the node, of whose connections the shard takes a share.
+    /// The node's socket. The shard accepts a share of its connections.
     pub(crate) endpoint: Arc<Endpoint>,
     /// The sockets for the shard's own connections to peers.
     pub(crate) connector: Arc<Connector>,
@@ -55,7 +55,7 @@ struct ShardLoop {
     here: Hello,
     handler: RequestHandler,
     first: mpsc::UnboundedSender<LoopEvent>,
-    /// The number of the ring that the handler works by.
+    /// The number of the ring that the handler uses.
     ring: u64,
     current_ring: Arc<AtomicU64>,
     is_draining: bool,
@@ -192,7 +192,7 @@ impl Secondaries {
         Self { shards, drained: 0 }
     }
 
-    /// Tells all of them the same.
+    /// Sends an update to all of them.
     pub(crate) fn tell(&self, update: &Update) {
         for shard in &self.shards {
             // A thread that has failed is noticed by `is_any_gone`.
@@ -224,10 +224,10 @@ impl Secondaries {
     /// Waits until the threads have ended, which they do when the connections are closed.
     pub(crate) async fn end(self) {
         for shard in self.shards {
-            // The thread never sends anything: the end of the channel is its own.
+            // The thread never sends anything: the channel closes when it ends.
             shard.end.await.ok();
             if shard.thread.join().is_err() {
-                tracing::error!("a network thread had failed");
+                tracing::error!("a network thread has panicked");
             }
         }
     }

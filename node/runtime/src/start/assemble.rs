@@ -216,7 +216,7 @@ struct Common {
     outlets: Outlets,
 }
 
-/// How the network threads beside the first one get connections.
+/// What a shard needs to accept connections.
 struct Accepting {
     endpoint: Arc<Endpoint>,
     gossip: GossipSender,
@@ -324,7 +324,7 @@ impl Common {
         }
     }
 
-    /// Starts the network threads of all shards but the first one, which have these queues.
+    /// Starts the network threads of the secondary shards, one for each queue.
     fn start_others(
         &self,
         queues: Vec<Queue>,

@@ -1,7 +1,7 @@
-//! A node's certificate and key, and the settings of its connections. A running node takes over
+//! A node's certificate and key, and the settings of its connections. A running node picks up
 //! renewed files.
 //!
-//! It reads the files again and again, and compares their contents with what it uses. Whether they
+//! It reads the files regularly, and compares their contents with what it uses. Whether they
 //! load also depends on their permissions and on the time, so an unchanged file proves nothing.
 
 use std::sync::Arc;
@@ -73,7 +73,7 @@ impl Certified {
     }
 }
 
-/// Takes over renewed certificates, and reports those that expire or cannot be loaded.
+/// Loads renewed certificates, and reports those that expire or cannot be loaded.
 #[derive(Debug)]
 pub(super) struct CertificateWatch {
     pub(super) endpoint: Arc<Endpoint>,
@@ -108,7 +108,7 @@ impl CertificateWatch {
                     state.own = self.expiries();
                 }
                 Ok(false) if is_asked || state.refusal.is_some() => {
-                    tracing::info!("the certificate files equal those in use");
+                    tracing::info!("the certificate files have not changed");
                 }
                 Ok(false) | Err(_) => {}
             }

@@ -14,7 +14,7 @@ use transport::{IdentityError, Principal, TransportError};
 pub enum StartError {
     /// A certificate, a key or an authority cannot be used. Check the files and the dates.
     Identity(IdentityError),
-    /// The certificate is not that of a node. Create one with `starling cert node`.
+    /// The certificate does not belong to a node. Create one with `starling cert node`.
     NotANode {
         /// The identity in the certificate.
         found: Principal,
@@ -89,8 +89,8 @@ impl fmt::Display for StartError {
             Self::Identity(error) => error.fmt(f),
             Self::NotANode { found, file } => write!(
                 f,
-                "the certificate {} is that of {found}, which is no node; nothing was started: \
-                 make one with `starling cert node`",
+                "the certificate {} belongs to {found}, not to a node; nothing was started: \
+                 create one with `starling cert node`",
                 file.display()
             ),
             Self::Directory(error) => error.fmt(f),
@@ -124,7 +124,7 @@ impl fmt::Display for StartError {
             ),
             Self::System { reason } => write!(
                 f,
-                "the operating system refuses ({reason}); nothing was started: try again"
+                "a system call failed ({reason}); nothing was started: try again"
             ),
         }
     }

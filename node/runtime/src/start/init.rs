@@ -166,7 +166,7 @@ async fn send_to_all(
 ) -> Result<Vec<(NodeId, InitAnswer)>, MessageError> {
     let encode = |plan| NodeRequest::Cluster(ClusterRequest::Init(plan)).encode();
     let frame = encode(plan.clone())?;
-    // No node accepts a plan without members, but each tells whether it has a cluster.
+    // No node accepts a plan without members, but each answers whether it has a cluster.
     let question = encode(InitPlan {
         members: Vec::new(),
         ..plan
@@ -222,7 +222,7 @@ fn answer(reply: Result<ClusterReply, String>) -> InitAnswer {
             | ClusterReply::Blank
             | ClusterReply::Joined,
         ) => InitAnswer::Refused {
-            reason: "it answered something else".to_owned(),
+            reason: "its answer was unexpected".to_owned(),
         },
         Err(reason) => InitAnswer::Unreachable { reason },
     }
@@ -234,7 +234,7 @@ async fn ask(connection: &Connection, frame: &Bytes) -> Result<ClusterReply, Str
     match NodeReply::decode(&reply) {
         Ok(NodeReply::Cluster(reply)) => Ok(reply),
         Ok(NodeReply::Replica(_) | NodeReply::Report(_)) => {
-            Err("its answer makes no sense".to_owned())
+            Err("its answer does not fit the request".to_owned())
         }
         Err(error) => Err(error.to_string()),
     }

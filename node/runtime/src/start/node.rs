@@ -94,7 +94,7 @@ impl Node {
         }
     }
 
-    /// Returns the node's number, from its certificate.
+    /// Returns the node's id, from its certificate.
     #[must_use]
     pub fn node_id(&self) -> NodeId {
         self.id
@@ -112,7 +112,7 @@ impl Node {
         self.http
     }
 
-    /// Returns what stops this node, for a signal handler.
+    /// Returns a handle that stops this node, for a signal handler.
     #[must_use]
     pub fn stopper(&self) -> Stopper {
         self.stopper.clone()

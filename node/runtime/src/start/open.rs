@@ -53,7 +53,7 @@ impl Opened {
         let (directory, last) = opened.map_err(StartError::Directory)?;
         let store = open_store(&config, &directory, last)?;
         let engine = store.borrow();
-        // The recovery of the vnodes takes everything in the store for durable.
+        // The recovery of the vnodes treats everything in the store as durable.
         engine
             .barrier(Durability::Synced)
             .map_err(|error| failed(&directory, error))?;

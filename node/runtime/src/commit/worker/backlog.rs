@@ -1,6 +1,6 @@
 //! Checks ten times a second how far the engine lags behind with flushing and compaction.
 //!
-//! The node loop reads the result from an atomic number when a client asks. At that moment, the
+//! The event loop reads the result from an atomic number when a client asks. At that moment, the
 //! committer may itself wait for the engine.
 
 use std::sync::atomic::Ordering;
@@ -16,7 +16,7 @@ pub(super) struct Watch {
     checked: Option<Time>,
     backlog: Backlog,
     /// The refusal of writes has been logged.
-    is_told: bool,
+    is_logged: bool,
 }
 
 impl Watch {
@@ -50,8 +50,8 @@ impl Worker {
         if !self.parts.replica.shard().is_first() {
             return;
         }
-        if pressure >= 1_000 && !watch.is_told {
-            watch.is_told = true;
+        if pressure >= 1_000 && !watch.is_logged {
+            watch.is_logged = true;
             tracing::warn!(
                 files,
                 bytes,
@@ -59,9 +59,9 @@ impl Worker {
                  compactions have caught up; they lack processor time or disk bandwidth, so check \
                  the load of both"
             );
-        } else if pressure == 0 && watch.is_told {
-            watch.is_told = false;
-            tracing::info!("the store keeps up again");
+        } else if pressure == 0 && watch.is_logged {
+            watch.is_logged = false;
+            tracing::info!("the store has caught up");
         }
     }
 }

@@ -8,8 +8,8 @@
 //!                       shards restart from it
 //! ```
 //!
-//! After a log that it could not write, RocksDB takes no more writes until it is opened again. A
-//! single refused file descriptor is enough. So the node opens it again by itself.
+//! After a log that it could not write, RocksDB accepts no more writes until it is reopened. A
+//! single refused file descriptor is enough. So the node reopens it by itself.
 //!
 //! While the store is stalled, nothing is written and no barrier is raised: the store shows batches
 //! that its log lacks, and none of them may be promised to anybody.
@@ -33,11 +33,11 @@ use wire::Durability;
 /// Measures the free space of a disk.
 pub(crate) type Probe = Box<dyn FnMut() -> std::io::Result<u64> + Send>;
 
-/// The disk under the store, as the committer is given it.
+/// What the committer needs to watch the disk under the store.
 pub(crate) struct DiskParts {
     /// Measures the free space.
     pub(crate) probe: Probe,
-    /// Bytes that shall stay free.
+    /// Bytes that must stay free.
     pub(crate) reserve: u64,
     /// Where to note a failed sync.
     pub(crate) failed_sync: Option<FailedSyncNote>,
@@ -50,11 +50,11 @@ pub(super) struct Disk {
     gauge: RoomGauge,
     checked: Option<Time>,
     free: Option<u64>,
-    /// The bytes of the batches since that check.
+    /// The bytes written since the last check.
     written: u64,
     /// Why the store takes no writes until it is opened again.
     stall: Option<Stall>,
-    /// Until when it is left alone. A reached quota does not show in the free space.
+    /// When to try to reopen it. An exhausted quota does not show in the free space.
     retry_at: Time,
     /// How often in a row it has failed soon after it was opened.
     failures: u32,
@@ -98,8 +98,8 @@ impl Disk {
         }
     }
 
-    /// The store has failed. The more often in a row, the longer it is left alone: each time the
-    /// vnodes restart, and their clocks grow by an actor.
+    /// The store has failed. The pause before it is reopened grows with each failure in a row,
+    /// because the vnodes restart each time, and their clocks grow by an actor.
     fn handle_failure(&mut self, now: Time, is_full: bool) {
         let is_lasting = self.reopened.is_some_and(|at| now.since(at) < LASTING);
         self.failures = if is_lasting { self.failures + 1 } else { 0 };
@@ -113,7 +113,7 @@ impl Disk {
         self.free
     }
 
-    /// The free space, as people are shown it.
+    /// The free space, as shown to operators.
     pub(super) fn shown_room(&self) -> Room {
         match self.stall {
             Some(Stall::Full) => Room::Spent,
@@ -121,7 +121,7 @@ impl Disk {
         }
     }
 
-    /// What the replica takes on with the free space that there is.
+    /// The free space, as it limits the writes of the replica.
     fn room(&self) -> Room {
         if self.stall.is_some() {
             Room::Spent
@@ -130,7 +130,7 @@ impl Disk {
         }
     }
 
-    /// A batch of so many bytes was written.
+    /// Counts the bytes of a written batch.
     pub(super) fn handle_written(&mut self, bytes: usize) {
         self.written += u64::try_from(bytes).unwrap_or(0);
     }
@@ -171,7 +171,7 @@ impl Worker {
                 has_room = disk.stall.is_some() && disk.gauge.allows_reopening(free, log_bytes());
             }
             // The last measurement stays valid: an unknown size is no reason to refuse writes.
-            Err(error) => tracing::warn!(%error, "the free space of the disk is not known"),
+            Err(error) => tracing::warn!(%error, "the free disk space cannot be measured"),
         }
         let (room, free_bytes) = (disk.gauge.room(), disk.free.unwrap_or_default());
         if room != before {
@@ -203,7 +203,7 @@ impl Worker {
     }
 
     /// The store could not write. Returns the answers to the batch at hand. The vnodes restart from
-    /// what the store shows, of which no more counts as durable than did before.
+    /// what the store shows, and treat only that part as durable which was durable before.
     fn stall(&mut self, error: &StoreError) -> Vec<Output> {
         tracing::error!(
             %error,
@@ -262,7 +262,7 @@ impl Worker {
                 Ok(()) => break,
                 Err(error) if error.must_abort() => self.abort(&error),
                 Err(error) => {
-                    tracing::error!(%error, "the store does not open yet; it is tried again");
+                    tracing::error!(%error, "the store cannot be reopened yet; retrying");
                 }
             }
             if !self.pause() {
@@ -282,7 +282,7 @@ impl Worker {
             self.queue.extend(queued);
         }
         self.failure = None;
-        tracing::info!("the store was opened again, and takes writes");
+        tracing::info!("the store was reopened and accepts writes");
         outputs
     }
 
@@ -340,13 +340,13 @@ fn log_room(room: Room, free_bytes: u64) {
 pub(super) enum Stall {
     /// The disk is full, or its quota is used up.
     Full,
-    /// Something else failed. It may have passed when the store is opened again.
+    /// Something else failed. Reopening the store may help.
     Failed,
 }
 
 impl Stall {
-    /// While the store is stalled, the replica refuses writes as it does on a full disk. Says so
-    /// only where the disk is full.
+    /// While the store is stalled, the replica refuses writes as it does on a full disk. Corrects
+    /// the reason if the disk is not full.
     pub(super) fn explain(self, outputs: &mut [Output]) {
         if self == Self::Full {
             return;
@@ -483,7 +483,7 @@ fn refusal_of(error: &StoreError) -> Refusal {
     }
 }
 
-/// A store that fails again so soon after it was opened has a lasting trouble.
+/// A store that fails again this soon after it was reopened has a lasting problem.
 const LASTING: Duration = Duration::from_secs(60);
-/// Then it is left alone for up to 64 s.
+/// The pause before it is reopened then doubles, up to 64 s.
 const MOST_DOUBLINGS: u32 = 6;

@@ -138,7 +138,7 @@ impl Worker {
             self.parts.replica.poll_timeout(),
             self.disk.as_ref().and_then(Disk::next_check),
             self.watch.next_check(),
-            self.syncer.next_look(now),
+            self.syncer.next_check(now),
         ];
         let timeouts = timeouts.into_iter().flatten();
         timeouts.fold(now.after(LONGEST_SLEEP), Time::min)
@@ -220,8 +220,8 @@ impl Worker {
         Ok(commit.outputs)
     }
 
-    /// Looks whether the sync in the background has ended. Returns the answers to those whom its
-    /// failure concerns.
+    /// Checks whether the background sync has ended. If it has failed, returns the answers to the
+    /// affected requests.
     fn check_sync(&mut self) -> Vec<Output> {
         let Some(result) = self.syncer.poll(self.parts.clock.time()) else {
             return Vec::new();
@@ -233,7 +233,7 @@ impl Worker {
         }
     }
 
-    /// Tells the replica how a sync in the background has ended. If another shard has reopened the
+    /// Tells the replica how a background sync has ended. If another shard has reopened the
     /// store meanwhile, what was written before may not be there.
     fn finish_sync(&mut self, result: &Result<(), StoreError>) {
         let is_same = self.parts.store.borrow().opening() == Some(self.opening);

@@ -1,4 +1,4 @@
-//! The queue of the committer. Small and large inputs wait apart.
+//! The queue of the committer. Small and large inputs wait in separate lanes.
 //!
 //! A large pull, a page of a full sync or a range of a scrub can take as long as a thousand small
 //! inputs. So a batch takes all small inputs, up to its limits, and at most one large input with
@@ -123,9 +123,9 @@ const MOST_INPUTS: usize = 512;
 const BESIDE_SMALL: usize = 1;
 /// Bytes of inputs of one lane in one batch, exceeded by the last one at most.
 const MOST_BYTES: usize = 4 << 20;
-/// Dots that a pull brings in a moment.
+/// A pull of this many dots is quick.
 const FEW_DOTS: u64 = 64;
-/// Bytes that are entered in a moment.
+/// An input of this many bytes is quick to apply.
 const FEW_BYTES: usize = 64 << 10;
 
 #[cfg(test)]

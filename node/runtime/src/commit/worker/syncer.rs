@@ -1,4 +1,4 @@
-//! Syncs the store in a thread of its own, while the committer goes on writing.
+//! Syncs the store in a thread of its own, while the committer keeps writing.
 //!
 //! A disk takes some milliseconds for a sync, and a slow one a second. Writes with durability
 //! `wal`, which is the default, do not wait for that. Those with `synced` do, in the committer.
@@ -19,7 +19,7 @@ pub(in crate::commit) struct Syncer {
     requests: Sender<()>,
     results: Receiver<Result<(), StoreError>>,
     thread: JoinHandle<()>,
-    /// When the sync began that is under way.
+    /// When the running sync began.
     since: Option<Time>,
 }
 
@@ -54,13 +54,13 @@ impl Syncer {
         self.requests.send(()).ok();
     }
 
-    /// Returns when to look whether the sync has ended.
-    pub(super) fn next_look(&self, now: Time) -> Option<Time> {
-        self.since.map(|_| now.after(LOOK_EVERY))
+    /// Returns when to check whether the sync has ended.
+    pub(super) fn next_check(&self, now: Time) -> Option<Time> {
+        self.since.map(|_| now.after(CHECK_EVERY))
     }
 
     /// Returns the result of a sync that has ended. One that takes very long is waited for, so that
-    /// a power loss never takes more than some seconds of writes.
+    /// a power loss never loses more than a few seconds of writes.
     pub(super) fn poll(&mut self, now: Time) -> Option<Result<(), StoreError>> {
         if self.since?.after(PATIENCE) <= now {
             return self.wait();
@@ -74,7 +74,7 @@ impl Syncer {
         Some(result)
     }
 
-    /// Waits for the sync that is under way. `None` if there is none.
+    /// Waits for the running sync. `None` if there is none.
     pub(super) fn wait(&mut self) -> Option<Result<(), StoreError>> {
         self.since.take()?;
         Some(self.results.recv().unwrap_or_else(|_| Err(failed())))
@@ -84,7 +84,7 @@ impl Syncer {
     pub(super) fn stop(self) {
         drop(self.requests);
         if self.thread.join().is_err() {
-            tracing::error!("the thread that syncs the store had failed");
+            tracing::error!("the syncer thread has panicked");
         }
     }
 }
@@ -93,11 +93,11 @@ fn failed() -> StoreError {
     StoreError::Io {
         action: "sync",
         path: "the store".into(),
-        detail: "the thread for that has failed".to_owned(),
+        detail: "the syncer thread has panicked".to_owned(),
     }
 }
 
-/// The time between two looks at a sync.
-const LOOK_EVERY: Duration = Duration::from_millis(5);
-/// The committer writes for so long during one sync.
+/// How often to check whether a sync has ended.
+const CHECK_EVERY: Duration = Duration::from_millis(5);
+/// How long the committer keeps writing during one sync, before it waits for it.
 const PATIENCE: Duration = Duration::from_secs(2);

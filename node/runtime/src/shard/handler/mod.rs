@@ -78,7 +78,7 @@ pub(crate) struct HandlerState {
     last_number: u64,
     /// When a read was served last, if the replicas have not heard of it.
     served: Option<Time>,
-    /// The ring that this node works by.
+    /// The ring that this node uses.
     ring: Option<Ring>,
     /// The phase of a ring change whose work all shards have done, until the event loop takes it.
     done_phase: Option<Phase>,
@@ -117,8 +117,8 @@ impl HandlerState {
         }
     }
 
-    /// Returns a number that no other operation or request has. Divided by the number of shards,
-    /// it leaves that of this shard: so committers know where an answer belongs.
+    /// Returns a number that no other operation or request has. Modulo the number of shards it is
+    /// this shard's index, so committers know where an answer belongs.
     fn next_number(&mut self) -> u64 {
         self.last_number += u64::try_from(self.inputs.len()).unwrap_or(1);
         self.last_number

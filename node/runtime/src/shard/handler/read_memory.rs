@@ -10,7 +10,7 @@
 //! their coordinators have counted them, and two nodes would wait for each other.
 //!
 //! A slow client must not stop the others. So a response that is not delivered within a second
-//! counts no longer, and holds up only the further reads of its own connection.
+//! no longer counts, and holds up only the further reads of its own connection.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
@@ -31,7 +31,7 @@ pub(super) struct ReadMemory<T> {
     /// By ticket.
     begun: FxHashMap<u64, Charge>,
     responses: Vec<Response>,
-    /// Responses that count no longer, and are not delivered yet.
+    /// Responses that no longer count, and are not delivered yet.
     late: Vec<Response>,
     waiting: VecDeque<Waiting<T>>,
 }
@@ -74,7 +74,7 @@ impl AsRef<[u8]> for Shared {
 }
 
 impl<T> ReadMemory<T> {
-    /// For one of so many shards.
+    /// Creates the share of one of `shards` shards.
     pub(super) fn new(shards: usize) -> Self {
         Self {
             limit: (LIMIT / shards.max(1)).max(LEAST_LIMIT),
@@ -97,8 +97,8 @@ impl<T> ReadMemory<T> {
 
     /// Lets a read wait. Returns false if too many wait already.
     pub(super) fn wait(&mut self, client: Client, ticket: u64, deadline: Time, read: T) -> bool {
-        let has_place = self.waiting.len() < MAX_WAITING;
-        if has_place {
+        let has_room = self.waiting.len() < MAX_WAITING;
+        if has_room {
             self.waiting.push_back(Waiting {
                 client,
                 ticket,
@@ -106,7 +106,7 @@ impl<T> ReadMemory<T> {
                 read,
             });
         }
-        has_place
+        has_room
     }
 
     /// Returns the next read that may begin, or that is past its deadline and so reads nothing.
@@ -130,12 +130,13 @@ impl<T> ReadMemory<T> {
         Some((ticket, read))
     }
 
-    /// Returns when to poll again. Connections do not tell when they have delivered a response.
+    /// Returns when to poll again. Connections do not report when they have delivered a response.
     pub(super) fn poll_timeout(&self, now: Time) -> Option<Time> {
         self.waiting.front().map(|_| now.after(LOOK_EVERY))
     }
 
-    /// An owner has answered a read with so many bytes. `is_whole` if it has left out no value.
+    /// Counts the bytes with which an owner has answered a read. `is_whole` if it has left out no
+    /// value.
     pub(super) fn handle_rows(&mut self, ticket: u64, bytes: usize, is_whole: bool) {
         if let Some(charge) = self.begun.get_mut(&ticket) {
             charge.rows += bytes;
@@ -196,11 +197,11 @@ impl Response {
 
 /// The bytes of all reads of a node: more than a connection has on its way at one time.
 const LIMIT: usize = 32 << 20;
-/// Those of one shard, so that its reader threads stay busy.
+/// The least that a shard gets, so that its reader threads stay busy.
 const LEAST_LIMIT: usize = 8 << 20;
 /// More reads are refused as overload.
 const MAX_WAITING: usize = 4_096;
-/// Connections copy so small a response into a buffer of their own.
+/// Connections copy a response this small into a buffer of their own.
 pub(super) const SMALL_RESPONSE: usize = 16 << 10;
 const SLOW_CLIENT: Duration = Duration::from_secs(1);
 const LOOK_EVERY: Duration = Duration::from_millis(1);

@@ -33,8 +33,8 @@ impl RequestHandler {
         }
     }
 
-    /// Queues a write or a request of another replica, once the rows are in memory that it needs
-    /// first.
+    /// Queues a write or a request of another replica, once the first rows that it needs are in
+    /// memory.
     pub(super) fn queue_with_rows(&mut self, queued: Queued) {
         let range = self.range_to_read(&queued.input);
         if range.is_none() && self.is_in_memory(&queued.input) {
@@ -44,7 +44,7 @@ impl RequestHandler {
         }
     }
 
-    /// Are the rows in memory that an input changes?
+    /// Returns whether the rows that an input changes are in memory.
     fn is_in_memory(&self, input: &Input) -> bool {
         // While the store is being reopened, committers wait for it.
         let Some(engine) = self.store.try_borrow() else {
@@ -87,7 +87,8 @@ impl RequestHandler {
                 match error {
                     // The committer finds the damage too, and puts the vnode into quarantine.
                     SourceError::Corrupt { .. } => return self.queue(queued),
-                    // The error may pass. The committer scrubs this vnode next, in the background.
+                    // The error may be transient. The committer scrubs this vnode next, in the
+                    // background.
                     SourceError::Unreadable { .. } => {
                         let vnode = input.as_read().map(|read| read.vnode);
                         vnode

@@ -36,7 +36,7 @@ impl RequestHandler {
         self.queue(Queued { input, bytes });
     }
 
-    /// Handles an output of a shard's replica.
+    /// Handles the outputs of a shard's replica.
     pub(super) fn handle_outputs(&mut self, shard: usize, outputs: Vec<Output>) {
         for output in outputs {
             if let Some(output) = self.state.dispatcher.collect(shard, output) {
@@ -45,7 +45,7 @@ impl RequestHandler {
         }
     }
 
-    /// Handles what this node's replicas say together.
+    /// Handles an output that is combined from all shards.
     pub(super) fn handle_output(&mut self, output: Output) {
         if let Output::RowsRead {
             ticket,

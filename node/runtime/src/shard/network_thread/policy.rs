@@ -1,7 +1,7 @@
 //! Decides whether the network thread commits inline.
 //!
-//! It does unless it needs most of a core, when two threads get more done, or unless most commits
-//! are slow, when reads would wait for them.
+//! It stops doing so when it needs most of a core, because two threads then get more done, and when
+//! most commits are slow, because reads would wait for them.
 
 use std::time::Duration;
 
@@ -48,7 +48,7 @@ impl Policy {
         (!self.is_inline).then(|| self.since.after(HANDED_OVER_FOR))
     }
 
-    /// Decides anew, if it is time. `cpu_time` reads the processor time of the network thread.
+    /// Decides again, if it is time. `cpu_time` reads the processor time of the network thread.
     pub(super) fn review(&mut self, now: Time, cpu_time: impl FnOnce() -> Duration) {
         // The committer thread takes over about half of the work, hence the lower limit.
         let (period, most_percent) = if self.is_inline {
@@ -69,7 +69,7 @@ impl Policy {
     }
 }
 
-/// Beside a commit that takes so long, it costs little to wake another thread.
+/// Compared with a commit this long, waking another thread is cheap.
 const SLOW: Duration = Duration::from_millis(2);
 /// How long a decision for inline commits stands.
 const INLINE_FOR: Duration = Duration::from_millis(250);

@@ -1,6 +1,6 @@
 //! The standby thread: it drives the runtime while an inline commit hangs.
 //!
-//! It looks at a counter from time to time, so a commit needs no timer and no system call. It
+//! It checks a counter from time to time, so a commit needs no timer and no system call. It
 //! sleeps while there are no commits.
 
 use std::sync::atomic::Ordering::SeqCst;
