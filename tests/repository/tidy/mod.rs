@@ -12,6 +12,7 @@ mod imports;
 mod lines;
 mod links;
 mod source;
+mod structure;
 mod tree;
 mod words;
 
@@ -52,9 +53,10 @@ impl Display for StyleViolation {
 fn the_tree_is_tidy() {
     let root = root();
     let mut violations = tree::check(&root);
-    for path in rust_files(&root) {
-        violations.extend(check_file(&Source::read(&root, &path)));
-    }
+    let read = |path: &PathBuf| Source::read(&root, path);
+    let sources: Vec<Source> = rust_files(&root).iter().map(read).collect();
+    violations.extend(sources.iter().flat_map(check_file));
+    violations.extend(structure::check(&sources));
     violations.sort();
     let report: String = violations
         .iter()
@@ -179,7 +181,7 @@ fn name_of(path: &Path) -> String {
 }
 
 /// The number of rules in CONTRIBUTING.md that have a check.
-const RULES: usize = 17;
+const RULES: usize = 19;
 
 /// A path, the text after the first line, and the rule that it violates.
 const CASES: &[(&str, &str, usize)] = &[
