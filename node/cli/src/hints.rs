@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::exit::Exit;
 use super::output::{Output, TableCell};
-use super::status::ClusterReport;
+use super::report::ClusterReport;
 use super::text::{format_age, group_digits};
 use starling::Client;
 use starling::wire::{HintStatus, MemberStatus};

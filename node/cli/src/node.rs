@@ -12,7 +12,7 @@ use super::connect::find_node;
 use super::exit::Exit;
 use super::fan_out::{NodeAnswer, ask_all_nodes, require_one};
 use super::output::{Output, Style, TableCell};
-use super::status::ClusterReport;
+use super::report::{ClusterReport, phi, phi_text, state_name, suspecting_json};
 use super::text::format_age;
 use crdt::Hlc;
 use ring::{MemberState, NodeId};
@@ -279,45 +279,6 @@ fn state(view: &MemberView) -> TableCell {
     }
 }
 
-/// Returns the name of a state, in tables and in JSON.
-pub(crate) fn state_name(state: MemberState) -> &'static str {
-    match state {
-        MemberState::Alive => "up",
-        MemberState::Suspect => "suspect",
-        MemberState::Down => "down",
-        MemberState::Removed => "removed",
-    }
-}
-
-/// Converts the observers that suspect a member to JSON.
-pub(crate) fn suspecting_json(view: &MemberView) -> Value {
-    let observers = view.suspected_by.iter().map(|observer| {
-        json!({
-            "node": format!("{:016x}", observer.node),
-            "name": observer.name,
-            "phi": f64::from(observer.phi_hundredths) / 100.0,
-            "age_ms": observer.age_ms,
-        })
-    });
-    observers.collect()
-}
-
-/// Formats the phi of a member for a table. A node has no phi for itself.
-pub(crate) fn phi(view: &MemberView, is_itself: bool) -> String {
-    match view.phi_hundredths {
-        Some(phi) if !is_itself => phi_text(phi),
-        Some(_) | None => "-".to_owned(),
-    }
-}
-
-/// Formats a phi with one decimal. Above 99 the exact number has no meaning.
-pub(crate) fn phi_text(hundredths: u32) -> String {
-    if hundredths > 9_900 {
-        return ">99".to_owned();
-    }
-    format!("{:.1}", f64::from(hundredths) / 100.0)
-}
-
 const HEADINGS: [&str; 9] = [
     "ASKED",
     "STATE",
@@ -331,15 +292,3 @@ const HEADINGS: [&str; 9] = [
 ];
 /// Heartbeat intervals that are printed for each node. JSON has all.
 const MAX_INTERVALS: usize = 16;
-
-#[cfg(test)]
-mod tests {
-    use super::phi_text;
-
-    #[test]
-    fn a_phi_is_short_enough_for_a_table() {
-        for (hundredths, text) in [(0, "0.0"), (812, "8.1"), (9_900, "99.0"), (30_000, ">99")] {
-            assert_eq!(phi_text(hundredths), text);
-        }
-    }
-}

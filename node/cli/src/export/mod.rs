@@ -22,7 +22,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::exit::{Exit, UsageError};
-use super::import::Format;
+use super::format::Format;
 use super::output::Output;
 use super::terminal::Content;
 use super::text::{group_digits, seconds};

@@ -36,9 +36,10 @@ use super::exit::{Exit, UsageError};
 use super::export::progress_path;
 use super::output::Output;
 use super::text::{group_digits, per_second, seconds};
+pub use crate::format::Format;
 pub use plan::{ImportPlan, KeySpec, ValueSpec};
 pub use run::{Import, ImportSummary};
-pub use source::{Format, SourceFile};
+pub use source::SourceFile;
 use starling::{Client, Kind};
 
 /// What to import, and how.

@@ -4,10 +4,9 @@
 //! number is part of the operation id of the record's write. The line is for error messages.
 
 use std::io::Read;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use anyhow::{Context, bail};
-use clap::ValueEnum;
+use anyhow::Context;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::csv::CsvReader;
@@ -15,19 +14,7 @@ use super::header::{self, RequiredFields};
 use super::json::JsonReader;
 use super::record::Record;
 use super::text_file::open;
-use crate::exit::UsageError;
-
-/// The format of a file.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum Format {
-    /// Comma-separated values with a header.
-    Csv,
-    /// Tab-separated values with a header.
-    Tsv,
-    /// JSON objects: one per line, in an array, or concatenated.
-    #[value(alias = "json", alias = "ndjson")]
-    Jsonl,
-}
+use crate::format::Format;
 
 /// A file with records.
 #[derive(Debug, Clone)]
@@ -70,26 +57,6 @@ enum RecordInput {
         header: Vec<String>,
     },
     Json(JsonReader),
-}
-
-impl Format {
-    /// Detects the format from the file's name.
-    pub(crate) fn from_name(path: &Path) -> anyhow::Result<Self> {
-        let extension = path.extension().and_then(|extension| extension.to_str());
-        match extension.map(str::to_ascii_lowercase).as_deref() {
-            Some("csv") => Ok(Self::Csv),
-            Some("tsv" | "tab") => Ok(Self::Tsv),
-            Some("jsonl" | "ndjson" | "json") => Ok(Self::Jsonl),
-            _ => {
-                let why = format!(
-                    "the format of {} cannot be inferred from its name; nothing was done: add \
-                     --format csv, tsv or jsonl",
-                    path.display()
-                );
-                bail!(UsageError(why))
-            }
-        }
-    }
 }
 
 impl SourceFile {

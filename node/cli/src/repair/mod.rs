@@ -14,7 +14,7 @@ use super::clock::Stopwatch;
 use super::exit::Exit;
 use super::fan_out::{ask_all_nodes, require_one};
 use super::output::{Output, Style, TableCell};
-use super::status::ClusterReport;
+use super::report::ClusterReport;
 use super::text::{format_age, group_digits};
 use starling::Client;
 use starling::wire::{MemberStatus, ScrubStatus};

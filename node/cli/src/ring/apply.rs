@@ -7,7 +7,7 @@ use super::view::RingView;
 use super::{ApplyOption, plan, transfers};
 use crate::exit::{Exit, UsageError};
 use crate::output::Output;
-use crate::status::ClusterReport;
+use crate::report::ClusterReport;
 use protocol::cluster::RingError;
 use ring::NodeId;
 use starling::Client;

@@ -19,12 +19,11 @@ use clap::Subcommand;
 use super::data::KeyArgs;
 use super::exit::{Exit, UsageError};
 use super::output::Output;
-use super::status::ClusterReport;
+use super::report::ClusterReport;
 use apply::{AcceptOptions, Change};
 use starling::Client;
 use starling::wire::{RingRequest, RoleChange};
 pub use transfers::under_way;
-pub(super) use view::decode;
 use view::{RingView, Wanted};
 
 /// Show and change which nodes own data.

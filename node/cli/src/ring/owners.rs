@@ -2,10 +2,10 @@
 
 use serde_json::{Value, json};
 
-use super::view::decode;
 use crate::data::KeyArgs;
 use crate::exit::Exit;
 use crate::output::{Output, TableCell};
+use crate::report::decode;
 use ring::{BucketId, PartitionId, ReplicaCount, RingState};
 use starling::wire::RingRequest;
 use starling::{Client, NodeInfo};

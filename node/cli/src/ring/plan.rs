@@ -7,10 +7,11 @@ use bytesize::ByteSize;
 use serde_json::{Value, json};
 
 use super::risk;
-use super::view::{RingView, decode};
+use super::view::RingView;
 use crate::clock::wall;
 use crate::exit::Exit;
 use crate::output::{Output, Style, TableCell};
+use crate::report::decode;
 use crate::text::format_age;
 use protocol::cluster::{Harms, StepSize};
 use ring::change::{Moves, Share};

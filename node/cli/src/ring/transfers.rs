@@ -10,7 +10,7 @@ use super::view::RingView;
 use crate::clock::Stopwatch;
 use crate::exit::Exit;
 use crate::output::{Output, TableCell};
-use crate::status::ClusterReport;
+use crate::report::ClusterReport;
 use protocol::health::codes;
 use ring::change::{Moves, Share};
 use ring::{NodeId, NodeRole};

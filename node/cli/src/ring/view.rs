@@ -3,7 +3,7 @@
 use anyhow::{Context, bail};
 
 use crate::exit::UsageError;
-use crate::status::ClusterReport;
+use crate::report::{ClusterReport, decode};
 use protocol::cluster::{Harms, Survey};
 use protocol::health::{BucketGroup, Conditions, MemberReport, MemberReports};
 use ring::change::Moves;
@@ -179,12 +179,4 @@ impl<'a> RingView<'a> {
             ))),
         }
     }
-}
-
-/// Decodes a part of a node's answer about the ring.
-pub(crate) fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> anyhow::Result<T> {
-    rmp_serde::from_slice(bytes).context(
-        "the node answered with a ring that this version cannot read: use the same version as the \
-         node",
-    )
 }

@@ -11,7 +11,7 @@ use super::steps::Steps;
 use super::word_count::{WORDS, WordCounts};
 use starling::{Client, Error};
 use starling_cli::clock::Stopwatch;
-use starling_cli::status::ClusterReport;
+use starling_cli::report::ClusterReport;
 use starling_cli::text::{excerpt, group_digits};
 
 /// The expected content of a key.

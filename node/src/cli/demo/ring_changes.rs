@@ -9,8 +9,8 @@ use ring::NodeId;
 use starling::Client;
 use starling::wire::{RingRequest, RoleChange};
 use starling_cli::clock::Stopwatch;
+use starling_cli::report::ClusterReport;
 use starling_cli::ring::under_way;
-use starling_cli::status::ClusterReport;
 
 /// Starts a new node and gives it a share of the data. Returns its index before the data moves.
 pub(super) async fn join(client: &Client, cluster: &mut DemoCluster) -> anyhow::Result<usize> {

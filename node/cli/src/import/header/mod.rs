@@ -10,7 +10,8 @@ use anyhow::{anyhow, bail};
 
 use super::csv::{CsvRow, Padding};
 use super::names::{self, is_same, is_same_trimmed, is_similar, missing_field};
-use super::source::{Format, SourceFile};
+use super::source::SourceFile;
+use crate::format::Format;
 
 /// The fields that an import needs.
 #[derive(Debug, Clone)]

@@ -9,7 +9,7 @@ pub(super) fn bucket_advice(health: &Assessment) -> Vec<String> {
 }
 
 /// Says which buckets a healthy cluster cannot serve while a node restarts.
-pub(in crate::status) fn bucket_notes(health: &Assessment) -> impl Iterator<Item = String> {
+pub(in crate::report) fn bucket_notes(health: &Assessment) -> impl Iterator<Item = String> {
     let is_healthy = health.verdict == Verdict::Healthy;
     let buckets = health.buckets.iter();
     let fragile = buckets.filter(move |buckets| is_healthy && !buckets.tolerates_a_stop());

@@ -11,7 +11,6 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use tokio::task::JoinSet;
 
-use crate::ring::decode;
 use protocol::health::{BucketGroup, Impairment, MemberReport, MemberReports, Problem};
 use ring::{NodeId, PartitionId, ReplicaCount, RingState, VnodeId};
 use starling::wire::{MemberStatus, NodeStatus, Reason, RingReport, RingRequest, VnodeStatus};
@@ -210,6 +209,14 @@ fn reasons_of(own: &MemberStatus) -> Vec<Reason> {
         (own.catching_up > 0).then_some(catching_up),
     ];
     reasons.iter().flatten().map(Into::into).collect()
+}
+
+/// Decodes a part of a node's answer about the ring.
+pub(crate) fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> anyhow::Result<T> {
+    rmp_serde::from_slice(bytes).context(
+        "the node answered with a ring that this version cannot read: use the same version as the \
+         node",
+    )
 }
 
 /// How long to wait before the nodes that answered are asked again.

@@ -2,7 +2,7 @@
 
 use super::{ClusterReport, MemberState, MemberStatus, Reason, SILENT};
 use super::{advice, hint_advice, split_advice};
-use crate::status::tests::{cluster, cluster_with};
+use crate::report::tests::{cluster, cluster_with};
 use protocol::health::MemberReports;
 use protocol::health::fixtures::{member, reports, without};
 

@@ -1,4 +1,4 @@
-//! `starling status`: the state of the cluster, and the next command to type.
+//! A report on the whole cluster, for `starling status` and the other commands of operators.
 //!
 //! Every node is asked about itself and about its view of the others (`poll`). All answers together
 //! decide the [health](protocol::health) of the cluster. The screen shows the view of the
@@ -6,18 +6,16 @@
 //! every problem (`advice`).
 
 mod advice;
+mod members;
 mod poll;
 mod screen;
 #[cfg(test)]
 mod tests;
 
-use std::time::Duration;
-
 use anyhow::Context;
 
-use super::exit::Exit;
-use super::output::Output;
-use super::ring::under_way;
+pub(crate) use members::{phi, phi_text, state_name, suspecting_json};
+pub(crate) use poll::decode;
 use poll::{KnownRing, ask_all, ask_for_ring, best_connected};
 use protocol::health::{Assessment, BucketGroup, MemberReport, MemberReports, Verdict, codes};
 use ring::{NodeId, RingState};
@@ -36,27 +34,7 @@ pub struct ClusterReport {
     pub(super) buckets: Vec<BucketGroup>,
     /// The plan for the ring. `None` if the nodes are too old to change their ring.
     pub(super) plan: Option<RingReport>,
-    health: Assessment,
-}
-
-/// Prints the state of the cluster. The exit code tells its health.
-pub async fn run(client: &Client, output: Output) -> anyhow::Result<Exit> {
-    let mut cluster = ClusterReport::collect(client).await?;
-    if cluster.may_be_outdated() {
-        tokio::time::sleep(STATISTICS_AGE).await;
-        cluster = ClusterReport::collect(client).await?;
-    }
-    let change = under_way(&cluster);
-    if output.is_json() {
-        output.json(&cluster.to_json(change.as_deref()))?;
-    } else {
-        cluster.print(change.as_deref(), output)?;
-    }
-    Ok(match cluster.health.verdict {
-        Verdict::Healthy => Exit::Done,
-        Verdict::Degraded => Exit::Degraded,
-        Verdict::Unavailable => Exit::Unavailable,
-    })
+    pub(super) health: Assessment,
 }
 
 impl ClusterReport {
@@ -116,7 +94,7 @@ impl ClusterReport {
 
     /// Returns whether an outage may only be apparent. A step of the ring can end, and its vnodes
     /// come into use, before the statistics of their nodes show that they have caught up.
-    fn may_be_outdated(&self) -> bool {
+    pub(crate) fn may_be_outdated(&self) -> bool {
         let is_starting = |it: &MemberReport| it.has(&[codes::CATCHING_UP, codes::NO_VNODES]);
         self.health.verdict == Verdict::Unavailable && self.reports.values().any(is_starting)
     }
@@ -151,5 +129,3 @@ fn use_own_numbers(member: &mut MemberStatus, own: &MemberStatus) {
 }
 
 const SILENT: &str = "it does not answer this command";
-/// Longer than a node keeps its statistics while vnodes catch up.
-const STATISTICS_AGE: Duration = Duration::from_millis(250);

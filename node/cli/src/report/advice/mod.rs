@@ -3,8 +3,7 @@
 
 mod buckets;
 
-use super::{ClusterReport, SILENT};
-use crate::node::phi_text;
+use super::{ClusterReport, SILENT, phi_text};
 use crate::text::{format_age, group_digits};
 use buckets::bucket_advice;
 pub(super) use buckets::bucket_notes;

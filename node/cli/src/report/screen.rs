@@ -4,9 +4,8 @@ use bytesize::ByteSize;
 use serde_json::{Value, json};
 
 use super::advice::{advice, bucket_notes};
-use super::{ClusterReport, Output};
-use crate::node::{phi, state_name, suspecting_json};
-use crate::output::{Style, TableCell};
+use super::{ClusterReport, phi, state_name, suspecting_json};
+use crate::output::{Output, Style, TableCell};
 use crate::text::{group_digits, hex};
 use protocol::health::{BucketHealth, Coverage, Fraction, Verdict, is_urgent, overdue};
 use ring::MemberState;
@@ -14,7 +13,7 @@ use starling::wire::{MemberStatus, MemberView, Reason};
 
 impl ClusterReport {
     /// Prints everything. `change` says what a change of the ring waits for.
-    pub(super) fn print(&self, change: Option<&str>, output: Output) -> anyhow::Result<()> {
+    pub(crate) fn print(&self, change: Option<&str>, output: Output) -> anyhow::Result<()> {
         let members = &self.status.members;
         let reachable = members.iter().filter(|member| member.reachable).count();
         let cluster = hex(&self.status.cluster);
@@ -69,7 +68,7 @@ impl ClusterReport {
         }
     }
 
-    pub(super) fn to_json(&self, change: Option<&str>) -> Value {
+    pub(crate) fn to_json(&self, change: Option<&str>) -> Value {
         let member = |member: &MemberStatus| {
             json!({
                 "node": format!("{:016x}", member.node),

@@ -1,0 +1,57 @@
+//! How the state of a member is shown.
+
+use serde_json::{Value, json};
+
+use ring::MemberState;
+use starling::wire::MemberView;
+
+/// Returns the name of a state, in tables and in JSON.
+pub(crate) fn state_name(state: MemberState) -> &'static str {
+    match state {
+        MemberState::Alive => "up",
+        MemberState::Suspect => "suspect",
+        MemberState::Down => "down",
+        MemberState::Removed => "removed",
+    }
+}
+
+/// Converts the observers that suspect a member to JSON.
+pub(crate) fn suspecting_json(view: &MemberView) -> Value {
+    let observers = view.suspected_by.iter().map(|observer| {
+        json!({
+            "node": format!("{:016x}", observer.node),
+            "name": observer.name,
+            "phi": f64::from(observer.phi_hundredths) / 100.0,
+            "age_ms": observer.age_ms,
+        })
+    });
+    observers.collect()
+}
+
+/// Formats the phi of a member for a table. A node has no phi for itself.
+pub(crate) fn phi(view: &MemberView, is_itself: bool) -> String {
+    match view.phi_hundredths {
+        Some(phi) if !is_itself => phi_text(phi),
+        Some(_) | None => "-".to_owned(),
+    }
+}
+
+/// Formats a phi with one decimal. Above 99 the exact number has no meaning.
+pub(crate) fn phi_text(hundredths: u32) -> String {
+    if hundredths > 9_900 {
+        return ">99".to_owned();
+    }
+    format!("{:.1}", f64::from(hundredths) / 100.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::phi_text;
+
+    #[test]
+    fn a_phi_is_short_enough_for_a_table() {
+        for (hundredths, text) in [(0, "0.0"), (812, "8.1"), (9_900, "99.0"), (30_000, ">99")] {
+            assert_eq!(phi_text(hundredths), text);
+        }
+    }
+}
