@@ -130,10 +130,6 @@ fn cycles(files: &[File<'_>]) -> Vec<StyleViolation> {
             }
         }
     }
-    let is_handle = |part: &String| HANDLES.contains(&part.as_str());
-    imports.retain(|(from, to), (path, _)| {
-        !(path.starts_with("client/src/") && is_handle(from) && is_handle(to))
-    });
     let reached_from = |start: &String| {
         let (mut seen, mut next) = (BTreeSet::new(), vec![start.clone()]);
         while let Some(at) = next.pop() {
@@ -225,9 +221,6 @@ fn implemented_type(code: &str) -> Option<&str> {
         .filter(|(before, _, after)| is_outside_brackets(before) && !after.starts_with("::"));
     names.next().map(|(_, name, _)| name)
 }
-
-/// The public handles of the client library create each other, so their modules count as one.
-const HANDLES: [&str; 4] = ["bucket", "client", "session", "typed"];
 
 #[test]
 fn cycles_and_scattered_methods_are_found() {
