@@ -2,8 +2,8 @@
 
 pub use protocol::repair::{hints, scrub};
 pub use protocol::{
-    api, batch, cluster, coordinator, disk_space, event, health, keys, lifecycle, marks, messages,
-    quorum, repair, replica, retries, shards, storage, time, vnode,
+    api, batch, cluster, control, coordinator, disk_space, event, health, keys, lifecycle, marks,
+    messages, quorum, repair, replica, retries, shards, storage, time, vnode,
 };
 
 #[doc(hidden)]

@@ -25,6 +25,9 @@ pub fn check(sources: &[Source]) -> Vec<StyleViolation> {
     crates.values().flat_map(both).flatten().collect()
 }
 
+/// A folder or top-level file, and one that it imports.
+type Import = (String, String);
+
 /// A file of a crate, without its tests.
 struct File<'a> {
     path: &'a str,
@@ -118,7 +121,8 @@ fn cycles(files: &[File<'_>]) -> Vec<StyleViolation> {
         };
         parts.get(..=depth).map(|parts| parts.join("/"))
     };
-    let mut imports: BTreeMap<(String, String), (&str, usize)> = BTreeMap::new();
+    // Each with the first place where it occurs.
+    let mut imports: BTreeMap<Import, _> = BTreeMap::new();
     for file in files {
         for (line, target) in file.references() {
             let target = defining_module(target, files);
