@@ -42,6 +42,7 @@ pub mod config;
 mod event_loop;
 pub mod http;
 pub mod net;
+pub mod peer_transport;
 mod shard;
 mod start;
 #[cfg(test)]

@@ -13,11 +13,10 @@ use tokio::time::{Instant, sleep_until};
 
 use super::certificates::{NodeCertificate, certificate_of, id_of, number_of};
 use super::network::{MemoryNetwork, address_of};
-use super::peer_transport::{PeerTransport, TransportEvent};
 use protocol::cluster::Hello;
 use protocol::messages::{PeerReply, PeerRequest};
 use ring::Address;
-use runtime::net::connection_limits;
+use runtime::peer_transport::{PeerTransport, TransportEvent};
 use simulator::sim::{LinkFaults, Wire, WireEvent, WireEventKind};
 use transport::{AcceptConfig, Endpoint, EndpointConfig};
 
@@ -130,7 +129,7 @@ impl Wire for Connections {
             identity: Some(identity.clone()),
             roots: roots.clone(),
             accept: Some(AcceptConfig::default()),
-            limits: connection_limits(),
+            limits: PeerTransport::limits(),
         };
         let mut seed = [0; 32];
         self.random.fill(&mut seed);

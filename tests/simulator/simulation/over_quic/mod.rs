@@ -15,7 +15,6 @@
 mod certificates;
 mod connections;
 mod network;
-mod peer_transport;
 
 use connections::Connections;
 use simulator::sim::{self, Plan, RunResult, SeedRunner};

@@ -1,5 +1,6 @@
-//! The connections of one node, without its event loop. The node's own code dials, greets and
-//! accepts peers and encodes the messages; the simulator drives the state machines.
+//! The connections of a node without its event loop, for programs that drive the state machines
+//! themselves, such as a simulation with sockets in memory. It uses the code of the event loop to
+//! dial, greet and accept peers and to encode messages.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,20 +10,20 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
+use super::clock::Clock;
+use crate::http::Metrics;
+use crate::net::{
+    Caller, Closing, Dialler, EventSink, GossipMessage, NetEvent, NodeReply, NodeRequest, Peers,
+    accept_all, connection_limits, gossip_inbox, send_reply,
+};
 use protocol::cluster::{ClusterReply, ClusterRequest, Hello};
 use protocol::messages::{PeerReply, PeerRequest};
 use ring::{Address, NodeId};
-use runtime::Clock;
-use runtime::http::Metrics;
-use runtime::net::{
-    Caller, Closing, Dialler, EventSink, GossipMessage, NetEvent, NodeReply, NodeRequest, Peers,
-    accept_all, gossip_inbox, send_reply,
-};
-use transport::{Connector, Endpoint, ReplyTo};
+use transport::{Connector, Endpoint, Limits, ReplyTo};
 
 /// The connections of one process of a node. They end when this is dropped.
 #[derive(Debug)]
-pub(crate) struct PeerTransport {
+pub struct PeerTransport {
     here: Hello,
     peers: Peers,
     inbox: mpsc::UnboundedReceiver<NetEvent>,
@@ -38,7 +39,7 @@ pub(crate) struct PeerTransport {
 
 /// What has arrived.
 #[derive(Debug)]
-pub(crate) enum TransportEvent {
+pub enum TransportEvent {
     /// A request of a peer to this node's replica.
     Request {
         /// The peer.
@@ -71,12 +72,13 @@ pub(crate) enum TransportEvent {
 impl PeerTransport {
     /// Accepts peers at the endpoint, and keeps connections to those in `peers`. Must run inside of
     /// a tokio runtime.
-    pub(crate) fn start(endpoint: Endpoint, here: Hello, peers: Vec<(NodeId, Address)>) -> Self {
+    #[must_use]
+    pub fn start(endpoint: Endpoint, here: Hello, peers: Vec<(NodeId, Address)>) -> Self {
         let endpoint = Arc::new(endpoint);
         let (sender, inbox) = mpsc::unbounded_channel();
         let sender = EventSink::new(sender);
         let (closing, closed) = watch::channel(Closing::No);
-        let metrics = Arc::new(Metrics::default());
+        let metrics = Arc::new(Metrics::new());
         let (gossip, messages) = gossip_inbox(Arc::clone(&metrics));
         let accepting = accept_all(
             endpoint.acceptor(),
@@ -107,21 +109,27 @@ impl PeerTransport {
         }
     }
 
+    /// Returns the limits of a node's connections.
+    #[must_use]
+    pub fn limits() -> Limits {
+        connection_limits()
+    }
+
     /// Sends a request to a peer. A [`TransportEvent::Reply`] with the number of the call follows.
-    pub(crate) fn call(&self, to: NodeId, call: u64, left: Duration, request: PeerRequest) {
+    pub fn call(&self, to: NodeId, call: u64, left: Duration, request: PeerRequest) {
         let request = NodeRequest::Replica { left, request };
         self.peers.call(&request, [(to, Caller::Replica(call))]);
     }
 
     /// Sends the reply to a peer's request. An unknown number is ignored.
-    pub(crate) fn reply(&mut self, call: u64, reply: PeerReply) {
+    pub fn reply(&mut self, call: u64, reply: PeerReply) {
         if let Some(to) = self.requests.remove(&call) {
             send_reply(to, &NodeReply::Replica(reply));
         }
     }
 
     /// Returns the next event.
-    pub(crate) fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<TransportEvent> {
+    pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<TransportEvent> {
         loop {
             match self.inbox.poll_recv(context) {
                 Poll::Ready(Some(event)) => {
