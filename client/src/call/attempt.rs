@@ -42,7 +42,7 @@ impl ClientCore {
                     self.admission
                         .retry_permit(node, access, weight(request), timing.timeout);
                 let Some(permit) = permit.await else {
-                    return not_sent("has too many calls of this client in flight");
+                    return not_sent("has too many calls from this client in flight");
                 };
                 timing.subtract(self.clock.now().saturating_sub(before));
                 Some(permit)

@@ -77,7 +77,7 @@ impl ClientCore {
         tracing::debug!(app = app_name, cluster = %map.cluster(), "connected");
         unreachable.retain(|&node| map.node(node).is_some());
         let id = clock::random_client_id().map_err(|error| {
-            let message = format!("the operating system provides no random numbers: {error}");
+            let message = format!("the operating system could not provide random numbers: {error}");
             Error::local(ErrorKind::Setup, message)
         })?;
         let clock = Clock::new();

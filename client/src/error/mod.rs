@@ -86,8 +86,8 @@ impl Error {
         Self::new(Details {
             kind: ErrorKind::Protocol,
             outcome,
-            message: "the node's answer does not fit the request: check that the versions of node \
-                      and client are compatible"
+            message: "the node's response does not match the request: check that the versions of \
+                      node and client are compatible"
                 .to_owned(),
             retry_after: None,
             operation: None,
@@ -167,7 +167,7 @@ impl fmt::Display for Error {
             (Outcome::MaybeApplied, Some(id)) => {
                 write!(
                     f,
-                    " [it may have been applied; sent again as operation {id} it counts once]"
+                    " [it may have been applied; resend it as operation {id}, and it counts once]"
                 )?;
             }
             (Outcome::AppliedBelowQuorum { acks, required }, _) => write!(

@@ -40,9 +40,9 @@ pub enum StoreError {
     /// served, and the other owners have its rows. Check the disk, move the database away as the
     /// message says, and start the node: it gets the rows from the others.
     #[error(
-        "the database {database} is damaged in {file}: {detail}. The damaged part is never \
-         served, and the other owners still have their rows. Stop this node, check its disk, run \
-         `mv {database} {database}.damaged` and start it again: it fills itself from the other \
+        "the database {database} is damaged in {file}: {detail}. The damaged part is never served, \
+         and the other owners still have their rows. Stop this node, check its disk, run `mv \
+         {database} {database}.damaged` and start it again: it then copies its data from the other \
          owners"
     )]
     Corruption {
@@ -61,9 +61,9 @@ pub enum StoreError {
     /// RocksDB writes no more after a log that it could not write, even once there is space. So a
     /// running node opens it again.
     #[error(
-        "the disk under {database} is full. Nothing of this write was acknowledged; rows can \
-         still be read. Free some space or attach a larger disk: a node that runs goes on by \
-         itself, one that did not start is to be started again ({detail})"
+        "the disk under {database} is full. Nothing of this write was acknowledged; rows can still \
+         be read. Free some space or attach a larger disk: a running node recovers automatically, \
+         and one that failed to start needs a restart ({detail})"
     )]
     DiskFull {
         /// The directory of the database.

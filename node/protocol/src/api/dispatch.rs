@@ -108,7 +108,7 @@ impl ClientApi {
                 if is_chosen && has_siblings && usize::from(count.get()) > limit =>
             {
                 Err(failure::bad_request(&format_args!(
-                    "node {} allows {limit} siblings of a key, not {count}; no bucket was made: \
+                    "node {} allows {limit} siblings of a key, not {count}; no bucket was created: \
                      ask for at most {limit}, or first raise `limits.siblings` on all nodes",
                     self.name_of(self.node)
                 )))

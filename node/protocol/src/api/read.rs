@@ -100,7 +100,7 @@ fn quorum(location: &KeyLocation<'_>, read: &ReadRequest) -> Result<u8, Failure>
     let bad = |what: &dyn fmt::Display| Err(failure::bad_request(what));
     match (read.local, read.monotonic, &read.part, read.r) {
         (true, true, _, _) => bad(
-            &"`local` and `monotonic` exclude each other; nothing was read: one replica says \
+            &"`local` and `monotonic` cannot be combined; nothing was read: one replica says \
               nothing of the others",
         ),
         (_, true, Part::Page(_) | Part::Count(_) | Part::Estimate, _) => bad(
@@ -109,7 +109,7 @@ fn quorum(location: &KeyLocation<'_>, read: &ReadRequest) -> Result<u8, Failure>
         ),
         (true, false, _, None | Some(1)) => Ok(1),
         (true, false, _, Some(r)) => bad(&format_args!(
-            "r = {r} and `local` exclude each other; nothing was read: a local read has one replica"
+            "r = {r} and `local` cannot be combined; nothing was read: a local read has one replica"
         )),
         (false, is_monotonic, _, r) => {
             let r = location.quorum("r", r)?;

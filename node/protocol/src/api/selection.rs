@@ -52,8 +52,8 @@ impl Field<'_> {
                 Part::Page(_) | Part::Count(_) | Part::Estimate,
                 RowLayout::One | RowLayout::Parts,
             ) => Err(failure::bad_request(
-                &"only sets, lists and maps are read by pages or have a length; nothing was \
-                      read",
+                &"only sets, lists and maps can be read in pages or have a length; nothing was \
+                  read",
             )),
         }
     }

@@ -335,13 +335,13 @@ impl fmt::Display for BucketError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NotInitialised => f.write_str(
-                "the node has not joined a cluster; no bucket was made: run `starling init`",
+                "the node has not joined a cluster; no bucket was created: run `starling init`",
             ),
             Self::Name(error) => error.fmt(f),
             Self::Conflict { known } => write!(
                 f,
-                "bucket {} exists with kind {}, n = {}, siblings = {} and sloppy = {}, which are \
-                 fixed for its life; it stays as it is: choose another name",
+                "bucket {} exists with kind {}, n = {}, siblings = {} and sloppy = {}, which \
+                 cannot be changed; nothing was done: choose another name",
                 known.name, known.kind, known.n, known.siblings, known.sloppy
             ),
             Self::Newer { name } => write!(
@@ -351,7 +351,7 @@ impl fmt::Display for BucketError {
             ),
             Self::SameHash { name, known } => write!(
                 f,
-                "bucket {name} would have the id of bucket {known}; nothing was made: choose \
+                "bucket {name} would have the id of bucket {known}; nothing was created: choose \
                  another name"
             ),
             Self::Full { buckets } => write!(

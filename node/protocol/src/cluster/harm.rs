@@ -218,8 +218,8 @@ impl Harm {
     fn remedy(&self) -> &'static str {
         match self {
             Self::Loss { .. } => {
-                "To keep the data, start those nodes and let them catch up; if they are lost for \
-                 good, add --accept-data-loss"
+                "To keep the data, start those nodes and let them catch up; if they are \
+                 permanently lost, add --accept-data-loss"
             }
             Self::FewerCopies { .. } => {
                 "Let other nodes join in the same plan, or add --accept-fewer-copies"

@@ -121,8 +121,8 @@ impl fmt::Display for ClusterRefusal {
             ),
             Self::WrongNode { certified } => write!(
                 f,
-                "the certificate is that of node {certified} and the hello names another; \
-                 nothing was changed: the data directory is not this node's"
+                "the certificate belongs to node {certified}, but the hello names another; nothing \
+                 was changed: the data directory is not this node's"
             ),
             Self::DuplicateNode => f.write_str(
                 "two live processes have this node's id; both stop coordinating, nothing is \

@@ -136,8 +136,8 @@ impl fmt::Display for PlanError {
             }
             Self::Repeated { node } => write!(
                 f,
-                "the plan names node {node} twice; nothing was initialised: two nodes cannot \
-                 share a certificate, make one for each"
+                "the plan names node {node} twice; nothing was initialised: two nodes cannot share \
+                 a certificate, so create one for each"
             ),
             Self::NoAddress { node } => write!(
                 f,

@@ -33,8 +33,8 @@ pub enum RingError {
     },
     /// The node was removed before.
     #[error(
-        "node {node} was removed for good; nothing was changed: give the machine a new \
-             certificate and an empty data directory, and let it join as a new node"
+        "node {node} was removed permanently; nothing was changed: give the machine a new \
+         certificate and an empty data directory, and let it join as a new node"
     )]
     Removed {
         /// The node.
@@ -51,8 +51,8 @@ pub enum RingError {
     },
     /// The replacement has data of its own.
     #[error(
-        "node {node} has a share of the data already; nothing was changed: replace a node by a new \
-             one, or use `starling ring remove`"
+        "node {node} has a share of the data already; nothing was changed: replace a node with a \
+         new one, or use `starling ring remove`"
     )]
     HasRole {
         /// The node.

@@ -301,12 +301,12 @@ impl fmt::Display for StateError {
             Self::TooLarge { size } => write!(
                 f,
                 "refused a cluster state of {size} bytes, at most {MAX_STATE} are exchanged; the \
-                 known one stays as it is: use fewer partitions, members or buckets"
+                 current one is kept: use fewer partitions, members or buckets"
             ),
             Self::UnknownFormat { found } => write!(
                 f,
                 "refused a cluster state of format {found}, this version reads up to \
-                 {SECOND_FORMAT}; the known one stays as it is: update this node"
+                 {SECOND_FORMAT}; the current one is kept: update this node"
             ),
             Self::Malformed { reason } => {
                 write!(

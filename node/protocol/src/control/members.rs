@@ -146,13 +146,14 @@ impl Control {
             GossipEvent::Paused { late } => {
                 tracing::warn!(
                     ?late,
-                    "this process was paused; it suspects no member for as long"
+                    "this process was paused; it will not suspect any member for the same length \
+                     of time"
                 );
                 self.emit(Effect::Notice(Notice::Paused));
             }
             GossipEvent::Removed => {
                 tracing::error!(
-                    "this node was removed from the cluster for good; its data is still on its \
+                    "this node was permanently removed from the cluster; its data is still on its \
                      disk: stop it, and give it a new certificate and an empty data directory \
                      before it joins again"
                 );

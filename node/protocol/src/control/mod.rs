@@ -137,7 +137,7 @@ impl Control {
             control.publish_transfer_limit();
             control.follow_ring(now);
         } else {
-            tracing::info!("this node belongs to no cluster yet; `starling init` creates one");
+            tracing::info!("this node has not joined a cluster yet; `starling init` creates one");
         }
         control.announce(now.time);
         Ok(control)

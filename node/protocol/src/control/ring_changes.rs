@@ -148,7 +148,7 @@ impl Control {
                 RingEffect::Work(phase) => self.emit(Effect::Submit(Input::Phase(phase))),
                 RingEffect::Store(_) => self.persist(),
                 RingEffect::Forget(layout) => {
-                    tracing::info!(%layout, "all nodes read by the new layout");
+                    tracing::info!(%layout, "all nodes read from the new layout");
                     self.change_ring(now, |ring| ring.forget_before(layout));
                 }
             }
@@ -184,8 +184,8 @@ impl Control {
         let is_removed = ring.is_removed(self.here.node);
         if is_removed {
             tracing::error!(
-                "this node was removed from the cluster for good, and serves no client; its data \
-                 is still on its disk: stop it"
+                "this node was permanently removed from the cluster, and serves no client; its \
+                 data is still on its disk: stop it"
             );
         }
         self.ring.step_size.handle_layout(now, newest);

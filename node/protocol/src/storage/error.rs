@@ -104,7 +104,7 @@ impl fmt::Display for SourceError {
                 write!(f, "the stored value of {key} is damaged: {reason}")
             }
             Self::Senseless { key, reason } => {
-                write!(f, "the stored value of {key} makes no sense: {reason}")
+                write!(f, "the stored value of {key} cannot be decoded: {reason}")
             }
         }
     }

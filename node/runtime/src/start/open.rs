@@ -148,7 +148,8 @@ fn failed(directory: &DataDirectory, error: StoreError) -> StartError {
     if error.must_abort()
         && let Err(error) = directory.failed_sync_note().write()
     {
-        tracing::error!(%error, "the failed sync could not be noted: mount the file system again");
+        tracing::error!(%error, "the failed sync could not be recorded: mount the file system \
+                                 again");
     }
     StartError::Store(error)
 }

@@ -276,7 +276,7 @@ impl NodesCommand {
                 let new = ring_changes::replace(client, cluster, lost).await?;
                 ring_changes::wait(client).await?;
                 let new = cluster.name(new);
-                output.line(format_args!("{new} has taken the place of {name}"))?;
+                output.line(format_args!("{new} has replaced {name}"))?;
             }
         }
         Ok(())

@@ -52,8 +52,8 @@ pub enum DirectoryError {
     /// It holds a database, but nothing tells which node it belongs to. Copy data directories
     /// whole, or use an empty one.
     #[error(
-        "the data directory {directory} holds a database but no VERSION file, so it is not known \
-         whose it is. Nothing was changed. Copy data directories whole, or use an empty one"
+        "the data directory {directory} holds a database but no VERSION file, so its owner is \
+         unknown. Nothing was changed. Copy data directories whole, or use an empty one"
     )]
     Unnamed {
         /// The directory.

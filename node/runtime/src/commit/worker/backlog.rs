@@ -55,9 +55,8 @@ impl Worker {
             tracing::warn!(
                 files,
                 bytes,
-                "the store cannot keep up: writes of clients are refused until flushes and \
-                 compactions have caught up; they lack processor time or disk bandwidth, so check \
-                 the load of both"
+                "the store cannot keep up: client writes are refused until flushes and compactions \
+                 have caught up; they are short of CPU or disk bandwidth, so check the load of both"
             );
         } else if pressure == 0 && watch.is_logged {
             watch.is_logged = false;

@@ -207,7 +207,8 @@ impl Worker {
     fn stall(&mut self, error: &StoreError) -> Vec<Output> {
         tracing::error!(
             %error,
-            "the store could not write: until it is reopened, writes are refused and reads go on"
+            "the store could not write: until it is reopened, writes are refused, but reads still \
+             work"
         );
         self.parts.metrics.failed_commits.inc();
         if error.is_corruption() {
@@ -322,15 +323,15 @@ impl Worker {
 
 fn log_room(room: Room, free_bytes: u64) {
     match room {
-        Room::Ample => tracing::info!(free_bytes, "the disk has room again"),
+        Room::Ample => tracing::info!(free_bytes, "the disk has free space again"),
         Room::Scarce => tracing::warn!(
             free_bytes,
-            "the disk is nearly full: writes that grow the store are refused, everything \
-             else goes on"
+            "the disk is nearly full: writes that grow the store are refused, everything else \
+             still works"
         ),
         Room::Spent => tracing::error!(
             free_bytes,
-            "the disk is full: all writes are refused, reads go on; add space"
+            "the disk is full: all writes are refused, but reads still work; add space"
         ),
     }
 }
@@ -419,13 +420,13 @@ impl Worker {
     /// Ends the process after a failed sync: nothing that it remembers can be trusted to be on the
     /// disk.
     fn abort(&self, error: &StoreError) -> ! {
-        tracing::error!(%error, "the node stops at once");
+        tracing::error!(%error, "the node is stopping immediately");
         let note = self.disk.as_ref().and_then(Disk::failed_sync);
         if let Some(Err(error)) = note.map(FailedSyncNote::write) {
             tracing::error!(
                 %error,
-                "the failed sync could not be noted: before the next start, mount the file system \
-                 again, so that this node compares its data with the other owners"
+                "the failed sync could not be recorded: before the next start, mount the file \
+                 system again, so that this node compares its data with the other owners"
             );
         }
         std::process::abort()

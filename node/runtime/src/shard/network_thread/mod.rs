@@ -87,7 +87,7 @@ impl NetworkThread {
                     )
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "no standby thread: writes need more processor time");
+                    tracing::warn!(%error, "no standby thread: writes need more CPU time");
                     runtime.block_on(event_loop).ok()
                 }
             }

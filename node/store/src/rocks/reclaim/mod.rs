@@ -105,7 +105,8 @@ impl Worker {
         if let Err(error) = self.reclaim(room)
             && !self.is_stopping.load(Ordering::SeqCst)
         {
-            tracing::warn!(%error, "deleted data keeps its disk space for now; it is tried again");
+            tracing::warn!(%error, "the disk space of deleted data could not be reclaimed yet; \
+                                    retrying");
             self.schedule.handle_failure();
         }
     }
