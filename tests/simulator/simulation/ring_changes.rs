@@ -103,7 +103,7 @@ fn replay() {
 const WITHIN: u64 = 1_200;
 
 /// The number of seeds that always run, from 0.
-const FIXED: u64 = 200;
+const FIXED: u64 = 300;
 
 /// Seeds that found a bug during development.
 const FAILED_BEFORE: [u64; 3] = [
