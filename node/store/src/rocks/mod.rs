@@ -123,6 +123,13 @@ impl RocksEngine {
         visit_all(iterator, range.reverse, visit)
     }
 
+    /// Waits until no flush or compaction is left, and their input files are deleted.
+    #[cfg(test)]
+    fn wait_for_background_work(&self) {
+        let options = rocksdb::WaitForCompactOptions::default();
+        self.database.db.wait_for_compact(&options).unwrap();
+    }
+
     /// Waits for background work and stops it, so that a test can copy the files of a database
     /// that is open.
     #[cfg(test)]

@@ -189,23 +189,20 @@ fn databases_say_that_they_are_behind_before_they_slow_writers_down() {
         .db
         .set_options_cf(family, &never)
         .expect("an option");
-    let mut seen = Vec::new();
-    for key in 0..2_000_u16 {
-        let mut batch = WriteBatch::default();
-        batch.put(Table::Data, key.to_be_bytes(), [7; 64 << 10]);
-        engine.write(&batch).expect("a write");
+    for files in 1..=20 {
+        put(&engine, files);
+        engine.database.db.flush_cf(family).expect("a flush");
+        // RocksDB counts a new file a moment before it decides to slow writers down.
+        engine.wait_for_background_work();
         let backlog = engine.backlog();
-        seen.push(backlog);
-        if backlog.files >= 20 {
-            break;
+        assert_eq!(backlog.files, u64::from(files));
+        assert_eq!(backlog.delays, files == 20, "{backlog:?}");
+        match files {
+            9..=15 => assert!(backlog.pressure() > 0, "{backlog:?}"),
+            16.. => assert_eq!(backlog.pressure(), 1_000, "{backlog:?}"),
+            _ => {}
         }
     }
-    let of_files = |few, many| seen.iter().find(move |b| (few..=many).contains(&b.files));
-    let some = of_files(9, 15).expect("it has some files").pressure();
-    assert!(some > 0, "{seen:?}");
-    let many = of_files(16, 19).expect("it has many files").pressure();
-    assert_eq!(many, 1_000, "{seen:?}");
-    assert!(seen.last().is_some_and(|last| last.delays), "{seen:?}");
 }
 
 #[test]

@@ -21,7 +21,9 @@ fn open(path: &Path) -> RocksEngine {
         reserve_bytes: 16 << 20,
         ..RocksConfig::default()
     };
-    RocksEngine::open(path, config).unwrap()
+    let engine = RocksEngine::open(path, config).unwrap();
+    engine.wait_for_background_work();
+    engine
 }
 
 /// Keys that are written one after the other lie far apart, as hashes do.
@@ -42,6 +44,9 @@ fn fill(engine: &RocksEngine, table: Table, length: u32) -> Range<u32> {
         let mut batch = WriteBatch::default();
         batch.put(table, key(number), value(number, length));
         engine.write(&batch).unwrap();
+        // A flush that is late takes several write buffers, and sorts their rows into other files.
+        // A range then covers whole files, and the garbage in the rest is not worth copying.
+        engine.wait_for_background_work();
     }
     // As in a store that has been running for a while.
     engine.database.flush().unwrap();
@@ -69,6 +74,7 @@ fn change(engine: &RocksEngine, table: Table, keys: impl Iterator<Item = u32>, n
 fn settle(engine: &RocksEngine, room: Room) -> u64 {
     let mut worker = Worker::new(&engine.database, &engine.garbage);
     (0..30).for_each(|_| worker.reclaim(room).unwrap());
+    engine.wait_for_background_work();
     engine.statistics().disk_bytes / MIB
 }
 
