@@ -97,6 +97,9 @@ async fn each_operation_is_a_span_without_the_key() {
         .with_writer(move || writer.clone())
         .finish();
     let client = fake.client().await;
+    // While there is only one subscriber, the first thread to reach a span decides for all threads
+    // whether it is enabled. That may be another test, which has no subscriber.
+    let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
     let guard = tracing::subscriber::set_default(subscriber);
     client.bucket("values").put("lovelace", "x").await.unwrap();
     drop(guard);
