@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Checks that the client library still has the public items of the first release. Programs that were
-# written against it must compile with every later version.
+# Checks that the client library still has the public items of earlier releases. Programs that were
+# written against them must compile with every later version.
 #
 # client/public-items.txt has a line for each item. This script compares it with the generated
 # documentation. If a signature changes so that every program still compiles, change its line.
-# `deploy/public_items.sh list` prints the lines of all items.
+# `deploy/public_items.sh list` prints the lines of all items; a release adds them to the file.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -12,17 +12,16 @@ documentation=${CARGO_TARGET_DIR:-target}/doc/starling
 
 # Pages of items that are gone would stay, and those of private items.
 rm -rf "$documentation"
-cargo doc --workspace --no-deps --locked --quiet
+# With the tests, cargo selects the same features as for the workspace, and reuses what it has.
+cargo doc --package starling-client --package starling-tests --no-deps --locked --quiet
 
 # Prints `Type: signature` for each method, field and variant, and each type and function itself.
 # What other crates implement for every type is left out.
 items() {
     local page name
-    for page in "$documentation"/{struct,enum,trait,fn,constant,type}.*.html; do
+    for page in "$documentation"/{,wire/,transport/}{struct,enum,trait,fn,constant,type}.*.html; do
         [ -f "$page" ] || continue
-        name=${page##*/}
-        name=${name#*.}
-        name=${name%.html}
+        name=$(sed -E 's|[a-z]+\.([^.]+)\.html$|\1|; s|/|::|' <<<"${page#"$documentation"/}")
         awk -v name="$name" '
             BEGIN {
                 RS = "</h4>|</h3>|</pre>|</code></span>"
@@ -38,6 +37,8 @@ items() {
                 gsub(/&amp;/, "\\&", text); gsub(/ ⓘ/, "", text); gsub(/[ \n]+/, " ", text)
                 # Fields and variants have lines of their own.
                 if (text ~ /pub (struct|enum) /) sub(/ ?[{(].*/, "", text)
+                # The value of a constant may change.
+                if (text ~ /^pub const [A-Z]/) sub(/ = .*/, ";", text)
                 # Methods without `pub` belong to traits of others, whose `impl` has a line.
                 if (text ~ /^(fn|type|const) / || text ~ /Structural/) next
                 if (text ~ /^impl/ && text !~ / for /) next
@@ -57,4 +58,4 @@ if [ -n "$missing" ]; then
     echo "instance. If every program still compiles, change the line in client/public-items.txt." >&2
     exit 1
 fi
-echo "public items: all $(wc -l <client/public-items.txt) of the first release are there"
+echo "public items: all $(wc -l <client/public-items.txt) of earlier releases are there"
