@@ -5,10 +5,14 @@
 
 SHELL := /bin/sh
 .DEFAULT_GOAL := help
-# One step after the other, but for those that `make test` runs side by side: there what computes
-# has a lower priority than the tests of real processes, and takes only the time that they leave.
-ifdef SIDE_BY_SIDE
+# Steps run one after the other, except in the second half of `make test`. There, steps that only
+# compute have a lower priority, and take the time that the tests with real clocks leave.
+ifdef STARLING_SIDE_BY_SIDE
 ASIDE := nice -n 10
+# These would wait for each other at cargo's lock.
+lint: | doctests
+lean: | lint
+items: | lean
 else
 .NOTPARALLEL:
 endif
@@ -22,12 +26,20 @@ endif
 # What `make demo` and `make bench-help` pass on, for instance ARGS=--no-shell.
 ARGS ?=
 
+# What `make unit` tests.
+CRATE ?= protocol
+ONLY ?=
+
 # How many fresh seeds `make sim` runs; `make test` runs fixed ones.
 SEEDS ?= 10000
 
-# The longest tests of all, which compute and wait for nobody.
-FIXED_SEEDS := fixed_seeds_violate_no_invariant
-MUTANTS := mutant
+# The test binaries that wait for no clock, socket or disk, so that no load can make them fail.
+PURE := simulation models simulator starling_protocol starling_wire ring ring_models crdt kinds
+
+# The commits of earlier releases. A cluster of each must be able to upgrade.
+RELEASES ?= 91aefd2 8baf3f1
+
+SUMMARY := $(abspath $(or $(CARGO_TARGET_DIR),target))/test-summary
 
 # How long `make chaos` goes on.
 MINUTES ?= 10
@@ -42,13 +54,21 @@ BINARY ?= $(RELEASED)
 
 STARLING := cargo run --release --locked --package starling-node --bin starling --
 
-# $(call step,NAME,COMMAND): the recipe line that runs one step. The command holds no comma.
-step = @printf '\n== %s\n' '$(1)'; began=$$(date +%s); { $(2); } \
-	&& printf '== %s: %s s\n' '$(1)' "$$(($$(date +%s) - began))" \
-	|| { printf '== %s: FAILED\n' '$(1)' >&2; exit 1; }
+# $(call step,NAME,COMMAND): the recipe line that runs one step. The command has no comma and no
+# single quote.
+step = @deploy/step.sh '$(1)' '$(2)'
 
-.PHONY: help demo install package test setup test-programs check format tidy lint lean doc items crates build units \
-	simulated processes mutants sim chaos newest upgrade fix reference bench-help clean $(RELEASED)
+# $(call all_of,ARGUMENTS): makes targets, goes on after failures, and records them in the summary.
+all_of = +@STARLING_SUMMARY=$(SUMMARY) $(MAKE) --no-print-directory --keep-going \
+	--assume-old=setup $(1) || echo 'make: FAILED; steps that need a failed one were skipped' >>$(SUMMARY)
+
+.PHONY: help demo install package test setup test-programs check format tidy lint lean doc items \
+	build unit units pure-tests other-tests doctests mutants sim chaos release-check crates newest upgrade \
+	fix reference bench-help clean $(RELEASED)
+
+# These compile whole crates once. Incremental data would only cost them time and gigabytes.
+test demo: export CARGO_INCREMENTAL ?= 0
+build demo doctests unit: export RUSTC_WORKSPACE_WRAPPER := $(CURDIR)/deploy/opt_levels.sh
 
 help: ## Lists the targets.
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' Makefile | expand -t 20
@@ -70,12 +90,13 @@ package: $(BINARY) ## A tarball and a Debian package in target/packages; BINARY=
 $(RELEASED): setup
 	$(call step,release build,cargo build --release --locked --package starling-node)
 
-# Tests of real processes mostly wait for them, and leave time for the rest.
-test: setup test-programs format lint build tidy ## Everything that must pass, cheapest first; what CI runs.
+test: setup test-programs ## Everything that must pass; what CI runs.
+	@mkdir -p $(dir $(SUMMARY)) && : >$(SUMMARY)
+	$(call all_of,format tidy build)
 	@printf '\n== the rest side by side; each step is shown when it has ended\n'
-	@$(MAKE) --no-print-directory --jobs=5 --output-sync=target SIDE_BY_SIDE=yes \
-		processes simulated lean doc mutants crates newest
-	@printf '\n== all passed\n'
+	$(call all_of,--jobs=3 --assume-old=build STARLING_SIDE_BY_SIDE=yes other-tests pure-tests doc)
+	@printf '\n== summary\n' && cat $(SUMMARY)
+	@! grep -q FAILED $(SUMMARY) && printf '\n== all passed\n'
 
 setup: ## Finds or installs libclang; builds RocksDB, once per user.
 	$(call step,setup,deploy/setup.sh)
@@ -94,7 +115,7 @@ tidy: setup ## The numbered rules of CONTRIBUTING.md, and the licences of all de
 	$(call step,tidy,cargo test --workspace --locked --quiet --test repository)
 
 lint: setup
-	$(call step,lint,cargo clippy --workspace --all-targets --locked -- -D warnings)
+	$(call step,lint,$(ASIDE) cargo clippy --workspace --all-targets --locked -- -D warnings)
 
 lean: setup
 	$(call step,lint without rocksdb,$(ASIDE) cargo clippy --workspace --lib --bins --locked \
@@ -105,28 +126,31 @@ doc: items
 	$(call step,doc,RUSTDOCFLAGS=-Dwarnings $(ASIDE) cargo doc --workspace --no-deps --locked \
 		--document-private-items)
 
-items: setup ## Shows that the client still has the public items of the first release.
+items: setup ## Shows that the client still has the public items of earlier releases.
 	$(call step,public items,$(ASIDE) deploy/public_items.sh)
 
-crates: setup ## Packages each crate and compiles it from its package alone.
-	$(call step,crates,$(ASIDE) deploy/crates.sh)
+build: setup
+	$(call step,build of the tests,deploy/test_binaries.sh build)
 
-build:
-	$(call step,build of the tests,cargo test --workspace --locked --quiet --no-run)
+units: pure-tests other-tests doctests ## Every test: laws, models, simulation, real processes.
 
-units: processes simulated ## Every test: laws, model, simulation, real processes, examples.
+unit: setup ## The unit tests of one crate: CRATE=protocol, and ONLY=part of their names.
+	$(call step,unit tests,cargo test --locked --package starling-$(CRATE) --lib \
+		$(if $(filter store runtime,$(CRATE)),--features rocksdb) $(ONLY))
 
-# Most of these tests wait for processes, so more of them run at a time than there are cores.
-processes: setup
-	$(call step,tests,RUST_TEST_THREADS=5 cargo test --workspace --locked -- \
-		--skip $(FIXED_SEEDS) --skip $(MUTANTS))
+pure-tests: build
+	@$(ASIDE) deploy/test_binaries.sh only $(PURE)
 
-simulated: setup
-	$(call step,simulation of fixed seeds,$(ASIDE) cargo test --workspace --locked \
-		--test simulation $(FIXED_SEEDS))
+# Most of these tests wait, so more of them run at a time than there are cores.
+other-tests: build
+	@RUST_TEST_THREADS=5 deploy/test_binaries.sh except $(PURE) repository
 
-mutants: setup ## Shows that the suite catches each of the deliberate bugs that are built in for it.
-	$(call step,mutants,$(ASIDE) cargo test --workspace --locked --tests $(MUTANTS))
+doctests: setup
+	$(call step,doctests,$(ASIDE) cargo test --workspace --locked --doc --no-fail-fast)
+
+mutants: setup ## Shows that the tests catch each deliberate bug.
+	$(call step,mutants,cargo test --workspace --locked --no-fail-fast --test simulation \
+		--test models --test ring_models --test kinds mutant)
 
 sim: ## The simulator alone, optimised, on SEEDS=n fresh seeds.
 	$(call step,simulation,STARLING_SEEDS=$(SEEDS) cargo test --package starling-simulator --locked \
@@ -136,11 +160,19 @@ chaos: setup test-programs ## Five real nodes under cuts, kills, full disks, wro
 	$(call step,chaos,STARLING_CHAOS_SECONDS=$$(($(MINUTES) * 60)) cargo test \
 		--workspace --locked --test processes chaos:: -- --nocapture)
 
-newest: setup ## Lints with the newest versions of all dependencies.
-	$(call step,newest dependencies,$(ASIDE) deploy/newest.sh)
+release-check: crates newest upgrade ## What must pass before a release, besides `make test`.
 
-upgrade: setup ## A rolling upgrade from the first release and back, under load; builds that release.
-	$(call step,upgrade,STARLING_PREDECESSOR=$$(deploy/predecessor.sh) && export STARLING_PREDECESSOR \
+crates: setup ## Packages each crate and compiles it from its package alone.
+	$(call step,crates,deploy/crates.sh)
+
+newest: setup ## Lints with the newest versions of all dependencies.
+	$(call step,newest dependencies,deploy/newest.sh)
+
+upgrade: $(RELEASES:%=upgrade-from-%) ## Rolling upgrades from earlier releases and back; RELEASES=...
+
+upgrade-from-%: setup
+	$(call step,upgrade from $*,STARLING_PREDECESSOR=$$(deploy/predecessor.sh $*) \
+		&& export STARLING_PREDECESSOR \
 		&& cargo test --workspace --locked --test processes upgrade:: -- --ignored --nocapture)
 
 fix: setup ## Applies what clippy and rustfmt can repair.

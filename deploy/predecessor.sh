@@ -2,12 +2,11 @@
 # Prints the path of the `starling` binary of an earlier release. Builds it from this repository's
 # history at the first call, once per user, into ~/.cache/starling.
 #
-# Usage: deploy/predecessor.sh [COMMIT]
+# Usage: deploy/predecessor.sh COMMIT
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-# The first release. A later one is added here when its formats or messages differ.
-release=${1:-91aefd2}
+release=${1:?Usage: deploy/predecessor.sh COMMIT}
 
 fail() {
     echo "predecessor: $*" | fold -s -w 96 >&2

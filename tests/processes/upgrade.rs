@@ -1,5 +1,5 @@
 //! A rolling upgrade from an earlier release and back, while clients write. The history is checked
-//! afterwards (`CONTRIBUTING.md`, "Histories").
+//! afterwards.
 //!
 //! `make upgrade` builds the earlier release and runs this test. `STARLING_PREDECESSOR` is the path
 //! of its binary.

@@ -50,7 +50,7 @@ async fn the_make_targets_in_the_readme_exist() -> anyhow::Result<()> {
     let mut dry = shell(commands, &root())?;
     let output = dry.env("MAKEFLAGS", "n").output().await?;
     let output = succeeded(commands, output)?;
-    for step in ["demo", "deploy/install.sh", "cargo test"] {
+    for step in ["demo", "deploy/install.sh", "deploy/test_binaries.sh"] {
         ensure!(output.contains(step), "{step} is missing from {output}");
     }
     Ok(())

@@ -3,7 +3,7 @@
 //! Cargo passes the path of a binary only to tests of the package that defines it, and these tests
 //! are in another package. So this module runs `cargo build` with the profile, features and target
 //! directory of the running test. That is quick if the binary is already built. `STARLING_BINARY`
-//! selects another binary.
+//! selects another binary, and `STARLING_EXAMPLES` a directory with the examples.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -18,9 +18,10 @@ use serde_json::Value;
 /// # Errors
 /// If cargo cannot build it; the error contains cargo's output.
 pub fn starling() -> anyhow::Result<PathBuf> {
+    static BUILT: OnceLock<Result<Built, String>> = OnceLock::new();
     match env::var_os("STARLING_BINARY") {
         Some(binary) => Ok(PathBuf::from(binary)),
-        None => executable("starling"),
+        None => executable(&BUILT, "--bin=starling", "starling"),
     }
 }
 
@@ -29,12 +30,19 @@ pub fn starling() -> anyhow::Result<PathBuf> {
 /// # Errors
 /// If cargo cannot build it, or there is no example of that name.
 pub fn example(name: &str) -> anyhow::Result<PathBuf> {
-    executable(name)
+    static BUILT: OnceLock<Result<Built, String>> = OnceLock::new();
+    match env::var_os("STARLING_EXAMPLES") {
+        Some(directory) => Ok(Path::new(&directory).join(name)),
+        None => executable(&BUILT, "--examples", name),
+    }
 }
 
-fn executable(name: &str) -> anyhow::Result<PathBuf> {
-    static BUILT: OnceLock<Result<Built, String>> = OnceLock::new();
-    let built = BUILT.get_or_init(|| build().map_err(|error| format!("{error:#}")));
+fn executable(
+    built: &'static OnceLock<Result<Built, String>>,
+    targets: &str,
+    name: &str,
+) -> anyhow::Result<PathBuf> {
+    let built = built.get_or_init(|| build(targets).map_err(|error| format!("{error:#}")));
     let built = built.as_ref().map_err(anyhow::Error::msg)?;
     let found = built.iter().find(|(built, _)| built == name);
     let (_, path) = found.with_context(|| format!("cargo did not build {name}"))?;
@@ -44,17 +52,16 @@ fn executable(name: &str) -> anyhow::Result<PathBuf> {
 /// Names of cargo targets and the paths of their executables.
 type Built = Vec<(String, PathBuf)>;
 
-/// Builds the binary and all examples in one run over the whole workspace. With that selection
-/// cargo resolves the same features as `cargo test --workspace`, so no dependency is compiled
-/// twice.
-fn build() -> anyhow::Result<Built> {
+/// Builds targets of the whole workspace. With that selection cargo resolves the same features as
+/// `cargo test --workspace`, so no dependency is compiled twice.
+fn build(targets: &str) -> anyhow::Result<Built> {
     let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command
         .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(".."))
         .args(["build", "--workspace", "--locked"])
         // Compiler messages go to stderr and are shown if the build fails.
         .arg("--message-format=json-render-diagnostics")
-        .args(["--bin", "starling", "--examples"]);
+        .arg(targets);
     if !cfg!(feature = "rocksdb") {
         command.arg("--no-default-features");
     }
@@ -75,7 +82,7 @@ fn build() -> anyhow::Result<Built> {
     let output = command.output().context("cannot run cargo")?;
     if !output.status.success() {
         let errors = String::from_utf8_lossy(&output.stderr);
-        bail!("cargo cannot build the binary and the examples: {errors}");
+        bail!("`cargo build {targets}` failed: {errors}");
     }
     Ok(executables(&String::from_utf8_lossy(&output.stdout)))
 }

@@ -1,0 +1,76 @@
+#!/usr/bin/env bash
+# Builds all test binaries with one call of cargo, and runs them without it. Cargo would run one
+# after the other, stop at the first failure, and wait for the lock of any other cargo.
+#
+#   deploy/test_binaries.sh build
+#   deploy/test_binaries.sh only NAME...      runs these, each as a step
+#   deploy/test_binaries.sh except NAME...    runs all others
+#
+# The unit tests of a crate have the name of its library.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+target=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}")
+# A line for each binary: its name, its path, and the directory of its package.
+list=$target/test-binaries
+
+build() {
+    rm -f "$list"
+    local messages
+    messages=$(cargo test --workspace --locked --no-run --message-format=json-render-diagnostics)
+    local artifact='"manifest_path":"(.*)/Cargo.toml".*"name":"([^"]*)","src_path".*'
+    artifact+='"test":true\},"features".*"executable":"([^"]*)"'
+    # With the same features as the tests, so that only `main` is left to compile.
+    cargo build --workspace --locked --bin starling
+    sed -En "s|.*$artifact.*|\2\t\3\t\1|p" <<<"$messages" | sort >"$list"
+}
+
+run() {
+    local mode=$1 name binary directory is_named status=0
+    shift
+    for name in "$@"; do
+        grep -q "^$name"$'\t' "$list" || fail "there is no test binary named $name"
+    done
+    # Otherwise the tests of real processes would call cargo.
+    export STARLING_BINARY=${STARLING_BINARY:-$target/debug/starling}
+    export STARLING_EXAMPLES=$target/debug/examples
+    while IFS=$'\t' read -r name binary directory; do
+        if [[ " $* " = *" $name "* ]]; then is_named=only; else is_named=except; fi
+        [ "$is_named" = "$mode" ] || continue
+        if [ "$name" = processes ]; then
+            run_by_module "$binary" "$directory" || status=1
+        else
+            run_step "$name" "$binary" "$directory" || status=1
+        fi
+    done <"$list"
+    return "$status"
+}
+
+# Some modules put a cluster under full load, which would let the requests of others time out.
+run_by_module() {
+    local binary=$1 directory=$2 tests module status=0
+    tests=$("$binary" --list --format terse | sed 's/: test$//')
+    [ -n "$tests" ] || fail "$binary lists no tests"
+    for module in $(cut -d : -f 1 <<<"$tests" | uniq); do
+        run_step "$module" "$binary" "$directory" --exact $(grep "^$module::" <<<"$tests") ||
+            status=1
+    done
+    return "$status"
+}
+
+run_step() {
+    local name=$1 binary=$2 directory=$3
+    shift 3
+    deploy/step.sh "tests: $name" "$(printf 'cd %q && exec %q' "$directory" "$binary") $*" </dev/null
+}
+
+fail() {
+    echo "test binaries: $*" >&2
+    exit 1
+}
+
+case "${1:-}" in
+    build) build ;;
+    only | except) run "$@" ;;
+    *) fail "Usage: deploy/test_binaries.sh build | only NAME... | except NAME..." ;;
+esac
