@@ -96,7 +96,9 @@ async fn bodies_of_all_sizes_arrive_unchanged() {
         3_000_000,
         8 * 1024 * 1024,
     ] {
-        let body = Bytes::from_iter((0_u8..=250).cycle().take(size));
+        // Copied and not computed byte by byte: that would block the thread of both endpoints.
+        let pattern = Vec::from_iter(0_u8..=250);
+        let body = Bytes::from(pattern.repeat(size / pattern.len() + 1)).slice(..size);
         assert_eq!(
             connection.call(body.clone(), LONG).await,
             Ok(body),

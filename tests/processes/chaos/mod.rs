@@ -35,7 +35,7 @@ use tokio::task::JoinSet;
 use nemesis::Nemesis;
 use plan::{Fault, RoundPlan};
 use starling::{Client, Kind};
-use starling_tests::cluster::Engine;
+use starling_tests::cluster::{Engine, PATIENCE};
 use starling_tests::environment::number;
 use starling_tests::netns::{Sandbox, enter};
 use starling_tests::workload::{
@@ -66,7 +66,7 @@ fn is_inside(name: &str) -> anyhow::Result<bool> {
     Ok(place == Sandbox::Inside)
 }
 
-/// Runs rounds until the time is up.
+/// Runs rounds until the time is up, and enough writes have succeeded.
 async fn run() -> anyhow::Result<()> {
     let time = Duration::from_secs(number("STARLING_CHAOS_SECONDS").unwrap_or(25));
     let first = number("STARLING_CHAOS_SEED").unwrap_or_else(|| fastrand::u64(..));
@@ -92,7 +92,9 @@ async fn run() -> anyhow::Result<()> {
         let result =
             result.with_context(|| format!("in the round with STARLING_CHAOS_SEED={seed}"))?;
         summary.add(&plan, &result);
-        if began.elapsed() >= time {
+        // A busy machine, or a round with long outages, takes more rounds to get enough writes.
+        let has_enough = summary.operations().acknowledged > ENOUGH_WRITES;
+        if began.elapsed() >= if has_enough { time } else { time + PATIENCE } {
             break;
         }
     }
@@ -103,7 +105,7 @@ async fn run() -> anyhow::Result<()> {
     // If hardly any write succeeds, the checks prove nothing.
     let operations = summary.operations();
     ensure!(
-        operations.acknowledged > 200,
+        operations.acknowledged > ENOUGH_WRITES,
         "too few writes: {operations}"
     );
     nemesis.cluster.finish()
@@ -181,3 +183,5 @@ fn print_notice(message: &str) -> anyhow::Result<()> {
 }
 
 const SESSIONS: usize = 8;
+
+const ENOUGH_WRITES: usize = 200;

@@ -1,16 +1,24 @@
 //! A map with more fields than fit into one message or one write: scanned in pages, counted, and
 //! cleared.
 
+use std::time::Duration;
+
 use anyhow::{Context, ensure};
 
 use super::in_memory;
-use starling::{ErrorKind, Kind, Map};
+use starling::{ErrorKind, Kind, Map, Profile};
 use starling_tests::cluster::Cluster;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_map_of_twelve_thousand_fields_is_paged_counted_and_cleared() -> anyhow::Result<()> {
     let cluster = Cluster::start(in_memory()).await?;
-    let client = cluster.client().await?;
+    // Pages of thousands of fields are slow on a busy machine.
+    let patient = Profile::new().timeout(Duration::from_secs(60));
+    let client = cluster
+        .client_builder()
+        .default_profile(patient)
+        .connect()
+        .await?;
     client.create_bucket("maps").kind(Kind::Map).await?;
     let map = client.bucket("maps").map("large");
     fill(&map).await?;
