@@ -71,8 +71,9 @@ pub enum AuthorityError {
     },
     /// The file exists already.
     #[error(
-        "{path} already exists, and was not changed: choose another directory or name, or remove \
-         the file yourself (a lost authority key cannot be restored)"
+        "{path} already exists, and was not changed: to renew its certificate, use --renew; \
+         otherwise choose another directory or name, or move the file away (a lost key cannot be \
+         restored)"
     )]
     Exists {
         /// The file.

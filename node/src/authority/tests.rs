@@ -76,6 +76,7 @@ fn no_file_is_overwritten() {
         matches!(second, Err(AuthorityError::Exists { .. })),
         "{second:?}"
     );
+    assert!(second.is_err_and(|error| error.to_string().contains("--renew")));
 }
 
 #[test]
