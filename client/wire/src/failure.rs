@@ -34,7 +34,7 @@ pub enum Outcome {
 }
 
 /// What went wrong, grouped by what the caller can do about it. The client reports each kind under
-/// the same name, and [`ErrorKind`](crate::ErrorKind) says what still holds and what to do.
+/// the same name, and `ErrorKind` says what still holds and what to do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FailureKind {
     /// The node has not joined a cluster (run `starling init`).

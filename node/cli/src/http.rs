@@ -22,7 +22,7 @@ impl HttpResponse {
     }
 }
 
-/// Requests a path, and reads at most [`MAX_RESPONSE`] bytes.
+/// Requests a path, and reads at most `MAX_RESPONSE` bytes.
 pub async fn get(address: SocketAddr, path: &str) -> anyhow::Result<HttpResponse> {
     let exchange = async {
         let mut stream = TcpStream::connect(address).await?;

@@ -2,7 +2,7 @@
 //!
 //! Keys, values and names come from users, and a terminal runs the escape sequences in them: it
 //! clears the screen, rewrites earlier lines, or sets the clipboard. So everything that `output`
-//! prints to a terminal passes through [`escape_controls`]. No command has to remember which of its
+//! prints to a terminal passes through `escape_controls`. No command has to remember which of its
 //! texts came from a user.
 
 use std::fmt::Write as _;

@@ -1,4 +1,4 @@
-//! The rule for quorums: [`LiveOwners::count`]. Reads, writes and the verdict on a cluster's health
+//! The rule for quorums: `LiveOwners::count`. Reads, writes and the verdict on a cluster's health
 //! all count with it, so that `starling status` says what clients experience.
 //!
 //! Usually there is one layout. While owners change there are several. A read asks the owners of

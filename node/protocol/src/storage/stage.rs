@@ -134,7 +134,7 @@ impl<'a> Stage<'a> {
         Ok(Step { entries, next })
     }
 
-    /// Reads a [step](Self::step), and remembers its entries: the keys up to the last one are not
+    /// Reads a step, and remembers its entries: the keys up to the last one are not
     /// looked for in the store any more, whether they are there or not.
     ///
     /// # Errors
