@@ -195,7 +195,10 @@ fn a_read_out_of_range_is_refused_with_the_range() {
             |read| read.part = Part::Element(ByteBuf::from(b"e")),
             "only a set",
         ),
-        (|read| (read.local, read.r) = (true, Some(2)), "exclude"),
+        (
+            |read| (read.local, read.r) = (true, Some(2)),
+            "cannot be combined",
+        ),
         (|read| read.key = Key::from(""), "empty"),
     ];
     for (change, expected) in cases {
