@@ -17,7 +17,9 @@ TIMEFORMAT='%0R %0U %0S'
 
 run() {
     # Some tests run `make`, whose steps are no part of this summary.
-    { time env -u STARLING_SUMMARY -u STARLING_SIDE_BY_SIDE sh -c "$command" 2>&3 3>&-; } \
+    # Cargo would look for the job server of make on a closed descriptor.
+    { time env -u STARLING_SUMMARY -u STARLING_SIDE_BY_SIDE -u MAKEFLAGS -u MFLAGS \
+        sh -c "$command" 2>&3 3>&-; } \
         3>&2 2>"$work/time"
 }
 
