@@ -148,6 +148,7 @@
 //! | `Insufficient` without a time to wait | | no |
 //! | `SessionBehind` | next owner | next owner |
 //! | `UnknownBucket` otherwise, `WrongKind`, `SessionLost` | no | no |
+//! | `Denied` by the access rules, or for a revoked key | no | no |
 //! | `TooLarge`, `BadContext`, `BadRequest`, `BadOperation`, `NotCurrent` | no | no |
 //!
 //! "Free" retries do not use up the retry budget, because they cost the cluster almost nothing. So
@@ -227,8 +228,9 @@ pub use error::{Error, ErrorKind, FailedAttempt};
 pub use observer::{Observation, Observer, OperationEnd};
 pub use routing::{ClusterMap, NodeInfo};
 pub use wire::{
-    BadDuration, BadOperationId, Bucket as BucketProperties, Durability, Inspection, Key, Kind,
-    MemberInfo, NodeStatus, OperationId, Outcome, Siblings, State, Status, parse_duration,
+    AccessAudit, AccessCheck, AccessList, BadDuration, BadOperationId, Bucket as BucketProperties,
+    BucketPattern, Confirmation, Durability, Grant, Inspection, Key, Kind, MemberInfo, NodeStatus,
+    OperationId, Outcome, Quota, Right, Siblings, State, Status, parse_duration,
 };
 
 /// Earlier names, which existing programs use.

@@ -1,5 +1,6 @@
 //! The product as users get it: real `starling` processes, and the manual that describes them.
 
+mod access;
 mod bad_input;
 mod chaos;
 mod cluster_basic;

@@ -1,5 +1,5 @@
-//! A rolling upgrade from an earlier release and back, while clients write. The history is checked
-//! afterwards.
+//! A rolling upgrade from an earlier release, back and forth, and then `upgrade finish` and `access
+//! enforce`, all while clients write. The history is checked afterwards.
 //!
 //! `make upgrade` builds the earlier release and runs this test. `STARLING_PREDECESSOR` is the path
 //! of its binary.
@@ -56,8 +56,13 @@ async fn a_rolling_upgrade_and_its_reversal_lose_nothing() -> anyhow::Result<()>
                 let key = format!("{name}-{round}-{at}");
                 write_and_read(command, &cluster.url(), &key).await?;
             }
+            if (round, at) == (0, 0) {
+                let refused = cluster.run_line("upgrade finish").await?;
+                refused.expect(1, &["nothing was changed", "n2", "n3"])?;
+            }
         }
     }
+    finish_and_enforce(&mut cluster, &old).await?;
     shared.attempts_more(ATTEMPTS, MAX_WAIT).await;
     shared.stop();
     while let Some(ended) = sessions.join_next().await {
@@ -77,6 +82,39 @@ async fn a_rolling_upgrade_and_its_reversal_lose_nothing() -> anyhow::Result<()>
         result.summary
     );
     cluster.finish()
+}
+
+/// Opens the gate and enforces the rules. Then the old command works within them, and the old node
+/// no longer starts.
+async fn finish_and_enforce(cluster: &mut Cluster, old: &Path) -> anyhow::Result<()> {
+    let grant = "access grant shop read,write commands";
+    for (line, code, expected) in [
+        ("upgrade status", 0, "until then you can go back"),
+        (grant, 1, "run `starling upgrade finish`"),
+        ("upgrade finish", 0, "is turned on"),
+        (grant, 0, "granted"),
+        ("access enforce", 0, "enforced now"),
+    ] {
+        cluster.run_line(line).await?.expect(code, &[expected])?;
+    }
+    let shop = cluster.url_as(&cluster.certificates().client("shop")?);
+    write_and_read(old, &shop, "enforced").await?;
+    let mut command = Command::new(old);
+    let denied = command
+        .env("STARLING_URL", shop)
+        .args(["get", "other", "key"]);
+    let denied = String::from_utf8(denied.output().await?.stderr)?;
+    println!("the old command says: {denied}");
+    ensure!(denied.contains("starling access grant shop read other"));
+
+    let node = cluster.node(0);
+    node.stop().await?;
+    node.set_binary(Some(old.to_owned()))?;
+    node.start()?;
+    ensure!(!node.wait_end().await?.success() && node.log()?.contains("format 3"));
+    node.set_binary(None)?;
+    node.start()?;
+    cluster.wait_ready().await
 }
 
 /// Writes a value with a `starling` command, and reads it.

@@ -161,6 +161,8 @@ fn name(request: &Request) -> &'static str {
         Request::Drain(_) | Request::DrainAcceptingOutage => "drain",
         Request::MemberInfo { .. } => "member_info",
         Request::Vnodes { .. } => "vnodes",
+        Request::Access(_) => "access",
+        Request::FinishUpgrade => "finish_upgrade",
     }
 }
 

@@ -46,7 +46,9 @@ pub(super) fn location(request: &Request) -> Option<(&str, Location<'_>)> {
         | Request::Unreachable
         | Request::Ring(_)
         | Request::Drain(_)
-        | Request::DrainAcceptingOutage => return None,
+        | Request::DrainAcceptingOutage
+        | Request::Access(_)
+        | Request::FinishUpgrade => return None,
     };
     Some((bucket, Location::PartitionKey(partition_key)))
 }
@@ -131,7 +133,9 @@ pub(super) fn set_times(request: &mut Request, timeout: Duration, age: Option<Du
         | Request::Unreachable
         | Request::Ring(_)
         | Request::Drain(_)
-        | Request::DrainAcceptingOutage => {}
+        | Request::DrainAcceptingOutage
+        | Request::Access(_)
+        | Request::FinishUpgrade => {}
     }
 }
 

@@ -10,8 +10,9 @@ use crate::error::Error;
 use crate::retry::Access;
 use ring::NodeId;
 use wire::{
-    Bucket as BucketProperties, CreateBucket, InspectRequest, Inspection, Key, Kind, MemberInfo,
-    NodeStatus, Outcome, Request, Response, RingReport, RingRequest, Siblings, Status, VnodeStatus,
+    Bucket as BucketProperties, Confirmation, CreateBucket, InspectRequest, Inspection, Key, Kind,
+    MemberInfo, NodeStatus, Outcome, Request, Response, RingReport, RingRequest, Siblings, Status,
+    VnodeStatus,
 };
 
 impl Client {
@@ -100,6 +101,12 @@ impl Client {
         )
     }
 
+    /// Turns on the newest format that all nodes with a role support. This cannot be undone: older
+    /// versions no longer start afterwards. It needs an admin, and an answer from each such node.
+    pub fn finish_upgrade(&self) -> AdminRequest<Confirmation> {
+        AdminRequest::change(self, Ok(Request::FinishUpgrade))
+    }
+
     /// Reads the rows of a key from every replica, and compares them.
     pub fn inspect(
         &self,
@@ -145,8 +152,10 @@ impl Client {
 #[must_use = "the request is not sent until it is awaited"]
 pub struct AdminRequest<T> {
     client: Client,
-    request: Request,
+    /// An error if the arguments are invalid.
+    request: Result<Request, Error>,
     route: Route,
+    access: Access,
     timeout: Option<Duration>,
     finish: fn(Response) -> Option<T>,
 }
@@ -161,7 +170,7 @@ pub struct NewBucket {
 }
 
 impl<T> AdminRequest<T> {
-    fn new(
+    pub(super) fn new(
         client: &Client,
         request: Request,
         route: Route,
@@ -169,8 +178,9 @@ impl<T> AdminRequest<T> {
     ) -> Self {
         Self {
             client: client.clone(),
-            request,
+            request: Ok(request),
             route,
+            access: Access::Read,
             timeout: None,
             finish,
         }
@@ -186,6 +196,23 @@ impl<T> AdminRequest<T> {
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self
+    }
+}
+
+impl AdminRequest<Confirmation> {
+    /// Returns a change that every node must learn.
+    pub(super) fn change(client: &Client, request: Result<Request, Error>) -> Self {
+        Self {
+            client: client.clone(),
+            request,
+            route: Route::Any,
+            access: Access::Write,
+            timeout: None,
+            finish: |response| match response {
+                Response::Confirmed(confirmation) => Some(confirmation),
+                _ => None,
+            },
+        }
     }
 }
 
@@ -232,12 +259,16 @@ impl<T: 'static> IntoFuture for AdminRequest<T> {
             client,
             request,
             route,
+            access,
             timeout,
             finish,
         } = self;
         Box::pin(async move {
-            let options = CallOptions::read(route, timeout);
-            let reply = client.core.call(options, request).await?;
+            let options = CallOptions {
+                access,
+                ..CallOptions::read(route, timeout)
+            };
+            let reply = client.core.call(options, request?).await?;
             let unexpected = || Error::unexpected(reply.node, Outcome::NotApplied);
             finish(reply.response).ok_or_else(unexpected)
         })

@@ -1,5 +1,6 @@
 //! The client: the handle from which a program reaches buckets, sessions and the cluster itself.
 
+mod access;
 mod admin;
 mod builder;
 mod url;

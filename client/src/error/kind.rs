@@ -72,8 +72,9 @@ pub enum ErrorKind {
     NotInitialised,
     /// The map of the cluster changed more often than the client could follow. Nothing was done.
     NotOwner,
-    /// The cluster does not accept this client: the certificate, its authority or the cluster is
-    /// wrong. Nothing was sent. Check the certificates and the addresses.
+    /// The client lacks a right, its key was revoked, or its certificate, authority or cluster is
+    /// wrong. Nothing was done. The message names the command that grants the right; otherwise
+    /// check the certificates and the addresses.
     Denied,
     /// This client does not understand the answer of a node. A write may have been applied. Compare
     /// the versions.
@@ -177,6 +178,7 @@ impl From<FailureKind> for ErrorKind {
             FailureKind::ShuttingDown => Self::ShuttingDown,
             FailureKind::SessionBehind => Self::SessionBehind,
             FailureKind::SessionLost => Self::SessionLost,
+            FailureKind::Denied => Self::Denied,
         }
     }
 }

@@ -95,6 +95,7 @@ impl Cause {
             | TransportError::UntrustedAuthority { .. }
             | TransportError::CertificateRefused { .. }
             | TransportError::VersionMismatch { .. } => Self::Denied,
+            TransportError::Revoked { .. } => Self::Failed(FailureKind::Denied),
             TransportError::FrameTooLarge { .. } => Self::TooLarge,
             TransportError::BadFrame { .. }
             | TransportError::ConnectionLost { .. }
@@ -174,7 +175,8 @@ fn policy_of_failure(kind: FailureKind, access: Access) -> RetryPolicy {
             | FailureKind::BadRequest
             | FailureKind::BadOperation
             | FailureKind::NotCurrent
-            | FailureKind::SessionLost,
+            | FailureKind::SessionLost
+            | FailureKind::Denied,
             Access::Read | Access::Write,
         ) => STOP,
     }

@@ -14,11 +14,13 @@ use tokio::sync::oneshot;
 use super::error::{CloseCode, TransportError};
 use super::frame_reader::FrameReader;
 use super::frames::FrameKind;
-use super::identity::Principal;
+use super::handshake::certificates;
+use super::identity::{Principal, key_id};
 use super::link::Link;
 use super::serve::{Incoming, serve_requests};
 use super::tls::Alpn;
 use crate::lock::lock;
+use wire::KeyId;
 
 /// A connection to one peer. Clones are handles of the same connection. It closes when the last
 /// handle is dropped, even while requests are being served.
@@ -204,6 +206,11 @@ impl Connection {
     /// The identity of the peer. `None` for an anonymous client.
     pub fn peer(&self) -> Option<&Principal> {
         self.handle.peer.as_ref()
+    }
+
+    /// Computes the id of the peer's public key. `None` for an anonymous client.
+    pub fn peer_key(&self) -> Option<KeyId> {
+        key_id(&certificates(&self.handle.link.quinn))
     }
 
     /// The protocol of the connection.

@@ -1,5 +1,6 @@
 //! An endpoint: one UDP socket for outgoing and incoming connections.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +20,7 @@ use super::stateless_reset::reset_earlier_connections;
 use super::tls::{Alpn, SERVER_NAME, client_config, server_config, setup};
 use super::trust::{ClientExpiries, Trust};
 use crate::lock::lock;
+use wire::{KeyId, Role};
 
 /// One UDP socket with TLS on it. Dropping it closes all of its connections.
 #[derive(Debug)]
@@ -43,6 +45,7 @@ pub(super) struct ConnectConfig {
     client: quinn::ClientConfig,
     peer: quinn::ClientConfig,
     ours: Option<Principal>,
+    key: Option<KeyId>,
     trust: Trust,
     limits: Limits,
 }
@@ -149,6 +152,24 @@ impl Endpoint {
         Ok(())
     }
 
+    /// Refuses peers with these keys from now on, and closes their connections. This includes the
+    /// connections of each [`Connector`](super::Connector) that was made from this endpoint.
+    pub fn set_revoked(&self, keys: BTreeSet<KeyId>) {
+        lock(&self.outgoing).trust.set_revoked(keys);
+    }
+
+    /// Calls `observer` whenever a connection is refused or closed because of a revoked key. It
+    /// must not block.
+    pub fn observe_revoked(&self, observer: impl Fn(&Role, SocketAddr) + Send + Sync + 'static) {
+        let trust = &lock(&self.outgoing).trust;
+        trust.observe_revoked(Box::new(observer));
+    }
+
+    /// Returns the key of the certificate that the endpoint presents now.
+    pub fn own_key(&self) -> Option<KeyId> {
+        lock(&self.outgoing).key
+    }
+
     /// Returns when the certificates of this endpoint's connected clients expire.
     pub fn client_expiries(&self) -> ClientExpiries {
         self.clients.clone()
@@ -191,6 +212,7 @@ impl Endpoint {
             ours,
             trust,
             limits,
+            ..
         } = lock(&self.outgoing).clone();
         let config = match alpn {
             Alpn::Client => client,
@@ -273,6 +295,7 @@ impl ConnectConfig {
             client: connecting(Alpn::Client)?,
             peer: connecting(Alpn::Peer)?,
             ours: identity.map(|identity| identity.principal().clone()),
+            key: identity.and_then(Identity::key_id),
             trust: Trust::new(config.roots.clone()),
             limits: config.limits,
         })
@@ -385,6 +408,8 @@ async fn admit(accept_side: &AcceptSide, incoming: quinn::Incoming, place: Place
         Ok(Err(error @ TransportError::ConnectionLost { .. })) => {
             tracing::debug!(%address, %error, "a peer disconnected during the handshake");
         }
+        // The observer of revocations reports it, at a rate that it can limit.
+        Ok(Err(TransportError::Revoked { .. })) => {}
         Ok(Err(error)) => tracing::info!(%address, %error, "a connection was refused"),
         Err(_) => tracing::info!(%address, ?after, "a handshake timed out"),
     }

@@ -11,6 +11,7 @@ use thiserror::Error;
 
 use super::identity::{IdentityError, Principal};
 use ring::{ClusterId, NodeId};
+use wire::Role;
 
 /// Why a message was not delivered, or why this is unknown.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -119,6 +120,14 @@ pub enum TransportError {
         /// Which side refused, and why.
         reason: String,
     },
+    /// The key of one side's certificate was revoked.
+    #[error(
+        "the key of {holder} was revoked; nothing was sent: issue a certificate with a new key"
+    )]
+    Revoked {
+        /// Whose key it is.
+        holder: Role,
+    },
     /// The two ends have no protocol in common.
     #[error(
         "the peer does not support {offered}; nothing was sent: check that the versions are \
@@ -209,6 +218,7 @@ impl TransportError {
             | Self::Unidentified { .. }
             | Self::UntrustedAuthority { .. }
             | Self::CertificateRefused { .. }
+            | Self::Revoked { .. }
             | Self::VersionMismatch { .. }
             | Self::FrameTooLarge { .. }
             | Self::Overloaded { .. }
@@ -225,6 +235,7 @@ impl TransportError {
             Self::NotANode { .. } => CloseCode::NOT_A_NODE,
             Self::Unidentified { .. } => CloseCode::UNIDENTIFIED,
             Self::CertificateRefused { .. } => CloseCode::UNTRUSTED,
+            Self::Revoked { .. } => CloseCode::REVOKED,
             Self::FrameTooLarge { .. } => CloseCode::FRAME_TOO_LARGE,
             Self::BadFrame { .. } => CloseCode::BAD_FRAME,
             Self::Overloaded { .. } => CloseCode::OVERLOADED,
@@ -257,6 +268,8 @@ impl CloseCode {
     pub const OVERLOADED: Self = Self(0x16);
     /// The certificate has expired, or its authority is no longer trusted.
     pub const UNTRUSTED: Self = Self(0x17);
+    /// The key of the certificate was revoked.
+    pub const REVOKED: Self = Self(0x18);
     /// The bytes on a stream are not frames, or the frame is not allowed there.
     pub const BAD_FRAME: Self = Self(0x20);
     /// A frame exceeds the closing side's limit.

@@ -11,9 +11,9 @@ use rustls_pki_types::{CertificateDer, UnixTime};
 use x509_parser::time::ASN1Time;
 
 use super::error::printable;
-use super::identity::Role;
 use super::roots::TrustRoots;
 use super::tls::{Usage, verify};
+use wire::Role;
 
 /// When a certificate expires.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -11,7 +11,8 @@
 //! | accepting | client | none | the same, unless anonymous clients are allowed |
 //! | accepting | either | of another cluster | closed, `WRONG_CLUSTER` |
 //! | accepting | peer | not that of a node | closed, `NOT_A_NODE` |
-//! | accepting | client | any of the cluster | accepted |
+//! | either | either | with a revoked key | closed, `REVOKED` |
+//! | accepting | client | any other of the cluster | accepted |
 //!
 //! In TLS 1.3 the handshake of the connecting side ends before the accepting side has checked it.
 //! So the connecting side waits for the preambles of the streams that the accepting side opens
@@ -74,9 +75,8 @@ impl ConnectSide {
             .await
             .map_err(|error| self.refusal(error, None))?;
         let peer = close_if_refused(&quinn, self.check_peer(&quinn))?;
-        let trusted = self
-            .trust
-            .admit(chain(&quinn, &peer, Usage::Accepting), None);
+        let chain = chain(&quinn, &peer, Usage::Accepting);
+        let trusted = self.trust.admit(chain, self.address, None);
         let trusted = close_if_refused(&quinn, trusted)?;
         match exchange_streams(&quinn).await {
             Ok(streams) => {
@@ -175,6 +175,9 @@ impl ConnectSide {
             (CloseCode::NOT_A_NODE, Some(ours), _) => TransportError::NotANode {
                 found: ours.clone(),
             },
+            (CloseCode::REVOKED, Some(ours), _) => TransportError::Revoked {
+                holder: ours.role.clone(),
+            },
             _ => TransportError::Refused {
                 code,
                 reason: printable(reason),
@@ -235,8 +238,8 @@ impl AcceptSide {
         peer: &Principal,
     ) -> Result<TrustedPeer, TransportError> {
         let listed = (alpn == Alpn::Client).then(|| self.clients.clone());
-        self.trust
-            .admit(chain(quinn, peer, Usage::Connecting), listed)
+        let chain = chain(quinn, peer, Usage::Connecting);
+        self.trust.admit(chain, quinn.remote_address(), listed)
     }
 
     fn check_peer(
@@ -371,7 +374,7 @@ fn chain(quinn: &quinn::Connection, peer: &Principal, usage: Usage) -> Chain {
 }
 
 /// Returns the certificates that the peer presented.
-fn certificates(quinn: &quinn::Connection) -> Vec<CertificateDer<'static>> {
+pub(super) fn certificates(quinn: &quinn::Connection) -> Vec<CertificateDer<'static>> {
     let shown = quinn.peer_identity();
     let shown = shown.and_then(|identity| identity.downcast().ok());
     shown.map(|certificates| *certificates).unwrap_or_default()

@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use thiserror::Error;
 use x509_parser::certificate::X509Certificate;
@@ -29,6 +30,7 @@ use super::roots::TrustRoots;
 use super::tls::{Usage, check_node};
 use crate::clock;
 use ring::{ClusterId, NodeId};
+use wire::{CertifiedKey, KeyId, Role, validate_client_name};
 
 /// A certificate chain with its private key, which proves an identity to others.
 #[derive(PartialEq, Eq)]
@@ -110,6 +112,11 @@ impl Identity {
         chain.expiries(roots, clock::wall())
     }
 
+    /// Returns the id of the public key.
+    pub fn key_id(&self) -> Option<KeyId> {
+        key_id(&self.chain)
+    }
+
     pub(super) fn chain(&self) -> Vec<CertificateDer<'static>> {
         self.chain.clone()
     }
@@ -145,17 +152,6 @@ pub struct Principal {
     pub cluster: ClusterId,
     /// The role in this cluster.
     pub role: Role,
-}
-
-/// The role of a [`Principal`] in its cluster.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Role {
-    /// A node. Only nodes may use the peer protocol, and only nodes may serve.
-    Node(NodeId),
-    /// A program that reads and writes data.
-    Client(String),
-    /// A person or tool that changes the cluster.
-    Admin(String),
 }
 
 impl Principal {
@@ -208,16 +204,6 @@ impl fmt::Display for Principal {
     }
 }
 
-impl fmt::Display for Role {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Node(node) => write!(f, "node/{:016x}", node.0),
-            Self::Client(name) => write!(f, "client/{name}"),
-            Self::Admin(name) => write!(f, "admin/{name}"),
-        }
-    }
-}
-
 impl FromStr for Principal {
     type Err = IdentityError;
 
@@ -238,6 +224,34 @@ impl FromStr for Principal {
             name: uri.chars().take(120).collect(),
         })
     }
+}
+
+/// Returns the key of the first certificate in a PEM text, to revoke it.
+///
+/// # Errors
+/// If there is no certificate, it names no [`Principal`], or it is that of an authority.
+pub fn certified_key(pem: &Pem) -> Result<CertifiedKey, IdentityError> {
+    let chain = pem.certificates()?;
+    let read = || {
+        let own = chain.first().ok_or(IdentityError::NoCertificate)?;
+        if X509Certificate::from_der(own).is_ok_and(|(_, own)| own.is_ca()) {
+            return Err(IdentityError::Authority);
+        }
+        let Principal { cluster, role } = Principal::from_certificate(own)?;
+        Ok(CertifiedKey {
+            id: key_id(&chain).ok_or(IdentityError::NoCertificate)?,
+            cluster,
+            holder: role,
+        })
+    };
+    read().map_err(|error| pem.in_file(error))
+}
+
+/// Returns the id of the public key in the first certificate of a chain.
+pub(super) fn key_id(chain: &[CertificateDer<'_>]) -> Option<KeyId> {
+    let (_, own) = X509Certificate::from_der(chain.first()?).ok()?;
+    let hash = digest(&SHA256, own.public_key().raw);
+    hash.as_ref().try_into().ok().map(KeyId)
 }
 
 /// Why a certificate, a key or an authority cannot be used.
@@ -289,6 +303,13 @@ pub enum IdentityError {
         /// What the certificate contains instead.
         name: String,
     },
+    /// The certificate of an authority was given instead of one that it has issued.
+    #[error(
+        "this is the certificate of an authority, which cannot be revoked; nothing was changed: \
+         name the certificate of a client or node, or replace the authority with `starling cert ca \
+         --renew`"
+    )]
+    Authority,
 }
 
 /// Reads exactly `digits` hexadecimal digits. `from_str_radix` also accepts a sign, and fewer
@@ -304,14 +325,10 @@ fn parse_hex(text: &str, digits: usize) -> Option<u128> {
 
 /// Reads a name that is safe in a log line or a path.
 fn parse_name(text: &str) -> Option<String> {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    let fits = !text.is_empty() && text.len() <= MAX_NAME && text.bytes().all(plain);
-    fits.then(|| text.to_owned())
+    validate_client_name(text).ok().map(|()| text.to_owned())
 }
 
 const SCHEME: &str = "starling://";
-/// The longest name of a client or admin in bytes. A longer one makes the certificate unusable.
-const MAX_NAME: usize = 64;
 
 #[cfg(test)]
 mod tests {

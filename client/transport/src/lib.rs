@@ -70,9 +70,11 @@ pub use endpoint::Endpoint;
 pub use error::{CloseCode, TransportError};
 pub use expiry::{ChainPart, Expiry};
 pub use handshake::Expect;
-pub use identity::{Identity, IdentityError, Principal, Role};
+pub use identity::{Identity, IdentityError, Principal, certified_key};
 pub use pem::Pem;
 pub use roots::TrustRoots;
 pub use serve::{Incoming, ReplyTo};
 pub use tls::{Alpn, SERVER_NAME};
 pub use trust::ClientExpiries;
+#[doc(inline)]
+pub use wire::Role;

@@ -1,10 +1,13 @@
 //! Keeps verifying the peers of open connections.
 //!
 //! TLS verifies a chain once, and keep-alives hold a connection open for years. So each connection
-//! has a task that verifies the peer's chain again when the trusted authorities change and when a
-//! certificate in it expires. If the chain is no longer valid, the task closes the connection.
+//! has a task that verifies the peer's chain again when the trusted authorities or the revoked keys
+//! change, and when a certificate in it expires. If the chain is no longer valid, the task closes
+//! the connection.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -12,16 +15,29 @@ use tokio::sync::watch;
 
 use super::error::{CloseCode, TransportError};
 use super::expiry::{Chain, Expiry};
+use super::identity::key_id;
 use super::link::Link;
 use super::roots::TrustRoots;
 use crate::clock;
 use crate::lock::lock;
+use wire::{KeyId, Role};
 
-/// The authorities that an endpoint and its connectors trust now. Clones share them.
+/// Whom an endpoint and its connectors trust now. Clones share this.
 #[derive(Debug, Clone)]
 pub(super) struct Trust {
     roots: watch::Sender<TrustRoots>,
+    revoked: watch::Sender<Revoked>,
 }
+
+/// The keys that are not accepted, whichever authority has signed them.
+#[derive(Default)]
+struct Revoked {
+    keys: BTreeSet<KeyId>,
+    observer: Option<RevocationObserver>,
+}
+
+/// Is called with each peer whose connection is refused or closed because its key was revoked.
+pub(super) type RevocationObserver = Box<dyn Fn(&Role, SocketAddr) + Send + Sync>;
 
 /// When the certificates of the connected clients expire. Clones share the list.
 #[derive(Debug, Clone, Default)]
@@ -34,7 +50,10 @@ pub struct ClientExpiries {
 #[derive(Debug)]
 pub(super) struct TrustedPeer {
     chain: Chain,
+    key: Option<KeyId>,
+    address: SocketAddr,
     roots: watch::Receiver<TrustRoots>,
+    revoked: watch::Receiver<Revoked>,
     expiries: Vec<Expiry>,
     /// Where the expiries are listed, if the peer is a client.
     listed: Option<ClientExpiries>,
@@ -44,6 +63,7 @@ impl Trust {
     pub(super) fn new(roots: TrustRoots) -> Self {
         Self {
             roots: watch::Sender::new(roots),
+            revoked: watch::Sender::default(),
         }
     }
 
@@ -52,18 +72,40 @@ impl Trust {
         self.roots.send_replace(roots);
     }
 
+    /// Sets the revoked keys. If they have changed, all open connections are verified again.
+    pub(super) fn set_revoked(&self, keys: BTreeSet<KeyId>) {
+        self.revoked.send_if_modified(|revoked| {
+            let is_changed = revoked.keys != keys;
+            revoked.keys = keys;
+            is_changed
+        });
+    }
+
+    pub(super) fn observe_revoked(&self, observer: RevocationObserver) {
+        let set = |revoked: &mut Revoked| revoked.observer = Some(observer);
+        self.revoked.send_modify(set);
+    }
+
     /// Verifies a peer after its handshake, which may have begun before the authorities changed.
     pub(super) fn admit(
         &self,
         chain: Chain,
+        address: SocketAddr,
         listed: Option<ClientExpiries>,
     ) -> Result<TrustedPeer, TransportError> {
         let mut peer = TrustedPeer {
+            key: key_id(&chain.certificates),
             chain,
+            address,
             roots: self.roots.subscribe(),
+            revoked: self.revoked.subscribe(),
             expiries: Vec::new(),
             listed,
         };
+        if peer.is_revoked() {
+            let holder = peer.chain.holder.clone();
+            return Err(TransportError::Revoked { holder });
+        }
         match peer.verify() {
             Ok(()) => Ok(peer),
             Err(reason) => Err(TransportError::CertificateRefused { reason }),
@@ -101,15 +143,32 @@ impl TrustedPeer {
             tokio::select! {
                 _ = link.quinn.closed() => return,
                 Ok(()) = self.roots.changed() => {}
+                Ok(()) = self.revoked.changed() => {}
                 () = expired => {}
             }
-            if let Err(reason) = self.verify() {
-                let error = TransportError::ConnectionLost {
-                    reason: reason.clone(),
-                };
-                return link.close_with(error, CloseCode::UNTRUSTED, &reason);
-            }
+            let (code, reason) = if self.is_revoked() {
+                let reason = format!("the key of {} was revoked", self.chain.holder);
+                (CloseCode::REVOKED, reason)
+            } else if let Err(reason) = self.verify() {
+                (CloseCode::UNTRUSTED, reason)
+            } else {
+                continue;
+            };
+            let error = TransportError::ConnectionLost {
+                reason: reason.clone(),
+            };
+            return link.close_with(error, code, &reason);
         }
+    }
+
+    /// Returns whether the peer's key was revoked, and tells the observer if it was.
+    fn is_revoked(&mut self) -> bool {
+        let revoked = self.revoked.borrow_and_update();
+        let is_revoked = self.key.is_some_and(|key| revoked.keys.contains(&key));
+        if let Some(observer) = revoked.observer.as_ref().filter(|_| is_revoked) {
+            observer(&self.chain.holder, self.address);
+        }
+        is_revoked
     }
 
     fn verify(&mut self) -> Result<(), String> {
@@ -137,6 +196,12 @@ impl TrustedPeer {
         end.map_or(Duration::MAX, |end| {
             end.at.saturating_sub(now) + Duration::from_secs(1)
         })
+    }
+}
+
+impl fmt::Debug for Revoked {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_set().entries(&self.keys).finish()
     }
 }
 

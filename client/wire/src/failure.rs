@@ -1,9 +1,11 @@
 //! Failures: why a request failed, and whether it was applied.
 
-use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// A failed request.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
     /// What went wrong.
     pub kind: FailureKind,
@@ -76,4 +78,84 @@ pub enum FailureKind {
     SessionBehind,
     /// All owners answered, and none has everything that the session has seen: it is lost.
     SessionLost,
+    /// The client lacks a right, or its key was revoked.
+    Denied,
+}
+
+/// A failure as it travels.
+///
+/// The first release decodes neither another kind nor another field. So [`FailureKind::Denied`]
+/// travels as a bad request, which no client retries, with a message that starts with [`DENIED`].
+#[derive(Serialize, Deserialize)]
+struct FailureRecord<'a> {
+    kind: FailureKind,
+    outcome: Outcome,
+    message: Cow<'a, str>,
+    retry_after_ms: u32,
+}
+
+impl Serialize for Failure {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let (kind, message) = match self.kind {
+            FailureKind::Denied if self.message.starts_with(DENIED) => {
+                (FailureKind::BadRequest, Cow::from(&self.message))
+            }
+            FailureKind::Denied => {
+                let message = format!("{DENIED}{}", self.message);
+                (FailureKind::BadRequest, message.into())
+            }
+            kind => (kind, Cow::from(&self.message)),
+        };
+        let record = FailureRecord {
+            kind,
+            outcome: self.outcome,
+            message,
+            retry_after_ms: self.retry_after_ms,
+        };
+        record.serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Failure {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let record = FailureRecord::deserialize(deserializer)?;
+        let kind = match record.kind {
+            FailureKind::BadRequest if record.message.starts_with(DENIED) => FailureKind::Denied,
+            kind => kind,
+        };
+        Ok(Self {
+            kind,
+            outcome: record.outcome,
+            message: record.message.into_owned(),
+            retry_after_ms: record.retry_after_ms,
+        })
+    }
+}
+
+/// No other message of a bad request starts with this.
+const DENIED: &str = "access denied: ";
+
+#[cfg(test)]
+mod tests {
+    use bytes::BytesMut;
+
+    use super::{Failure, FailureKind, Outcome};
+    use crate::{decode, encode};
+
+    #[test]
+    fn a_denial_is_a_bad_request_for_earlier_releases() {
+        let denied = Failure {
+            kind: FailureKind::Denied,
+            outcome: Outcome::NotApplied,
+            message: "no".to_owned(),
+            retry_after_ms: 0,
+        };
+        let mut bytes = BytesMut::new();
+        encode(&denied, &mut bytes).unwrap();
+        let earlier: (FailureKind, Outcome, String, u32) = decode(&bytes).unwrap();
+        assert_eq!(earlier.0, FailureKind::BadRequest);
+        assert_eq!(earlier.2, "access denied: no");
+        let present: Failure = decode(&bytes).unwrap();
+        assert_eq!((present.kind, present.message), (denied.kind, earlier.2));
+    }
 }

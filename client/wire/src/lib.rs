@@ -16,10 +16,12 @@
 )]
 #![deny(clippy::expect_used)]
 
+mod access;
 mod codec;
 mod contents;
 mod duration;
 mod failure;
+mod identity;
 mod key;
 mod kinds;
 mod limits;
@@ -32,12 +34,18 @@ mod ring;
 mod session;
 mod siblings;
 
+pub use access::{
+    AccessAudit, AccessChange, AccessCheck, AccessList, AccessRequest, BadPattern, BucketPattern,
+    CertifiedKey, Confirmation, EVERY_CLIENT, Grant, MissingRight, Quota, RevokedKey, Right,
+    UnknownRight,
+};
 pub use codec::{
     Lenient, MessagePack, VERSION, WireError, decode, decode_response, encode, trailing_bytes,
 };
 pub use contents::{Content, ContentsRequest, ContentsResponse};
 pub use duration::{BadDuration, parse_duration};
 pub use failure::{Failure, FailureKind, Outcome};
+pub use identity::{ANONYMOUS, BadClientName, KeyId, MAX_CLIENT_NAME, Role, validate_client_name};
 pub use kinds::{Edit, Kind, Mutation, UnknownKind};
 pub use limits::{
     LimitError, MAX_BUCKET_NAME, MAX_CONTEXT, MAX_DEPTH, MAX_EDITS, MAX_ELEMENT, MAX_ELEMENTS,
@@ -45,7 +53,7 @@ pub use limits::{
     check_element, check_path, validate_bucket_name,
 };
 pub use members::{EdgeInfo, MemberInfo, MemberView, RecordInfo, Suspecting};
-pub use node_status::{NodeStatus, Overdue, Reason};
+pub use node_status::{Formats, NodeStatus, Overdue, Reason};
 pub use operation_id::BadOperationId;
 pub use requests::{
     CreateBucket, Durability, InspectRequest, Key, KeysRequest, OperationId, Page, Part,

@@ -16,6 +16,29 @@ pub struct NodeStatus {
     pub reasons: Vec<Reason>,
     /// The members that have been missing this node's events for many seconds.
     pub overdue: Vec<Overdue>,
+    /// Its formats. `None` from older nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub formats: Option<Formats>,
+    /// Whether it enforces the access rules. Only a node with `formats` can.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub enforces_access: bool,
+}
+
+/// The format that a node uses, and the newest one that it could use.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Formats {
+    /// The format that the cluster has turned on, as far as the node knows.
+    pub in_use: u8,
+    /// The newest format that its version supports.
+    pub supported: u8,
+}
+
+impl Formats {
+    /// Those of a node that does not report any.
+    pub const UNREPORTED: Self = Self {
+        in_use: 2,
+        supported: 2,
+    };
 }
 
 /// A problem of a node.

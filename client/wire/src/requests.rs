@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
+use super::access::AccessRequest;
 use super::contents::ContentsRequest;
 use super::kinds::{Edit, Kind};
 use super::ring::RingRequest;
@@ -85,6 +86,39 @@ pub enum Request {
     Drain(bool),
     /// Drains the node even if requests fail then. Older nodes do not know this request.
     DrainAcceptingOutage,
+    /// Shows or changes the access rules. Older nodes do not know this request.
+    Access(AccessRequest),
+    /// Turns on the newest format that all nodes with a role support. Answered by
+    /// [`Response::Confirmed`](super::Response::Confirmed). Older nodes do not know this request.
+    FinishUpgrade,
+}
+
+impl Request {
+    /// Returns the bucket whose keys the request reads or writes.
+    #[must_use]
+    pub fn bucket(&self) -> Option<&str> {
+        Some(match self {
+            Self::Read(read) => &read.bucket,
+            Self::Scan(scan) => &scan.bucket,
+            Self::Keys(keys) => &keys.bucket,
+            Self::Write(write) => &write.bucket,
+            Self::Inspect(inspect) => &inspect.bucket,
+            Self::Contents(contents) => &contents.bucket,
+            Self::InSession(session) => session.work.bucket_and_partition_key().0,
+            Self::Topology
+            | Self::CreateBucket(_)
+            | Self::Status
+            | Self::MemberInfo { .. }
+            | Self::Vnodes { .. }
+            | Self::Unreachable
+            | Self::NodeStatus
+            | Self::Ring(_)
+            | Self::Drain(_)
+            | Self::DrainAcceptingOutage
+            | Self::Access(_)
+            | Self::FinishUpgrade => return None,
+        })
+    }
 }
 
 /// Reads a key, or a part of it.

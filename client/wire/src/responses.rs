@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use super::{
-    ContentsResponse, Durability, Failure, Key, Kind, MemberInfo, MemberView, NodeStatus,
-    RingReport, SessionResponse, Siblings,
+    AccessAudit, AccessCheck, AccessList, Confirmation, ContentsResponse, Durability, Failure, Key,
+    Kind, MemberInfo, MemberView, NodeStatus, RingReport, SessionResponse, Siblings,
 };
 
 /// The answer to a [`Request`](super::Request).
@@ -43,6 +43,14 @@ pub enum Response {
     Contents(ContentsResponse),
     /// The ring, the plan for it, and the nodes' progress.
     Ring(Box<RingReport>),
+    /// The access rules.
+    AccessList(AccessList),
+    /// Whether a client has a right.
+    AccessCheck(AccessCheck),
+    /// The requests that the rules do not allow.
+    AccessAudit(AccessAudit),
+    /// The result of a change that every node must learn.
+    Confirmed(Confirmation),
 }
 
 /// The state of a key.

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
-use super::Bucket;
+use super::{Bucket, Role};
 
 /// A request about the ring. Each is answered with a [`RingReport`], after it was carried out.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -134,4 +134,7 @@ pub struct AppliedChange {
     pub by: u64,
     /// The roles, encoded as `MessagePack` by `ring`.
     pub roles: ByteBuf,
+    /// Who has applied it. `None` for a plan from before `starling upgrade finish`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operator: Option<Role>,
 }

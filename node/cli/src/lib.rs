@@ -14,10 +14,12 @@
     reason = "the binary parses the options of each command, and never names them"
 )]
 
+pub mod access;
 pub mod bench;
 pub mod bucket;
 pub mod clock;
 mod concurrency;
+mod confirmation;
 pub mod connect;
 pub mod data;
 pub mod exit;
@@ -37,3 +39,4 @@ pub mod ring;
 pub mod status;
 pub mod terminal;
 pub mod text;
+pub mod upgrade;

@@ -48,6 +48,7 @@ pub mod coordinator;
 pub mod quorum;
 
 // The cluster as a whole, and its clients.
+pub mod access;
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "most requests concern a few kinds of data, and refuse all others alike"

@@ -23,6 +23,7 @@
 //! | folder | job |
 //! |---|---|
 //! | `config`, `http` | the configuration file; readiness and metrics |
+//! | `audit` | the audit log |
 //! | `cluster_file` | the file `cluster.state`, and the thread that writes it |
 //! | `commit` | the threads that use the store: committer, syncer and readers |
 //! | `net` | connections to clients and peers, and the events that they produce |
@@ -35,6 +36,7 @@
 
 #![deny(clippy::expect_used)]
 
+mod audit;
 mod clock;
 mod cluster_file;
 mod commit;
@@ -48,6 +50,7 @@ mod start;
 #[cfg(test)]
 mod tests;
 
+pub use audit::AUDIT_TARGET;
 pub use clock::Clock;
 pub use start::{
     Checked, InitAnswer, InitError, InitReport, Node, StartError, StopError, Stopper, check,

@@ -6,16 +6,19 @@ use anyhow::ensure;
 use clap::Subcommand;
 use serde_json::json;
 
+use super::with_client;
 use crate::authority::{
     Authority, AuthorityError, CA_CERTIFICATE, CertificateFiles, Issued, Validity,
 };
 use ring::NodeId;
-use starling::transport::{IdentityError, Pem, Principal};
+use starling::transport::{IdentityError, Pem, Principal, certified_key};
+use starling_cli::access::RevokeOptions;
 use starling_cli::clock;
+use starling_cli::connect::GlobalOptions;
 use starling_cli::exit::Exit;
 use starling_cli::output::Output;
 
-/// Create and show certificates.
+/// Create, show and revoke certificates.
 #[derive(Debug, Clone, Subcommand)]
 pub(crate) enum CertCommand {
     /// Create a certificate authority, which also defines the id of a new cluster.
@@ -51,7 +54,7 @@ pub(crate) enum CertCommand {
     Client {
         /// The name of the client in the cluster. The files are NAME.pem and NAME.key.
         name: String,
-        /// Create an admin's certificate. In this version it grants the same rights as a program's.
+        /// Create an admin's certificate. The access rules allow it everything.
         #[arg(long)]
         admin: bool,
         /// Replace the certificate of an existing client or admin. Its key is kept.
@@ -63,11 +66,19 @@ pub(crate) enum CertCommand {
         #[arg(long, default_value_t = 825)]
         days: u32,
     },
-    /// Show the cluster and the role that a certificate names.
+    /// Show the cluster and the role that a certificate names, and the id of its key.
     Show {
         /// The certificate, in PEM.
         file: PathBuf,
     },
+    /// Revoke the key of a certificate for good, and close its connections.
+    ///
+    /// This needs an admin, and works whether the access rules are enforced or not. It covers every
+    /// certificate with this key. One with the same name and a new key keeps the name's rights.
+    ///
+    /// Exit code 3 if some nodes have not confirmed it. The key is revoked at the others, and each
+    /// of the named nodes learns that as soon as it reaches one of them.
+    Revoke(RevokeOptions),
 }
 
 /// The directory of a certificate authority.
@@ -80,7 +91,7 @@ pub(crate) struct CertificateDirectory {
 }
 
 impl CertCommand {
-    pub(crate) fn run(self, output: Output) -> anyhow::Result<Exit> {
+    pub(crate) fn run(self, global: &GlobalOptions, output: Output) -> anyhow::Result<Exit> {
         let now = clock::wall();
         match self {
             Self::Ca { certs, renew, days } => {
@@ -127,14 +138,9 @@ impl CertCommand {
                 })?;
                 print_issued(&issued.0.principal, &issued.1, output)?;
             }
-            Self::Show { file } => {
-                let principal = principal_of(&file)?;
-                if output.is_json() {
-                    output.json(&principal_json(&principal))?;
-                } else {
-                    output.line(format_args!("cluster {}", principal.cluster))?;
-                    output.line(&principal.role)?;
-                }
+            Self::Show { file } => show(&file, output)?,
+            Self::Revoke(options) => {
+                return with_client(global, async |client| options.run(&client, output).await);
             }
         }
         Ok(Exit::Done)
@@ -165,6 +171,22 @@ pub(crate) fn principal_of(file: &Path) -> anyhow::Result<Principal> {
     let certificates = Pem::File(file.to_owned()).certificates()?;
     let own = certificates.first().ok_or(IdentityError::NoCertificate)?;
     Ok(Principal::from_certificate(own)?)
+}
+
+fn show(file: &Path, output: Output) -> anyhow::Result<()> {
+    let principal = principal_of(file)?;
+    // The key of an authority cannot be revoked, so it needs no id.
+    let key = certified_key(&Pem::File(file.to_owned()))
+        .ok()
+        .map(|key| key.id);
+    if output.is_json() {
+        let mut value = principal_json(&principal);
+        value["key"] = json!(key.map(|key| key.to_string()));
+        return Ok(output.json(&value)?);
+    }
+    output.line(format_args!("cluster {}", principal.cluster))?;
+    output.line(&principal.role)?;
+    Ok(key.map_or(Ok(()), |key| output.line(format_args!("key sha256:{key}")))?)
 }
 
 fn print_issued(

@@ -11,10 +11,10 @@ use std::str::FromStr;
 use clap::Args;
 
 use super::cert::principal_of;
-use protocol::cluster::{InitMember, InitPlan, Secret};
+use protocol::cluster::{InitGate, InitMember, InitPlan, Secret};
 use ring::{Address, MemberName, NodeId, QBits, ReplicaCount, Zone};
 use runtime::config::Config;
-use runtime::send_init;
+use runtime::{InitAnswer, InitReport, send_init};
 use starling_cli::exit::{Exit, UsageError};
 use starling_cli::output::Output;
 use starling_cli::text::randomness_error;
@@ -36,6 +36,10 @@ pub(crate) struct InitOptions {
     /// Replicas of each key, in buckets that do not set their own number.
     #[arg(long, default_value_t = 3, value_name = "COUNT")]
     n: u8,
+    /// Enforce the access rules from the start: a client may do nothing until `starling access
+    /// grant` allows it.
+    #[arg(long)]
+    enforce_access: bool,
 }
 
 /// An initial member, as written on the command line.
@@ -48,8 +52,15 @@ pub(crate) async fn run(options: InitOptions, output: Output) -> anyhow::Result<
     let q_bits = QBits::new(options.partition_bits)?;
     let n = ReplicaCount::new(options.n)?;
     let members = options.members.into_iter().map(|member| member.0).collect();
-    let report = initialise(&config, members, q_bits, n).await?;
-    output.line(report)?;
+    let report = initialise(&config, members, q_bits, n, options.enforce_access).await?;
+    output.line(format_args!("cluster {}: {report}", report.cluster))?;
+    let has_begun = |(_, answer): &(NodeId, InitAnswer)| *answer == InitAnswer::Begun;
+    if options.enforce_access && !report.nodes.iter().any(has_begun) {
+        output.note(
+            "the cluster existed already, so --enforce-access has changed nothing: `starling \
+             access list` shows whether the rules are enforced",
+        );
+    }
     Ok(Exit::Done)
 }
 
@@ -59,7 +70,8 @@ pub(crate) async fn initialise(
     members: Vec<InitMember>,
     q_bits: QBits,
     n: ReplicaCount,
-) -> anyhow::Result<String> {
+    enforces_access: bool,
+) -> anyhow::Result<InitReport> {
     let cluster = principal_of(&config.tls.cert)?.cluster;
     let mut secret = [0; 16];
     getrandom::fill(&mut secret).map_err(randomness_error)?;
@@ -69,9 +81,9 @@ pub(crate) async fn initialise(
         members,
         q_bits,
         n,
+        gate: Some(InitGate::newest(enforces_access)),
     };
-    let report = send_init(config, plan).await?;
-    Ok(format!("cluster {cluster}: {report}"))
+    Ok(send_init(config, plan).await?)
 }
 
 impl FromStr for MemberOption {

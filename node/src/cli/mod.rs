@@ -27,7 +27,9 @@ use starling_cli::connect::GlobalOptions;
 use starling_cli::data::{DataCommand, KeyArgs};
 use starling_cli::exit::{self, Exit};
 use starling_cli::output::{Color, Output, Style};
-use starling_cli::{bench, bucket, export, hints, import, inspect, node, repair, ring, status};
+use starling_cli::{
+    access, bench, bucket, export, hints, import, inspect, node, repair, ring, status, upgrade,
+};
 
 /// A leaderless key-value store.
 #[derive(Debug, Parser)]
@@ -60,7 +62,7 @@ enum Command {
     /// Check a node's configuration, or print an example.
     #[command(subcommand)]
     Config(config::ConfigCommand),
-    /// Create and show certificates.
+    /// Create, show and revoke certificates.
     #[command(subcommand)]
     Cert(cert::CertCommand),
     /// Show the state of the cluster.
@@ -76,6 +78,12 @@ enum Command {
     /// Compare the replicas of all keys, and show damage.
     #[command(subcommand)]
     Repair(repair::RepairCommand),
+    /// Show and change what each client may do.
+    #[command(subcommand)]
+    Access(access::AccessCommand),
+    /// Show the nodes' formats, and turn the new ones on after an upgrade.
+    #[command(subcommand)]
+    Upgrade(upgrade::UpgradeCommand),
     /// Create and list buckets.
     #[command(subcommand)]
     Bucket(bucket::BucketCommand),
@@ -190,7 +198,7 @@ fn execute(cli: Cli, output: Output) -> anyhow::Result<Exit> {
         Command::Server(options) => server::run(&options, output),
         Command::Init(options) => block_on(init::run(options, output))?,
         Command::Config(command) => command.run(output),
-        Command::Cert(command) => command.run(output),
+        Command::Cert(command) => command.run(&global, output),
         Command::Status => with_client(&global, async |client| status::run(&client, output).await),
         Command::Node(command) => {
             with_client(&global, async |client| command.run(&client, output).await)
@@ -199,6 +207,12 @@ fn execute(cli: Cli, output: Output) -> anyhow::Result<Exit> {
             with_client(&global, async |client| command.run(&client, output).await)
         }
         Command::Repair(command) => {
+            with_client(&global, async |client| command.run(&client, output).await)
+        }
+        Command::Access(command) => {
+            with_client(&global, async |client| command.run(&client, output).await)
+        }
+        Command::Upgrade(command) => {
             with_client(&global, async |client| command.run(&client, output).await)
         }
         Command::Bucket(command) => {

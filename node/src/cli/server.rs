@@ -18,11 +18,14 @@ use sd_notify::NotifyState;
 use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::level_filters::LevelFilter;
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::{FilterExt, Targets, filter_fn};
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{EnvFilter, Layer, fmt};
 
 use super::config::ConfigPath;
 use runtime::config::{Config, LogFormat, LogLevel, LogSection};
-use runtime::{Node, Stopper};
+use runtime::{AUDIT_TARGET, Node, Stopper};
 use starling_cli::exit::Exit;
 use starling_cli::http;
 use starling_cli::output::Output;
@@ -123,20 +126,25 @@ fn start_log(section: &LogSection) -> anyhow::Result<()> {
         .with_default_directive(level.into())
         .parse(with_all_crates(&directives))
         .context("the variable STARLING_LOG is not a log filter; nothing was started")?;
-    let content = match section.format {
-        LogFormat::Text => Content::Lines,
-        LogFormat::Json => Content::Json,
-    };
     // Errors can quote text that a client has sent.
-    let log = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(move || EscapingWriter(std::io::stderr(), content))
-        // Otherwise a failed write is reported on stderr, which panics once the terminal is gone.
-        .log_internal_errors(false);
-    let started = match section.format {
-        LogFormat::Text => log.with_ansi(false).try_init(),
-        LogFormat::Json => log.json().try_init(),
+    let stderr = |content| {
+        fmt::layer()
+            .with_writer(move || EscapingWriter(std::io::stderr(), content))
+            // Otherwise a failed write is reported on stderr, which panics once the terminal is
+            // gone.
+            .log_internal_errors(false)
     };
+    let log = match section.format {
+        LogFormat::Text => stderr(Content::Lines).with_ansi(false).boxed(),
+        LogFormat::Json => stderr(Content::Json).json().boxed(),
+    };
+    let log = log.with_filter(filter.and(filter_fn(|it| it.target() != AUDIT_TARGET)));
+    // No level and no filter turns the audit log off, and it is always JSON.
+    let audit = stderr(Content::Json).json().flatten_event(true);
+    let audit = audit.with_filter(Targets::new().with_target(AUDIT_TARGET, LevelFilter::INFO));
+    let started = tracing_subscriber::registry()
+        .with(log.and_then(audit))
+        .try_init();
     started.map_err(|error| anyhow::anyhow!("logging cannot be set up: {error}"))
 }
 

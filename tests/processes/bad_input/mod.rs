@@ -11,7 +11,7 @@ mod damaged_database;
 mod damaged_log;
 mod frames;
 mod operations;
-mod raw;
+pub mod raw;
 mod requests;
 mod startup;
 mod streams;

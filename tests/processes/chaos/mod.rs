@@ -14,6 +14,7 @@
 //! Where network namespaces cannot be created, the tests print the reason and pass.
 #![cfg(feature = "rocksdb")]
 
+mod access;
 mod fault_effects;
 mod full_disk;
 mod large_values;

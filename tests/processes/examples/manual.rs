@@ -117,6 +117,7 @@ fn every_command_for_operators_is_valid() -> anyhow::Result<()> {
     let mut count = 0;
     for name in [
         "docs/operate.md",
+        "docs/access.md",
         "docs/ring.md",
         "docs/troubleshoot.md",
         "docs/performance.md",

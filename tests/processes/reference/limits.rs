@@ -4,11 +4,13 @@
 use std::fmt::Write;
 use std::time::Duration;
 
+use protocol::access::{MAX_AUDITED, MAX_AUDITED_OF_CLIENT, MAX_REVOKED_KEYS, MAX_RULES};
 use protocol::api::MAX_TTL_MS;
 use protocol::cluster::{MAX_BUCKETS, MAX_STATE};
 use protocol::replica::ReplicaConfig;
 use ring::{MAX_MEMBERS, QBits, ReplicaCount};
 use runtime::config::Config;
+use runtime::http::{MAX_BUCKET_LABELS, MAX_CLIENT_LABELS};
 use starling::{MAX_SESSION_BYTES, wire};
 
 /// What is limited, the limit, and what happens above it.
@@ -21,6 +23,7 @@ pub fn page() -> anyhow::Result<String> {
         ("Requests", requests()),
         ("Keys and buckets", keys()),
         ("Clusters and nodes", nodes()),
+        ("Access rules", access()),
     ] {
         write!(
             page,
@@ -119,6 +122,42 @@ fn keys() -> Vec<Row> {
             "writes to one key, sustained for over half an hour",
             format!("{} per second", count(sustained / 100 * 100)),
             "`Overloaded`. Put several changes into one write",
+        ),
+    ]
+}
+
+fn access() -> Vec<Row> {
+    let audited = format!(
+        "{}; {} of one client",
+        count(MAX_AUDITED),
+        count(MAX_AUDITED_OF_CLIENT)
+    );
+    let labels = format!("{MAX_CLIENT_LABELS} clients, {MAX_BUCKET_LABELS} buckets");
+    vec![
+        (
+            "name of a client",
+            bytes(wire::MAX_CLIENT_NAME),
+            "`BadRequest`",
+        ),
+        (
+            "grants, past revocations and quotas; each right on each pattern counts",
+            count(MAX_RULES),
+            "`BadRequest`. Existing grants can still be revoked",
+        ),
+        (
+            "revoked keys",
+            count(MAX_REVOKED_KEYS),
+            "`BadRequest`. Replace the authority",
+        ),
+        (
+            "missing rights that a node keeps for `access audit`",
+            audited,
+            "The requests are only counted",
+        ),
+        (
+            "names in the labels of a node's metrics",
+            labels,
+            "Later ones count as `(other)`",
         ),
     ]
 }

@@ -1,9 +1,10 @@
 //! The reference pages of the manual, which are generated from the code: the definitions of the
 //! command line, the example of a configuration, the documentation of errors, the constants behind
-//! the limits, and the help texts of the metrics.
+//! the limits, the help texts of the metrics, and what real nodes allow each kind of caller.
 //!
 //! The test fails if a page differs from the code. `make reference` writes the pages.
 
+mod access;
 mod commands;
 mod configuration;
 mod errors;
@@ -41,7 +42,8 @@ fn the_reference_describes_the_code() -> anyhow::Result<()> {
     Ok(())
 }
 
-const PAGES: [(&str, Generate); 5] = [
+const PAGES: [(&str, Generate); 6] = [
+    ("access", access::page),
     ("commands", commands::page),
     ("configuration", configuration::page),
     ("errors", errors::page),

@@ -171,7 +171,7 @@ const CRATES: &[(&str, Names, Names)] = &[
     ("ring", &[], RUNTIME),
     ("crdt", &[], RUNTIME),
     ("client/wire", &["ring"], RUNTIME),
-    ("client/transport", &["ring"], &["rocksdb", "axum"]),
+    ("client/transport", &["ring", "wire"], &["rocksdb", "axum"]),
     (
         "client",
         &["ring", "wire", "transport"],

@@ -1,8 +1,9 @@
 //! Runs the `starling` command against a cluster.
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 
 use super::Cluster;
+use starling_node::authority::CertificateFiles;
 
 /// The result of a command.
 #[derive(Debug)]
@@ -15,13 +16,41 @@ pub struct CommandOutput {
     pub err: String,
 }
 
+impl CommandOutput {
+    /// Checks the exit code, and that each text is in the standard output or the standard error.
+    ///
+    /// # Errors
+    /// If the code is another one or a text is missing.
+    pub fn expect(&self, code: i32, texts: &[&str]) -> anyhow::Result<()> {
+        let has = |text: &&str| self.out.contains(text) || self.err.contains(text);
+        let is_expected = self.code == code && texts.iter().all(has);
+        ensure!(
+            is_expected,
+            "expected code {code} and {texts:?}, got {self:?}"
+        );
+        Ok(())
+    }
+}
+
 impl Cluster {
     /// Runs a command line with the cluster's URL. Text in single quotes is one argument.
     ///
     /// # Errors
     /// If the command cannot be started, does not end in time, or is killed by a signal.
     pub async fn run_line(&self, line: &str) -> anyhow::Result<CommandOutput> {
-        let mut words = vec!["--seed".to_owned(), self.url()];
+        self.run_line_as(self.certificates.user(), line).await
+    }
+
+    /// Does the same with another certificate.
+    ///
+    /// # Errors
+    /// As for [`Cluster::run_line`].
+    pub async fn run_line_as(
+        &self,
+        user: &CertificateFiles,
+        line: &str,
+    ) -> anyhow::Result<CommandOutput> {
+        let mut words = vec!["--seed".to_owned(), self.url_as(user)];
         for (at, piece) in line.split('\'').enumerate() {
             if at % 2 == 1 {
                 words.push(piece.to_owned());

@@ -45,6 +45,7 @@ pub use ports::Port;
 pub use replicas::{read_local, read_while_catching_up};
 pub use signal::Signal;
 use starling::{Client, ClientBuilder, Profile, Tls};
+use starling_node::authority::CertificateFiles;
 
 /// The processes of one cluster. [`Cluster::finish`] ends them and checks their logs for panics. If
 /// a cluster is dropped without that call, because the test failed, it prints the last lines of
@@ -147,6 +148,14 @@ impl Cluster {
     /// # Errors
     /// If `starling init` fails; the error contains its output.
     pub async fn init(&self, partition_bits: u8) -> anyhow::Result<()> {
+        self.init_with(partition_bits, &[]).await
+    }
+
+    /// Does the same with more options.
+    ///
+    /// # Errors
+    /// As for [`Cluster::init`].
+    pub async fn init_with(&self, partition_bits: u8, options: &[&str]) -> anyhow::Result<()> {
         let first = self.nodes.first().context("a cluster has nodes")?;
         let mut arguments = vec!["init".to_owned(), "-c".to_owned()];
         arguments.push(first.config_file().display().to_string());
@@ -158,6 +167,7 @@ impl Cluster {
             arguments.push("--member".to_owned());
             arguments.push(node.member());
         }
+        arguments.extend(options.iter().map(|&option| option.to_owned()));
         let output = self.run(&arguments).await?;
         ensure!(
             output.status.success(),
@@ -257,8 +267,12 @@ impl Cluster {
 
     /// Returns the URL with which `Client::connect_url` and the command line reach the cluster.
     pub fn url(&self) -> String {
+        self.url_as(self.certificates.user())
+    }
+
+    /// Returns the same URL with another certificate.
+    pub fn url_as(&self, user: &CertificateFiles) -> String {
         let seeds: Vec<String> = self.nodes.iter().map(|n| n.quic().to_string()).collect();
-        let user = self.certificates.user();
         let text = |path: &PathBuf| path.display().to_string();
         format!(
             "starling://{}/?ca={}&cert={}&key={}",

@@ -30,7 +30,7 @@ pub(crate) use record::{ExportRecord, parse_time};
 use scan::{Export, ExportSummary};
 pub(crate) use sink::progress_path;
 use sink::{Existing, Sink};
-use starling::Client;
+use starling::{Client, ErrorKind};
 use table::TableFormat;
 pub(crate) use table::{COLUMNS, ESCAPED, unescape};
 
@@ -99,6 +99,11 @@ pub async fn run(client: &Client, options: ExportOptions, output: Output) -> any
     client.refresh().await?;
     let map = client.topology();
     let Some(kind) = map.bucket(name).map(|bucket| bucket.kind) else {
+        // The map leaves out the buckets on which the client has no right.
+        let denied = client.bucket(name).keys().try_next().await.err();
+        if let Some(denied) = denied.filter(|error| error.kind() == ErrorKind::Denied) {
+            return Err(denied.into());
+        }
         bail!(
             "there is no bucket {name}; nothing was exported: `starling bucket list` shows all \
              buckets"

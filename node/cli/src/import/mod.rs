@@ -122,7 +122,10 @@ pub async fn run(client: &Client, options: ImportOptions, output: Output) -> any
         },
         (None, None) => {
             let bucket = &options.bucket;
-            bail!("there is no bucket {bucket}; nothing was imported: add --kind KIND to create it")
+            bail!(
+                "there is no bucket {bucket} that this client may use; nothing was imported: add \
+                 --kind KIND to create it, or have an admin grant `write` on it"
+            )
         }
     };
     let (bucket, max_errors) = (options.bucket.clone(), options.max_errors);

@@ -9,6 +9,7 @@ mod advice;
 mod members;
 mod poll;
 mod screen;
+mod settings;
 #[cfg(test)]
 mod tests;
 

@@ -145,6 +145,8 @@ fn report_of(answer: NodeStatus) -> MemberReport {
     MemberReport {
         overdue: Some(overdue.collect()),
         ready: Some(answer.ready),
+        formats: answer.formats,
+        enforces_access: answer.enforces_access,
         reasons: answer.reasons,
         status: answer.status,
         impaired: Some(BTreeMap::new()),
@@ -158,6 +160,8 @@ fn report_of_older(status: Status) -> MemberReport {
     MemberReport {
         overdue: None,
         ready: None,
+        formats: None,
+        enforces_access: false,
         reasons: own.map(reasons_of).unwrap_or_default(),
         status,
         impaired: Some(BTreeMap::new()),

@@ -35,7 +35,10 @@ impl ClusterReport {
         if let Some(change) = change {
             output.line(format_args!("the ring is changing: {change}"))?;
         }
-        for note in bucket_notes(&self.health) {
+        let settings = [self.upgrade_note(), self.access_note()]
+            .into_iter()
+            .flatten();
+        for note in settings.chain(bucket_notes(&self.health)) {
             output.line(note)?;
         }
         for advice in advice(self) {
@@ -109,6 +112,8 @@ impl ClusterReport {
             "partitions": coverage(self.health.partitions),
             "buckets": self.health.buckets.iter().flat_map(buckets).collect::<Vec<_>>(),
             "ring_change": change,
+            "format": self.format(),
+            "access_enforced": self.enforces_access(),
             "members": self.status.members.iter().map(member).collect::<Vec<_>>(),
         })
     }

@@ -46,6 +46,7 @@ pub(super) fn history(view: &RingView<'_>, output: Output) -> anyhow::Result<Exi
             json!({
                 "wall_ms": applied.wall_ms,
                 "asked": view.name(NodeId(applied.by)),
+                "by": applied.operator.as_ref().map(ToString::to_string),
                 "changes": changes,
             })
         };
@@ -61,9 +62,16 @@ pub(super) fn history(view: &RingView<'_>, output: Output) -> anyhow::Result<Exi
     let rows = plans.into_iter().map(|(applied, changes)| {
         let age = format_age(now_ms.saturating_sub(applied.wall_ms));
         let asked = view.name(NodeId(applied.by));
-        vec![age.into(), asked.into(), changes.join("; ").into()]
+        let by = applied.operator.as_ref().map(ToString::to_string);
+        let by = by.unwrap_or_else(|| "-".to_owned());
+        vec![
+            age.into(),
+            asked.into(),
+            by.into(),
+            changes.join("; ").into(),
+        ]
     });
-    output.table(&["AGO", "ASKED", "CHANGES"], rows.collect())?;
+    output.table(&["AGO", "ASKED", "BY", "CHANGES"], rows.collect())?;
     Ok(Exit::Done)
 }
 

@@ -9,7 +9,7 @@ use super::token::Scope;
 use crate::cluster::{BucketProperties, BucketRecord};
 use crate::coordinator::ClientOperation;
 use ring::{BucketId, NodeId, PartitionId, Token, VnodeId};
-use wire::{Response, RingRequest};
+use wire::{AccessChange, Response, RingRequest};
 
 /// What the event loop must do with a request.
 #[derive(Debug)]
@@ -60,6 +60,12 @@ pub enum NodeTask {
     Drain(bool),
     /// Start refusing operations even if no other owner serves some keys.
     DrainAcceptingOutage,
+    /// Change the access rules.
+    ChangeAccess(AccessChange),
+    /// Send the requests that the access rules do not allow.
+    AuditAccess,
+    /// Turn on the newest format.
+    FinishUpgrade,
 }
 
 /// How to answer an operation: what is kept of the request while the operation is in flight.
@@ -68,6 +74,8 @@ pub struct ResponseFormat {
     pub(super) answer: Answer,
     /// What the answer to a session is sealed with.
     pub(super) session: Option<SessionSeal>,
+    /// Whether the client may read the bucket. If not, a failure must not tell what a key holds.
+    pub(super) may_read: bool,
 }
 
 /// The kind of answer, with what is needed to make it.
@@ -85,7 +93,7 @@ pub(super) enum Answer {
     /// The keys of one partition key.
     Scan(ScanPage),
     /// The keys of a bucket.
-    Keys { now_ms: u64 },
+    Keys { now_ms: u64, bucket: BucketId },
     /// The result of a write.
     Write {
         query: StateQuery,
@@ -130,6 +138,7 @@ impl Accepted {
         let format = ResponseFormat {
             answer,
             session: None,
+            may_read: false,
         };
         Self::Operation { operation, format }
     }

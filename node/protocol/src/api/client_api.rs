@@ -4,10 +4,13 @@ use serde_bytes::ByteBuf;
 
 use super::failure;
 use super::token::TokenKey;
-use crate::cluster::{Alarm, BucketError, BucketRecord, Buckets, ClusterState};
+use crate::access::{AccessRules, Policy};
+use crate::cluster::{Alarm, BucketError, BucketRecord, Buckets, ClusterState, Gate};
 use crate::coordinator;
 use crate::vnode::Limits;
-use ring::{Layout, LayoutId, MemberMap, MemberState, NodeId, ReplicaCount, Ring, RingState};
+use ring::{
+    Layout, LayoutId, MemberMap, MemberState, NodeId, ReplicaCount, Ring, RingState, Roles,
+};
 use wire::{Bucket, Durability, Failure, MemberAddress, Topology};
 
 /// Checks the requests of clients to one node, and makes the responses.
@@ -18,8 +21,8 @@ pub struct ClientApi {
     /// The layout that this node reads by, while there are several.
     reads: Option<LayoutId>,
     cluster: Option<ClusterView>,
-    /// The most siblings that this node lets a put leave.
-    pub(super) sibling_limit: usize,
+    /// The limits of this node's vnodes.
+    pub(super) limits: Limits,
 }
 
 /// Whether a node accepts operations.
@@ -44,6 +47,10 @@ pub(super) struct ClusterView {
     pub(super) tokens: TokenKey,
     pub(super) buckets: Buckets,
     pub(super) members: MemberMap,
+    /// The roles that operators want. Those of the ring follow them step by step.
+    roles: Roles,
+    pub(super) gate: Gate,
+    pub(super) access: AccessRules,
 }
 
 impl ClientApi {
@@ -55,17 +62,14 @@ impl ClientApi {
             state: ServingState::Starting,
             reads: None,
             cluster: None,
-            sibling_limit: Limits::default().siblings,
+            limits: Limits::default(),
         }
     }
 
-    /// Sets the node's limit of siblings. A new bucket may not ask for more.
+    /// Sets the limits of the node's vnodes. A new bucket may not ask for more siblings.
     #[must_use]
-    pub fn with_sibling_limit(self, sibling_limit: usize) -> Self {
-        Self {
-            sibling_limit,
-            ..self
-        }
+    pub fn with_limits(self, limits: Limits) -> Self {
+        Self { limits, ..self }
     }
 
     /// Takes over the state that the cluster has agreed on.
@@ -76,6 +80,9 @@ impl ClientApi {
             tokens: TokenKey::new(state.cluster, &state.secret),
             buckets: state.buckets.clone(),
             members: state.members.clone(),
+            roles: ring.roles().clone(),
+            gate: state.gate,
+            access: state.access.clone(),
         });
     }
 
@@ -95,6 +102,22 @@ impl ClientApi {
     pub fn name_of(&self, node: NodeId) -> String {
         let cluster = self.cluster.as_ref();
         cluster.map_or_else(|| node.to_string(), |cluster| cluster.name_of(node))
+    }
+
+    /// Returns whether a bucket exists.
+    #[must_use]
+    pub fn has_bucket(&self, name: &str) -> bool {
+        let cluster = self.cluster.as_ref();
+        cluster.is_some_and(|cluster| cluster.buckets.of_name(name).is_some())
+    }
+
+    /// Returns what decides about requests. `None` before the node belongs to a cluster.
+    #[must_use]
+    pub fn policy(&self) -> Option<Policy<'_>> {
+        self.cluster.as_ref().map(|cluster| Policy {
+            rules: &cluster.access,
+            roles: &cluster.roles,
+        })
     }
 
     /// Returns what clients route by.

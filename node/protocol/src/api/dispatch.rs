@@ -6,38 +6,55 @@ use super::contents::contents;
 use super::failure;
 use super::keys::keys;
 use super::session::in_session;
+use crate::access::{Decision, Requester, Verdict};
 use crate::cluster::{BucketError, BucketProperties, BucketRecord};
 use crate::coordinator::OperationResult;
 use crate::time::Moment;
 use ring::{NodeId, ReplicaCount};
-use wire::{CreateBucket, Failure, Kind, Request, Response, Siblings};
+use wire::{CreateBucket, Failure, Kind, Request, Response, Right, Siblings};
 
 impl ClientApi {
     /// Decodes and checks a request. Any bytes are accepted: the result is an operation or a
     /// refusal.
     #[must_use]
-    pub fn accept(&self, now: Moment, bytes: &[u8]) -> Accepted {
-        self.accept_with(now, bytes, |_| {})
+    pub fn accept(&self, now: Moment, requester: &Requester, bytes: &[u8]) -> Accepted {
+        self.accept_with(now, requester, bytes, |_, _| Ok(()))
     }
 
-    /// Does the same as [`ClientApi::accept`], and calls `inspect` with the decoded request.
+    /// Does the same as [`ClientApi::accept`], and first shows `admit` the decoded request and what
+    /// the access rules say about it. `admit` can refuse the request, but cannot allow it.
     pub fn accept_with(
         &self,
         now: Moment,
+        requester: &Requester,
         bytes: &[u8],
-        inspect: impl FnOnce(&Request),
+        admit: impl FnOnce(&Request, &Decision<'_>) -> Result<(), Failure>,
     ) -> Accepted {
-        let accepted = match wire::decode(bytes) {
-            Ok(request) => {
-                inspect(&request);
-                self.accept_request(now, request)
+        let accept = || {
+            let request = wire::decode(bytes).map_err(|error| failure::undecodable(&error))?;
+            let policy = self.policy().ok_or_else(failure::not_initialised)?;
+            let decision = policy.decide(requester, &request);
+            admit(&request, &decision)?;
+            if let Verdict::Denied(lack) = &decision.verdict {
+                return Err(failure::denied(&requester.role, lack));
             }
-            Err(error) => Err(failure::undecodable(&error)),
+            drop(decision);
+            let role = &requester.role;
+            let reads = |bucket| policy.grants(role, Right::Read, bucket);
+            let may_read = policy.is_unrestricted(role) || request.bucket().is_some_and(reads);
+            let mut accepted = self.accept_request(now, request)?;
+            match &mut accepted {
+                Accepted::Operation { format, .. } => format.may_read = may_read,
+                Accepted::Reply(response) => self.conceal(requester, response),
+                Accepted::Task(_) => {}
+            }
+            Ok(accepted)
         };
-        accepted.unwrap_or_else(|failure| Accepted::Reply(Response::Failed(failure)))
+        accept().unwrap_or_else(|failure| Accepted::Reply(Response::Failed(failure)))
     }
 
     fn accept_request(&self, now: Moment, request: Request) -> Result<Accepted, Failure> {
+        let task = |task| Ok(Accepted::Task(task));
         match request {
             Request::Read(read) => self.accept_read(now, &read),
             Request::Scan(scan) => self.accept_scan(now, &scan),
@@ -48,28 +65,16 @@ impl ClientApi {
             Request::InSession(session) => self.accept_in_session(now, *session),
             Request::Topology => Ok(Accepted::Reply(Response::Topology(self.topology()?))),
             Request::CreateBucket(create) => self.accept_bucket(create),
-            Request::Status => self.cluster().map(|_| Accepted::Task(NodeTask::Status)),
-            Request::NodeStatus => self.cluster().map(|_| Accepted::Task(NodeTask::NodeStatus)),
-            Request::MemberInfo { node } => {
-                let node = NodeId(node);
-                self.cluster()
-                    .map(|_| Accepted::Task(NodeTask::MemberInfo { node }))
-            }
-            Request::Vnodes { scrub } => self
-                .cluster()
-                .map(|_| Accepted::Task(NodeTask::Vnodes { scrub })),
-            Request::Unreachable => self
-                .cluster()
-                .map(|_| Accepted::Task(NodeTask::Unreachable)),
-            Request::Drain(drains) => self
-                .cluster()
-                .map(|_| Accepted::Task(NodeTask::Drain(drains))),
-            Request::DrainAcceptingOutage => self
-                .cluster()
-                .map(|_| Accepted::Task(NodeTask::DrainAcceptingOutage)),
-            Request::Ring(request) => self
-                .cluster()
-                .map(|_| Accepted::Task(NodeTask::Ring(request))),
+            Request::Access(request) => self.accept_access(request),
+            Request::Status => task(NodeTask::Status),
+            Request::NodeStatus => task(NodeTask::NodeStatus),
+            Request::MemberInfo { node } => task(NodeTask::MemberInfo { node: NodeId(node) }),
+            Request::Vnodes { scrub } => task(NodeTask::Vnodes { scrub }),
+            Request::Unreachable => task(NodeTask::Unreachable),
+            Request::Drain(drains) => task(NodeTask::Drain(drains)),
+            Request::DrainAcceptingOutage => task(NodeTask::DrainAcceptingOutage),
+            Request::Ring(request) => task(NodeTask::Ring(request)),
+            Request::FinishUpgrade => task(NodeTask::FinishUpgrade),
         }
     }
 
@@ -99,7 +104,7 @@ impl ClientApi {
 
     /// Refuses a new bucket that promises more siblings than this node lets a put leave.
     fn check_siblings(&self, properties: BucketProperties) -> Result<(), Failure> {
-        let limit = self.sibling_limit;
+        let limit = self.limits.siblings;
         // A request without a number carries the default, which must work with any limit.
         let is_chosen = properties.siblings != Siblings::default();
         let has_siblings = matches!(properties.kind, Kind::Value | Kind::Map);
@@ -129,7 +134,9 @@ impl ClientApi {
             }
             (Answer::Fields(page), OperationResult::Read(done)) => self.fields_response(page, done),
             (Answer::Scan(page), OperationResult::Read(done)) => self.scan_response(page, done),
-            (Answer::Keys { now_ms }, OperationResult::Read(done)) => keys(*now_ms, done),
+            (Answer::Keys { now_ms, bucket }, OperationResult::Read(done)) => self
+                .cluster()
+                .and_then(|cluster| keys(cluster, *bucket, *now_ms, done)),
             (Answer::Contents(query), OperationResult::Read(done)) => contents(*query, done),
             (Answer::Write { query, scopes }, OperationResult::Written(done)) => {
                 self.write_response(*query, scopes, done)
@@ -150,7 +157,13 @@ impl ClientApi {
                 "the node mixed up two requests, which is a bug",
             )),
         };
-        let response = response.unwrap_or_else(Response::Failed);
+        let response = response.unwrap_or_else(|failure| {
+            Response::Failed(if format.may_read {
+                failure
+            } else {
+                failure::without_contents(failure)
+            })
+        });
         match seen {
             Some(seen) => in_session(response, seen),
             None => response,

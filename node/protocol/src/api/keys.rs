@@ -5,15 +5,17 @@ use std::collections::BTreeSet;
 use serde_bytes::ByteBuf;
 
 use super::accepted::{Accepted, Answer};
-use super::client_api::ClientApi;
+use super::client_api::{ClientApi, ClusterView};
+use super::cursor::is_plain;
 use super::failure::{self, Work};
 use super::location::{deadline, quorum};
+use crate::cluster::Feature;
 use crate::coordinator::{ClientOperation, OperationError, ReadDone, ReadOperation};
 use crate::keys::{KeyPrefix, data_range, successor};
 use crate::messages::{Range, Selection};
 use crate::time::Moment;
 use crdt::Row;
-use ring::{PartitionId, VnodeId};
+use ring::{BucketId, PartitionId, VnodeId};
 use wire::{Failure, Key, KeysRequest, KeysResponse, Response};
 
 impl ClientApi {
@@ -35,11 +37,12 @@ impl ClientApi {
             partition,
         };
         let (start, to) = data_range(vnode, cluster.ring.layout().q_bits());
-        let cursor = keys.cursor.as_ref().map(|cursor| cursor.to_vec());
+        let cursor = keys.cursor.as_ref();
+        let cursor = cursor.map(|cursor| position(cluster, bucket.id, cursor));
         let selection = Selection::Keys {
             bucket: bucket.id,
             range: Range {
-                from: ByteBuf::from(cursor.unwrap_or_default().max(start)),
+                from: ByteBuf::from(cursor.transpose()?.unwrap_or_default().max(start)),
                 to: ByteBuf::from(to),
                 reverse: false,
                 limit: None,
@@ -48,16 +51,32 @@ impl ClientApi {
         let r = quorum(cluster, bucket, "r", keys.r)?;
         let deadline = deadline(now, keys.timeout_ms)?;
         let operation = ReadOperation::new(vnode, selection, r, deadline);
-        let now_ms = now.wall_ms;
+        let (now_ms, bucket) = (now.wall_ms, bucket.id);
         Ok(Accepted::operation(
             ClientOperation::Read(operation),
-            Answer::Keys { now_ms },
+            Answer::Keys { now_ms, bucket },
         ))
     }
 }
 
+/// Returns the row key at which a listing continues.
+fn position(cluster: &ClusterView, bucket: BucketId, cursor: &[u8]) -> Result<Vec<u8>, Failure> {
+    // With cursors of its own choice, a client could find the keys of other buckets by bisection.
+    if is_plain(cursor) && !cluster.access.is_enforced() {
+        return Ok(cursor.to_vec());
+    }
+    cluster.tokens.open_cursor(bucket, cursor).ok_or_else(|| {
+        failure::bad_request(
+            &"the cursor is damaged, belongs to another listing, or is from before the upgrade; \
+              nothing was read: start the listing again",
+        )
+    })
+}
+
 /// Returns the keys that a listing has found.
 pub(super) fn keys(
+    cluster: &ClusterView,
+    bucket: BucketId,
     now_ms: u64,
     done: Result<ReadDone, OperationError>,
 ) -> Result<Response, Failure> {
@@ -78,6 +97,14 @@ pub(super) fn keys(
         Some(listed) if until.starts_with(listed.as_bytes()) => listed.end(),
         _ => successor(&until),
     });
+    let next = match next {
+        // An older node would take an encrypted cursor for a position, and skip keys.
+        Some(position) if cluster.gate.has(Feature::Access) => {
+            let sealed = cluster.tokens.seal_cursor(bucket, &position);
+            Some(sealed.ok_or_else(|| failure::unshowable("a cursor cannot be encrypted"))?)
+        }
+        plain => plain,
+    };
     Ok(Response::Keys(KeysResponse {
         keys: keys.collect(),
         next: next.map(ByteBuf::from),

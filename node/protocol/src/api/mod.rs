@@ -7,16 +7,17 @@
 //!   bytes <──encode_response─── Response <────────────ClientApi::respond(format, result)──────┘
 //! ```
 //!
-//! Everything that a client sends is checked here and nowhere else: that the bucket exists and has
-//! the right kind, the sizes, r and w, the timeout, and that a context token belongs to this
-//! cluster and this key. A refusal says what failed, what still holds and what to do. Nothing here
-//! reads a clock or a socket.
-//!
-//! There are no permissions per bucket: a client that the transport accepts may do everything.
+//! Everything that a client sends is checked here and nowhere else: first that the
+//! [access rules](crate::access) allow it, then that the bucket exists and has the right kind, the
+//! sizes, r and w, the timeout, and that a context token belongs to this cluster and this key. A
+//! refusal says what failed, what still holds and what to do. Nothing here reads a clock or a
+//! socket.
 
 mod accepted;
+mod access;
 mod client_api;
 mod contents;
+mod cursor;
 mod dispatch;
 pub(crate) mod failure;
 mod fields;
@@ -39,7 +40,8 @@ mod write;
 pub use accepted::{Accepted, NodeTask, ResponseFormat};
 pub(crate) use client_api::describe_bucket;
 pub use client_api::{ClientApi, ServingState};
-pub use request_summary::{RequestSummary, Shortened};
+pub use failure::over_quota;
+pub use request_summary::{RequestSummary, Shortened, describe_change};
 pub use response::encode_response;
 pub use status::{NodeReport, PeerStatus, StatusInput};
 pub use token::{BadToken, Scope, TokenKey};

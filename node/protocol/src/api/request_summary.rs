@@ -1,10 +1,14 @@
-//! The summary of a client's request in the log: what it does, and with which key.
+//! The summary of a client's request in the log: what it does, and with which key or arguments.
 
 use std::fmt;
 
 use smallvec::SmallVec;
 
-use wire::{ReadRequest, Request, ScanRequest, SessionWork, WriteRequest};
+use ring::NodeId;
+use wire::{
+    AccessChange, AccessRequest, ReadRequest, Request, RingRequest, RoleChange, ScanRequest,
+    SessionWork, WriteRequest,
+};
 
 /// The bucket and the key of a request, cut to what a line of the log shows.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,7 +66,9 @@ impl RequestSummary {
             | Request::NodeStatus
             | Request::Ring(_)
             | Request::Drain(_)
-            | Request::DrainAcceptingOutage => None,
+            | Request::DrainAcceptingOutage
+            | Request::Access(_)
+            | Request::FinishUpgrade => None,
         }
     }
 
@@ -100,7 +106,9 @@ impl RequestSummary {
 }
 
 impl Shortened {
-    fn new(bytes: &[u8]) -> Self {
+    /// Keeps the first bytes of a name.
+    #[must_use]
+    pub fn new(bytes: &[u8]) -> Self {
         let shown = bytes.get(..MAX_SHOWN).unwrap_or(bytes);
         Self {
             shown: SmallVec::from_slice(shown),
@@ -117,6 +125,76 @@ impl fmt::Display for Shortened {
     }
 }
 
+/// Returns the arguments of an administrative request, for the audit log. Other requests have none
+/// there, so no key or value can appear.
+#[must_use]
+pub fn describe_change(request: &Request) -> String {
+    let text = match request {
+        Request::CreateBucket(new) => format!("{} kind={} n={}", new.name, new.kind, new.n),
+        Request::Drain(drains) => format!("undo={}", !drains),
+        Request::DrainAcceptingOutage => "undo=false accept_outage=true".to_owned(),
+        Request::Ring(RingRequest::Stage(changes)) => {
+            let changes: Vec<_> = changes.iter().map(describe_role).collect();
+            changes.join("; ")
+        }
+        Request::Ring(RingRequest::ApplyAccepting(harm)) => format!(
+            "accept_data_loss={} accept_fewer_copies={}",
+            harm.data_loss, harm.fewer_copies
+        ),
+        Request::Ring(RingRequest::Transfers {
+            is_paused,
+            bytes_per_second,
+        }) => {
+            let paused = is_paused.map(|is_paused| format!("paused={is_paused}"));
+            let limit = bytes_per_second.map(|limit| format!("bytes_per_second={limit}"));
+            paused
+                .into_iter()
+                .chain(limit)
+                .collect::<Vec<_>>()
+                .join(" ")
+        }
+        Request::Access(AccessRequest::Change(change)) => describe_access(change),
+        _ => String::new(),
+    };
+    match text.char_indices().nth(MAX_DESCRIBED) {
+        Some((end, _)) => format!("{}...", &text[..end]),
+        None => text,
+    }
+}
+
+fn describe_role(change: &RoleChange) -> String {
+    match change {
+        RoleChange::Join { node, weight, zone } => {
+            let weight = weight.map(|it| format!(" weight={it}")).unwrap_or_default();
+            let zone = zone.as_ref().map(|it| format!(" zone={it}"));
+            format!("join {}{weight}{}", NodeId(*node), zone.unwrap_or_default())
+        }
+        RoleChange::Leave { node } => format!("leave {}", NodeId(*node)),
+        RoleChange::Remove { node } => format!("remove {}", NodeId(*node)),
+        RoleChange::Replace { lost, new } => format!("replace {} {}", NodeId(*lost), NodeId(*new)),
+        RoleChange::Weight { node, weight } => format!("weight {} {weight}", NodeId(*node)),
+        RoleChange::Zone { node, zone } => format!("zone {} {zone}", NodeId(*node)),
+    }
+}
+
+fn describe_access(change: &AccessChange) -> String {
+    match change {
+        AccessChange::Grant(grant) => format!("grant {grant}"),
+        AccessChange::Revoke(grant) => format!("revoke {grant}"),
+        AccessChange::Enforce(enforces) => format!("enforce undo={}", !enforces),
+        AccessChange::Limit { client, quota } => match quota {
+            Some(quota) => format!(
+                "limit {client} requests={} bytes={}",
+                quota.requests_per_second, quota.bytes_per_second
+            ),
+            None => format!("limit {client} remove=true"),
+        },
+        AccessChange::RevokeKey { key, .. } => format!("revoke key {} of {}", key.id, key.holder),
+    }
+}
+
+/// The most characters of the arguments of an administrative request.
+const MAX_DESCRIBED: usize = 2_000;
 /// The most bytes that are shown.
 const MAX_SHOWN: usize = 64;
 

@@ -8,7 +8,7 @@ use serde_bytes::ByteBuf;
 use super::client_api::{ClientApi, ClusterView};
 use crate::health::Condition;
 use ring::{Member, NodeId, NodeRole};
-use wire::{HintStatus, MemberStatus, MemberView, Response, ScrubStatus, Status};
+use wire::{HintStatus, KeyId, MemberStatus, MemberView, Response, ScrubStatus, Status};
 
 /// What the event loop has measured.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -53,6 +53,12 @@ pub struct NodeReport {
     /// What it can do for clients. Older nodes do not report this.
     #[serde(default)]
     pub condition: Option<Condition>,
+    /// The newest format that it supports. 0 from older nodes.
+    #[serde(default)]
+    pub supports: u8,
+    /// The key of its certificate. Older nodes do not report this.
+    #[serde(default)]
+    pub key: Option<KeyId>,
 }
 
 impl NodeReport {

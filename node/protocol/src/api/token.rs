@@ -18,11 +18,12 @@ use std::fmt;
 use std::hash::Hasher;
 
 use siphasher::sip::SipHasher24;
+use siphasher::sip128::{self, Hasher128};
 
 use crate::cluster::Secret;
-use crdt::Context;
 use crdt::codec::{DecodeError, Decoder, Encoder};
 use crdt::dots::DotSet;
+use crdt::{Context, OpId};
 use ring::{BucketId, ClusterId, NodeId};
 use wire::{Key, MAX_CONTEXT};
 
@@ -30,7 +31,7 @@ use wire::{Key, MAX_CONTEXT};
 #[derive(Debug, Clone)]
 pub struct TokenKey {
     cluster: ClusterId,
-    secret: Secret,
+    pub(super) secret: Secret,
 }
 
 /// What a token is bound to: a key, or one element of a set.
@@ -123,6 +124,19 @@ impl TokenKey {
         let context = Context::decode(&mut decoder).map_err(BadToken::Malformed)?;
         decoder.finish().map_err(BadToken::Malformed)?;
         Ok((context, found))
+    }
+
+    /// Returns the id under which an operation on a bucket is recorded. The buckets of a vnode
+    /// share its records, and anyone can compute the id of an idempotency key. The secret keeps the
+    /// client of one bucket from choosing an id that an operation on another one will get.
+    #[must_use]
+    pub fn operation_in(&self, bucket: BucketId, id: OpId) -> OpId {
+        let mut hasher = sip128::SipHasher24::new_with_key(self.secret.as_bytes());
+        hasher.write(&bucket.0.to_be_bytes());
+        hasher.write(&id.client.to_be_bytes());
+        // The sequence stays, because vnodes use its order to save searches for records.
+        let client = hasher.finish128().as_u128();
+        OpId { client, ..id }
     }
 
     /// Returns the number that proves that a node of this cluster made these bytes.

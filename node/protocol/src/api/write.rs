@@ -8,12 +8,13 @@ use serde_bytes::ByteBuf;
 use xxhash_rust::xxh3::{Xxh3Default, xxh3_64};
 
 use super::accepted::{Accepted, Answer};
-use super::client_api::{ClientApi, DEFAULT_DURABILITY};
+use super::client_api::{ClientApi, ClusterView, DEFAULT_DURABILITY};
 use super::failure::{self, Work};
 use super::kinds::{KindEntry, StateQuery, kind_entry, state};
 use super::location::{KeyLocation, deadline, path};
 use super::selection::Field;
 use super::token::Scope;
+use crate::cluster::Feature;
 use crate::coordinator::{ClientOperation, OperationError, WriteDone, WriteOperation};
 use crate::time::Moment;
 use crate::vnode::{Action, Command, FieldEdit, Target};
@@ -49,6 +50,7 @@ impl ClientApi {
         }
         let digest = digest(&write)?;
         let operation = op_id(write.operation);
+        let (recorded_as, other_id) = self.recorded_ids(now, &location, operation, write.age_ms);
         let returns_value = write.return_value && write.items.len() == 1;
         let mut targets = Vec::with_capacity(write.items.len());
         let mut scopes = Vec::with_capacity(write.items.len());
@@ -80,7 +82,8 @@ impl ClientApi {
             deadline: deadline(now, write.timeout_ms)?,
             command: Command {
                 targets,
-                operation,
+                operation: recorded_as,
+                other_id,
                 digest,
                 age_ms: write.age_ms,
                 ttl_ms: write.ttl_ms,
@@ -91,6 +94,29 @@ impl ClientApi {
             ClientOperation::Write(operation),
             Answer::Write { query, scopes },
         ))
+    }
+
+    /// Returns the id under which an operation is recorded, and the one that an earlier attempt may
+    /// have been given on the other side of the gate.
+    fn recorded_ids(
+        &self,
+        now: Moment,
+        location: &KeyLocation<'_>,
+        given: OpId,
+        age_ms: u64,
+    ) -> (OpId, Option<OpId>) {
+        let ClusterView { gate, tokens, .. } = location.cluster;
+        let of_bucket = || tokens.operation_in(location.bucket.id, given);
+        if !gate.has(Feature::Access) {
+            // The first attempt may have gone to a node that heard of the gate before this one.
+            return (given, (age_ms > 0).then(of_bucket));
+        }
+        let life_ms = self.limits.retry_window.record_life_ms();
+        let is_recent = now.wall_ms.saturating_sub(gate.opened_ms) <= life_ms;
+        (
+            of_bucket(),
+            (is_recent && gate.opened_ms > 0).then_some(given),
+        )
     }
 
     pub(super) fn write_response(

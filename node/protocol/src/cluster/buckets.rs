@@ -349,9 +349,10 @@ impl fmt::Display for BucketError {
                 "bucket {name} has properties that this node does not know, because a later \
                  version made it; nothing was done: ask another node, and update this one"
             ),
-            Self::SameHash { name, known } => write!(
+            // The client may have no right to know the other bucket.
+            Self::SameHash { name, .. } => write!(
                 f,
-                "bucket {name} would have the id of bucket {known}; nothing was created: choose \
+                "bucket {name} would have the id of another bucket; nothing was created: choose \
                  another name"
             ),
             Self::Full { buckets } => write!(

@@ -1,8 +1,8 @@
-//! Counts the members that hold a new bucket. Its creation is acknowledged when a majority does.
+//! Counts the members that have a change of the agreed state on their disks.
 //!
-//! One node creates the bucket and pushes the new state to all members at once. The answer waits
+//! One node makes the change and pushes the new state to all members at once. A new bucket waits
 //! for more than half of them, the node itself included: the client may use any other node next,
-//! and the creating node may be lost at this moment. A creation that is not acknowledged is not
+//! and the creating node may be lost at this moment. A change that is not acknowledged is not
 //! undone. It spreads, and repeating it is harmless.
 
 use std::collections::BTreeSet;
@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use crate::time::Time;
 use ring::NodeId;
 
-/// The members that have confirmed one bucket's record.
+/// The members that have confirmed one change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Holders {
     members: BTreeSet<NodeId>,
@@ -69,6 +69,17 @@ impl Holders {
     pub fn is_over(&self, now: Time) -> bool {
         let possible = self.count() + self.asked.len() >= self.required();
         self.is_reached() || !possible || now >= self.deadline
+    }
+
+    /// Whether every member that was asked has answered or failed, or the time is up.
+    #[must_use]
+    pub fn has_all_answers(&self, now: Time) -> bool {
+        self.asked.is_empty() || now >= self.deadline
+    }
+
+    /// The members that have not confirmed it.
+    pub fn missing(&self) -> impl Iterator<Item = NodeId> {
+        self.members.difference(&self.holders).copied()
     }
 
     /// When waiting ends.

@@ -103,6 +103,14 @@ pub enum ClusterRefusal {
     NotInPlan {
         /// The receiver.
         node: NodeId,
+        /// The newest format that it supports, so that `init` can choose one. 0 from older nodes.
+        #[serde(default)]
+        supports: u8,
+    },
+    /// The sender was removed from the cluster.
+    Removed {
+        /// The ring that says so, as `MessagePack`. The sender gets nothing else of the state.
+        ring: ByteBuf,
     },
     /// The plan or the state cannot be used.
     Unusable {
@@ -129,10 +137,14 @@ impl fmt::Display for ClusterRefusal {
                  lost: stop one of them, and give a copied node a certificate and an empty data \
                  directory of its own",
             ),
-            Self::NotInPlan { node } => write!(
+            Self::NotInPlan { node, .. } => write!(
                 f,
                 "the plan does not name node {node}, which it was sent to; that node was not \
                  changed: correct the ids in the plan"
+            ),
+            Self::Removed { .. } => f.write_str(
+                "this node was permanently removed from the cluster, and gets nothing from it: \
+                 give it a new certificate and an empty data directory before it joins again",
             ),
             Self::Unusable { reason } => f.write_str(reason),
         }

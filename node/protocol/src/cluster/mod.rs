@@ -1,4 +1,5 @@
-//! The state that all nodes of a cluster agree on: its id and secret, its layout, its buckets.
+//! The state that all nodes of a cluster agree on: its id and secret, its layout, its buckets,
+//! its access rules, and the formats that it has turned on.
 //!
 //! [`ClusterState`] is a join-semilattice: nodes that have received the same updates, in any order
 //! and any number of times, hold equal states with equal bytes. [`Exchange`] spreads it: it greets
@@ -15,6 +16,7 @@
 
 mod buckets;
 mod exchange;
+mod gate;
 mod harm;
 mod holders;
 mod instances;
@@ -34,11 +36,12 @@ pub use buckets::{
     BucketError, BucketProperties, BucketRecord, BucketStamp, Buckets, Creation, MAX_BUCKETS,
 };
 pub use exchange::{Event, Exchange, ExchangeConfig, Transmit};
+pub use gate::{Feature, Gate};
 pub use harm::{Harm, Harms, Survey};
 pub use holders::Holders;
 pub use instances::Alarm;
 pub use messages::{ClusterRefusal, ClusterReply, ClusterRequest, Hello, Offer};
-pub use plan::{InitMember, InitPlan, PlanError};
+pub use plan::{InitGate, InitMember, InitPlan, PlanError};
 pub use ring_follower::{RingEffect, RingFollower, RingView};
 pub use ring_plan::{AppliedPlan, RingPlan, TransferSettings};
 pub use role_changes::{Asked, RingError, apply, ready_to_retire, retire, stage};

@@ -4,7 +4,9 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::access::AccessRules;
 use crate::cluster::buckets::Buckets;
+use crate::cluster::gate::Gate;
 use crate::cluster::ring_plan::RingPlan;
 use crate::cluster::secret::Secret;
 use crate::cluster::state::{ClusterState, StateError};
@@ -27,6 +29,29 @@ pub struct InitPlan {
     pub q_bits: QBits,
     /// The default number of replicas.
     pub n: ReplicaCount,
+    /// What is turned on from the start. `None` in a plan for or from an earlier release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gate: Option<InitGate>,
+}
+
+/// How a cluster starts whose gate is open.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InitGate {
+    /// The format, which all members support.
+    pub format: u8,
+    /// Whether the access rules are enforced.
+    pub enforces_access: bool,
+}
+
+impl InitGate {
+    /// Returns a gate with the newest format of this version.
+    #[must_use]
+    pub fn newest(enforces_access: bool) -> Self {
+        Self {
+            format: Gate::SUPPORTED,
+            enforces_access,
+        }
+    }
 }
 
 /// One of the first members.
@@ -66,14 +91,30 @@ impl ClusterState {
             roles.insert(member.node, &member.role(author));
         }
         let layout = Layout::first(roles, plan.q_bits, plan.n).map_err(PlanError::Layout)?;
-        let state = Self {
+        let mut state = Self {
             cluster: plan.cluster,
             secret: plan.secret,
             members,
             ring: Some(RingState::new(layout)),
             buckets: Buckets::default(),
             plan: RingPlan::default(),
+            gate: Gate::CLOSED,
+            access: AccessRules::default(),
         };
+        if let Some(InitGate {
+            format,
+            enforces_access,
+        }) = plan.gate
+        {
+            if format <= Gate::CLOSED.format || format > Gate::SUPPORTED {
+                let unknown = StateError::UnknownFormat { found: format };
+                return Err(PlanError::State(unknown));
+            }
+            state.gate.format = format;
+            if enforces_access {
+                state.access = AccessRules::enforced();
+            }
+        }
         state.encode().map_err(PlanError::State)?;
         Ok(state)
     }
@@ -124,7 +165,7 @@ pub enum PlanError {
     Members(MemberMapError),
     /// The partitions cannot be assigned to these nodes.
     Layout(LayoutError),
-    /// The state would be too large.
+    /// The state would be too large, or have an unknown format.
     State(StateError),
 }
 

@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use ring::{NodeId, NodeRole, NodeState, RoleStamp, Roles};
+use wire::Role;
 
 /// Staged roles, the last applied plans, and how fast data may move.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +42,9 @@ pub struct AppliedPlan {
     pub by: NodeId,
     /// The roles that it changed.
     pub roles: Vec<(NodeId, NodeRole)>,
+    /// Who has applied it. `None` while the gate is closed, because older nodes would refuse it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operator: Option<Role>,
 }
 
 /// Whether and how fast data moves to new owners.
@@ -140,12 +144,19 @@ impl RingPlan {
     }
 
     /// Records that the staged roles become the wanted ones.
-    pub fn record_applied(&mut self, wall_ms: u64, by: NodeId, roles: &Roles) {
+    pub fn record_applied(
+        &mut self,
+        wall_ms: u64,
+        by: NodeId,
+        operator: Option<Role>,
+        roles: &Roles,
+    ) {
         let roles = roles.iter().map(|(node, role)| (node, role.clone()));
         self.applied.push(AppliedPlan {
             wall_ms,
             by,
             roles: roles.collect(),
+            operator,
         });
         self.sort_applied();
     }
@@ -222,7 +233,7 @@ mod tests {
         let staged = plan.staged(&roles);
         assert_eq!(staged.len(), 1);
         roles.join(&staged);
-        plan.record_applied(5, NodeId(1), &staged);
+        plan.record_applied(5, NodeId(1), None, &staged);
         assert!(plan.staged(&roles).is_empty());
         plan.stage(&roles, NodeId(2), NodeId(4), role(1));
         assert!(plan.staged(&roles).is_empty(), "it has that role");
@@ -238,7 +249,7 @@ mod tests {
         let (mut one, mut other) = (RingPlan::default(), RingPlan::default());
         one.stage(&roles, NodeId(1), NodeId(4), role(1));
         other.stage(&roles, NodeId(2), NodeId(5), role(1));
-        other.record_applied(7, NodeId(2), &roles);
+        other.record_applied(7, NodeId(2), None, &roles);
         let mut joined = one.clone();
         assert!(joined.join(&other) && !joined.join(&one));
         assert!(other.join(&one));

@@ -6,7 +6,7 @@ use super::{Harm, Harms, RingPlan, Survey};
 use ring::{
     InvalidZone, MemberMap, NodeId, NodeRole, NodeState, RingState, RoleStamp, Roles, Zone,
 };
-use wire::{AcceptedHarm, RoleChange};
+use wire::{AcceptedHarm, Role, RoleChange};
 
 /// Whom an operator has asked, and when.
 #[derive(Debug, Clone, Copy)]
@@ -17,6 +17,8 @@ pub struct Asked<'a> {
     pub members: &'a MemberMap,
     /// The time, in milliseconds since the Unix epoch.
     pub wall_ms: u64,
+    /// Who has asked, if the history can record that.
+    pub operator: Option<&'a Role>,
 }
 
 /// Why a change of the ring was refused. Nothing was changed.
@@ -64,6 +66,15 @@ pub enum RingError {
     /// No node would own anything.
     #[error("no node would own any data; nothing was changed: let another node join first")]
     NoOwner,
+    /// A node that is to own data cannot read the cluster's state.
+    #[error(
+        "node {name} runs an older version than the cluster needs; nothing was changed: upgrade \
+         it, and apply the plan again"
+    )]
+    TooOld {
+        /// The node's name.
+        name: String,
+    },
     /// There is no plan to apply.
     #[error("nothing is staged, so nothing was changed: `starling ring --help` lists the changes")]
     NothingStaged,
@@ -130,7 +141,7 @@ pub fn apply(
         (node, role)
     });
     ring.set_roles(&wanted.collect());
-    plan.record_applied(asked.wall_ms, asked.here, &staged);
+    plan.record_applied(asked.wall_ms, asked.here, asked.operator.cloned(), &staged);
     Ok(())
 }
 

@@ -3,11 +3,12 @@
 //! ```text
 //!   u8 format = 1 | MessagePack array: cluster, secret (16 B), members, layout or nil, buckets
 //!   u8 format = 2 | the same with the ring for the layout, and the operators' plan at the end
+//!   u8 format = 3 | the array of format 2 | array: when the gate was opened, the access rules
 //! ```
 //!
 //! Equal states have equal bytes. The same bytes are stored in the data directory and sent to
 //! peers. Format 1 is written until somebody plans a change of the ring, so the first release can
-//! read it.
+//! read it. Format 3 is written once the [`Gate`] is open.
 
 use std::fmt;
 
@@ -15,7 +16,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::access::AccessRules;
 use crate::cluster::buckets::{BucketError, BucketRecord, Buckets};
+use crate::cluster::gate::Gate;
 use crate::cluster::ring_plan::RingPlan;
 use crate::cluster::secret::Secret;
 use ring::{ClusterId, Layout, MemberMap, MemberMapError, NodeId, RingState};
@@ -39,6 +42,10 @@ pub struct ClusterState {
     pub buckets: Buckets,
     /// What operators have planned and done with the ring.
     pub plan: RingPlan,
+    /// The formats that are turned on.
+    pub gate: Gate,
+    /// Who may do what. They are empty while the gate is closed.
+    pub access: AccessRules,
 }
 
 /// The fields of format 1.
@@ -71,6 +78,8 @@ pub struct Changed {
     pub ring: bool,
     /// Whether the buckets changed.
     pub buckets: bool,
+    /// Whether the access rules or the gate changed.
+    pub access: bool,
     /// Buckets that were displaced by one of the same name, with an earlier stamp and other
     /// properties.
     pub displaced: Vec<BucketRecord>,
@@ -80,13 +89,13 @@ impl Changed {
     /// Whether nothing changed.
     #[must_use]
     pub fn is_nothing(&self) -> bool {
-        self.members.is_empty() && !self.ring && !self.buckets
+        self.members.is_empty() && !self.ring && !self.buckets && !self.access
     }
 }
 
 impl ClusterState {
     /// Joins the state of another node: the newer member records, the rings, the bucket records
-    /// with the smaller stamps.
+    /// with the smaller stamps, the access rules.
     ///
     /// # Errors
     /// When it belongs to another cluster, has another secret, or exceeds a limit. Nothing is
@@ -115,7 +124,10 @@ impl ClusterState {
             (Some(_) | None, None) => false,
         };
         let changed_plan = self.plan.join(&other.plan);
+        let changed_gate = other.gate > self.gate;
+        self.gate = self.gate.max(other.gate);
         Ok(Changed {
+            access: self.access.join(&other.access) || changed_gate,
             members: changed_members,
             ring: changed_ring || changed_plan,
             buckets: changed_buckets,
@@ -130,7 +142,7 @@ impl ClusterState {
     pub fn encode(&self) -> Result<Vec<u8>, StateError> {
         let (cluster, secret, members, buckets) =
             (self.cluster, self.secret, &self.members, &self.buckets);
-        let bytes = match self.plain_layout() {
+        let mut bytes = match self.plain_layout() {
             Some(layout) => encode(
                 FORMAT,
                 &FirstRecord {
@@ -142,7 +154,7 @@ impl ClusterState {
                 },
             ),
             None => encode(
-                SECOND_FORMAT,
+                self.gate.format,
                 &SecondRecord {
                     cluster,
                     secret,
@@ -153,8 +165,18 @@ impl ClusterState {
                 },
             ),
         }?;
+        bytes.extend(self.behind_gate()?);
         within_limit(bytes.len())?;
         Ok(bytes)
+    }
+
+    /// Returns the bytes that follow those of format 2. There are none while the gate is closed.
+    fn behind_gate(&self) -> Result<Vec<u8>, StateError> {
+        if self.gate == Gate::CLOSED {
+            return Ok(Vec::new());
+        }
+        let record = (self.gate.opened_ms, &self.access);
+        rmp_serde::to_vec(&record).map_err(|error| malformed(&error))
     }
 
     /// Returns the layout if it says everything about the ring. The outer `None` means that it does
@@ -162,6 +184,7 @@ impl ClusterState {
     fn plain_layout(&self) -> Option<Option<&Layout>> {
         let is_plain = |ring: &RingState| ring.is_single() && !ring.wants_change();
         let is_plain = self.ring.as_ref().is_none_or(is_plain) && self.plan.is_empty();
+        let is_plain = is_plain && self.gate == Gate::CLOSED;
         is_plain.then(|| self.ring.as_ref().map(|ring| &**ring.newest()))
     }
 
@@ -176,7 +199,9 @@ impl ClusterState {
                 (&self.ring, &self.buckets, &self.plan),
             )),
         };
-        Ok(xxh3_64(&bytes.map_err(|error| malformed(&error))?).max(1))
+        let mut bytes = bytes.map_err(|error| malformed(&error))?;
+        bytes.extend(self.behind_gate()?);
+        Ok(xxh3_64(&bytes).max(1))
     }
 
     /// Reads what [`ClusterState::encode`] wrote.
@@ -215,10 +240,16 @@ impl ClusterState {
                     ring: record.layout.map(RingState::new),
                     buckets: record.buckets,
                     plan: RingPlan::default(),
+                    gate: Gate::CLOSED,
+                    access: AccessRules::default(),
                 }
             }
-            SECOND_FORMAT => {
+            format @ SECOND_FORMAT..=Gate::SUPPORTED => {
                 let record: SecondRecord<_, _, _, _> = decode(bytes)?;
+                let (opened_ms, access) = match format {
+                    SECOND_FORMAT => Default::default(),
+                    _ => decode(bytes)?,
+                };
                 Self {
                     cluster: record.cluster,
                     secret: record.secret,
@@ -226,6 +257,8 @@ impl ClusterState {
                     ring: record.ring,
                     buckets: record.buckets,
                     plan: record.plan,
+                    gate: Gate { format, opened_ms },
+                    access,
                 }
             }
             found => return Err(StateError::UnknownFormat { found }),
@@ -276,6 +309,8 @@ pub enum StateError {
         /// The format found.
         found: u8,
     },
+    /// Its sender has not turned on the format that this cluster uses.
+    OlderFormat,
     /// The bytes are not a state.
     Malformed {
         /// Why.
@@ -306,7 +341,12 @@ impl fmt::Display for StateError {
             Self::UnknownFormat { found } => write!(
                 f,
                 "refused a cluster state of format {found}, this version reads up to \
-                 {SECOND_FORMAT}; the current one is kept: update this node"
+                 {}; the current one is kept: update this node",
+                Gate::SUPPORTED
+            ),
+            Self::OlderFormat => f.write_str(
+                "refused a cluster state from before `starling upgrade finish`; the current one is \
+                 kept: if this repeats, update the node that has sent it",
             ),
             Self::Malformed { reason } => {
                 write!(
@@ -330,4 +370,4 @@ fn within_limit(size: usize) -> Result<(), StateError> {
 
 /// The format of a ring that nobody has changed.
 const FORMAT: u8 = 1;
-const SECOND_FORMAT: u8 = 2;
+const SECOND_FORMAT: u8 = Gate::CLOSED.format;

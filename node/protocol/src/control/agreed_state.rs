@@ -47,7 +47,7 @@ impl Control {
     ) {
         match call {
             Call::Exchange => self.exchange.handle_reply(now, from, reply),
-            Call::Bucket(ticket) => {
+            Call::Change(ticket) => {
                 let holds = reply == Some(ClusterReply::Joined);
                 self.handle_holder(now.time, ticket, from, holds);
             }

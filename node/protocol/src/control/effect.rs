@@ -128,8 +128,8 @@ impl Update {
 pub enum Call {
     /// The exchange, which makes one call at a time to each peer.
     Exchange,
-    /// A new bucket, with the ticket of the client that waits for it.
-    Bucket(u64),
+    /// A change of the agreed state, with the ticket of the client that waits for it.
+    Change(u64),
 }
 
 /// What a client wants to have described.
@@ -141,6 +141,8 @@ pub enum Subject {
     Node,
     /// Each vnode of this node.
     Vnodes,
+    /// The requests that the access rules do not allow.
+    Refusals,
 }
 
 /// What operators can see of the machine. Nothing else depends on it.

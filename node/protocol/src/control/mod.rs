@@ -20,13 +20,16 @@
 //! | `ring_changes` | which ring the node works by; who makes the next layout, and when |
 //! | `tasks` | which of the following files a client's request goes to |
 //! | `buckets` | a new bucket is acknowledged when a majority has it on disk |
+//! | `access` | changes of the access rules; when the gate may open |
+//! | `spread` | which members a change is pushed to, and when its client is answered |
 //! | `ring_requests` | staging and applying roles; the removal of retiring nodes |
 //! | `surveys` | commands that cannot be undone first ask all nodes for their condition |
 //! | `serving` | whether the node accepts operations: drain, stop, alarms |
 //!
 //! To add a command that changes the agreed state, give it a case in `tasks`, change the state
-//! through the [`Exchange`], and answer with a `Promise` of `persistence`.
+//! through the [`Exchange`], and answer with `spread` or a `Promise` of `persistence`.
 
+mod access;
 mod agreed_state;
 mod buckets;
 mod effect;
@@ -36,6 +39,7 @@ mod persistence;
 mod ring_changes;
 mod ring_requests;
 mod serving;
+mod spread;
 mod stored_state;
 mod surveys;
 mod tasks;
@@ -48,7 +52,6 @@ use thiserror::Error;
 
 use crate::cluster::{ClusterState, Exchange, ExchangeConfig, Hello, InitMember, StateError};
 use crate::time::{Moment, Time};
-use buckets::PendingBucket;
 use crdt::Hlc;
 use members::Peers;
 use persistence::Persistence;
@@ -56,6 +59,7 @@ use ring::gossip::{AnnounceError, Gossip, GossipConfig};
 use ring::{Address, RingState};
 use ring_changes::RingChanges;
 use serving::Serving;
+use spread::PendingChange;
 use surveys::Surveys;
 
 pub use effect::{Call, Effect, MemberGauge, Notice, Subject, Update};
@@ -73,8 +77,8 @@ pub struct Control {
     peers: Peers,
     persistence: Persistence,
     ring: RingChanges,
-    /// The new buckets that wait for a majority, by the ticket of the request.
-    buckets: BTreeMap<u64, PendingBucket>,
+    /// The changes that wait for other members, by the ticket of the request.
+    changes: BTreeMap<u64, PendingChange>,
     surveys: Surveys,
     serving: Serving,
     effects: VecDeque<Effect>,
@@ -127,7 +131,7 @@ impl Control {
             peers: Peers::default(),
             persistence: Persistence::default(),
             ring: RingChanges::new(here.node, progress.unwrap_or_default()),
-            buckets: BTreeMap::new(),
+            changes: BTreeMap::new(),
             surveys: Surveys::default(),
             serving: Serving::default(),
             effects: VecDeque::new(),
@@ -160,7 +164,7 @@ impl Control {
             self.persistence.poll_timeout(),
             self.ring.poll_timeout(),
             self.surveys.poll_timeout(),
-            self.buckets.values().map(PendingBucket::deadline).min(),
+            self.changes.values().map(PendingChange::deadline).min(),
             self.serving.poll_timeout(),
         ];
         timeouts.into_iter().flatten().min()
@@ -182,7 +186,7 @@ impl Control {
             self.handle_ring_timeout(now);
         }
         self.finish_surveys(now);
-        self.finish_buckets(now.time);
+        self.finish_changes(now.time);
     }
 
     /// Returns the agreed state. `None` before the node belongs to a cluster.

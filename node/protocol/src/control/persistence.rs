@@ -33,8 +33,8 @@ pub(super) enum Promise {
     Peer { ticket: u64, reply: ClusterReply },
     /// An operator hears that the ring was changed.
     Ring { ticket: u64 },
-    /// This node counts towards the majority for a new bucket.
-    Bucket { ticket: u64 },
+    /// This node counts among those that have a change.
+    Change { ticket: u64 },
     /// The members hear how far this node is with a change of the ring.
     Progress,
 }
@@ -110,7 +110,7 @@ impl Control {
                 self.emit(Effect::Reply { ticket, reply });
             }
             Promise::Ring { ticket } => self.answer_ring_change(now.time, ticket, is_persisted),
-            Promise::Bucket { ticket } => {
+            Promise::Change { ticket } => {
                 self.handle_holder(now.time, ticket, self.here.node, is_persisted);
             }
             Promise::Progress if is_persisted => self.handle_stored_progress(now),

@@ -10,24 +10,38 @@ use super::ring_changes::counts;
 use super::surveys::Purpose;
 use super::{Control, Reports};
 use crate::api::failure;
-use crate::cluster::{self, AppliedPlan, Asked, RingError, RingPlan};
+use crate::cluster::{self, AppliedPlan, Asked, Feature, Gate, RingError, RingPlan};
 use crate::time::{Moment, Time};
 use ring::change::Stage;
 use ring::{Member, MemberState, NodeId, RingState};
-use wire::{AcceptedHarm, AppliedChange, Failure, Response, RingNode, RingReport, RingRequest};
+use wire::{
+    AcceptedHarm, AppliedChange, Failure, Response, RingNode, RingReport, RingRequest, Role,
+};
 
 impl Control {
     /// Carries out an operator's request. A change is answered when it is on the disk.
-    pub(super) fn handle_ring_request(&mut self, now: Moment, ticket: u64, request: RingRequest) {
+    pub(super) fn handle_ring_request(
+        &mut self,
+        now: Moment,
+        ticket: u64,
+        operator: &Role,
+        request: RingRequest,
+    ) {
         let Some((ring, mut plan)) = self.ring_and_plan() else {
             return self.fail(ticket, failure::not_initialised());
         };
         let here = self.here.node;
         let mut result = Ok(());
+        let apply = |accepted| Purpose::Apply {
+            ticket,
+            accepted,
+            operator: operator.clone(),
+        };
         match request {
             RingRequest::Show => return self.show_ring(now.time, ticket),
             RingRequest::Stage(changes) => {
-                result = cluster::stage(ring.roles(), &mut plan, self.asked(now), &changes);
+                let asked = self.asked(now, operator);
+                result = cluster::stage(ring.roles(), &mut plan, asked, &changes);
             }
             RingRequest::Revert => plan.revert(ring.roles(), here),
             RingRequest::Transfers {
@@ -39,11 +53,10 @@ impl Control {
                 plan.set_transfers(here, is_paused.unwrap_or(known.is_paused), limit);
             }
             RingRequest::Apply => {
-                let accepted = AcceptedHarm::default();
-                return self.begin_survey(now.time, Purpose::Apply { ticket, accepted });
+                return self.begin_survey(now.time, apply(AcceptedHarm::default()));
             }
             RingRequest::ApplyAccepting(accepted) => {
-                return self.begin_survey(now.time, Purpose::Apply { ticket, accepted });
+                return self.begin_survey(now.time, apply(accepted));
             }
         }
         self.finish_ring_request(now, ticket, result.map(|()| (ring, plan)));
@@ -56,15 +69,35 @@ impl Control {
         ticket: u64,
         reports: Reports,
         accepted: AcceptedHarm,
+        operator: &Role,
     ) {
+        if let Some(node) = self.too_old_to_join(&reports) {
+            let name = self.name_of(node);
+            return self.fail(ticket, failure::of_ring(&RingError::TooOld { name }));
+        }
+        let asked = self.asked(now, operator);
         let applied = self.ring_and_plan().and_then(|(mut ring, mut plan)| {
             let result = self.judge(now.time, reports, |survey| {
-                cluster::apply(&mut ring, &mut plan, self.asked(now), survey, accepted)
+                cluster::apply(&mut ring, &mut plan, asked, survey, accepted)
             })?;
             Some(result.map(|()| (ring, plan)))
         });
         let applied = applied.unwrap_or(Err(RingError::NothingStaged));
         self.finish_ring_request(now, ticket, applied);
+    }
+
+    /// Returns a node that the plan gives data, and that does not support the cluster's format.
+    fn too_old_to_join(&self, reports: &Reports) -> Option<NodeId> {
+        let (state, ring) = self.state().zip(self.agreed_ring())?;
+        let is_older = |node: &NodeId| {
+            let supports = reports
+                .get(node)
+                .map(|it| it.supports.max(Gate::CLOSED.format));
+            supports.is_some_and(|format| format < state.gate.format)
+        };
+        let staged = state.plan.staged(ring.roles());
+        let owners = staged.iter().filter(|(_, role)| role.may_own());
+        owners.map(|(node, _)| node).find(is_older)
     }
 
     fn finish_ring_request(
@@ -134,11 +167,13 @@ impl Control {
         Some((state.ring.clone()?, state.plan.clone()))
     }
 
-    fn asked(&self, now: Moment) -> Asked<'_> {
+    fn asked<'a>(&'a self, now: Moment, operator: &'a Role) -> Asked<'a> {
+        let has_names = self.state().is_some_and(|it| it.gate.has(Feature::Access));
         Asked {
             here: self.here.node,
             members: self.gossip.members(),
             wall_ms: now.wall_ms,
+            operator: has_names.then_some(operator),
         }
     }
 
@@ -171,6 +206,7 @@ impl Control {
                 wall_ms: plan.wall_ms,
                 by: plan.by.0,
                 roles: encode(&plan.roles)?,
+                operator: plan.operator.clone(),
             })
         };
         let applied = state.plan.applied().iter().map(applied);

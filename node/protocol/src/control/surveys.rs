@@ -12,7 +12,7 @@ use crate::cluster::Survey;
 use crate::health::{BucketGroup, Conditions};
 use crate::time::{Moment, Time};
 use ring::NodeId;
-use wire::AcceptedHarm;
+use wire::{AcceptedHarm, CertifiedKey, Role};
 
 /// The reports of nodes.
 pub type Reports = BTreeMap<NodeId, NodeReport>;
@@ -39,7 +39,15 @@ pub(super) enum Purpose {
     /// A client wants the status of the cluster.
     Status { ticket: u64 },
     /// An operator wants to apply the plan.
-    Apply { ticket: u64, accepted: AcceptedHarm },
+    Apply {
+        ticket: u64,
+        accepted: AcceptedHarm,
+        operator: Role,
+    },
+    /// An admin wants to revoke the key of a node.
+    RevokeKey { ticket: u64, key: CertifiedKey },
+    /// An admin wants to open the gate.
+    Upgrade { ticket: u64 },
     /// An operator wants to drain this node.
     Drain { ticket: u64 },
     /// A retiring node may be ready for its removal.
@@ -80,7 +88,11 @@ impl Control {
         peers.retain(|&peer| self.peers.is_connected(peer));
         let within = match purpose {
             Purpose::Status { .. } => STATUS_WITHIN,
-            Purpose::Apply { .. } | Purpose::Drain { .. } | Purpose::Retire => DECISION_WITHIN,
+            Purpose::Apply { .. }
+            | Purpose::RevokeKey { .. }
+            | Purpose::Upgrade { .. }
+            | Purpose::Drain { .. }
+            | Purpose::Retire => DECISION_WITHIN,
         };
         let pending = PendingSurvey {
             purpose,
@@ -103,9 +115,17 @@ impl Control {
             let reports = survey.reports;
             match survey.purpose {
                 Purpose::Status { ticket } => self.describe(ticket, Subject::Cluster(reports)),
-                Purpose::Apply { ticket, accepted } => {
-                    self.apply_plan(now, ticket, reports, accepted);
+                Purpose::Apply {
+                    ticket,
+                    accepted,
+                    operator,
+                } => {
+                    self.apply_plan(now, ticket, reports, accepted, &operator);
                 }
+                Purpose::RevokeKey { ticket, key } => {
+                    self.revoke_if_unused(now, ticket, key, &reports);
+                }
+                Purpose::Upgrade { ticket } => self.finish_upgrade(now, ticket, &reports),
                 Purpose::Drain { ticket } => self.drain_if_harmless(now, ticket, reports),
                 Purpose::Retire => self.remove_retired(now, reports),
             }

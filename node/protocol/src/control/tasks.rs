@@ -2,6 +2,7 @@
 
 use super::surveys::Purpose;
 use super::{Control, Effect, Subject};
+use crate::access::Requester;
 use crate::api::NodeTask;
 use crate::replica::Input;
 use crate::time::Moment;
@@ -9,12 +10,19 @@ use wire::{Failure, Response};
 
 impl Control {
     /// Carries out the task of a client. [`Effect::Respond`] or [`Effect::Describe`] answers it.
-    pub fn handle_task(&mut self, now: Moment, ticket: u64, task: NodeTask) {
+    pub fn handle_task(&mut self, now: Moment, ticket: u64, requester: &Requester, task: NodeTask) {
         match task {
             NodeTask::CreateBucket { name, properties } => {
                 self.create_bucket(now, ticket, &name, properties);
             }
-            NodeTask::Ring(request) => self.handle_ring_request(now, ticket, request),
+            NodeTask::Ring(request) => {
+                self.handle_ring_request(now, ticket, &requester.role, request);
+            }
+            NodeTask::ChangeAccess(change) => {
+                self.handle_access_change(now, ticket, requester, &change);
+            }
+            NodeTask::AuditAccess => self.describe(ticket, Subject::Refusals),
+            NodeTask::FinishUpgrade => self.begin_survey(now.time, Purpose::Upgrade { ticket }),
             NodeTask::Drain(true) => self.drain(now, ticket),
             NodeTask::Drain(false) => self.set_drained(now, ticket, false),
             NodeTask::DrainAcceptingOutage => self.set_drained(now, ticket, true),

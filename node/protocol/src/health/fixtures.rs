@@ -38,6 +38,8 @@ pub fn status(node: u64, nodes: u64) -> Status {
 pub fn reports(of: &[u64], nodes: u64) -> MemberReports {
     let report = |&node: &u64| {
         let report = MemberReport {
+            formats: None,
+            enforces_access: false,
             status: status(node, nodes),
             ready: Some(true),
             reasons: Vec::new(),

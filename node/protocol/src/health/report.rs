@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::condition::{Condition, Impairment};
 use ring::{Layout, MemberState, NodeId, RingState, VnodeId};
-use wire::{MemberStatus, Reason, Status};
+use wire::{Formats, MemberStatus, Reason, Status};
 
 /// The codes of the problems that affect the verdict in a way of their own.
 pub mod codes {
@@ -41,6 +41,10 @@ pub struct MemberReport {
     pub status: Status,
     /// Whether clients should be sent to the node. Older nodes do not report this.
     pub ready: Option<bool>,
+    /// Its formats. Older nodes do not report them.
+    pub formats: Option<Formats>,
+    /// Whether it enforces the access rules.
+    pub enforces_access: bool,
     /// The node's own problems, the worst first.
     pub reasons: Vec<Reason>,
     /// For each member, how many writes it lacks that this node has had for long. Older nodes do

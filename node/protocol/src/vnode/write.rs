@@ -33,6 +33,8 @@ impl Vnode {
         if !limits.room.takes_writes() {
             return Ok(Err(Rejected::DiskFull));
         }
+        let renamed = self.under_other_id(command, stage)?;
+        let command = renamed.as_ref().unwrap_or(command);
         let earlier = match self.earlier(command, stage)? {
             Ok(earlier) => earlier,
             Err(rejected) => return Ok(Err(rejected)),
@@ -85,6 +87,23 @@ impl Vnode {
             }
         }
         Ok(())
+    }
+
+    /// Returns the command under its other id, if only that one has a record.
+    fn under_other_id(
+        &self,
+        command: &Command,
+        stage: &Stage<'_>,
+    ) -> Result<Option<Command>, SourceError> {
+        let Some(operation) = command.other_id else {
+            return Ok(None);
+        };
+        let has_record = |id| self.records.get(id, stage).map(|record| record.is_some());
+        let is_other = has_record(operation)? && !has_record(command.operation)?;
+        Ok(is_other.then(|| Command {
+            operation,
+            ..command.clone()
+        }))
     }
 
     /// Finds out whether this vnode has applied the operation before.

@@ -1,12 +1,14 @@
 //! Carries out the effects of the control machine.
 
-use super::EventLoop;
+use super::{EventLoop, Sender};
+use crate::audit::{Attempt, Audit};
 use crate::http::RequestKind;
 use crate::net::{Caller, NodeReply, NodeRequest, send_reply};
 use crate::shard::LoopEvent;
-use protocol::control::{Effect, Notice};
+use protocol::cluster::ClusterReply;
+use protocol::control::{Effect, Notice, Update};
 use ring::gossip::GossipTransmit;
-use wire::Response;
+use wire::{Response, Role};
 
 impl EventLoop {
     /// Carries out effects until there are none left.
@@ -19,6 +21,9 @@ impl EventLoop {
     fn carry_out(&mut self, effect: Effect) {
         match effect {
             Effect::Update(update) => {
+                if let Update::Cluster(state) = &update {
+                    self.endpoint.set_revoked(state.access.revoked_keys());
+                }
                 self.handler.apply(&update);
                 self.others.tell(&update);
             }
@@ -40,13 +45,9 @@ impl EventLoop {
                 self.control.handle_report(now, number, self.node, own);
             }
             Effect::Gossip(transmit) => self.send_gossip(transmit),
-            Effect::Reply { ticket, reply } => {
-                if let Some((to, _)) = self.tickets.open.remove(&ticket) {
-                    send_reply(to, &NodeReply::Cluster(reply));
-                }
-            }
-            Effect::Respond { ticket, response } => self.respond(ticket, &response),
-            Effect::Describe { ticket, subject } => self.respond(ticket, &self.describe(subject)),
+            Effect::Reply { ticket, reply } => self.reply(ticket, reply),
+            Effect::Respond { ticket, response } => self.respond(ticket, response),
+            Effect::Describe { ticket, subject } => self.respond(ticket, self.describe(subject)),
             Effect::MakeLayout(job) => {
                 let inbox = self.inbox.clone();
                 // If the event loop has ended, nothing waits for the layout.
@@ -64,10 +65,35 @@ impl EventLoop {
         }
     }
 
-    fn respond(&mut self, ticket: u64, response: &Response) {
-        if let Some((to, since)) = self.tickets.open.remove(&ticket) {
-            self.handler
-                .answer_client(to, RequestKind::Cluster, since, response);
+    fn reply(&mut self, ticket: u64, reply: ClusterReply) {
+        let Some((to, sender)) = self.tickets.open.remove(&ticket) else {
+            return;
+        };
+        if let Sender::Init(node, from) = sender {
+            let attempt = Attempt {
+                who: &Role::Node(node),
+                key: None,
+                from,
+                action: "init",
+                details: "",
+            };
+            match &reply {
+                ClusterReply::Refused(why) => {
+                    Audit::log_action(attempt, "bad_request", &why.to_string());
+                }
+                _ => Audit::log_action(attempt, "ok", ""),
+            }
+        }
+        send_reply(to, &NodeReply::Cluster(reply));
+    }
+
+    fn respond(&mut self, ticket: u64, mut response: Response) {
+        if let Some((to, Sender::Client(account))) = self.tickets.open.remove(&ticket) {
+            let handler = &self.handler;
+            handler
+                .api
+                .conceal(&account.client.requester, &mut response);
+            handler.answer_client(to, RequestKind::Cluster, &account, &response);
         }
     }
 

@@ -15,6 +15,7 @@
 mod effects;
 mod status;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -28,13 +29,12 @@ use crate::http::{Health, Metrics};
 use crate::net::{
     Caller, Closing, GossipMessage, MAX_QUEUED, NetEvent, NodeReply, NodeRequest, Seeds, send_reply,
 };
-use crate::shard::{LoopEvent, MAX_EVENTS, RequestHandler, Secondaries};
-use protocol::cluster::{ClusterRefusal, ClusterReply};
+use crate::shard::{Account, LoopEvent, MAX_EVENTS, RequestHandler, Secondaries};
+use protocol::cluster::{ClusterRefusal, ClusterReply, ClusterRequest};
 use protocol::control::Control;
 use protocol::messages::codec::MessageError;
-use protocol::time::Time;
 use ring::NodeId;
-use transport::ReplyTo;
+use transport::{Endpoint, ReplyTo};
 
 /// The event loop of the first shard, which also drives the control machine.
 pub(crate) struct EventLoop {
@@ -46,6 +46,7 @@ pub(crate) struct EventLoop {
     pub(crate) others: Secondaries,
     pub(crate) state_writer: StateWriter,
     pub(crate) seeds: Seeds,
+    pub(crate) endpoint: Arc<Endpoint>,
     /// The loop's own queue, for the results of work on other threads.
     pub(crate) inbox: mpsc::UnboundedSender<LoopEvent>,
     pub(crate) metrics: Arc<Metrics>,
@@ -53,17 +54,26 @@ pub(crate) struct EventLoop {
     pub(crate) tickets: Tickets,
 }
 
-/// The requests that the control machine has not answered yet, each with the time of its arrival.
+/// The requests that the control machine has not answered yet.
 #[derive(Debug, Default)]
 pub(crate) struct Tickets {
-    open: FxHashMap<u64, (ReplyTo, Time)>,
+    open: FxHashMap<u64, (ReplyTo, Sender)>,
     last: u64,
 }
 
+/// Who waits for an answer of the control machine.
+#[derive(Debug)]
+enum Sender {
+    Client(Account),
+    Peer,
+    /// `starling init`, with the certificate of this node and from this address.
+    Init(NodeId, SocketAddr),
+}
+
 impl Tickets {
-    fn issue(&mut self, reply: ReplyTo, since: Time) -> u64 {
+    fn issue(&mut self, reply: ReplyTo, sender: Sender) -> u64 {
         self.last += 1;
-        self.open.insert(self.last, (reply, since));
+        self.open.insert(self.last, (reply, sender));
         self.last
     }
 }
@@ -153,9 +163,15 @@ impl EventLoop {
         let now = self.clock.now();
         match event {
             LoopEvent::Net(event) => self.handle_net(event),
-            LoopEvent::Task { task, since, reply } => {
-                let ticket = self.tickets.issue(reply, since);
-                self.control.handle_task(now, ticket, task);
+            LoopEvent::Task {
+                task,
+                account,
+                reply,
+            } => {
+                let client = Arc::clone(&account.client);
+                let ticket = self.tickets.issue(reply, Sender::Client(account));
+                self.control
+                    .handle_task(now, ticket, &client.requester, task);
             }
             LoopEvent::StateWritten(WrittenState {
                 number,
@@ -178,10 +194,11 @@ impl EventLoop {
         match event {
             NetEvent::Peer {
                 from,
+                address,
                 request,
                 reply,
                 ..
-            } => self.handle_peer(from, request, reply),
+            } => self.handle_peer(from, address, request, reply),
             NetEvent::Reply {
                 caller,
                 from,
@@ -210,15 +227,24 @@ impl EventLoop {
     fn handle_peer(
         &mut self,
         from: NodeId,
+        address: SocketAddr,
         request: Result<NodeRequest, MessageError>,
         reply: ReplyTo,
     ) {
+        let is_removed = self.handler.refuses_as_removed(from, address);
         match request {
+            // The control machine answers a removed node too, but only to tell it so.
             Ok(NodeRequest::Cluster(request)) => {
-                let now = self.clock.now();
-                let ticket = self.tickets.issue(reply, now.time);
+                let sender = match &request {
+                    ClusterRequest::Init(plan) if !plan.members.is_empty() => {
+                        Sender::Init(from, address)
+                    }
+                    _ => Sender::Peer,
+                };
+                let (now, ticket) = (self.clock.now(), self.tickets.issue(reply, sender));
                 self.control.handle_request(now, ticket, from, request);
             }
+            Ok(NodeRequest::Report) if is_removed => {}
             Ok(NodeRequest::Report) => send_reply(reply, &NodeReply::Report(self.report())),
             // The request handler takes those between replicas, and the gossip inbox takes gossip.
             Ok(NodeRequest::Replica { .. } | NodeRequest::Gossip(_)) => {}

@@ -5,11 +5,12 @@ use std::sync::atomic::Ordering;
 use super::EventLoop;
 use crate::http::Statistics;
 use protocol::api::{NodeReport, PeerStatus, StatusInput};
+use protocol::cluster::Gate;
 use protocol::control::{Reports, Subject};
 use protocol::health::{Condition, Impairment};
 use protocol::time::Time;
 use ring::VnodeId;
-use wire::{HintStatus, NodeStatus, Overdue, Response, ScrubStatus, VnodeStatus};
+use wire::{Formats, HintStatus, NodeStatus, Overdue, Response, ScrubStatus, VnodeStatus};
 
 impl EventLoop {
     /// Returns the response to a client that wants something described.
@@ -18,6 +19,11 @@ impl EventLoop {
             Subject::Cluster(reports) => self.status(Some(&reports)),
             Subject::Node => self.node_status(),
             Subject::Vnodes => self.vnodes(),
+            Subject::Refusals => {
+                let (policy, audit) = (self.handler.api.policy(), &self.handler.accounting.audit);
+                let missing = policy.map(|policy| audit.missing_rights(policy));
+                Response::AccessAudit(missing.unwrap_or_default())
+            }
         }
     }
 
@@ -49,6 +55,8 @@ impl EventLoop {
             clock_ahead_ms: statistics.clock_ahead_ms,
             hints_damaged: u32::try_from(statistics.hints_damaged.len()).unwrap_or(u32::MAX),
             condition: Some(self.condition(&statistics)),
+            supports: Gate::SUPPORTED,
+            key: self.endpoint.own_key(),
         }
     }
 
@@ -77,7 +85,13 @@ impl EventLoop {
         let statistics = self.health.statistics();
         let lags = statistics.lags.iter();
         let overdue = lags.filter(|(_, lag)| lag.overdue_there > 0);
+        let state = self.control.state();
         Response::NodeStatus(NodeStatus {
+            formats: state.map(|state| Formats {
+                in_use: state.gate.format,
+                supported: Gate::SUPPORTED,
+            }),
+            enforces_access: state.is_some_and(|state| state.access.is_enforced()),
             status,
             ready: readiness.is_ready,
             reasons: readiness.problems.iter().map(Into::into).collect(),

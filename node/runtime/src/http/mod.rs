@@ -11,8 +11,8 @@ mod routes;
 mod shared_statistics;
 mod statistics;
 
-pub use metrics::{Metrics, metric_groups};
-pub(crate) use metrics::{RequestKind, outcome};
+pub(crate) use metrics::{BucketSeries, ClientSeries, RequestKind, outcome};
+pub use metrics::{MAX_BUCKET_LABELS, MAX_CLIENT_LABELS, Metrics, metric_groups};
 pub(crate) use readiness::{CertificateState, Health};
 pub(crate) use routes::serve;
 pub(crate) use shared_statistics::SharedStatistics;

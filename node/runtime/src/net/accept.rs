@@ -9,14 +9,15 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::event::{EventSink, NetEvent};
+use super::event::{ConnectedClient, EventSink, NetEvent};
 use super::gossip_inbox::{GossipMessage, GossipSender};
 use super::node_message::NodeRequest;
 use crate::clock::Clock;
 use crate::http::Metrics;
+use protocol::access::Requester;
 use protocol::cluster::ClusterRequest;
 use ring::NodeId;
-use transport::{Acceptor, Alpn, CloseCode, Connection, Incoming};
+use transport::{Acceptor, Alpn, CloseCode, Connection, Incoming, Principal};
 
 /// The stage of a node's shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -86,7 +87,18 @@ async fn hold(
 }
 
 fn serve_client(connection: &Connection, inbox: &EventSink, metrics: &Arc<Metrics>, clock: &Clock) {
-    let principal = Arc::new(connection.peer().cloned());
+    let certified = |peer: &Principal| Requester {
+        role: peer.role.clone(),
+        key: connection.peer_key(),
+    };
+    let requester = connection
+        .peer()
+        .map_or_else(Requester::anonymous, certified);
+    let client = Arc::new(ConnectedClient {
+        series: metrics.access.client(&requester.role),
+        requester,
+        address: connection.peer_address(),
+    });
     let (inbox, metrics, clock) = (inbox.clone(), Arc::clone(metrics), clock.clone());
     connection.serve(move |incoming| {
         if !incoming.reply.is_expected() {
@@ -95,7 +107,7 @@ fn serve_client(connection: &Connection, inbox: &EventSink, metrics: &Arc<Metric
         }
         // If the event loop has ended, the request is dropped, and the client gets no reply.
         inbox.send(NetEvent::Client {
-            principal: Arc::clone(&principal),
+            client: Arc::clone(&client),
             arrived: clock.now(),
             incoming,
         });
@@ -123,7 +135,7 @@ fn serve_peer(
         }
     });
     let (inbox, gossip, link) = (inbox.clone(), gossip.clone(), connection.clone());
-    let clock = clock.clone();
+    let (clock, address) = (clock.clone(), connection.peer_address());
     connection.serve(move |incoming| {
         let Incoming { body, reply } = incoming;
         let request = NodeRequest::decode(&body);
@@ -148,6 +160,7 @@ fn serve_peer(
         let bytes = body.len();
         inbox.send(NetEvent::Peer {
             from,
+            address,
             arrived: clock.time(),
             request,
             bytes,

@@ -1,25 +1,28 @@
 //! What the tasks of connections report, and the way to the loop that handles it.
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::node_message::NodeRequest;
+use crate::http::ClientSeries;
+use protocol::access::Requester;
 use protocol::control::Call;
 use protocol::messages::codec::MessageError;
 use protocol::time::{Moment, Time};
 use ring::{Address, NodeId};
-use transport::{Connection, Incoming, Principal, ReplyTo};
+use transport::{Connection, Incoming, ReplyTo};
 
 /// Something that has happened on a connection.
 #[derive(Debug)]
 pub enum NetEvent {
     /// A request of a client.
     Client {
-        /// The identity in the client's certificate, if it has one.
-        principal: Arc<Option<Principal>>,
+        /// The client. The requests of one connection share it.
+        client: Arc<ConnectedClient>,
         /// When the request arrived, which is before the loop handles it.
         arrived: Moment,
         /// The request.
@@ -29,6 +32,8 @@ pub enum NetEvent {
     Peer {
         /// The node.
         from: NodeId,
+        /// The address that it has connected from.
+        address: SocketAddr,
         /// When the request arrived.
         arrived: Time,
         /// The request, or why it could not be decoded.
@@ -68,6 +73,15 @@ pub enum NetEvent {
         /// Its address.
         address: Address,
     },
+}
+
+/// The client at the other end of a connection.
+#[derive(Debug)]
+pub struct ConnectedClient {
+    pub(crate) requester: Requester,
+    /// The address that it has connected from.
+    pub(crate) address: SocketAddr,
+    pub(crate) series: ClientSeries,
 }
 
 /// The part of the node that has called a peer.

@@ -17,7 +17,7 @@ use transport::Limits;
 
 pub(crate) use accept::CLOSE_TIMEOUT;
 pub use accept::{Closing, accept_all};
-pub use event::{Caller, EventSink, NetEvent};
+pub use event::{Caller, ConnectedClient, EventSink, NetEvent};
 pub(crate) use gossip_inbox::MAX_QUEUED;
 pub use gossip_inbox::{GossipMessage, GossipSender, gossip_inbox};
 pub use node_message::{NodeReply, NodeRequest, send_reply};

@@ -225,6 +225,8 @@ mod tests {
             clock_ahead_ms: -9,
             hints_damaged: 10,
             condition: Some(protocol::health::Condition::SOUND),
+            supports: 11,
+            key: Some(wire::KeyId([12; 32])),
         };
         let bytes = NodeReply::Report(report.clone()).encode().expect("bytes");
         let back = NodeReply::decode(&bytes).expect("a reply");

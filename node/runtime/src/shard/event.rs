@@ -6,13 +6,13 @@
 
 use tokio::sync::mpsc::UnboundedSender;
 
+use super::handler::Account;
 use crate::cluster_file::WrittenState;
 use crate::commit::FinishedRead;
 use crate::net::NetEvent;
 use protocol::api::NodeTask;
 use protocol::control::{MadeLayout, Update};
 use protocol::replica::Output;
-use protocol::time::Time;
 use transport::ReplyTo;
 
 /// An event for the loop of a shard.
@@ -37,8 +37,8 @@ pub(crate) enum LoopEvent {
     Task {
         /// What the client asks.
         task: NodeTask,
-        /// When the request arrived.
-        since: Time,
+        /// Who has asked, and when.
+        account: Account,
         /// Where the answer goes.
         reply: ReplyTo,
     },

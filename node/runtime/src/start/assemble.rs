@@ -3,7 +3,7 @@
 
 use std::iter;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinHandle;
@@ -11,6 +11,7 @@ use tokio::task::JoinHandle;
 use super::certificates::CertificateWatch;
 use super::error::StartError;
 use super::open::{Opened, Ports};
+use crate::audit::Audit;
 use crate::clock::Clock;
 use crate::cluster_file::StateWriter;
 use crate::commit::{
@@ -24,9 +25,10 @@ use crate::net::{
     gossip_inbox,
 };
 use crate::shard::{
-    HandlerState, LoopEvent, NetworkThread, Outlets, RequestHandler, Secondaries, ShardParts,
-    ShardThread, Traffic,
+    Accounting, HandlerState, LoopEvent, NetworkThread, Outlets, RequestHandler, Secondaries,
+    ShardParts, ShardThread, Traffic,
 };
+use protocol::access::{Lack, Quotas};
 use protocol::api::ClientApi;
 use protocol::cluster::{Hello, InitMember};
 use protocol::control::{Control, ControlSetup};
@@ -136,6 +138,7 @@ fn build(
     let inboxes = iter::once(&started.inbox).chain(others.iter().map(|(inbox, _)| inbox));
     let outlets = Outlets(inboxes.cloned().collect());
     let common = Common::start(&opened, clock, metrics, &outlets)?;
+    guard(&accepting.endpoint, &control, &common.audit);
     let dialler = common.dialler(Arc::clone(connector), started.inbox.clone());
     let first = Shard::all(shards).next().unwrap_or(Shard::ONLY);
     let event_loop = EventLoop {
@@ -143,6 +146,7 @@ fn build(
         others: Secondaries::new(common.start_others(others, &started.inbox, accepting)?),
         node: here.node,
         seeds: Seeds::start(dialler, opened.config.node.seeds),
+        endpoint: Arc::clone(&accepting.endpoint),
         tickets: Tickets::default(),
         state_writer: start_state_writer(started, &opened.directory)?,
         control,
@@ -153,6 +157,15 @@ fn build(
         health: Arc::new(Health::new(common.statistics)),
     };
     Ok((event_loop, opened.directory))
+}
+
+/// Has the endpoint refuse the keys that were revoked before this start, and log such refusals.
+fn guard(endpoint: &Endpoint, control: &Control, audit: &Arc<Audit>) {
+    let audit = Arc::clone(audit);
+    endpoint.observe_revoked(move |who, from| audit.log_exclusion(who, from, &Lack::Key));
+    if let Some(state) = control.state() {
+        endpoint.set_revoked(state.access.revoked_keys());
+    }
 }
 
 fn start_state_writer(
@@ -211,6 +224,8 @@ struct Common {
     limits: Limits,
     views: Arc<Views>,
     traffic: Arc<Traffic>,
+    audit: Arc<Audit>,
+    quotas: Arc<Mutex<Quotas>>,
     readers: Vec<Arc<Readers>>,
     committers: Arc<Vec<Committer>>,
     outlets: Outlets,
@@ -273,6 +288,8 @@ impl Common {
             committers.push(committer);
         }
         Ok(Self {
+            audit: Arc::new(Audit::new(Arc::clone(&metrics), clock.clone())),
+            quotas: Arc::default(),
             config,
             here: opened.here,
             clock,
@@ -316,7 +333,12 @@ impl Common {
             thread: Arc::new(thread),
             readers: Arc::clone(&self.readers[shard.index()]),
             coordinator: Coordinator::new(node, coordinator_config(&self.config, shard)),
-            api: ClientApi::new(node).with_sibling_limit(self.limits.siblings),
+            api: ClientApi::new(node).with_limits(self.limits.clone()),
+            accounting: Accounting::new(
+                Arc::clone(&self.audit),
+                Arc::clone(&self.quotas),
+                Arc::clone(&self.metrics),
+            ),
             peers: Peers::new(dialler),
             metrics: Arc::clone(&self.metrics),
             traffic: Arc::clone(&self.traffic),

@@ -13,7 +13,8 @@ use super::error::StartError;
 use crate::config::Config;
 use crate::net::{NodeReply, NodeRequest};
 use protocol::cluster::{
-    ClusterRefusal, ClusterReply, ClusterRequest, ClusterState, InitMember, InitPlan, PlanError,
+    ClusterRefusal, ClusterReply, ClusterRequest, ClusterState, Gate, InitGate, InitMember,
+    InitPlan, PlanError,
 };
 use protocol::messages::codec::MessageError;
 use ring::{ClusterId, NodeId};
@@ -66,6 +67,11 @@ pub enum InitError {
         /// The cluster of the plan.
         plan: ClusterId,
     },
+    /// The plan enforces access rules, and a node does not support them. Upgrade it.
+    CannotEnforce {
+        /// The node.
+        node: NodeId,
+    },
     /// No node accepted the plan; the message has the answer of each. A node whose answer was lost
     /// may have accepted it. Start the nodes and repeat the command, which does no harm.
     NobodyAccepted {
@@ -84,6 +90,11 @@ impl fmt::Display for InitError {
                 f,
                 "the plan is for cluster {plan} and this node's certificate for {ours}; nothing \
                  was changed: use certificates of one authority"
+            ),
+            Self::CannotEnforce { node } => write!(
+                f,
+                "node {node} runs a release without access rules; nothing was changed: upgrade it, \
+                 and run `starling init` again"
             ),
             Self::NobodyAccepted { nodes } => {
                 f.write_str("no node accepted the plan; nothing was changed:")?;
@@ -124,7 +135,8 @@ impl fmt::Display for InitAnswer {
 }
 
 /// Sends a plan to every node that it names, under the certificate of `config`, unless one of them
-/// belongs to the cluster already. Waits a few seconds for each.
+/// belongs to the cluster already. Waits a few seconds for each. The cluster starts with the newest
+/// format that all answering nodes support.
 ///
 /// # Errors
 /// When the certificates or the plan cannot be used, or no node accepts the plan. Then nothing was
@@ -148,8 +160,7 @@ pub async fn send_init(config: &Config, plan: InitPlan) -> Result<InitReport, In
     let connector = Connector::new(&settings);
     let connector = connector.map_err(|error| InitError::Start(StartError::Transport(error)))?;
     let cluster = plan.cluster;
-    let nodes = send_to_all(&connector, plan).await;
-    let nodes = nodes.map_err(InitError::Encoding)?;
+    let nodes = send_to_all(&connector, plan).await?;
     let accepted = |(_, answer): &(NodeId, InitAnswer)| {
         matches!(answer, InitAnswer::Begun | InitAnswer::Already)
     };
@@ -162,13 +173,17 @@ pub async fn send_init(config: &Config, plan: InitPlan) -> Result<InitReport, In
 
 async fn send_to_all(
     connector: &Connector,
-    plan: InitPlan,
-) -> Result<Vec<(NodeId, InitAnswer)>, MessageError> {
-    let encode = |plan| NodeRequest::Cluster(ClusterRequest::Init(plan)).encode();
-    let frame = encode(plan.clone())?;
+    mut plan: InitPlan,
+) -> Result<Vec<(NodeId, InitAnswer)>, InitError> {
+    let encode = |plan| {
+        NodeRequest::Cluster(ClusterRequest::Init(plan))
+            .encode()
+            .map_err(InitError::Encoding)
+    };
     // No node accepts a plan without members, but each answers whether it has a cluster.
     let question = encode(InitPlan {
         members: Vec::new(),
+        gate: None,
         ..plan
     })?;
     let mut asked = Vec::new();
@@ -178,11 +193,22 @@ async fn send_to_all(
     }
     let mut answers = asked.iter().map(|(_, blank)| blank);
     let exists = answers.any(|blank| matches!(blank, Err(InitAnswer::Already)));
+    let formats = asked
+        .iter()
+        .filter_map(|(node, it)| Some((it.as_ref().ok()?.1, *node)));
+    if let (Some(gate), Some((format, node))) = (plan.gate, formats.min().filter(|_| !exists)) {
+        let format = format.min(gate.format);
+        plan.gate = (format > Gate::CLOSED.format).then_some(InitGate { format, ..gate });
+        if plan.gate.is_none() && gate.enforces_access {
+            return Err(InitError::CannotEnforce { node });
+        }
+    }
+    let frame = encode(plan)?;
     let mut nodes = Vec::new();
     for (node, blank) in asked {
         let answer = match blank {
             Ok(_) if exists => InitAnswer::Skipped,
-            Ok(connection) => answer(ask(&connection, &frame).await),
+            Ok((connection, _)) => answer(ask(&connection, &frame).await),
             Err(answer) => answer,
         };
         nodes.push((node, answer));
@@ -190,20 +216,23 @@ async fn send_to_all(
     Ok(nodes)
 }
 
-/// Returns a connection to a node that belongs to no cluster yet, or else what it has answered.
+/// Returns a connection to a node that belongs to no cluster yet, and the newest format that it
+/// supports. Otherwise returns what it has answered.
 async fn connect_if_blank(
     connector: &Connector,
     cluster: ClusterId,
     member: &InitMember,
     question: &Bytes,
-) -> Result<Connection, InitAnswer> {
+) -> Result<(Connection, u8), InitAnswer> {
     let node = Some(member.node);
     let expect = Expect { cluster, node };
     let connecting = connector.connect_any(&member.addresses, Alpn::Peer, Some(expect));
     let connection = connecting.await;
     let connection = connection.map_err(|error| answer(Err(error.to_string())))?;
     match ask(&connection, question).await {
-        Ok(ClusterReply::Refused(ClusterRefusal::NotInPlan { .. })) => Ok(connection),
+        Ok(ClusterReply::Refused(ClusterRefusal::NotInPlan { supports, .. })) => {
+            Ok((connection, supports))
+        }
         reply => Err(answer(reply)),
     }
 }

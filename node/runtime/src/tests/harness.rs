@@ -132,6 +132,7 @@ impl World {
             weight: 100,
         };
         let plan = InitPlan {
+            gate: Some(protocol::cluster::InitGate::newest(false)),
             cluster: CLUSTER,
             secret: Secret::new([7; 16]),
             members: nodes.iter().map(member).collect(),

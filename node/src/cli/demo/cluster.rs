@@ -63,7 +63,7 @@ impl DemoCluster {
         let members = self.nodes.iter().map(|node| node.prepared.member());
         let members = members.collect::<Result<Vec<_>, _>>()?;
         let first = self.nodes.first().context("a demo has a node")?;
-        initialise(&first.prepared.config, members, QBits::DEMO, n).await?;
+        initialise(&first.prepared.config, members, QBits::DEMO, n, false).await?;
         for node in &mut self.nodes {
             node.wait_for("/readyz").await?;
         }

@@ -37,5 +37,5 @@ pub(super) fn check(observation: &Observation<'_>, _ledger: &Ledger) -> Result<(
 /// Returns whether joining `part` would change nothing that the nodes agree on.
 fn includes(state: &ClusterState, part: &ClusterState) -> bool {
     let joined = state.clone().join(part);
-    joined.is_ok_and(|changed| !changed.ring && !changed.buckets)
+    joined.is_ok_and(|changed| !changed.ring && !changed.buckets && !changed.access)
 }

@@ -101,6 +101,7 @@ impl Simulation {
         let command = Command {
             targets: targets.collect(),
             operation: asked.id,
+            other_id: None,
             // An operation id stands for one change, so it can serve as the digest of the change.
             digest: u32::try_from(asked.id.sequence).unwrap_or(u32::MAX),
             age_ms: (now - asked.invoked).div_ceil(MS),

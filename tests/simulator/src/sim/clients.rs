@@ -13,6 +13,7 @@ use super::queue::MS;
 use super::sessions::ClientSession;
 use super::simulation::{SimEvent, Simulation};
 use crdt::{Context, Dot};
+use protocol::access::Requester;
 use protocol::api::{Accepted, encode_response};
 use protocol::coordinator::{
     ClientOperation, OperationError, OperationResult, ReadDone, WriteDone,
@@ -212,7 +213,7 @@ impl Simulation {
         };
         let now = self.nodes[node].moment(self.queue.now());
         let stack = self.stack_mut(node)?;
-        match stack.api.accept(now, &bytes) {
+        match stack.api.accept(now, &Requester::anonymous(), &bytes) {
             Accepted::Operation { operation, format } => {
                 stack.formats.insert(attempt, format);
                 Some(operation)

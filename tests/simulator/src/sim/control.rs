@@ -11,8 +11,8 @@ use super::simulation::{CLUSTER, SimEvent, Simulation, Step};
 use super::state_file::StateWriter;
 use protocol::api::{ClientApi, NodeReport, ResponseFormat};
 use protocol::cluster::{
-    BucketProperties, BucketStamp, ClusterReply, ClusterRequest, ClusterState, Hello, InitMember,
-    InitPlan, Secret,
+    BucketProperties, BucketStamp, ClusterReply, ClusterRequest, ClusterState, Gate, Hello,
+    InitGate, InitMember, InitPlan, Secret,
 };
 use protocol::control::{Call, Control, ControlSetup, Effect, LayoutJob, Notice, Update};
 use protocol::health::{Condition, Impairment};
@@ -346,7 +346,8 @@ impl Simulation {
         }
     }
 
-    /// Returns what a node reports of itself. Only its condition matters to other nodes.
+    /// Returns what a node reports of itself. Only its condition and its format matter to other
+    /// nodes.
     fn report(&self, node: usize) -> Option<NodeReport> {
         let replica = &self.nodes[node].process.as_ref()?.replica;
         let catching_up = replica.vnodes().filter(|vnode| vnode.is_catching_up());
@@ -362,6 +363,7 @@ impl Simulation {
         };
         Some(NodeReport {
             condition: Some(condition),
+            supports: Gate::SUPPORTED,
             ..NodeReport::default()
         })
     }
@@ -426,8 +428,8 @@ impl Simulation {
                 return Err(format!("node {node} still changes the ring: {waiting:?}"));
             }
             let first = first.get_or_insert(state);
-            if (&first.ring, &first.buckets, &first.plan)
-                != (&state.ring, &state.buckets, &state.plan)
+            if (&first.ring, &first.buckets, &first.plan, &first.access)
+                != (&state.ring, &state.buckets, &state.plan, &state.access)
             {
                 return Err(format!("node {node} has another agreed state"));
             }
@@ -445,6 +447,7 @@ pub(crate) fn first_state(owners: &[NodeId], kinds: &[Kind]) -> ClusterState {
         members: owners.iter().copied().map(member).collect(),
         q_bits: bits(),
         n,
+        gate: Some(InitGate::newest(false)),
     };
     let mut state = ClusterState::from_plan(&plan).expect("a valid plan");
     let stamp = BucketStamp {

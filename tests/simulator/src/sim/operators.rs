@@ -1,5 +1,6 @@
 //! Operators, in runs with the full stack. They send the requests of the command `starling` to any
-//! running node: they create buckets, drain nodes, and give roles to nodes or remove them.
+//! running node: they create buckets, grant and revoke rights, drain nodes, and give roles to nodes
+//! or remove them.
 
 use std::collections::BTreeSet;
 
@@ -9,11 +10,13 @@ use super::control::Asker;
 use super::queue::{Instant, SECOND};
 use super::simulation::{SimEvent, Simulation, Step};
 use crate::invariants::Observation;
+use protocol::access::Requester;
 use protocol::api::Accepted;
 use protocol::cluster::ClusterState;
 use ring::{NodeId, NodeRole, ReplicaCount, RingState};
 use wire::{
-    AcceptedHarm, CreateBucket, Kind, Request, Response, RingRequest, RoleChange, Siblings,
+    AcceptedHarm, AccessChange, AccessRequest, CreateBucket, Grant, Kind, Request, Response, Right,
+    RingRequest, Role, RoleChange, Siblings,
 };
 
 /// A request of an operator that waits for its response.
@@ -29,13 +32,18 @@ pub(crate) enum Command {
     Stage(Box<ClusterState>, AcceptedHarm),
     Apply,
     Drain(bool),
+    /// The state after a change of the access rules.
+    Access(Box<ClusterState>),
 }
 
 impl Simulation {
-    /// An operator creates a bucket at a node, or drains it for some seconds.
+    /// An operator creates a bucket at a node, changes a rule, or drains it for some seconds.
     pub(crate) fn operate(&mut self, node: usize) {
         if self.chance(0.25) {
             return self.set_drained(node, true);
+        }
+        if self.chance(0.3) {
+            return self.change_rule(node);
         }
         // There are few names, so that creations are repeated and meet each other.
         let name = format!("extra{}", self.random.u32(..6));
@@ -55,6 +63,24 @@ impl Simulation {
                 .flat_map(RingState::participants)
                 .collect(),
             asked_at,
+        });
+    }
+
+    /// Grants or revokes one of a few rights that overlap, so that concurrent changes meet.
+    fn change_rule(&mut self, node: usize) {
+        let pattern = ["*", "extra*", "extra1"][self.random.usize(..3)];
+        let grant = Grant {
+            client: "shop".to_owned(),
+            rights: vec![Right::Read],
+            buckets: vec![pattern.parse().expect("a valid pattern")],
+        };
+        let change = match self.chance(0.5) {
+            true => AccessChange::Grant(grant),
+            false => AccessChange::Revoke(grant),
+        };
+        let request = Request::Access(AccessRequest::Change(change));
+        self.command(node, &request, |state| {
+            Command::Access(Box::new(state.clone()))
         });
     }
 
@@ -175,8 +201,10 @@ impl Simulation {
         }
         self.trace.note(now, format_args!("n{node}: {request:?}"));
         self.drive(node, |stack, now| {
-            if let Accepted::Task(task) = stack.api.accept(now, &encode(request)) {
-                stack.control.handle_task(now, ticket, task);
+            let (role, key) = (Role::Admin("operator".to_owned()), None);
+            let admin = Requester { role, key };
+            if let Accepted::Task(task) = stack.api.accept(now, &admin, &encode(request)) {
+                stack.control.handle_task(now, ticket, &admin, task);
                 let state = stack.control.state().expect("the API has checked that");
                 stack.askers.insert(ticket, Asker::Operator(command(state)));
             }
@@ -214,6 +242,15 @@ impl Simulation {
                 self.schedule_step(node, delay, Step::EndDrain);
             }
             Command::Drain(false) => {}
+            Command::Access(state) => {
+                self.coverage.count("an access rule was changed");
+                let here = self.nodes[node].id.0;
+                if let Some(Response::Confirmed(done)) = response
+                    && !done.unconfirmed.contains(&here)
+                {
+                    self.observe_acknowledged(node, &state);
+                }
+            }
         }
     }
 

@@ -30,6 +30,8 @@ impl StepCluster {
         ];
         let lags = node.replica.lags(self.now().time).into_iter();
         MemberReport {
+            formats: None,
+            enforces_access: false,
             status: Status {
                 cluster: Vec::new().into(),
                 node: id.0,

@@ -163,6 +163,8 @@ fn failure() -> Response {
 
 fn node_status() -> Response {
     Response::NodeStatus(NodeStatus {
+        formats: None,
+        enforces_access: false,
         status: Status {
             cluster: ByteBuf::from([7]),
             node: 1,

@@ -1,11 +1,17 @@
 //! The failures that clients get. Each message says what failed, what still holds and what to do.
 
+mod access;
 mod operations;
 
 use std::fmt::Display;
 
 use super::token::BadToken;
 use crate::cluster::{Alarm, BucketError, RingError};
+pub use access::over_quota;
+pub(crate) use access::{
+    change_not_stored, denied, gate_closed, key_in_use, node_removed, own_node_key,
+    upgrade_incomplete, without_contents,
+};
 pub(super) use operations::{Work, of_operation};
 use ring::NodeId;
 use wire::{Failure, FailureKind, Kind, LimitError, Mutation, Outcome, SessionDone, WireError};
@@ -57,11 +63,12 @@ pub(crate) fn ring_not_stored() -> Failure {
     }
 }
 
-/// Too many buckets are being created.
-pub(crate) fn too_many_creations() -> Failure {
+/// Too many changes of the agreed state wait for the other nodes.
+pub(crate) fn too_many_changes() -> Failure {
     busy(
         OVERLOAD_PASSES_MS,
-        "the node is creating too many buckets at once; this one was not created: try again later",
+        "the node is busy with too many new buckets and rules; nothing was changed: try again \
+         later",
     )
 }
 

@@ -10,6 +10,7 @@ use super::{
     accept, accepted, actions, api, api_of, cluster, context_of, dot, encoded, kind_of, now, put,
     read, refused, write,
 };
+use crate::access::Requester;
 use crate::api::accepted::Answer;
 use crate::api::{Accepted, ClientApi, NodeTask, ServingState};
 use crate::cluster::{Alarm, BucketProperties, BucketStamp};
@@ -367,7 +368,7 @@ proptest! {
     #[test]
     fn any_bytes_give_an_answer(bytes in vec(any::<u8>(), 0..200), versioned in any::<bool>()) {
         let bytes = if versioned { [&[1], &bytes[..]].concat() } else { bytes };
-        let accepted = api().accept(now(), &bytes);
+        let accepted = api().accept(now(), &Requester::anonymous(), &bytes);
         let is_failure = matches!(accepted, Accepted::Reply(Response::Failed(_)));
         // Random bytes may be a request without arguments, which is a short text.
         prop_assert!(is_failure || bytes.len() < 24);
@@ -378,12 +379,12 @@ proptest! {
         let mut bytes = encoded(&Request::Write(write("values", put()))).to_vec();
         let at = at % bytes.len();
         bytes[at] = byte;
-        let accepted = api().accept(now(), &bytes);
+        let accepted = api().accept(now(), &Requester::anonymous(), &bytes);
         let is_expected =
             matches!(accepted, Accepted::Reply(Response::Failed(_)) | Accepted::Operation { .. });
         prop_assert!(is_expected);
         prop_assert!(matches!(
-            api().accept(now(), &bytes[..at]),
+            api().accept(now(), &Requester::anonymous(), &bytes[..at]),
             Accepted::Reply(Response::Failed(_))
         ));
     }

@@ -1,6 +1,7 @@
 //! Tests the client API from outside: bytes in, operations and responses out.
 
 mod accept;
+mod access;
 mod contents;
 mod contexts;
 mod digests;
@@ -17,6 +18,7 @@ use bytes::{Bytes, BytesMut};
 use serde_bytes::ByteBuf;
 
 use super::{Accepted, ClientApi, ResponseFormat, ServingState};
+use crate::access::Requester;
 use crate::cluster::{BucketProperties, BucketStamp, ClusterState, InitMember, InitPlan, Secret};
 use crate::coordinator::ClientOperation;
 use crate::time::{Moment, Time};
@@ -43,6 +45,7 @@ fn cluster(nodes: u64) -> ClusterState {
         members: (1..=nodes).map(member).collect(),
         q_bits: QBits::new(4).unwrap(),
         n: ReplicaCount::DEFAULT,
+        gate: None,
     })
     .unwrap();
     let stamp = BucketStamp {
@@ -208,7 +211,7 @@ fn encoded(request: &Request) -> Bytes {
 }
 
 fn accept(api: &ClientApi, request: &Request) -> Accepted {
-    api.accept(now(), &encoded(request))
+    api.accept(now(), &Requester::anonymous(), &encoded(request))
 }
 
 /// Returns the operation that a request becomes.

@@ -7,6 +7,7 @@ use serde_bytes::ByteBuf;
 use super::{
     ClientApi, Dot, accepted, api, api_of, cluster, dot, now, put, read, refused, row, write,
 };
+use crate::access::Requester;
 use crate::api::{Accepted, ResponseFormat};
 use crate::coordinator::{ClientOperation, OperationResult, ReadDone, WriteDone};
 use crate::keys::KeyPrefix;
@@ -116,7 +117,8 @@ fn an_expired_value_does_not_come_back_at_a_node_whose_clock_is_behind() {
         ..now()
     };
     let request = super::encoded(&reading(&[]));
-    let Accepted::Operation { format, .. } = api.accept(later, &request) else {
+    let Accepted::Operation { format, .. } = api.accept(later, &Requester::anonymous(), &request)
+    else {
         panic!("an operation")
     };
     let expiry = Some(now().wall_ms + 5);
@@ -149,7 +151,7 @@ fn foreign_session_tokens_and_too_many_are_refused() {
     // Another key of the same partition is fine.
     let is_refused = |request: &Request| {
         matches!(
-            ours.accept(now(), &super::encoded(request)),
+            ours.accept(now(), &Requester::anonymous(), &super::encoded(request)),
             Accepted::Reply(_)
         )
     };

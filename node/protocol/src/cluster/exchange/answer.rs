@@ -3,12 +3,13 @@
 use serde_bytes::ByteBuf;
 
 use crate::cluster::exchange::{Event, Exchange, Known, ROUNDS_IN_ALARM};
+use crate::cluster::gate::Gate;
 use crate::cluster::instances::{Alarm, SILENCE};
 use crate::cluster::messages::{ClusterRefusal, ClusterReply, ClusterRequest, Hello, Offer};
 use crate::cluster::plan::InitPlan;
 use crate::cluster::state::{Changed, ClusterState, StateError};
 use crate::time::{Moment, Time};
-use ring::NodeId;
+use ring::{NodeId, RingState};
 
 impl Exchange {
     /// Answers a request. `from` is the node in the certificate of the peer.
@@ -62,6 +63,9 @@ impl Exchange {
         from: NodeId,
         offer: &Offer,
     ) -> Result<ClusterReply, ClusterRefusal> {
+        if self.is_removed(from) {
+            return self.answer_removed(offer);
+        }
         match (offer, &self.state) {
             (Offer::Digest(_), None) => Ok(ClusterReply::Blank),
             (Offer::Digest(theirs), Some(known)) if *theirs == known.digest => {
@@ -81,6 +85,44 @@ impl Exchange {
         }
     }
 
+    /// Answers a node that was removed. It must learn that, and may change nothing.
+    fn answer_removed(&self, offer: &Offer) -> Result<ClusterReply, ClusterRefusal> {
+        let Some(Known { state, bytes, .. }) = &self.state else {
+            return Ok(ClusterReply::Blank);
+        };
+        match offer {
+            // An earlier release learns of its removal only from a whole state.
+            Offer::Digest(_) if state.gate == Gate::CLOSED => {
+                Ok(ClusterReply::State(ByteBuf::from(bytes.clone())))
+            }
+            Offer::State(_) if state.gate == Gate::CLOSED => Err(ClusterRefusal::Unusable {
+                reason: "this node was permanently removed from the cluster".to_owned(),
+            }),
+            Offer::Digest(_) | Offer::State(_) => {
+                let ring = rmp_serde::to_vec(&state.ring).unwrap_or_default();
+                let ring = ByteBuf::from(ring);
+                Err(ClusterRefusal::Removed { ring })
+            }
+        }
+    }
+
+    /// Joins the ring by which a peer has refused this node as removed.
+    pub(super) fn learn_of_removal(&mut self, now: Moment, from: NodeId, ring: &[u8]) {
+        let Ok(Some(theirs)) = rmp_serde::from_slice::<Option<RingState>>(ring) else {
+            return;
+        };
+        if let Err(error) = self.change_ring(now, |ring, _| _ = ring.join(&theirs)) {
+            self.events.push_back(Event::Unusable { peer: from, error });
+        }
+    }
+
+    /// Returns whether a node was removed for good.
+    #[must_use]
+    pub fn is_removed(&self, node: NodeId) -> bool {
+        let ring = self.state().and_then(|state| state.ring.as_ref());
+        ring.is_some_and(|ring| ring.roles().is_removed(node))
+    }
+
     /// Initialises the cluster, or confirms that this node belongs to it.
     pub(crate) fn begin(
         &mut self,
@@ -95,7 +137,8 @@ impl Exchange {
             return Ok(ClusterReply::Initialised { already: true });
         }
         if plan.members.iter().all(|member| member.node != node) {
-            return Err(ClusterRefusal::NotInPlan { node });
+            let supports = Gate::SUPPORTED;
+            return Err(ClusterRefusal::NotInPlan { node, supports });
         }
         let unusable = |reason: String| ClusterRefusal::Unusable { reason };
         let state = ClusterState::from_plan(plan).map_err(|error| unusable(error.to_string()))?;
@@ -104,12 +147,16 @@ impl Exchange {
         Ok(ClusterReply::Initialised { already: false })
     }
 
-    /// Joins the state that a peer has sent. Returns its digest, or `None` if it was refused.
-    pub(crate) fn take_in(&mut self, now: Moment, from: NodeId, bytes: &[u8]) -> Option<u64> {
-        let joined = self.join(now, bytes);
-        joined
-            .map_err(|error| self.events.push_back(Event::Unusable { peer: from, error }))
-            .ok()
+    /// Joins the state that a peer has sent. Returns whether this node has something that it lacks.
+    pub(crate) fn take_in(&mut self, now: Moment, from: NodeId, bytes: &[u8]) -> bool {
+        match self.join(now, bytes) {
+            Ok(theirs) => self.state.as_ref().map(|known| known.digest) != Some(theirs),
+            Err(StateError::OlderFormat) => true,
+            Err(error) => {
+                self.events.push_back(Event::Unusable { peer: from, error });
+                false
+            }
+        }
     }
 
     pub(crate) fn join(&mut self, now: Moment, bytes: &[u8]) -> Result<u64, StateError> {
@@ -118,6 +165,11 @@ impl Exchange {
         let Some(known) = &mut self.state else {
             return self.adopt(now, theirs).map(|()| digest);
         };
+        // A node of an earlier release enforces no rules, so any client could change the cluster
+        // through it. A peer that merely has not heard of the gate sends its changes again later.
+        if theirs.gate.format < known.state.gate.format {
+            return Err(StateError::OlderFormat);
+        }
         let mut joined = known.state.clone();
         // Only gossip updates the members.
         theirs.members.clone_from(&joined.members);
@@ -137,6 +189,7 @@ impl Exchange {
             members,
             ring,
             buckets,
+            access: true,
             displaced: Vec::new(),
         };
         self.handle_changed(now, changed);

@@ -1,9 +1,10 @@
 //! Changes of the agreed state that begin at this node.
 
 use super::{Exchange, Known};
+use crate::access::AccessRules;
 use crate::cluster::{
-    BucketError, BucketProperties, BucketRecord, BucketStamp, Changed, Creation, RingPlan,
-    StateError,
+    BucketError, BucketProperties, BucketRecord, BucketStamp, Changed, ClusterState, Creation,
+    Gate, RingPlan, StateError,
 };
 use crate::time::Moment;
 use ring::RingState;
@@ -56,25 +57,49 @@ impl Exchange {
         now: Moment,
         change: impl FnOnce(&mut RingState, &mut RingPlan),
     ) -> Result<bool, StateError> {
+        let changed = Changed {
+            ring: true,
+            ..Changed::default()
+        };
+        self.change(now, changed, |state| {
+            if let Some(ring) = &mut state.ring {
+                change(ring, &mut state.plan);
+            }
+        })
+    }
+
+    /// Changes the gate or the access rules, like [`Exchange::change_ring`].
+    ///
+    /// # Errors
+    /// When the state would be too large. It is unchanged then.
+    pub fn change_access(
+        &mut self,
+        now: Moment,
+        change: impl FnOnce(&mut Gate, &mut AccessRules),
+    ) -> Result<bool, StateError> {
+        let changed = Changed {
+            access: true,
+            ..Changed::default()
+        };
+        self.change(now, changed, |it| change(&mut it.gate, &mut it.access))
+    }
+
+    fn change(
+        &mut self,
+        now: Moment,
+        changed: Changed,
+        change: impl FnOnce(&mut ClusterState),
+    ) -> Result<bool, StateError> {
         let Some(known) = &self.state else {
             return Ok(false);
         };
         let mut state = known.state.clone();
-        if let Some(ring) = &mut state.ring {
-            change(ring, &mut state.plan);
-        }
+        change(&mut state);
         if state == known.state {
             return Ok(false);
         }
         self.state = Some(Known::of(state, self.here)?);
-        let ring = true;
-        self.handle_changed(
-            now,
-            Changed {
-                ring,
-                ..Changed::default()
-            },
-        );
+        self.handle_changed(now, changed);
         Ok(true)
     }
 }

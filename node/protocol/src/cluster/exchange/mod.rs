@@ -194,7 +194,7 @@ impl Exchange {
 
     /// A peer has replied to a [`Transmit`]; `None` if the call failed.
     pub fn handle_reply(&mut self, now: Moment, from: NodeId, reply: Option<ClusterReply>) {
-        let go_on = match reply {
+        let go_on = match reply.filter(|_| !self.is_removed(from)) {
             Some(ClusterReply::Welcome { instance, .. }) => {
                 self.heard(now, from, instance);
                 self.peers.get_mut(&from).is_some_and(|peer| {
@@ -204,9 +204,7 @@ impl Exchange {
             }
             Some(ClusterReply::State(bytes)) => {
                 // The peer still counts as being asked, so a change here only marks it as due.
-                let theirs = self.take_in(now, from, &bytes);
-                let ours = self.state.as_ref().map(|known| known.digest);
-                if theirs.is_some() && ours != theirs {
+                if self.take_in(now, from, &bytes) {
                     return self.offer_state(from);
                 }
                 false
@@ -217,6 +215,9 @@ impl Exchange {
                     self.raise_alarm(now);
                     // Asked in every round, to learn when it is over.
                     self.peers.entry(from).and_modify(|peer| peer.due = true);
+                }
+                if let ClusterRefusal::Removed { ring } = &refusal {
+                    self.learn_of_removal(now, from, ring);
                 }
                 self.events.push_back(Event::Refused {
                     peer: from,

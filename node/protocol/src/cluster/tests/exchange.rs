@@ -288,7 +288,10 @@ fn strangers_and_mistaken_plans_are_refused() {
     };
     let wrong = ClusterReply::Refused(ClusterRefusal::WrongNode { certified: node(3) });
     assert_eq!(ask(3, ClusterRequest::Hello(hello)), wrong);
-    let absent = ClusterReply::Refused(ClusterRefusal::NotInPlan { node: node(1) });
+    let absent = ClusterReply::Refused(ClusterRefusal::NotInPlan {
+        node: node(1),
+        supports: 3,
+    });
     assert_eq!(ask(2, ClusterRequest::Init(plan([2, 3]))), absent);
     let mut strange = plan([1, 2]);
     strange.cluster = ClusterId(8);

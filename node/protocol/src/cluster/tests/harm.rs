@@ -45,6 +45,7 @@ impl Cluster {
         act: impl FnOnce(&mut RingState, &mut RingPlan, Asked<'_>, &Survey<'_>) -> T,
     ) -> T {
         let asked = Asked {
+            operator: None,
             here: node(1),
             members: &self.members,
             wall_ms: 5,

@@ -29,5 +29,6 @@ fn plan(members: impl IntoIterator<Item = u64>) -> InitPlan {
         members: members.into_iter().map(member).collect(),
         q_bits: QBits::new(3).unwrap(),
         n: ReplicaCount::DEFAULT,
+        gate: None,
     }
 }

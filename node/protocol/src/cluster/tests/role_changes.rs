@@ -14,6 +14,7 @@ fn ask(
 ) -> Result<(), RingError> {
     let state = ClusterState::from_plan(&plan([1, 2, 3])).unwrap();
     let asked = Asked {
+        operator: None,
         here: node(1),
         members: &state.members,
         wall_ms: 5,

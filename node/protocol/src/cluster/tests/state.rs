@@ -114,7 +114,7 @@ proptest! {
 
     #[test]
     fn any_bytes_give_a_state_or_an_error(
-        mut bytes in vec(any::<u8>(), 0..200), format in 0_u8..3
+        mut bytes in vec(any::<u8>(), 0..200), format in 0_u8..5
     ) {
         if let Some(first) = bytes.first_mut() {
             *first = format;

@@ -1,5 +1,6 @@
 //! The rules of the control machine, shown on small clusters whose messages arrive at once.
 
+mod access;
 mod buckets;
 mod members;
 mod persistence;
@@ -12,10 +13,11 @@ use std::time::Duration;
 use super::{
     Call, Control, ControlSetup, Effect, LayoutJob, Notice, OwnState, StoredState, Update,
 };
+use crate::access::Requester;
 use crate::api::{NodeReport, NodeTask, ServingState};
 use crate::cluster::{
-    BucketProperties, ClusterReply, ClusterRequest, ClusterState, Hello, InitMember, InitPlan,
-    Secret,
+    BucketProperties, ClusterReply, ClusterRequest, ClusterState, Gate, Hello, InitGate,
+    InitMember, InitPlan, Secret,
 };
 use crate::health::Condition;
 use crate::replica::Input;
@@ -23,7 +25,7 @@ use crate::time::{Moment, Time};
 use crdt::Hlc;
 use ring::gossip::GossipError;
 use ring::{Address, ClusterId, MemberName, NodeId, QBits, ReplicaCount, RingState, Zone};
-use wire::{Failure, Kind, Response, RingRequest, RoleChange};
+use wire::{Failure, KeyId, Kind, Response, RingRequest, Role, RoleChange};
 
 /// Nodes that are numbered from 1.
 struct TestCluster {
@@ -52,6 +54,8 @@ struct TestNode {
     /// Messages to and from the node are lost.
     is_silent: bool,
     keeps_hints: bool,
+    /// The newest format that it reports.
+    supports: u8,
     serving: ServingState,
     own: OwnState,
 }
@@ -119,6 +123,7 @@ impl TestCluster {
             is_busy: false,
             is_silent: false,
             keeps_hints: false,
+            supports: Gate::SUPPORTED,
             serving: ServingState::Starting,
             own: OwnState::default(),
         };
@@ -160,7 +165,9 @@ impl TestCluster {
     /// Hands a node a task, without carrying out any effect. Returns its ticket.
     fn begin(&mut self, id: u64, task: NodeTask) -> u64 {
         let (now, ticket) = (self.now, self.ticket());
-        self.node(id).control.handle_task(now, ticket, task);
+        self.node(id)
+            .control
+            .handle_task(now, ticket, &admin(), task);
         ticket
     }
 
@@ -309,9 +316,22 @@ impl TestNode {
         };
         NodeReport {
             condition: Some(condition),
+            supports: self.supports,
+            key: Some(key_of(self.control.here.node.0)),
             ..NodeReport::default()
         }
     }
+}
+
+fn admin() -> Requester {
+    Requester {
+        role: Role::Admin("ada".to_owned()),
+        key: Some(key_of(0)),
+    }
+}
+
+fn key_of(node: u64) -> KeyId {
+    KeyId([u8::try_from(node).unwrap(); 32])
 }
 
 fn member(id: u64) -> InitMember {
@@ -331,6 +351,7 @@ fn plan(owners: u64) -> InitPlan {
         members: (1..=owners).map(member).collect(),
         q_bits: QBits::new(3).unwrap(),
         n: ReplicaCount::DEFAULT,
+        gate: Some(InitGate::newest(false)),
     }
 }
 

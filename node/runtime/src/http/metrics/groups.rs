@@ -10,8 +10,11 @@ use super::register::register;
 pub(super) type Register = fn(&Metrics, &mut Registry);
 
 /// The heading of each group, and what registers it.
-pub(super) const GROUPS: [(&str, Register); 6] = [
+pub(super) const GROUPS: [(&str, Register); 7] = [
     ("Clients", clients),
+    ("By client and bucket", |metrics, registry| {
+        metrics.access.register(registry);
+    }),
     ("Store", store),
     ("Vnodes", |metrics, registry| {
         metrics.vnodes.register(registry);

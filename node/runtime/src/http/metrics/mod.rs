@@ -1,6 +1,7 @@
 //! The metrics of one node, as `OpenMetrics`. The reference of metrics in the documentation is
 //! generated from their help texts.
 
+mod access;
 mod disk;
 mod gossip;
 mod groups;
@@ -21,6 +22,9 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
 use super::statistics::Statistics;
+use access::AccessMetrics;
+pub(crate) use access::{BucketSeries, ClientSeries};
+pub use access::{MAX_BUCKET_LABELS, MAX_CLIENT_LABELS};
 use disk::DiskMetrics;
 pub(crate) use gossip::GossipMetrics;
 use groups::{GROUPS, Register};
@@ -31,7 +35,7 @@ use protocol::replica::Lag;
 use register::set;
 use ring::{MemberState, NodeId};
 use vnodes::VnodeMetrics;
-use wire::Response;
+use wire::{Response, Role};
 
 /// The metrics of one node. Any thread may use them.
 #[derive(Debug)]
@@ -54,6 +58,8 @@ pub struct Metrics {
     stamps_ahead: Gauge,
     clock_ahead: Gauge,
     disk: DiskMetrics,
+    /// Clients, buckets and refusals.
+    pub(crate) access: AccessMetrics,
     /// Reads of large values.
     pub(crate) large_values: LargeValueMetrics,
     hints: HintMetrics,
@@ -144,6 +150,7 @@ impl Metrics {
             stamps_ahead: Gauge::default(),
             clock_ahead: Gauge::default(),
             disk: DiskMetrics::default(),
+            access: AccessMetrics::default(),
             large_values: LargeValueMetrics::default(),
             hints: HintMetrics::default(),
             vnodes: VnodeMetrics::default(),
@@ -236,6 +243,8 @@ pub fn metric_groups() -> Vec<(&'static str, String)> {
     let labels = [kind, ("outcome", "ok")];
     metrics.operations.get_or_create(&labels).inc();
     metrics.latency.get_or_create(&[kind]).observe(0.0);
+    metrics.access.client(&Role::Client("shop".to_owned()));
+    metrics.access.bucket("carts");
     metrics.gossip.show(&protocol::control::MemberGauge {
         is_former: false,
         id: NodeId(1),

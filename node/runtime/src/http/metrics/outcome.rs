@@ -27,5 +27,6 @@ pub(crate) fn outcome(response: &Response) -> &'static str {
         FailureKind::ShuttingDown => "shutting_down",
         FailureKind::SessionBehind => "session_behind",
         FailureKind::SessionLost => "session_lost",
+        FailureKind::Denied => "denied",
     }
 }

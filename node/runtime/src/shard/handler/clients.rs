@@ -7,88 +7,89 @@ use bytes::Bytes;
 
 use super::read_memory::{Client, SMALL_RESPONSE};
 use super::slow_requests::RequestTrace;
-use super::{PendingOperation, RequestHandler};
+use super::{Account, PendingOperation, RequestHandler};
 use crate::http::RequestKind;
+use crate::net::ConnectedClient;
 use crate::shard::event::LoopEvent;
 use protocol::api::{Accepted, RequestSummary, ResponseFormat, encode_response};
 use protocol::coordinator::{ClientOperation, OperationError, OperationResult};
 use protocol::messages::Selection;
-use protocol::time::{Moment, Time};
-use transport::{Incoming, Principal, ReplyTo};
+use protocol::time::Moment;
+use transport::{Incoming, ReplyTo};
 use wire::{FailureKind, Response};
 
 impl RequestHandler {
     /// Handles a client's request. Returns it if it concerns the whole node.
     pub(super) fn handle_client(
         &mut self,
-        principal: &Arc<Option<Principal>>,
+        client: &Arc<ConnectedClient>,
         arrived: Moment,
         incoming: Incoming,
     ) -> Option<LoopEvent> {
-        // The requests of one connection share their principal.
-        let (client, principal) = (Arc::as_ptr(principal).addr(), principal.as_ref().as_ref());
         let Incoming { body, reply } = incoming;
         let bytes = u64::try_from(body.len()).unwrap_or(u64::MAX);
         self.metrics.received_bytes.inc_by(bytes);
+        client.series.received.inc_by(bytes);
         // All committers use the same store, so any of them knows its backlog.
         self.coordinator.set_pressure(self.committers[0].pressure());
         // The timeout counts from the arrival, so it includes the wait in the event queue.
-        let since = arrived.time;
+        let mut account = Account::new(Arc::clone(client), arrived.time);
         let mut summary = None;
-        let logs_slow = self.logs_slow_requests();
-        let accepted = self.api.accept_with(arrived, &body, |request| {
+        let (logs_slow, api) = (self.logs_slow_requests(), &self.api);
+        let accepted = api.accept_with(arrived, &client.requester, &body, |request, decision| {
             summary = logs_slow.then(|| RequestSummary::of(request)).flatten();
+            self.accounting
+                .admit(&mut account, request, body.len(), decision, api)
         });
         match accepted {
             Accepted::Operation { operation, format } => {
-                self.begin_operation(client, operation, format, reply, since, summary);
+                self.begin_operation(account, operation, format, reply, summary);
             }
-            Accepted::Reply(response) => self.reply_at_once(principal, reply, since, &response),
-            Accepted::Task(task) => return Some(LoopEvent::Task { task, since, reply }),
+            Accepted::Reply(response) => self.reply_at_once(&account, reply, &response),
+            Accepted::Task(task) => {
+                return Some(LoopEvent::Task {
+                    task,
+                    account,
+                    reply,
+                });
+            }
         }
         None
     }
 
     /// Answers a request that the API has refused or answered by itself.
-    fn reply_at_once(
-        &self,
-        principal: Option<&Principal>,
-        reply: ReplyTo,
-        since: Time,
-        response: &Response,
-    ) {
+    fn reply_at_once(&self, account: &Account, reply: ReplyTo, response: &Response) {
         let kind = if let Response::Failed(failure) = response {
             if failure.kind == FailureKind::BadRequest {
                 self.metrics.malformed_frames.inc();
-                tracing::debug!(client = ?principal, %failure.message, "a bad request");
+                let client = &account.client.requester.role;
+                tracing::debug!(%client, %failure.message, "a bad request");
             }
             RequestKind::Refused
         } else {
             RequestKind::Cluster
         };
-        self.answer_client(reply, kind, since, response);
+        self.answer_client(reply, kind, account, response);
     }
 
     /// Begins an operation or lets it wait, and keeps what is needed to answer its client.
     fn begin_operation(
         &mut self,
-        client: Client,
+        account: Account,
         operation: ClientOperation,
         format: ResponseFormat,
         reply: ReplyTo,
-        since: Time,
         summary: Option<RequestSummary>,
     ) {
         let kind = self.count(&operation);
         let ticket = self.state.next_number();
-        let now = self.clock.now();
+        let (now, client) = (self.clock.now(), connection_of(&account));
         let pending = PendingOperation {
-            client,
+            trace: summary.map(|summary| RequestTrace::new(summary, account.since, now.time)),
+            account,
             reply,
             format,
             kind,
-            since,
-            trace: summary.map(|summary| RequestTrace::new(summary, since, now.time)),
         };
         self.state.operations.insert(ticket, pending);
         if !self.must_wait(ticket, &operation) {
@@ -142,11 +143,12 @@ impl RequestHandler {
         if let Some(trace) = &pending.trace {
             self.log_if_slow(trace, &response);
         }
-        let bytes = self.encode(pending.kind, pending.since, &response);
-        let bytes = self
-            .state
-            .read_memory
-            .count_response(self.clock.time(), pending.client, bytes);
+        let bytes = self.encode(pending.kind, &pending.account, &response);
+        let bytes = self.state.read_memory.count_response(
+            self.clock.time(),
+            connection_of(&pending.account),
+            bytes,
+        );
         pending.reply.send(bytes);
     }
 
@@ -155,17 +157,19 @@ impl RequestHandler {
         &self,
         to: ReplyTo,
         kind: RequestKind,
-        since: Time,
+        account: &Account,
         response: &Response,
     ) {
-        to.send(self.encode(kind, since, response));
+        to.send(self.encode(kind, account, response));
     }
 
-    /// Encodes a response, and counts it in the metrics.
-    fn encode(&self, kind: RequestKind, since: Time, response: &Response) -> Bytes {
-        let took = self.clock.time().since(since);
-        self.metrics.count_response(kind, response, took);
+    /// Encodes a response, and accounts for it.
+    fn encode(&self, kind: RequestKind, account: &Account, response: &Response) -> Bytes {
+        let now = self.clock.time();
+        self.metrics
+            .count_response(kind, response, now.since(account.since));
         let bytes = encode_response(response);
+        self.accounting.close(now, account, response, bytes.len());
         self.metrics
             .sent_bytes
             .inc_by(u64::try_from(bytes.len()).unwrap_or(u64::MAX));
@@ -185,4 +189,9 @@ impl RequestHandler {
             ClientOperation::Inspect(_) => RequestKind::Inspect,
         }
     }
+}
+
+/// Returns a number that the requests of one connection share.
+fn connection_of(account: &Account) -> Client {
+    Arc::as_ptr(&account.client).addr()
 }

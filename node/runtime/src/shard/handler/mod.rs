@@ -8,6 +8,7 @@
 //!      └── what concerns the whole node is returned, for the event loop of the first shard
 //! ```
 
+mod accounting;
 mod clients;
 mod read_memory;
 mod reads;
@@ -25,14 +26,16 @@ use crate::clock::Clock;
 use crate::commit::{Committer, Queued, Readers, SharedStore, Views};
 use crate::config::Config;
 use crate::http::{Metrics, RequestKind};
-use crate::net::{Caller, NetEvent, NodeRequest, Peers};
+use crate::net::{Caller, NetEvent, NodeReply, NodeRequest, Peers, send_reply};
+pub(crate) use accounting::{Account, Accounting};
 use protocol::api::{ClientApi, ResponseFormat};
 use protocol::control::Update;
 use protocol::coordinator::{ClientOperation, Coordinator, Effect};
+use protocol::messages::{PeerReply, Refusal};
 use protocol::shards::{Dispatcher, Shard};
 use protocol::time::Time;
 use protocol::vnode::Limits;
-use read_memory::{Client, ReadMemory};
+use read_memory::ReadMemory;
 use ring::Ring;
 use ring::change::Phase;
 use slow_requests::{LogQuota, MAX_PER_SECOND, RequestTrace};
@@ -51,6 +54,7 @@ pub(crate) struct RequestHandler {
     pub(crate) readers: Arc<Readers>,
     pub(crate) coordinator: Coordinator,
     pub(crate) api: ClientApi,
+    pub(crate) accounting: Accounting,
     pub(crate) peers: Peers,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) traffic: Arc<Traffic>,
@@ -90,11 +94,10 @@ pub(crate) struct HandlerState {
 /// A client that waits for the result of its operation.
 #[derive(Debug)]
 struct PendingOperation {
-    client: Client,
+    account: Account,
     reply: ReplyTo,
     format: ResponseFormat,
     kind: RequestKind,
-    since: Time,
     /// `None` if slow requests are not logged.
     trace: Option<RequestTrace>,
 }
@@ -130,17 +133,25 @@ impl RequestHandler {
     pub(crate) fn handle(&mut self, event: LoopEvent) -> Option<LoopEvent> {
         match event {
             LoopEvent::Net(NetEvent::Client {
-                principal,
+                client,
                 arrived,
                 incoming,
-            }) => return self.handle_client(&principal, arrived, incoming),
+            }) => return self.handle_client(&client, arrived, incoming),
             LoopEvent::Net(NetEvent::Peer {
                 from,
+                address,
                 arrived,
                 request: Ok(NodeRequest::Replica { left, request }),
                 bytes,
                 reply,
-            }) => self.handle_request(from, arrived.after(left), request, bytes, reply),
+            }) => {
+                if self.refuses_as_removed(from, address) {
+                    let refused = PeerReply::Refused(Refusal::NotOwner);
+                    send_reply(reply, &NodeReply::Replica(refused));
+                } else {
+                    self.handle_request(from, arrived.after(left), request, bytes, reply);
+                }
+            }
             LoopEvent::Net(NetEvent::Reply {
                 caller: caller @ (Caller::Coordinator(_) | Caller::Replica(_) | Caller::Greeting),
                 from,

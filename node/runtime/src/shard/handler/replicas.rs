@@ -1,16 +1,19 @@
 //! Messages between this node's replica, the coordinator and the replicas of peers.
 
+use std::net::SocketAddr;
+
 use bytes::Bytes;
 
 use super::RequestHandler;
 use crate::commit::Queued;
 use crate::net::{Caller, NodeReply, NodeRequest, send_reply};
-use protocol::messages::{KeyedRow, PeerReply, PeerRequest, Refusal, RowsRead};
+use protocol::access::Lack;
+use protocol::messages::{KeyedRow, PeerReply, PeerRequest, RowsRead};
 use protocol::replica::{Input, Output};
 use protocol::time::Time;
 use protocol::vnode::{Command, Target};
 use ring::NodeId;
-use transport::ReplyTo;
+use transport::{ReplyTo, Role};
 
 impl RequestHandler {
     /// Hands an input to this node's replicas.
@@ -151,10 +154,16 @@ impl RequestHandler {
         }
     }
 
-    /// Returns whether a node was removed for good. It may not know that yet.
-    fn is_removed(&self, node: NodeId) -> bool {
+    /// Returns whether a peer was removed for good, which it may not know yet. If so, the refusal
+    /// of its request is logged.
+    pub(crate) fn refuses_as_removed(&self, peer: NodeId, address: SocketAddr) -> bool {
         let ring = self.state.ring.as_ref();
-        ring.is_some_and(|ring| ring.is_removed(node))
+        let is_removed = ring.is_some_and(|ring| ring.is_removed(peer));
+        if is_removed {
+            let audit = &self.accounting.audit;
+            audit.log_exclusion(&Role::Node(peer), address, &Lack::Membership);
+        }
+        is_removed
     }
 
     /// Handles a request of another replica, which waits for the answer until `until`.
@@ -166,10 +175,6 @@ impl RequestHandler {
         bytes: usize,
         reply: ReplyTo,
     ) {
-        if self.is_removed(from) {
-            let refused = PeerReply::Refused(Refusal::NotOwner);
-            return send_reply(reply, &NodeReply::Replica(refused));
-        }
         let call = self.state.next_number();
         let input = Input::Request {
             from,

@@ -1,0 +1,73 @@
+//! Reports a change that every node must learn, and the nodes that have not confirmed it.
+
+use serde_json::json;
+
+use crate::output::Output;
+use ring::NodeId;
+use starling::{AdminRequest, Client, Confirmation, Error, ErrorKind};
+
+/// Sends a change, and repeats it a few times while some nodes have not confirmed it. A node waits
+/// only a second for the others, which a busy disk can exceed.
+pub(crate) async fn confirmed_by_all(
+    request: impl Fn() -> AdminRequest<Confirmation>,
+) -> Result<Confirmation, Error> {
+    let mut done = request().await?;
+    for _ in 0..REPETITIONS {
+        if done.unconfirmed.is_empty() {
+            break;
+        }
+        // The change is made, so a repetition that fails only leaves the list as it is.
+        if let Ok(again) = request().await {
+            done.unconfirmed.retain(|it| again.unconfirmed.contains(it));
+        }
+    }
+    Ok(done)
+}
+
+/// Prints what was done, and warns of the nodes that may not know it.
+pub(crate) fn report_change(
+    client: &Client,
+    done: &Confirmation,
+    what: &str,
+    output: Output,
+) -> anyhow::Result<()> {
+    let map = client.topology();
+    let name = |&node: &u64| match map.node(NodeId(node)) {
+        Some(info) => info.name.clone(),
+        None => NodeId(node).to_string(),
+    };
+    let mut names: Vec<_> = done.unconfirmed.iter().map(name).collect();
+    names.sort();
+    if output.is_json() {
+        output.json(&json!({ "v": 1, "changed": done.is_new, "unconfirmed": names }))?;
+    } else {
+        output.line(what)?;
+    }
+    if !names.is_empty() {
+        output.note(format_args!(
+            "warning: not confirmed by {}. The change is in effect at the other nodes, and each of \
+             these learns it as soon as it reaches one of them",
+            names.join(", ")
+        ));
+    }
+    Ok(())
+}
+
+/// Explains the error with which an earlier release answers a request that it does not know.
+pub(crate) fn explain_older_node(error: anyhow::Error) -> anyhow::Error {
+    let is_unknown = error.downcast_ref::<Error>().is_some_and(|error| {
+        error.kind() == ErrorKind::BadRequest && error.to_string().starts_with(MALFORMED)
+    });
+    if is_unknown {
+        anyhow::anyhow!(
+            "the node that was asked runs an older release; nothing was changed: upgrade the nodes \
+             that `starling upgrade status` names, and run `starling upgrade finish`"
+        )
+    } else {
+        error
+    }
+}
+
+const REPETITIONS: usize = 2;
+/// How both builds of 0.1.0 begin that error.
+const MALFORMED: &str = "the message is malformed";

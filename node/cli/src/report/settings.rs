@@ -1,0 +1,80 @@
+//! What the nodes report of formats and access rules. Neither changes the verdict.
+
+use super::ClusterReport;
+use protocol::cluster::{Feature, Gate};
+use starling::wire::Formats;
+
+impl ClusterReport {
+    /// Returns the formats of a node. `None` if it has not answered.
+    pub(crate) fn formats_of(&self, node: u64) -> Option<Formats> {
+        let report = self.reports.get(&node)?;
+        Some(report.formats.unwrap_or(Formats::UNREPORTED))
+    }
+
+    /// Returns the newest format that some node has turned on.
+    pub(crate) fn format(&self) -> u8 {
+        let all = self
+            .reports
+            .keys()
+            .filter_map(|&node| self.formats_of(node));
+        all.map(|it| it.in_use).max().unwrap_or(Gate::CLOSED.format)
+    }
+
+    /// Returns whether all nodes that answer enforce the access rules.
+    pub(super) fn enforces_access(&self) -> bool {
+        self.reports.values().all(|report| report.enforces_access)
+    }
+
+    /// Says what an upgrade waits for. `None` if none is under way.
+    pub(crate) fn upgrade_note(&self) -> Option<String> {
+        let supported = |node| self.formats_of(node).map(|it| it.supported);
+        let newest = self.reports.keys().filter_map(|&it| supported(it)).max()?;
+        let older = self.names(|node| supported(node).is_some_and(|format| format < newest));
+        match (older.as_str(), self.format() < newest) {
+            ("", false) => None,
+            ("", true) => Some(format!(
+                "the upgrade is not finished: `starling upgrade finish` turns format {newest} on; \
+                 until then you can go back"
+            )),
+            (_, true) => Some(format!(
+                "the upgrade is not finished: upgrade {older}, then run `starling upgrade finish`"
+            )),
+            (_, false) => Some(format!(
+                "too old for this cluster, which uses format {newest}: {older}; upgrade or stop \
+                 them"
+            )),
+        }
+    }
+
+    /// Says that the cluster is open to every client, if it is.
+    pub(super) fn access_note(&self) -> Option<String> {
+        let is_open = |node| {
+            self.reports
+                .get(&node)
+                .is_some_and(|it| !it.enforces_access)
+        };
+        let gate = Gate {
+            format: self.format(),
+            ..Gate::CLOSED
+        };
+        if self.reports.values().any(|report| report.enforces_access) {
+            let open = self.names(is_open);
+            let note = format!("the access rules are not enforced yet at {open}");
+            return (!open.is_empty()).then_some(note);
+        }
+        let next = match gate.has(Feature::Access) {
+            true => "see `starling access audit` and `starling access enforce`",
+            false => "access rules need a finished upgrade",
+        };
+        Some(format!(
+            "the cluster is open: every client may do everything; {next}"
+        ))
+    }
+
+    fn names(&self, includes: impl Fn(u64) -> bool) -> String {
+        let members = self.members().iter().filter(|member| includes(member.node));
+        let mut names: Vec<_> = members.map(|member| member.name.as_str()).collect();
+        names.sort_unstable();
+        names.join(", ")
+    }
+}

@@ -1,0 +1,51 @@
+//! The gate for new formats: which ones the cluster has turned on.
+//!
+//! A new version keeps writing and sending what the previous one reads, so an upgrade can be rolled
+//! back. When every node with a role reports that it supports the next format, an operator opens
+//! the gate with `starling upgrade finish`. It never closes again. The format's number is the first
+//! byte of the agreed state, so a node that does not support it refuses the state, from its peers
+//! and from its disk.
+//!
+//! To add a format, raise [`Gate::SUPPORTED`], give it a [`Feature`], and ask [`Gate::has`] before
+//! anything of it is stored or sent. Nodes hear of the gate at different times, so each must read
+//! the new format before it writes it.
+
+use serde::{Deserialize, Serialize};
+
+use wire::Formats;
+
+/// The format that a cluster uses. The greater one wins.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Gate {
+    /// The format.
+    pub format: u8,
+    /// When it was turned on, in milliseconds since the Unix epoch. 0 if the cluster started so.
+    pub opened_ms: u64,
+}
+
+/// Something that older nodes would refuse or misunderstand.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Feature {
+    /// Access rules and the names of operators in the agreed state, encrypted cursors, and
+    /// operation ids that belong to one bucket.
+    Access,
+}
+
+impl Gate {
+    /// The newest format of this version.
+    pub const SUPPORTED: u8 = 3;
+    /// The gate of a cluster that an earlier release has created.
+    pub const CLOSED: Self = Self {
+        format: Formats::UNREPORTED.in_use,
+        opened_ms: 0,
+    };
+
+    /// Returns whether a feature is turned on.
+    #[must_use]
+    pub fn has(self, feature: Feature) -> bool {
+        let since = match feature {
+            Feature::Access => 3,
+        };
+        self.format >= since
+    }
+}

@@ -1,0 +1,108 @@
+//! The audit log: every administrative action and every refusal, with who, from where, what and the
+//! result. No key and no value appears in it.
+
+use std::fmt::Display;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::clock::Clock;
+use crate::http::Metrics;
+use protocol::access::{Lack, Policy, Refusals};
+use wire::{AccessAudit, KeyId, Role};
+
+/// The target of the audit log's events.
+pub const AUDIT_TARGET: &str = "starling_audit";
+
+/// Writes the audit log of a node, and remembers what the rules have not allowed. All shards share
+/// it.
+#[derive(Debug)]
+pub(crate) struct Audit {
+    refusals: Mutex<Refusals>,
+    metrics: Arc<Metrics>,
+    clock: Clock,
+}
+
+/// Who has tried what.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Attempt<'a> {
+    pub(crate) who: &'a Role,
+    pub(crate) key: Option<KeyId>,
+    pub(crate) from: SocketAddr,
+    pub(crate) action: &'static str,
+    /// The bucket of an operation, or the arguments of an administrative action.
+    pub(crate) details: &'a str,
+}
+
+impl Audit {
+    pub(crate) fn new(metrics: Arc<Metrics>, clock: Clock) -> Self {
+        Self {
+            refusals: Mutex::default(),
+            metrics,
+            clock,
+        }
+    }
+
+    /// Logs an administrative action that has ended. `reason` is empty if all went well.
+    pub(crate) fn log_action(attempt: Attempt<'_>, result: &str, reason: &str) {
+        let reason = Some(reason).filter(|reason| !reason.is_empty());
+        log(attempt, result, reason, None);
+    }
+
+    /// Counts a refusal, and logs it unless this requester has had too many.
+    pub(crate) fn log_refusal(&self, attempt: Attempt<'_>, result: &str, reason: &dyn Display) {
+        self.metrics.access.refusals.inc();
+        let admitted = self.refusals().admit_to_log(self.clock.time(), attempt.who);
+        match admitted {
+            Some(left_out) => {
+                let left_out = Some(left_out).filter(|&count| count > 0);
+                log(attempt, result, Some(&reason.to_string()), left_out);
+            }
+            None => _ = self.metrics.access.unlogged.inc(),
+        }
+    }
+
+    /// Logs that a node was refused on the peer protocol, or a connection with a revoked key.
+    pub(crate) fn log_exclusion(&self, who: &Role, from: SocketAddr, lack: &Lack<'_>) {
+        let action = match lack {
+            Lack::Key => "connect",
+            Lack::Membership | Lack::Admin | Lack::Rights(..) => "peer_request",
+        };
+        let attempt = Attempt {
+            who,
+            key: None,
+            from,
+            action,
+            details: "",
+        };
+        self.log_refusal(attempt, "denied", lack);
+    }
+
+    /// Remembers a request that the rules do not allow.
+    pub(crate) fn record(&self, attempt: Attempt<'_>, lack: &Lack<'_>) {
+        let (now, Attempt { who, from, .. }) = (self.clock.time(), attempt);
+        self.refusals().record(now, who, from, attempt.action, lack);
+    }
+
+    /// Returns the remembered requests that the rules still do not allow.
+    pub(crate) fn missing_rights(&self, policy: Policy<'_>) -> AccessAudit {
+        self.refusals().audit(self.clock.time(), policy)
+    }
+
+    fn refusals(&self) -> MutexGuard<'_, Refusals> {
+        self.refusals.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn log(attempt: Attempt<'_>, result: &str, reason: Option<&str>, left_out: Option<u64>) {
+    tracing::info!(
+        target: AUDIT_TARGET,
+        who = %attempt.who,
+        key = attempt.key.map(tracing::field::display),
+        from = %attempt.from,
+        action = attempt.action,
+        details = Some(attempt.details).filter(|details| !details.is_empty()),
+        result,
+        reason,
+        left_out,
+    );
+}

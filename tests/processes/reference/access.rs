@@ -1,0 +1,375 @@
+//! The table of every kind of request against every kind of caller, as a real node answers them.
+
+use std::fmt::Write;
+use std::fs;
+
+use anyhow::ensure;
+use tokio::runtime::Builder;
+
+use crate::access::everywhere;
+use crate::bad_input::raw::Raw;
+use starling::transport::{Alpn, Pem, certified_key};
+use starling::wire::{
+    AcceptedHarm, AccessChange, AccessRequest, ContentsRequest, CreateBucket, Edit, FailureKind,
+    InspectRequest, KeysRequest, Mutation, Page, Part, ReadRequest, Request, Response, RingRequest,
+    ScanRequest, SessionRequest, SessionWork, WriteItem, WriteRequest,
+};
+use starling::{Client, Grant, Key, Kind, Right, Siblings};
+use starling_node::authority::CertificateFiles;
+use starling_tests::cluster::{Cluster, Options, until};
+
+/// Returns the page.
+pub fn page() -> anyhow::Result<String> {
+    let runtime = Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(ask_everything())
+}
+
+async fn ask_everything() -> anyhow::Result<String> {
+    let mut cluster = cluster_with_anonymous_clients().await?;
+    let admin = cluster.client().await?;
+    admin.create_bucket("carts").await?;
+    let callers = callers(&mut cluster, &admin).await?;
+    let spare = cluster.certificates().client("spare")?;
+    let mut columns = Vec::new();
+    for (at, (heading, files)) in callers.iter().enumerate() {
+        if at == 1 {
+            everywhere(|| admin.enforce_access(true)).await?;
+        }
+        let raw = Raw::connect(&cluster, files.as_ref(), Alpn::Client).await?;
+        let mut column = Vec::new();
+        for request in requests(&admin, &spare)? {
+            column.push(is_allowed(&raw, &request).await?);
+        }
+        columns.push((*heading, column));
+    }
+    let mut page = format!("{INTRODUCTION}\n| request |");
+    for (heading, _) in &columns {
+        write!(page, " {heading} |")?;
+    }
+    write!(page, "\n|---|{}", ":-:|".repeat(columns.len()))?;
+    for (row, request) in requests(&admin, &spare)?.iter().enumerate() {
+        write!(page, "\n| {} |", name(request))?;
+        for (_, column) in &columns {
+            page += if column[row] { " yes |" } else { " – |" };
+        }
+    }
+    cluster.finish()?;
+    Ok(page)
+}
+
+async fn cluster_with_anonymous_clients() -> anyhow::Result<Cluster> {
+    let mut cluster = Cluster::start_uninitialised(Options::default()).await?;
+    let first = cluster.node(0);
+    first.stop().await?;
+    let config = fs::read_to_string(first.config_file())?;
+    let config = config.replace("[tls]\n", "[tls]\nclient_auth = \"optional\"\n");
+    fs::write(first.config_file(), config)?;
+    first.start()?;
+    first.wait_alive().await?;
+    cluster.init(Options::default().partition_bits).await?;
+    cluster.wait_ready().await?;
+    Ok(cluster)
+}
+
+/// Returns the heading and the certificate of each column. The first is for an open cluster.
+async fn callers(
+    cluster: &mut Cluster,
+    admin: &Client,
+) -> anyhow::Result<Vec<(&'static str, Option<CertificateFiles>)>> {
+    let mut callers = Vec::new();
+    for (heading, name, rights, bucket) in CLIENTS {
+        if !rights.is_empty() {
+            everywhere(|| admin.grant(name, rights, &[bucket])).await?;
+        }
+        let files = (name != "anonymous").then(|| cluster.certificates().client(name));
+        callers.push((heading, files.transpose()?));
+    }
+    cluster.add("n4").await?;
+    until("n4 is removed", async || {
+        let removal = cluster.run_line("ring remove n4 --apply").await.ok()?;
+        (removal.code == 0).then_some(())
+    })
+    .await?;
+    let (first, last) = (&cluster.nodes()[0], &cluster.nodes()[3]);
+    until("n1 knows that", async || {
+        let status = admin.node_status().on_node(first.id()).await.ok()?.status;
+        let mut members = status.members.iter().filter(|it| it.node == last.id().0);
+        let is_removed = members.all(|it| it.view.state == ring::MemberState::Removed);
+        is_removed.then_some(())
+    })
+    .await?;
+    let others = [
+        ("admin", cluster.certificates().user().clone()),
+        (
+            "node with a role",
+            cluster.nodes()[1].config().certificate.clone(),
+        ),
+        ("node without one", cluster.certificates().node("guest")?.1),
+        ("removed node", last.config().certificate.clone()),
+    ];
+    callers.extend(others.map(|(heading, files)| (heading, Some(files))));
+    Ok(callers)
+}
+
+async fn is_allowed(raw: &Raw, request: &Request) -> anyhow::Result<bool> {
+    // The raw connection repeats nothing, and a busy machine can delay any answer.
+    let is_transient = |kind| {
+        use FailureKind::{Overloaded, QuorumNotReached, Timeout, Unavailable};
+        matches!(kind, Timeout | QuorumNotReached | Unavailable | Overloaded)
+    };
+    let answer = until(name(request), async || {
+        match raw.ask(request).await.ok()? {
+            Response::Failed(failure) if is_transient(failure.kind) => None,
+            response => Some(response),
+        }
+    });
+    let Response::Failed(failure) = answer.await? else {
+        return Ok(true);
+    };
+    let is_expected = matches!(failure.kind, FailureKind::Denied | FailureKind::NotCurrent)
+        || failure.message.starts_with("nothing is staged");
+    ensure!(is_expected, "{}: {failure:?}", name(request));
+    Ok(failure.kind != FailureKind::Denied)
+}
+
+/// Returns the heading of a row. A new kind of request needs one here, and a row in [`requests`].
+fn name(request: &Request) -> &'static str {
+    match request {
+        Request::Topology => "map of the cluster",
+        Request::Unreachable => "unreachable nodes",
+        Request::Read(_) => "read",
+        Request::Scan(_) => "scan",
+        Request::Keys(_) => "list keys",
+        Request::Contents(_) => "export",
+        Request::Inspect(_) => "`inspect`",
+        Request::Write(write) if write.return_value => "write that returns the value",
+        Request::Write(write) if write.items.len() > 1 => "batch with a conditional write",
+        Request::Write(_) => "write or delete",
+        Request::InSession(session) => match &session.work {
+            SessionWork::Read(_) => "read in a session",
+            SessionWork::Scan(_) => "scan in a session",
+            SessionWork::Write(write) if write.return_value => "the same, returning the value",
+            SessionWork::Write(_) => "write in a session",
+        },
+        Request::CreateBucket(_) => "`bucket create`",
+        Request::Status => "status of the cluster",
+        Request::NodeStatus => "status of a node",
+        Request::MemberInfo { .. } => "`node info`",
+        Request::Vnodes { scrub: false } => "`repair status`",
+        Request::Vnodes { scrub: true } => "`repair scrub`, `repair verify`",
+        Request::Ring(RingRequest::Show) => "`ring plan`, `history`, `transfers`",
+        Request::Ring(RingRequest::Stage(_)) => "`ring join`, `leave`, `remove`, ...",
+        Request::Ring(RingRequest::Revert) => "`ring revert`",
+        Request::Ring(RingRequest::Apply) => "`ring apply`",
+        Request::Ring(RingRequest::ApplyAccepting(_)) => "`ring apply --accept-...`",
+        Request::Ring(RingRequest::Transfers { .. }) => "`ring pause`, `resume`, `limit`",
+        Request::DrainAcceptingOutage => "`node drain --accept-outage`",
+        Request::Drain(_) => "`node drain`",
+        Request::Access(AccessRequest::List) => "`access list`",
+        Request::Access(AccessRequest::Audit) => "`access audit`",
+        Request::Access(AccessRequest::Check { .. }) => "`access check reader ...`",
+        Request::Access(AccessRequest::Change(change)) => match change {
+            AccessChange::Grant(_) => "`access grant`",
+            AccessChange::Revoke(_) => "`access revoke`",
+            AccessChange::Enforce(_) => "`access enforce`",
+            AccessChange::Limit { .. } => "`access limit`",
+            AccessChange::RevokeKey { .. } => "`cert revoke`",
+        },
+        Request::FinishUpgrade => "`upgrade finish`",
+    }
+}
+
+/// Returns a request of each kind. Together they leave the cluster working.
+fn requests(admin: &Client, spare: &CertificateFiles) -> anyhow::Result<Vec<Request>> {
+    let mut all = vec![Request::Topology, Request::Unreachable];
+    all.extend(reads());
+    all.extend(writes(admin));
+    let node = admin.topology().nodes().next().map_or(0, |it| it.node.0);
+    let (is_paused, bytes_per_second) = (None, None);
+    all.extend([
+        Request::CreateBucket(CreateBucket {
+            name: "carts".to_owned(),
+            kind: Kind::Value,
+            n: 3,
+            siblings: Siblings::default(),
+            sloppy: false,
+        }),
+        Request::Status,
+        Request::NodeStatus,
+        Request::MemberInfo { node },
+        Request::Vnodes { scrub: false },
+        Request::Ring(RingRequest::Show),
+        Request::Vnodes { scrub: true },
+        Request::Ring(RingRequest::Stage(Vec::new())),
+        Request::Ring(RingRequest::Revert),
+        Request::Ring(RingRequest::Apply),
+        Request::Ring(RingRequest::ApplyAccepting(AcceptedHarm::default())),
+        Request::Ring(RingRequest::Transfers {
+            is_paused,
+            bytes_per_second,
+        }),
+        Request::DrainAcceptingOutage,
+        Request::Drain(false),
+    ]);
+    all.extend(access_requests(spare)?.map(Request::Access));
+    all.push(Request::FinishUpgrade);
+    Ok(all)
+}
+
+fn access_requests(spare: &CertificateFiles) -> anyhow::Result<[AccessRequest; 8]> {
+    let grant = Grant {
+        client: "spare".to_owned(),
+        rights: vec![Right::Monitor],
+        buckets: Vec::new(),
+    };
+    Ok([
+        AccessRequest::List,
+        AccessRequest::Audit,
+        AccessRequest::Check {
+            client: "reader".to_owned(),
+            right: Right::Read,
+            bucket: "carts".to_owned(),
+        },
+        AccessRequest::Change(AccessChange::Grant(grant.clone())),
+        AccessRequest::Change(AccessChange::Revoke(grant)),
+        AccessRequest::Change(AccessChange::Enforce(true)),
+        AccessRequest::Change(AccessChange::Limit {
+            client: "spare".to_owned(),
+            quota: None,
+        }),
+        AccessRequest::Change(AccessChange::RevokeKey {
+            key: certified_key(&Pem::File(spare.certificate.clone()))?,
+            accepts_outage: false,
+        }),
+    ])
+}
+
+fn reads() -> [Request; 7] {
+    let (bucket, key, kind) = (|| "carts".to_owned(), || Key::from("ada"), Kind::Value);
+    let (r, timeout_ms) = (None, TIMEOUT_MS);
+    let read = ReadRequest {
+        bucket: bucket(),
+        key: key(),
+        path: Vec::new(),
+        kind,
+        part: Part::Whole,
+        r,
+        local: false,
+        timeout_ms,
+        pr: None,
+        monotonic: false,
+    };
+    let page = Page {
+        limit: 1,
+        ..Page::default()
+    };
+    let scan = ScanRequest {
+        bucket: bucket(),
+        kind,
+        partition: key().partition,
+        page,
+        r,
+        timeout_ms,
+    };
+    [
+        Request::Read(read.clone()),
+        Request::Scan(scan.clone()),
+        Request::Keys(KeysRequest {
+            bucket: bucket(),
+            ring_partition: 0,
+            cursor: None,
+            r,
+            timeout_ms,
+        }),
+        Request::Contents(ContentsRequest {
+            bucket: bucket(),
+            kind,
+            key: key(),
+            cursor: None,
+            r,
+            timeout_ms,
+        }),
+        Request::Inspect(InspectRequest {
+            bucket: bucket(),
+            key: key(),
+            timeout_ms,
+        }),
+        in_session(SessionWork::Read(read)),
+        in_session(SessionWork::Scan(scan)),
+    ]
+}
+
+fn writes(admin: &Client) -> [Request; 5] {
+    let item = |sort: &str, only_if_current| WriteItem {
+        sort: sort.as_bytes().to_vec().into(),
+        edits: vec![Edit::of_key(Kind::Value, Mutation::Delete)],
+        context: Default::default(),
+        only_if_current,
+    };
+    let write = |items, return_value| WriteRequest {
+        bucket: "carts".to_owned(),
+        partition: Key::from("ada").partition,
+        items,
+        operation: admin.next_operation(),
+        age_ms: 0,
+        ttl_ms: None,
+        w: None,
+        durability: None,
+        return_value,
+        timeout_ms: TIMEOUT_MS,
+        sloppy: None,
+        pw: None,
+    };
+    let one = |return_value| write(vec![item("", false)], return_value);
+    [
+        Request::Write(one(false)),
+        Request::Write(one(true)),
+        Request::Write(write(vec![item("1", false), item("2", true)], false)),
+        in_session(SessionWork::Write(one(false))),
+        in_session(SessionWork::Write(one(true))),
+    ]
+}
+
+fn in_session(work: SessionWork) -> Request {
+    let seen = Vec::new();
+    Request::InSession(Box::new(SessionRequest { seen, work }))
+}
+
+/// The heading, the name, the rights and the bucket of a client.
+type Column = (&'static str, &'static str, &'static [Right], &'static str);
+
+const CLIENTS: [Column; 8] = [
+    ("any client, not enforced", "open", &[], ""),
+    ("`read`", "reader", &[Right::Read], "carts"),
+    ("`write`", "writer", &[Right::Write], "carts"),
+    (
+        "both, on `ca*`",
+        "shop",
+        &[Right::Read, Right::Write],
+        "ca*",
+    ),
+    ("`manage`", "manager", &[Right::Manage], "carts"),
+    ("`monitor`", "monitor", &[Right::Monitor], "*"),
+    (
+        "another bucket's",
+        "other",
+        &[Right::Read, Right::Write, Right::Manage],
+        "cart",
+    ),
+    (
+        "`anonymous` with `read`",
+        "anonymous",
+        &[Right::Read],
+        "carts",
+    ),
+];
+
+const TIMEOUT_MS: u32 = 5_000;
+const INTRODUCTION: &str = "\
+# Who may do what
+
+What a node has answered to each kind of request from each kind of caller. The requests concern \
+the bucket `carts`. The [access rules](../access.md) are enforced in all columns but the first. \
+The client with `read` is named `reader`, and may check its own rights. A dash is the error \
+`Denied`.
+";
