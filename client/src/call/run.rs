@@ -15,7 +15,7 @@ use crate::error::{Error, ErrorKind};
 use crate::operation::is_of_idempotency_key;
 use crate::retry::{Access, Cause, Decision, RetryState, StopReason};
 use crate::routing::has_write_affinity;
-use ring::{NodeId, PreferenceList};
+use ring::{NodeId, NodeRole, PreferenceList};
 use wire::{FailureKind, OperationId, Request, Response};
 
 /// How to run a call, besides the request itself.
@@ -213,7 +213,7 @@ impl ClientCore {
     }
 
     /// Returns the nodes to ask, the best one first. If any node will do, the order starts at a
-    /// random one.
+    /// random one with a role.
     fn nodes_for(&self, route: &Route, request: &Request) -> Vec<NodeId> {
         let map = self.map();
         let owners = |owners: PreferenceList| owners.as_slice().to_vec();
@@ -237,6 +237,9 @@ impl ClientCore {
                 let mut nodes: Vec<_> = map.nodes().map(|info| info.node).collect();
                 let first = clock::random_below(nodes.len());
                 nodes.rotate_left(first);
+                // A node without a role may run an older release, or be switched off for good.
+                let roles = map.ring().layout().roles();
+                nodes.sort_by_key(|&node| !roles.role(node).is_some_and(NodeRole::may_own));
                 nodes
             }
         };

@@ -83,6 +83,19 @@ fn first_owner(layout: &ring::Layout, key: &str) -> NodeId {
 }
 
 #[tokio::test]
+async fn a_request_about_the_cluster_goes_to_a_node_with_a_role_first() {
+    let fake = FakeCluster::start(6, |_, _| {
+        failed(FailureKind::BadRequest, Outcome::NotApplied)
+    });
+    fake.publish(&layout(1));
+    let client = fake.client().await;
+    for _ in 0..10 {
+        client.access_list().await.unwrap_err();
+    }
+    assert_eq!(fake.node(NodeId(1)).requests().len(), 10);
+}
+
+#[tokio::test]
 async fn a_stopped_node_is_avoided() {
     let fake = cluster(3);
     let client = fake.client().await;

@@ -122,7 +122,8 @@ pub enum TransportError {
     },
     /// The key of one side's certificate was revoked.
     #[error(
-        "the key of {holder} was revoked; nothing was sent: issue a certificate with a new key"
+        "the key of {holder} was revoked; nothing was sent: delete the key's file, and renew the \
+         certificate with `starling cert`"
     )]
     Revoked {
         /// Whose key it is.

@@ -234,8 +234,11 @@ pub fn certified_key(pem: &Pem) -> Result<CertifiedKey, IdentityError> {
     let chain = pem.certificates()?;
     let read = || {
         let own = chain.first().ok_or(IdentityError::NoCertificate)?;
-        if X509Certificate::from_der(own).is_ok_and(|(_, own)| own.is_ca()) {
+        if is_authority(own) {
             return Err(IdentityError::Authority);
+        }
+        if !chain.iter().skip(1).all(is_authority) {
+            return Err(IdentityError::SeveralHolders);
         }
         let Principal { cluster, role } = Principal::from_certificate(own)?;
         Ok(CertifiedKey {
@@ -245,6 +248,10 @@ pub fn certified_key(pem: &Pem) -> Result<CertifiedKey, IdentityError> {
         })
     };
     read().map_err(|error| pem.in_file(error))
+}
+
+fn is_authority(certificate: &CertificateDer<'_>) -> bool {
+    X509Certificate::from_der(certificate).is_ok_and(|(_, it)| it.is_ca())
 }
 
 /// Returns the id of the public key in the first certificate of a chain.
@@ -310,6 +317,12 @@ pub enum IdentityError {
          --renew`"
     )]
     Authority,
+    /// A file has the certificates of several clients or nodes.
+    #[error(
+        "it contains several certificates of clients or nodes; nothing was changed: put each into \
+         a file of its own"
+    )]
+    SeveralHolders,
 }
 
 /// Reads exactly `digits` hexadecimal digits. `from_str_radix` also accepts a sign, and fewer

@@ -97,7 +97,7 @@ fn log(attempt: Attempt<'_>, result: &str, reason: Option<&str>, left_out: Optio
     tracing::info!(
         target: AUDIT_TARGET,
         who = %attempt.who,
-        key = attempt.key.map(tracing::field::display),
+        key = attempt.key.map(|key| format!("sha256:{key}")),
         from = %attempt.from,
         action = attempt.action,
         details = Some(attempt.details).filter(|details| !details.is_empty()),

@@ -57,7 +57,8 @@ pub(crate) enum CertCommand {
         /// Create an admin's certificate. The access rules allow it everything.
         #[arg(long)]
         admin: bool,
-        /// Replace the certificate of an existing client or admin. Its key is kept.
+        /// Replace the certificate of an existing client or admin. Its key is kept; without
+        /// NAME.key it gets a new one.
         #[arg(long, conflicts_with = "admin")]
         renew: bool,
         #[command(flatten)]
@@ -129,6 +130,7 @@ impl CertCommand {
                 days,
             } => {
                 let validity = Validity::days(now, days);
+                let keeps_key = renew && certs.directory.join(format!("{name}.key")).exists();
                 let issued = certs.issue(&name, renew, validity, |authority| {
                     if admin {
                         authority.issue_admin(&name, validity)
@@ -137,6 +139,9 @@ impl CertCommand {
                     }
                 })?;
                 print_issued(&issued.0.principal, &issued.1, output)?;
+                if keeps_key {
+                    output.note(KEY_KEPT);
+                }
             }
             Self::Show { file } => show(&file, output)?,
             Self::Revoke(options) => {
@@ -214,5 +219,7 @@ fn principal_json(principal: &Principal) -> serde_json::Value {
     })
 }
 
+const KEY_KEPT: &str = "note: the key is the same as before, so revoking the earlier certificate \
+                        revokes this one too; for a new key, delete the key's file and renew again";
 const ONE_ID: &str = "--id applies to one node, but several names were given; nothing was created: \
                       run the command once for each node";

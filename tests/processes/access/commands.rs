@@ -113,6 +113,14 @@ async fn revoke_and_check(cluster: &Cluster, shop: &CertificateFiles) -> anyhow:
     as_shop("delete carts ada")
         .await?
         .expect(1, &["access grant shop write carts"])?;
+    as_admin("access revoke shop all payroll")
+        .await?
+        .expect(0, &["was not granted: shop read,write,manage payroll"])?;
+    let (both, own) = (shop.certificate.with_extension("both"), &shop.certificate);
+    std::fs::write(&both, std::fs::read_to_string(own)?.repeat(2))?;
+    let revoke_both = format!("cert revoke {}", both.display());
+    let refused = cluster.run_line(&revoke_both).await?;
+    refused.expect(1, &["several certificates"])?;
     as_admin("access check shop read shop-1")
         .await?
         .expect(0, &["by the grant on shop-*"])?;

@@ -84,7 +84,8 @@ pub enum AccessCommand {
 pub struct GrantArgs {
     /// The name in the client's certificate; `anonymous` for clients without one.
     name: String,
-    /// Some of read, write, manage and monitor, separated by commas, or `all`.
+    /// Some of read, write, manage and monitor, separated by commas, or `all`. That includes
+    /// monitor only together with the bucket '*'.
     rights: Rights,
     /// Names of buckets, or patterns such as 'shop-*' and '*'. Quote a pattern for the shell.
     #[arg(value_delimiter = ',')]
@@ -93,7 +94,10 @@ pub struct GrantArgs {
 
 /// Rights as they are written on the command line.
 #[derive(Debug, Clone)]
-struct Rights(Vec<Right>);
+enum Rights {
+    All,
+    Named(Vec<Right>),
+}
 
 impl AccessCommand {
     /// Runs the command.
@@ -128,8 +132,8 @@ impl AccessCommand {
 
 impl GrantArgs {
     async fn grant(self, client: &Client, output: Output) -> anyhow::Result<Exit> {
-        let (rights, buckets) = (&self.rights.0, self.bucket_names());
-        let done = client.grant(&self.name, rights, &buckets).await?;
+        let buckets = self.bucket_names();
+        let done = client.grant(&self.name, &self.rights(), &buckets).await?;
         let what = if done.is_new {
             "granted"
         } else {
@@ -145,13 +149,16 @@ impl GrantArgs {
         let is_unknown =
             |name: &&&str| validate_bucket_name(name).is_ok() && map.bucket(name).is_none();
         for name in buckets.iter().filter(is_unknown) {
-            output.note(format_args!("note: there is no bucket {name} yet"));
+            let hint = name
+                .parse()
+                .map_or("", |_: Right| "; separate rights by commas");
+            output.note(format_args!("note: there is no bucket {name} yet{hint}"));
         }
         Ok(Exit::Done)
     }
 
     async fn revoke(self, client: &Client, output: Output) -> anyhow::Result<Exit> {
-        let done = client.revoke(&self.name, &self.rights.0, &self.bucket_names());
+        let done = client.revoke(&self.name, &self.rights(), &self.bucket_names());
         let done = done.await?;
         let what = if done.is_new {
             "revoked"
@@ -165,12 +172,27 @@ impl GrantArgs {
             output,
         )?;
         if !done.is_new {
-            output.note("note: check the spelling against `starling access list`");
+            output.note(
+                "note: check the spelling against `starling access list`, and quote a `*` for the \
+                 shell",
+            );
+        }
+        if matches!(self.rights, Rights::All) {
+            output.note(format_args!("note: {ADMINS}"));
         }
         if client.access_list().await.is_ok_and(|it| !it.is_enforced) {
             output.note(format_args!("warning: {NOT_ENFORCED}"));
         }
         Ok(Exit::Done)
+    }
+
+    fn rights(&self) -> Vec<Right> {
+        let is_everywhere = self.bucket_names().contains(&"*");
+        let applies = |right: &Right| right.has_bucket() || is_everywhere;
+        match &self.rights {
+            Rights::All => Right::ALL.into_iter().filter(applies).collect(),
+            Rights::Named(rights) => rights.clone(),
+        }
     }
 
     fn bucket_names(&self) -> Vec<&str> {
@@ -180,7 +202,7 @@ impl GrantArgs {
     fn as_grant(&self) -> Grant {
         Grant {
             client: self.name.clone(),
-            rights: self.rights.0.clone(),
+            rights: self.rights(),
             buckets: self.buckets.clone(),
         }
     }
@@ -218,6 +240,8 @@ async fn check(
         })?;
         if !check.is_enforced {
             output.note(format_args!("note: {NOT_ENFORCED}"));
+        } else if check.granted_by.is_none() {
+            output.note(format_args!("note: {ADMINS}"));
         }
     }
     Ok(check.granted_by.map_or(Exit::Failed, |_| Exit::Done))
@@ -277,12 +301,14 @@ impl FromStr for Rights {
 
     fn from_str(text: &str) -> Result<Self, UnknownRight> {
         if text == "all" {
-            return Ok(Self(Right::ALL.into()));
+            return Ok(Self::All);
         }
         let rights = text.split(',').map(|name| name.trim().parse());
-        rights.collect::<Result<_, _>>().map(Self)
+        rights.collect::<Result<_, _>>().map(Self::Named)
     }
 }
 
+const ADMINS: &str = "the rules do not bind an admin of that name; only `starling cert revoke` \
+                      takes an admin's rights away";
 const NOT_ENFORCED: &str = "the access rules are not enforced, so every client may do everything \
                             until `starling access enforce`";

@@ -15,7 +15,8 @@ use starling::transport::{Pem, certified_key};
 pub struct RevokeOptions {
     /// The certificate, in PEM. Its private key is not needed.
     file: PathBuf,
-    /// Revoke the key even if a running node uses it. That node is cut off until it has a new key.
+    /// Revoke the key even if a node uses it, or does not answer. That node is cut off until it has
+    /// a new key.
     #[arg(long)]
     accept_outage: bool,
 }

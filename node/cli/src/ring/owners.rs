@@ -22,7 +22,8 @@ pub(super) async fn show(
     let map = client.topology();
     if map.bucket(&target.bucket).is_none() {
         output.note(format_args!(
-            "there is no bucket {}; showing the owners for the cluster's default n",
+            "there is no bucket {} that this client may use; showing the owners for the cluster's \
+             default n",
             target.bucket
         ));
     }

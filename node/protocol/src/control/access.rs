@@ -40,7 +40,7 @@ impl Control {
         self.change_access(now, ticket, change);
     }
 
-    /// Revokes the key of a node, unless the reports show that a node still uses it.
+    /// Revokes the key of a node, unless a node still uses it, or its holder owns data and may.
     pub(super) fn revoke_if_unused(
         &mut self,
         now: Moment,
@@ -50,7 +50,14 @@ impl Control {
     ) {
         let mut users = reports.iter().filter(|(_, it)| it.key == Some(key.id));
         if let Some((&node, _)) = users.next() {
-            return self.fail(ticket, failure::key_in_use(&self.name_of(node)));
+            return self.fail(ticket, failure::key_in_use(&self.name_of(node), "uses"));
+        }
+        if let Role::Node(node) = key.holder
+            && !reports.contains_key(&node)
+            && self.nodes_with_data().contains(&node)
+        {
+            let uses = "does not answer. It may use";
+            return self.fail(ticket, failure::key_in_use(&self.name_of(node), uses));
         }
         let change = AccessChange::RevokeKey {
             key,

@@ -159,9 +159,9 @@ fn state_advice(viewer: &str, member: &MemberStatus, served: &str) -> Option<Str
 fn link_advice(by: &str, member: &MemberStatus) -> String {
     let name = &member.name;
     format!(
-        "→ {name} answers this command, but {by} cannot reach it: either it has just started, or \
-         the network between the two is down.\n  Next: starling status, in a few seconds; if this \
-         persists: starling node info {name}"
+        "→ {name} answers this command, but {by} cannot reach it: either it has just started, \
+         the network between the two is down, or its key was revoked.\n  Next: starling status, in \
+         a few seconds; if this persists: starling node info {name}"
     )
 }
 

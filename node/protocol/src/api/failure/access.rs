@@ -14,7 +14,7 @@ pub(crate) fn denied(who: &Role, lack: &Lack<'_>) -> Failure {
             let command = format!("starling access grant {name} {rights} {bucket}");
             format!("an admin can allow it with `{}`", command.trim_end())
         }
-        (Lack::Key, _) => "issue a certificate with a new key".to_owned(),
+        (Lack::Key, _) => NEW_KEY.to_owned(),
         (Lack::Rights(..) | Lack::Admin | Lack::Membership, _) => {
             "use the certificate of an admin, which `starling cert client NAME --admin` creates, \
              or that of a node with a role"
@@ -81,10 +81,10 @@ pub(crate) fn upgrade_incomplete(older: &[String], silent: &[String]) -> Failure
     refused(FailureKind::BadRequest, message)
 }
 
-/// A running node uses the key that is to be revoked.
-pub(crate) fn key_in_use(node: &str) -> Failure {
+/// A node uses the key that is to be revoked, or may.
+pub(crate) fn key_in_use(node: &str, uses: &str) -> Failure {
     let message = format!(
-        "node {node} uses this key, and would be cut off from the cluster; nothing was revoked: \
+        "node {node} {uses} this key, and would be cut off from the cluster; nothing was revoked: \
          first give it a certificate with a new key, or pass --accept-outage"
     );
     refused(FailureKind::BadRequest, message)
@@ -117,3 +117,5 @@ pub(crate) fn change_not_stored() -> Failure {
         )
     }
 }
+
+const NEW_KEY: &str = "delete the key's file, and renew the certificate with `starling cert`";

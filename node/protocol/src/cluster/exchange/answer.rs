@@ -173,6 +173,17 @@ impl Exchange {
         let mut joined = known.state.clone();
         // Only gossip updates the members.
         theirs.members.clone_from(&joined.members);
+        // The gate opens without asking nodes that have no role. Such a node may have run an
+        // earlier release until now, so what it has changed on its own is void.
+        let is_guest = |state: &ClusterState| {
+            let ring = state.ring.as_ref();
+            ring.is_none_or(|ring| ring.roles().role(self.here.node).is_none())
+        };
+        if theirs.gate.format > joined.gate.format && (is_guest(&joined) || is_guest(&theirs)) {
+            // This refuses the state of another cluster.
+            joined.join(&theirs)?;
+            return self.adopt(now, theirs).map(|()| digest);
+        }
         let changed = joined.join(&theirs)?;
         if !changed.is_nothing() {
             *known = Known::of(joined, self.here)?;

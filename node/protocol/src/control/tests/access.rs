@@ -159,15 +159,32 @@ fn the_gate_opens_only_when_every_node_with_a_role_answers_that_it_may() {
 
 #[test]
 fn a_state_from_before_the_gate_is_not_joined_but_its_changes_follow_later() {
-    let mut cluster = TestCluster::before_the_gate(2, 1);
+    let mut cluster = TestCluster::before_the_gate(3, 0);
     cluster.node(3).is_silent = true;
     cluster.ask(3, create(Kind::Set));
-    cluster.unconfirmed(1, NodeTask::FinishUpgrade);
+    let (now, format) = (cluster.now, Gate::SUPPORTED);
+    let exchange = &mut cluster.node(1).control.exchange;
+    exchange
+        .change_access(now, |gate, _| gate.format = format)
+        .unwrap();
     let older = ByteBuf::from(cluster.state(3).encode().unwrap());
     let reply = cluster.offer(3, 1, Offer::State(older));
     assert!(matches!(reply, ClusterReply::Refused(_)) && cluster.state(1).buckets.is_empty());
     cluster.reconnect(3);
     assert_eq!(cluster.state(1).buckets.len(), 1);
+}
+
+#[test]
+fn what_a_node_without_a_role_changed_before_it_passed_the_gate_is_void() {
+    let mut cluster = TestCluster::before_the_gate(2, 1);
+    cluster.node(3).is_silent = true;
+    cluster.unconfirmed(1, NodeTask::FinishUpgrade);
+    cluster.ask(3, create(Kind::Set));
+    cluster.pass(2);
+    assert_eq!(cluster.state(3).buckets.len(), 1);
+    cluster.reconnect(3);
+    assert!((1..=3).all(|id| cluster.state(id).buckets.is_empty()));
+    assert_eq!(cluster.state(3).gate, cluster.state(1).gate);
 }
 
 #[test]
@@ -230,6 +247,10 @@ fn a_key_is_not_revoked_by_mistake() {
     let earlier_key = revoke_key(9, node(1), CLUSTER, false);
     assert_eq!(cluster.unconfirmed(1, earlier_key), []);
     cluster.node(2).is_silent = true;
+    let ticket = cluster.ask(1, revoke_key(2, node(2), CLUSTER, false));
+    cluster.pass(3);
+    let refusal = &cluster.failure(ticket).message;
+    assert!(refusal.contains("node-2 does not answer"), "{refusal}");
     assert_eq!(
         cluster.unconfirmed(1, revoke_key(2, node(2), CLUSTER, true)),
         []

@@ -100,8 +100,10 @@ fn print(buckets: &[BucketProperties], output: Output) -> anyhow::Result<()> {
         return Ok(());
     }
     if buckets.is_empty() {
-        output
-            .note("there are no buckets yet; create one: starling bucket create NAME --kind KIND");
+        output.note(
+            "there are no buckets that this client may use; create one: starling bucket \
+             create NAME --kind KIND",
+        );
         return Ok(());
     }
     let row = |bucket: &BucketProperties| -> Vec<TableCell> {
