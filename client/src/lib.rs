@@ -222,15 +222,16 @@ pub use bucket::{
     Sketch, SketchEdits, Update, Value, ValueEdits, Write, Written,
 };
 pub use call::Profile;
-pub use client::{AdminRequest, Client, ClientBuilder, NewBucket, Tls};
+pub use client::{AdminRequest, BucketSize, Client, ClientBuilder, NewBucket, Tls};
 pub use context::{BadContextToken, Context};
 pub use error::{Error, ErrorKind, FailedAttempt};
 pub use observer::{Observation, Observer, OperationEnd};
 pub use routing::{ClusterMap, NodeInfo};
 pub use wire::{
     AccessAudit, AccessCheck, AccessList, BadDuration, BadOperationId, Bucket as BucketProperties,
-    BucketPattern, Confirmation, Durability, Grant, Inspection, Key, Kind, MemberInfo, NodeStatus,
-    OperationId, Outcome, Quota, Right, Siblings, State, Status, parse_duration,
+    BucketDetails, BucketPattern, BucketSetting, Confirmation, Durability, Grant, Inspection, Key,
+    Kind, MemberInfo, NodeStatus, OperationId, Outcome, Quota, Right, Siblings, State, Status,
+    parse_duration,
 };
 
 /// Earlier names, which existing programs use.

@@ -33,6 +33,13 @@ macro_rules! write_options {
             self
         }
 
+        /// Writes data that does not expire, although the bucket has a default time to live.
+        pub fn no_ttl(mut self) -> Self {
+            self.$($options).+.ttl = None;
+            self.$($options).+.never_expires = true;
+            self
+        }
+
         /// Sets how many replicas must have the write before it succeeds. It reaches the others
         /// too.
         pub fn w(mut self, w: u8) -> Self {

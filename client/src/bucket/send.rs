@@ -43,6 +43,8 @@ pub(crate) struct WriteOptions {
     pub(crate) returns_value: bool,
     pub(crate) timeout: Option<Duration>,
     pub(crate) ttl: Option<Duration>,
+    /// Without a `ttl`, the bucket's default does not apply.
+    pub(crate) never_expires: bool,
     /// How long before this call the operation was first tried.
     pub(crate) tried_before: Duration,
 }
@@ -119,6 +121,7 @@ impl WriteOptions {
             returns_value: false,
             timeout: None,
             ttl: None,
+            never_expires: false,
             tried_before: Duration::ZERO,
         }
     }
@@ -127,7 +130,7 @@ impl WriteOptions {
     /// expire.
     fn ttl_ms(&self, endless: Option<Kind>) -> Result<Option<u64>, Error> {
         let Some(ttl) = self.ttl else {
-            return Ok(None);
+            return Ok(self.never_expires.then_some(wire::NO_TTL));
         };
         if let Some(kind) = endless {
             let message = format!(
@@ -136,7 +139,7 @@ impl WriteOptions {
             return Err(Error::local(ErrorKind::BadRequest, message));
         }
         match u64::try_from(ttl.as_millis()) {
-            Ok(ms) if ms > 0 => Ok(Some(ms)),
+            Ok(ms) if ms > 0 && ms != wire::NO_TTL => Ok(Some(ms)),
             _ => Err(Error::local(ErrorKind::BadRequest, BAD_TTL)),
         }
     }

@@ -135,6 +135,11 @@ impl ClientCore {
         *map = Arc::new(change(&map));
     }
 
+    /// Removes a dropped bucket from the map, so that no call waits for the nodes to learn of it.
+    pub(crate) fn forget_bucket(&self, name: &str) {
+        self.change_map(|map| map.without_bucket(name));
+    }
+
     fn ranking(&self) -> MutexGuard<'_, Ranking> {
         lock(&self.ranking)
     }

@@ -33,12 +33,17 @@ pub(super) fn location(request: &Request) -> Option<(&str, Location<'_>)> {
         Request::Keys(keys) => {
             return Some((&keys.bucket, Location::RingPartition(keys.ring_partition)));
         }
+        Request::Sample(it) => {
+            return Some((&it.bucket, Location::RingPartition(it.ring_partition)));
+        }
         Request::Write(write) => (&write.bucket, &write.partition),
         Request::InSession(session) => session.work.bucket_and_partition_key(),
         Request::Inspect(inspect) => (&inspect.bucket, &inspect.key.partition),
         Request::Contents(contents) => (&contents.bucket, &contents.key.partition),
         Request::Topology
         | Request::CreateBucket(_)
+        | Request::ShowBucket { .. }
+        | Request::ChangeBucket { .. }
         | Request::Status
         | Request::NodeStatus
         | Request::MemberInfo { .. }
@@ -51,6 +56,14 @@ pub(super) fn location(request: &Request) -> Option<(&str, Location<'_>)> {
         | Request::FinishUpgrade => return None,
     };
     Some((bucket, Location::PartitionKey(partition_key)))
+}
+
+/// Returns the bucket that must exist for a request.
+pub(super) fn needed_bucket(request: &Request) -> Option<&str> {
+    match request {
+        Request::ShowBucket { name } | Request::ChangeBucket { name, .. } => Some(name),
+        _ => request.bucket(),
+    }
 }
 
 /// Returns in which of a node's queues a request waits. `None` for a request about the cluster,
@@ -116,6 +129,7 @@ pub(super) fn set_times(request: &mut Request, timeout: Duration, age: Option<Du
         Request::Read(read) => read.timeout_ms = allowed_ms,
         Request::Scan(scan) => scan.timeout_ms = allowed_ms,
         Request::Keys(keys) => keys.timeout_ms = allowed_ms,
+        Request::Sample(sample) => sample.timeout_ms = allowed_ms,
         Request::Write(write) => set_write_times(write, allowed_ms, age),
         Request::InSession(session) => match &mut session.work {
             SessionWork::Read(read) => read.timeout_ms = allowed_ms,
@@ -126,6 +140,8 @@ pub(super) fn set_times(request: &mut Request, timeout: Duration, age: Option<Du
         Request::Contents(contents) => contents.timeout_ms = allowed_ms,
         Request::Topology
         | Request::CreateBucket(_)
+        | Request::ShowBucket { .. }
+        | Request::ChangeBucket { .. }
         | Request::Status
         | Request::NodeStatus
         | Request::MemberInfo { .. }

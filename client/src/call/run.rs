@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::ClientCore;
 use super::progress::{AttemptError, CallProgress};
 use super::request::{
-    Location, as_write, is_large, location, measured_access, queued_access, weight,
+    Location, as_write, is_large, location, measured_access, needed_bucket, queued_access, weight,
 };
 use crate::admission::CallPermit;
 use crate::clock;
@@ -16,7 +16,7 @@ use crate::operation::is_of_idempotency_key;
 use crate::retry::{Access, Cause, Decision, RetryState, StopReason};
 use crate::routing::has_write_affinity;
 use ring::{NodeId, NodeRole, PreferenceList};
-use wire::{FailureKind, OperationId, Request, Response};
+use wire::{DROPPED_BUCKET, FailureKind, OperationId, Request, Response};
 
 /// How to run a call, besides the request itself.
 #[derive(Debug)]
@@ -256,18 +256,21 @@ impl ClientCore {
         nodes
     }
 
-    /// Returns whether the error remains although the map was refreshed: no node knows the bucket,
-    /// or the only node that may be asked is not an owner.
+    /// Returns whether the error remains although the map was refreshed: the bucket was dropped, no
+    /// node knows it, or the only node that may be asked is not an owner.
     fn is_final_after_refresh(
         &self,
         error: &AttemptError,
         route: &Route,
         request: &Request,
     ) -> bool {
+        if error.message.starts_with(DROPPED_BUCKET) {
+            self.forget_bucket(needed_bucket(request).unwrap_or_default());
+        }
         let is_known = |name: &str| self.map().bucket(name).is_some();
         match error.report.cause {
             Cause::Failed(FailureKind::UnknownBucket) => {
-                !location(request).is_some_and(|(name, _)| is_known(name))
+                !needed_bucket(request).is_some_and(is_known)
             }
             Cause::Failed(FailureKind::NotOwner) => matches!(route, Route::Node(_)),
             _ => false,

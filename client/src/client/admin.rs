@@ -1,4 +1,4 @@
-//! Requests about the cluster itself, and creating buckets.
+//! Requests about the cluster itself.
 
 use std::future::IntoFuture;
 use std::time::Duration;
@@ -10,9 +10,8 @@ use crate::error::Error;
 use crate::retry::Access;
 use ring::NodeId;
 use wire::{
-    Bucket as BucketProperties, Confirmation, CreateBucket, InspectRequest, Inspection, Key, Kind,
-    MemberInfo, NodeStatus, Outcome, Request, Response, RingReport, RingRequest, Siblings, Status,
-    VnodeStatus,
+    BucketChange, Confirmation, InspectRequest, Inspection, Key, MemberInfo, NodeStatus, Outcome,
+    Request, Response, RingReport, RingRequest, Status, VnodeStatus,
 };
 
 impl Client {
@@ -128,23 +127,6 @@ impl Client {
             },
         )
     }
-
-    /// Creates a bucket, or confirms that it exists with the same properties. The properties of a
-    /// bucket never change.
-    pub fn create_bucket(&self, name: impl Into<String>) -> NewBucket {
-        let bucket = CreateBucket {
-            name: name.into(),
-            kind: Kind::Value,
-            n: u8::from(self.topology().ring().layout().n()),
-            siblings: Siblings::default(),
-            sloppy: false,
-        };
-        NewBucket {
-            client: self.clone(),
-            bucket,
-            timeout: None,
-        }
-    }
 }
 
 /// A request about the cluster. Await it to send it.
@@ -158,15 +140,6 @@ pub struct AdminRequest<T> {
     access: Access,
     timeout: Option<Duration>,
     finish: fn(Response) -> Option<T>,
-}
-
-/// A bucket to create. Await it to create the bucket.
-#[derive(Debug)]
-#[must_use = "the bucket is not created until this is awaited"]
-pub struct NewBucket {
-    client: Client,
-    bucket: CreateBucket,
-    timeout: Option<Duration>,
 }
 
 impl<T> AdminRequest<T> {
@@ -216,40 +189,6 @@ impl AdminRequest<Confirmation> {
     }
 }
 
-impl NewBucket {
-    /// Sets the kind of the bucket. The default is [`Kind::Value`].
-    pub fn kind(mut self, kind: Kind) -> Self {
-        self.bucket.kind = kind;
-        self
-    }
-
-    /// Lets stand-ins accept writes for owners that are down, unless a write says otherwise. The
-    /// default is `false`.
-    pub fn sloppy(mut self, sloppy: bool) -> Self {
-        self.bucket.sloppy = sloppy;
-        self
-    }
-
-    /// Sets what happens to values that are written concurrently. By default all of them are kept
-    /// as siblings.
-    pub fn siblings(mut self, siblings: Siblings) -> Self {
-        self.bucket.siblings = siblings;
-        self
-    }
-
-    /// Sets how many replicas each key has, 1 to 7. The default is that of the cluster.
-    pub fn n(mut self, n: u8) -> Self {
-        self.bucket.n = n;
-        self
-    }
-
-    /// Sets how long the request may take, all attempts together.
-    pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.timeout = Some(timeout);
-        self
-    }
-}
-
 impl<T: 'static> IntoFuture for AdminRequest<T> {
     type Output = Result<T, Error>;
     type IntoFuture = OperationFuture<T>;
@@ -268,42 +207,20 @@ impl<T: 'static> IntoFuture for AdminRequest<T> {
                 access,
                 ..CallOptions::read(route, timeout)
             };
-            let reply = client.core.call(options, request?).await?;
+            let request = request?;
+            let dropped = match &request {
+                Request::ChangeBucket {
+                    name,
+                    change: BucketChange::Drop(_),
+                } => Some(name.clone()),
+                _ => None,
+            };
+            let reply = client.core.call(options, request).await?;
+            if let Some(name) = dropped {
+                client.core.forget_bucket(&name);
+            }
             let unexpected = || Error::unexpected(reply.node, Outcome::NotApplied);
             finish(reply.response).ok_or_else(unexpected)
-        })
-    }
-}
-
-impl IntoFuture for NewBucket {
-    type Output = Result<BucketProperties, Error>;
-    type IntoFuture = OperationFuture<BucketProperties>;
-
-    fn into_future(self) -> Self::IntoFuture {
-        let Self {
-            client,
-            bucket,
-            timeout,
-        } = self;
-        Box::pin(async move {
-            wire::validate_bucket_name(&bucket.name)?;
-            let options = CallOptions {
-                route: Route::Any,
-                access: Access::Write,
-                timeout,
-                operation: None,
-            };
-            let request = Request::CreateBucket(bucket);
-            let reply = client.core.call(options, request).await?;
-            match reply.response {
-                Response::Bucket(bucket) => {
-                    client
-                        .core
-                        .change_map(|map| map.with_bucket(bucket.clone()));
-                    Ok(bucket)
-                }
-                _ => Err(Error::unexpected(reply.node, Outcome::MaybeApplied)),
-            }
         })
     }
 }

@@ -2,6 +2,7 @@
 
 mod access;
 mod admin;
+mod buckets;
 mod builder;
 mod url;
 
@@ -19,7 +20,8 @@ use crate::error::Error;
 use crate::routing::{ClusterMap, NodeInfo};
 use wire::{Key, OperationId};
 
-pub use admin::{AdminRequest, NewBucket};
+pub use admin::AdminRequest;
+pub use buckets::{BucketSize, NewBucket};
 pub use builder::{ClientBuilder, Tls};
 
 /// A client of a cluster. Clones are cheap and share all state; dropping the last one closes the

@@ -60,7 +60,7 @@ impl ClusterMap {
     }
 
     /// Combines two maps: the newer ring, the members with the addresses of `other`, and the
-    /// buckets of both. Buckets are never removed, because a node may not know all of them yet.
+    /// buckets of both. No bucket is removed, because a node may not know all of them yet.
     pub(crate) fn joined(&self, other: Self) -> Self {
         let ring = if other.layout() >= self.layout() {
             other.ring
@@ -84,6 +84,13 @@ impl ClusterMap {
     pub(crate) fn with_bucket(&self, bucket: BucketProperties) -> Self {
         let mut map = self.clone();
         map.buckets.insert(bucket.name.clone(), bucket);
+        map
+    }
+
+    /// Returns this map without a bucket.
+    pub(crate) fn without_bucket(&self, name: &str) -> Self {
+        let mut map = self.clone();
+        map.buckets.remove(name);
         map
     }
 
@@ -112,7 +119,8 @@ impl ClusterMap {
         self.nodes.get(&node)
     }
 
-    /// The buckets, ordered by name.
+    /// The buckets, ordered by name. One that another client has dropped stays until this client
+    /// tries to use it.
     pub fn buckets(&self) -> impl Iterator<Item = &BucketProperties> {
         self.buckets.values()
     }

@@ -132,6 +132,10 @@ impl<'de> Deserialize<'de> for Failure {
     }
 }
 
+/// How the message of an [`UnknownBucket`](FailureKind::UnknownBucket) begins if the bucket was
+/// dropped, so that it is no use to wait for it. Earlier releases would not decode another kind.
+pub const DROPPED_BUCKET: &str = "dropped bucket: ";
+
 /// No other message of a bad request starts with this.
 const DENIED: &str = "access denied: ";
 

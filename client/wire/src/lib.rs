@@ -17,6 +17,7 @@
 #![deny(clippy::expect_used)]
 
 mod access;
+mod buckets;
 mod codec;
 mod contents;
 mod duration;
@@ -39,24 +40,25 @@ pub use access::{
     CertifiedKey, Confirmation, EVERY_CLIENT, Grant, MissingRight, Quota, RevokedKey, Right,
     UnknownRight,
 };
+pub use buckets::{BucketChange, BucketDetails, BucketSetting, Sample, SampleRequest};
 pub use codec::{
     Lenient, MessagePack, VERSION, WireError, decode, decode_response, encode, trailing_bytes,
 };
 pub use contents::{Content, ContentsRequest, ContentsResponse};
 pub use duration::{BadDuration, parse_duration};
-pub use failure::{Failure, FailureKind, Outcome};
+pub use failure::{DROPPED_BUCKET, Failure, FailureKind, Outcome};
 pub use identity::{ANONYMOUS, BadClientName, KeyId, MAX_CLIENT_NAME, Role, validate_client_name};
 pub use kinds::{Edit, Kind, Mutation, UnknownKind};
 pub use limits::{
     LimitError, MAX_BUCKET_NAME, MAX_CONTEXT, MAX_DEPTH, MAX_EDITS, MAX_ELEMENT, MAX_ELEMENTS,
-    MAX_FIELD_NAME, MAX_ITEMS, MAX_KEY, MAX_MESSAGE, MAX_PAGE, MAX_VALUE, check_context,
-    check_element, check_path, validate_bucket_name,
+    MAX_FIELD_NAME, MAX_ITEMS, MAX_KEY, MAX_MESSAGE, MAX_PAGE, MAX_TTL_MS, MAX_VALUE,
+    check_context, check_element, check_path, validate_bucket_name,
 };
 pub use members::{EdgeInfo, MemberInfo, MemberView, RecordInfo, Suspecting};
 pub use node_status::{Formats, NodeStatus, Overdue, Reason};
 pub use operation_id::BadOperationId;
 pub use requests::{
-    CreateBucket, Durability, InspectRequest, Key, KeysRequest, OperationId, Page, Part,
+    CreateBucket, Durability, InspectRequest, Key, KeysRequest, NO_TTL, OperationId, Page, Part,
     ReadRequest, Request, ScanRequest, WriteItem, WriteRequest,
 };
 pub use responses::{

@@ -26,6 +26,8 @@ pub const MAX_DEPTH: usize = 8;
 pub const MAX_FIELD_NAME: usize = 255;
 /// The maximum number of entries in one page: 10,000.
 pub const MAX_PAGE: u32 = 10_000;
+/// The longest time to live: ten years.
+pub const MAX_TTL_MS: u64 = 10 * 366 * 24 * 3_600 * 1_000;
 /// The longest bucket name in bytes: 255.
 pub const MAX_BUCKET_NAME: usize = 255;
 /// The largest context token in bytes: 64 KiB.

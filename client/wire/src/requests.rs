@@ -4,11 +4,16 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use super::access::AccessRequest;
+use super::buckets::{BucketChange, BucketSetting, SampleRequest};
 use super::contents::ContentsRequest;
 use super::kinds::{Edit, Kind};
 use super::ring::RingRequest;
 use super::session::SessionRequest;
 use super::siblings::Siblings;
+
+/// The time to live of a write that must not expire, whatever the default of its bucket. Older
+/// nodes refuse it.
+pub const NO_TTL: u64 = u64::MAX;
 
 /// How durable a write must be at each replica that acknowledges it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -91,6 +96,21 @@ pub enum Request {
     /// Turns on the newest format that all nodes with a role support. Answered by
     /// [`Response::Confirmed`](super::Response::Confirmed). Older nodes do not know this request.
     FinishUpgrade,
+    /// Returns the details of a bucket. Older nodes do not know this request.
+    ShowBucket {
+        /// The bucket's name.
+        name: String,
+    },
+    /// Changes, empties or drops a bucket. Answered by
+    /// [`Response::Confirmed`](super::Response::Confirmed). Older nodes do not know this request.
+    ChangeBucket {
+        /// The bucket's name.
+        name: String,
+        /// The change.
+        change: BucketChange,
+    },
+    /// Counts some keys of a bucket. Older nodes do not know this request.
+    Sample(SampleRequest),
 }
 
 impl Request {
@@ -101,12 +121,15 @@ impl Request {
             Self::Read(read) => &read.bucket,
             Self::Scan(scan) => &scan.bucket,
             Self::Keys(keys) => &keys.bucket,
+            Self::Sample(sample) => &sample.bucket,
             Self::Write(write) => &write.bucket,
             Self::Inspect(inspect) => &inspect.bucket,
             Self::Contents(contents) => &contents.bucket,
             Self::InSession(session) => session.work.bucket_and_partition_key().0,
             Self::Topology
             | Self::CreateBucket(_)
+            | Self::ShowBucket { .. }
+            | Self::ChangeBucket { .. }
             | Self::Status
             | Self::MemberInfo { .. }
             | Self::Vnodes { .. }
@@ -226,7 +249,7 @@ pub struct WriteRequest {
     pub operation: OperationId,
     /// Milliseconds since the operation was first tried, by the client's monotonic clock.
     pub age_ms: u64,
-    /// The time to live in milliseconds. `None` if the write does not expire.
+    /// The time to live in milliseconds, or [`NO_TTL`]. `None` for the bucket's default.
     pub ttl_ms: Option<u64>,
     /// How many replicas must have the write. `None` for the bucket's default.
     pub w: Option<u8>,
@@ -271,6 +294,9 @@ pub struct CreateBucket {
     /// Whether stand-ins may replace owners that are down, unless a write says otherwise.
     #[serde(default)]
     pub sloppy: bool,
+    /// Its other defaults. Older nodes refuse the request if there are any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub settings: Vec<BucketSetting>,
 }
 
 /// Requests the rows of a key from every replica.

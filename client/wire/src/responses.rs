@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
+use super::buckets::{BucketDetails, Sample};
 use super::{
     AccessAudit, AccessCheck, AccessList, Confirmation, ContentsResponse, Durability, Failure, Key,
     Kind, MemberInfo, MemberView, NodeStatus, RingReport, SessionResponse, Siblings,
@@ -51,6 +52,10 @@ pub enum Response {
     AccessAudit(AccessAudit),
     /// The result of a change that every node must learn.
     Confirmed(Confirmation),
+    /// The details of a bucket.
+    BucketDetails(BucketDetails),
+    /// The keys of a bucket in a part of the ring.
+    Sample(Sample),
 }
 
 /// The state of a key.

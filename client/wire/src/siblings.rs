@@ -7,7 +7,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-/// What happens to values that are written concurrently. It never changes for a bucket. It applies
+/// What happens to values that are written concurrently. It applies
 /// to values, both as keys and as fields of maps; other kinds merge concurrent writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Siblings {

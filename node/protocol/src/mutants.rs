@@ -83,6 +83,18 @@ pub enum Mutant {
     LeftTooEarly,
     /// A change of the agreed state is acknowledged before it is on the disk.
     ReplyBeforePersist,
+    /// The record of a bucket from before its drop wins.
+    DroppedBucketReturns,
+    /// A bucket that is emptied or created again keeps the id in its row keys.
+    GenerationsShareRows,
+    /// A node drops a bucket without reaching a majority first.
+    DroppedByMinority,
+    /// An owner acknowledges a write to a bucket that it knows is dropped.
+    DroppedWriteAcknowledged,
+    /// A duplicate increment in a dropped bucket still waits to be taken back.
+    DroppedDuplicateWaits,
+    /// A scrub compares rows with owners that know of other drops.
+    ScrubIgnoresDrops,
 }
 
 impl Mutant {

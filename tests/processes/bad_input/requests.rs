@@ -305,5 +305,6 @@ fn bucket(name: &str, n: u8) -> Request {
         n,
         siblings: Siblings::default(),
         sloppy: false,
+        settings: Vec::new(),
     })
 }

@@ -10,9 +10,9 @@ use crate::access::everywhere;
 use crate::bad_input::raw::Raw;
 use starling::transport::{Alpn, Pem, certified_key};
 use starling::wire::{
-    AcceptedHarm, AccessChange, AccessRequest, ContentsRequest, CreateBucket, Edit, FailureKind,
-    InspectRequest, KeysRequest, Mutation, Page, Part, ReadRequest, Request, Response, RingRequest,
-    ScanRequest, SessionRequest, SessionWork, WriteItem, WriteRequest,
+    AcceptedHarm, AccessChange, AccessRequest, BucketChange, ContentsRequest, CreateBucket, Edit,
+    FailureKind, InspectRequest, KeysRequest, Mutation, Page, Part, ReadRequest, Request, Response,
+    RingRequest, SampleRequest, ScanRequest, SessionRequest, SessionWork, WriteItem, WriteRequest,
 };
 use starling::{Client, Grant, Key, Kind, Right, Siblings};
 use starling_node::authority::CertificateFiles;
@@ -152,6 +152,13 @@ fn name(request: &Request) -> &'static str {
             SessionWork::Write(_) => "write in a session",
         },
         Request::CreateBucket(_) => "`bucket create`",
+        Request::ShowBucket { .. } => "`bucket show`: the defaults",
+        Request::Sample(_) => "`bucket show`: the size",
+        Request::ChangeBucket { change, .. } => match change {
+            BucketChange::Set(_) => "`bucket set`",
+            BucketChange::Empty(_) => "`bucket empty`",
+            BucketChange::Drop(_) => "`bucket drop`",
+        },
         Request::Status => "status of the cluster",
         Request::NodeStatus => "status of a node",
         Request::MemberInfo { .. } => "`node info`",
@@ -186,14 +193,8 @@ fn requests(admin: &Client, spare: &CertificateFiles) -> anyhow::Result<Vec<Requ
     all.extend(writes(admin));
     let node = admin.topology().nodes().next().map_or(0, |it| it.node.0);
     let (is_paused, bytes_per_second) = (None, None);
+    all.extend(bucket_requests(admin));
     all.extend([
-        Request::CreateBucket(CreateBucket {
-            name: "carts".to_owned(),
-            kind: Kind::Value,
-            n: 3,
-            siblings: Siblings::default(),
-            sloppy: false,
-        }),
         Request::Status,
         Request::NodeStatus,
         Request::MemberInfo { node },
@@ -214,6 +215,34 @@ fn requests(admin: &Client, spare: &CertificateFiles) -> anyhow::Result<Vec<Requ
     all.extend(access_requests(spare)?.map(Request::Access));
     all.push(Request::FinishUpgrade);
     Ok(all)
+}
+
+/// The requests that delete have one id, so all but the first are retries, which delete nothing.
+fn bucket_requests(admin: &Client) -> [Request; 6] {
+    let (name, id) = (|| "carts".to_owned(), admin.next_operation());
+    let change = |change| Request::ChangeBucket {
+        name: name(),
+        change,
+    };
+    [
+        Request::CreateBucket(CreateBucket {
+            name: name(),
+            kind: Kind::Value,
+            n: 3,
+            siblings: Siblings::default(),
+            sloppy: false,
+            settings: Vec::new(),
+        }),
+        Request::ShowBucket { name: name() },
+        Request::Sample(SampleRequest {
+            bucket: name(),
+            ring_partition: 0,
+            timeout_ms: TIMEOUT_MS,
+        }),
+        change(BucketChange::Set(Vec::new())),
+        change(BucketChange::Empty(id)),
+        change(BucketChange::Drop(id)),
+    ]
 }
 
 fn access_requests(spare: &CertificateFiles) -> anyhow::Result<[AccessRequest; 8]> {

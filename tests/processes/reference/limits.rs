@@ -67,7 +67,11 @@ fn requests() -> Vec<Row> {
         ),
         ("entries on one page", count(wire::MAX_PAGE as usize), ""),
         ("time to live", ttl, "`BadRequest`"),
-        ("context", bytes(wire::MAX_CONTEXT), "The read fails, too"),
+        (
+            "context",
+            bytes(wire::MAX_CONTEXT),
+            "A read returns a context of only the versions that it shows",
+        ),
         ("session", bytes(MAX_SESSION_BYTES), "Start a new session"),
         ("message", bytes(wire::MAX_MESSAGE), ""),
     ]
@@ -87,7 +91,12 @@ fn keys() -> Vec<Row> {
     );
     vec![
         ("replicas of a key", replicas, "`BadRequest`"),
-        ("buckets", count(MAX_BUCKETS), "Buckets cannot be removed"),
+        ("buckets", count(MAX_BUCKETS), "Drop some"),
+        (
+            "names of buckets, dropped ones included",
+            "10,000 long ones, 28,000 of 20 bytes".to_owned(),
+            "Use the name of a dropped bucket again",
+        ),
         (
             "siblings of a key",
             set.siblings.to_string(),

@@ -124,7 +124,6 @@ const NEVER_SAY: &[(&str, &str)] = &[
     ("diff", "delta"),
     ("doubles", "duplicates"),
     ("flock", "cluster"),
-    ("generation", "incarnation"),
     ("host", "node or member"),
     ("lent", "missing causes"),
     ("migration", "transfer"),

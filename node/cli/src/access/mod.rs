@@ -25,8 +25,8 @@ pub enum AccessCommand {
     ///
     /// `read` allows reading, scanning, listing and inspecting keys. `write` allows changing and
     /// deleting them; a write that is conditional or returns the value also needs `read`. `manage`
-    /// allows creating the bucket. `monitor` allows `status` and the like, and needs no bucket. No
-    /// right includes another. Admins may do everything.
+    /// allows creating, changing, emptying and dropping the bucket. `monitor` allows `status` and
+    /// the like, and needs no bucket. No right includes another. Admins may do everything.
     Grant(GrantArgs),
     /// Take rights away from a client.
     ///

@@ -1,15 +1,22 @@
-//! `starling bucket`: creates and lists buckets.
+//! `starling bucket`: creates, shows, changes, empties and drops buckets.
 
-use clap::Subcommand;
-use serde_json::json;
+mod defaults;
+mod show;
 
+use std::io::{self, IsTerminal};
+
+use anyhow::ensure;
+use clap::{Args, Subcommand};
+
+use super::confirmation::{explain_older_node, report_change};
 use super::data::kind_parser;
-use super::exit::Exit;
-use super::output::{Output, TableCell};
+use super::exit::{Exit, UsageError};
+use super::output::Output;
+use defaults::DefaultOptions;
 use ring::ReplicaCount;
-use starling::{BucketProperties, Client, Durability, Kind, Siblings};
+use starling::{BucketProperties, BucketSetting, Client, Kind, NewBucket, Siblings};
 
-/// Create and list buckets.
+/// Create, show, change and drop buckets.
 #[derive(Debug, Clone, Subcommand)]
 pub enum BucketCommand {
     /// Create a bucket. Does nothing if it exists with the same properties.
@@ -23,53 +30,170 @@ pub enum BucketCommand {
         /// later.
         #[arg(long, value_name = "COUNT")]
         n: Option<u8>,
-        /// How many concurrent values (siblings) a key may have; 64 if omitted. The maximum is the
-        /// nodes' `limits.siblings` (64 by default), and never more than 255. 'latest' keeps only
-        /// the last value written.
-        #[arg(long, value_name = "COUNT|latest")]
-        siblings: Option<Siblings>,
-        /// Let stand-ins accept writes for owners that are down, unless the write says otherwise.
-        #[arg(long)]
-        sloppy: bool,
+        /// Its defaults.
+        #[command(flatten)]
+        defaults: DefaultOptions,
     },
     /// List all buckets.
     List,
+    /// Show the defaults of a bucket, and estimate its keys and bytes from a sample.
+    Show {
+        /// The bucket's name.
+        name: String,
+    },
+    /// Change the defaults that are named, for the requests that do not say otherwise.
+    Set {
+        /// The bucket's name.
+        name: String,
+        /// The defaults to change.
+        #[command(flatten)]
+        defaults: DefaultOptions,
+        /// Change to `--siblings latest`, after which a put deletes the siblings of its key.
+        #[arg(long)]
+        accept_data_loss: bool,
+    },
+    /// Delete all keys of a bucket, and keep the bucket. This cannot be undone.
+    Empty(Deletion),
+    /// Delete a bucket with all its keys. This cannot be undone; the name can be used again.
+    Drop(Deletion),
+}
+
+/// A bucket whose keys are to be deleted.
+#[derive(Debug, Clone, Args)]
+pub struct Deletion {
+    /// The bucket's name.
+    name: String,
+    /// Do not ask for confirmation. Without a terminal, the command needs this.
+    #[arg(long)]
+    accept_data_loss: bool,
 }
 
 impl BucketCommand {
     /// Runs the command.
     pub async fn run(self, client: &Client, output: Output) -> anyhow::Result<Exit> {
+        let done = self.carry_out(client, output).await;
+        done.map(|()| Exit::Done).map_err(explain_older_node)
+    }
+
+    async fn carry_out(self, client: &Client, output: Output) -> anyhow::Result<()> {
         match self {
             Self::Create {
                 name,
                 kind,
                 n,
-                siblings,
-                sloppy,
+                defaults,
             } => {
-                let mut bucket = client.create_bucket(name).kind(kind).sloppy(sloppy);
+                let mut bucket = client.create_bucket(name).kind(kind);
                 if let Some(n) = n {
                     bucket = bucket.n(n);
                 }
-                if let Some(siblings) = siblings {
-                    bucket = bucket.siblings(siblings);
-                }
-                let bucket = bucket.await?;
-                note_missing_replicas(client, &bucket, output);
-                print(&[bucket], output)?;
+                let settings = defaults.settings().into_iter();
+                let bucket = settings.fold(bucket, NewBucket::setting).await?;
+                note_weaknesses(client, &bucket, output);
+                show::list(&[bucket], output)
             }
             Self::List => {
                 client.refresh().await?;
                 let buckets: Vec<_> = client.topology().buckets().cloned().collect();
-                print(&buckets, output)?;
+                show::list(&buckets, output)
+            }
+            Self::Show { name } => show::details(client, &name, output).await,
+            Self::Set {
+                name,
+                defaults,
+                accept_data_loss,
+            } => {
+                set(
+                    client,
+                    &name,
+                    &defaults.settings(),
+                    accept_data_loss,
+                    output,
+                )
+                .await
+            }
+            Self::Empty(deletion) => {
+                let name = deletion.confirmed(client, "emptied", output).await?;
+                let done = client.empty_bucket(&name).await?;
+                report_change(
+                    client,
+                    &done,
+                    &format!("bucket {name} is empty now"),
+                    output,
+                )
+            }
+            Self::Drop(deletion) => {
+                let name = deletion.confirmed(client, "dropped", output).await?;
+                let done = client.drop_bucket(&name).await?;
+                report_change(client, &done, &format!("bucket {name} is dropped"), output)
             }
         }
-        Ok(Exit::Done)
     }
 }
 
-/// Says so if the cluster is too small for the bucket's n.
-fn note_missing_replicas(client: &Client, bucket: &BucketProperties, output: Output) {
+impl Deletion {
+    /// Returns the name of the bucket, once the operator has confirmed it.
+    async fn confirmed(
+        self,
+        client: &Client,
+        done: &str,
+        output: Output,
+    ) -> anyhow::Result<String> {
+        let name = self.name;
+        if self.accept_data_loss {
+            return Ok(name);
+        }
+        client.bucket_details(&name).await?;
+        let size = client.bucket_size(&name).await;
+        let size = size.map_or_else(|_| "size unknown".to_owned(), |it| show::describe(&it));
+        let warning = format!("this deletes all of bucket {name} for good ({size})");
+        if !io::stdin().is_terminal() {
+            let advice = format!("it was not {done}: pass --accept-data-loss to confirm");
+            return Err(UsageError(format!("{warning}; {advice}")).into());
+        }
+        output.note(format_args!("{warning}\ntype its name to confirm:"));
+        let answer = tokio::task::spawn_blocking(|| io::stdin().lines().next()).await?;
+        let answer = answer.transpose()?.unwrap_or_default();
+        ensure!(
+            answer.trim() == name,
+            "that is not its name; bucket {name} was not {done}"
+        );
+        Ok(name)
+    }
+}
+
+async fn set(
+    client: &Client,
+    name: &str,
+    settings: &[BucketSetting],
+    accepts_data_loss: bool,
+    output: Output,
+) -> anyhow::Result<()> {
+    if settings.is_empty() {
+        let message = "no default was named; nothing was changed: see `starling bucket set --help`";
+        return Err(UsageError(message.to_owned()).into());
+    }
+    if settings.contains(&BucketSetting::Siblings(Siblings::Latest))
+        && !accepts_data_loss
+        && client.bucket_details(name).await?.properties.siblings != Siblings::Latest
+    {
+        let message = "with `--siblings latest`, reads show one sibling and the next put deletes \
+                       the others; nothing was changed: pass --accept-data-loss to confirm";
+        return Err(UsageError(message.to_owned()).into());
+    }
+    let done = client.set_bucket(name, settings).await?;
+    let settings: Vec<_> = settings.iter().map(ToString::to_string).collect();
+    let what = format!("bucket {name} has {}", settings.join(" "));
+    report_change(client, &done, &what, output)?;
+    // The change is made, so it does not matter if this fails.
+    if let Ok(details) = client.bucket_details(name).await {
+        note_weaknesses(client, &details.properties, output);
+    }
+    Ok(())
+}
+
+/// Says so if the cluster is too small for the bucket, or its reads can miss its writes.
+fn note_weaknesses(client: &Client, bucket: &BucketProperties, output: Output) {
     let Ok(n) = ReplicaCount::new(bucket.n) else {
         return;
     };
@@ -79,63 +203,14 @@ fn note_missing_replicas(client: &Client, bucket: &BucketProperties, output: Out
             "each key has only {owners} of its {n} replicas until more nodes join the ring"
         ));
     }
-}
-
-fn print(buckets: &[BucketProperties], output: Output) -> anyhow::Result<()> {
-    if output.is_json() {
-        let bucket = |bucket: &BucketProperties| {
-            json!({
-                "name": bucket.name,
-                "kind": bucket.kind.name(),
-                "n": bucket.n,
-                "siblings": bucket.siblings.to_string(),
-                "r": bucket.r,
-                "w": bucket.w,
-                "durability": durability_name(bucket.durability),
-                "sloppy": bucket.sloppy,
-            })
-        };
-        let buckets: Vec<_> = buckets.iter().map(bucket).collect();
-        output.json(&json!({ "v": 1, "buckets": buckets }))?;
-        return Ok(());
-    }
-    if buckets.is_empty() {
-        output.note(
-            "there are no buckets that this client may use; create one: starling bucket \
-             create NAME --kind KIND",
-        );
-        return Ok(());
-    }
-    let row = |bucket: &BucketProperties| -> Vec<TableCell> {
-        vec![
-            bucket.name.clone().into(),
-            bucket.kind.name().into(),
-            bucket.n.to_string().into(),
-            bucket.r.to_string().into(),
-            bucket.w.to_string().into(),
-            durability_name(bucket.durability).into(),
-            bucket.siblings.to_string().into(),
-            if bucket.sloppy { "yes" } else { "no" }.into(),
-        ]
-    };
-    let headings = [
-        "NAME",
-        "KIND",
-        "N",
-        "R",
-        "W",
-        "DURABILITY",
-        "SIBLINGS",
-        "SLOPPY",
-    ];
-    output.table(&headings, buckets.iter().map(row).collect())?;
-    Ok(())
-}
-
-fn durability_name(durability: Durability) -> &'static str {
-    match durability {
-        Durability::Memory => "memory",
-        Durability::Wal => "wal",
-        Durability::Synced => "synced",
+    let (r, w) = (usize::from(bucket.r), usize::from(bucket.w));
+    if r.max(w) > owners {
+        output.note(format_args!(
+            "warning: until then, requests with r = {r} or w = {w} fail"
+        ));
+    } else if r + w <= owners {
+        output.note(format_args!(
+            "note: with r = {r} and w = {w} of {owners}, a read can miss an acknowledged write"
+        ));
     }
 }

@@ -68,6 +68,9 @@ pub struct WriteOptions {
     /// 10years. Other kinds refuse it.
     #[arg(long, value_name = "DURATION", value_parser = starling::parse_duration)]
     ttl: Option<Duration>,
+    /// Write data that does not expire, although the bucket has a default time to live.
+    #[arg(long, conflicts_with = "ttl")]
+    no_ttl: bool,
     /// Print the key's state at the coordinator after the write.
     #[arg(long)]
     return_value: bool,
@@ -186,6 +189,8 @@ impl WriteOptions {
         }
         if let Some(ttl) = self.ttl {
             write = write.ttl(ttl);
+        } else if self.no_ttl {
+            write = write.no_ttl();
         }
         if let Some(operation) = self.operation {
             write = write.operation_id(operation);

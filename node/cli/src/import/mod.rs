@@ -85,7 +85,7 @@ pub struct ImportOptions {
     /// Durability of the write at each replica.
     #[arg(long, value_enum, value_name = "LEVEL")]
     durability: Option<DurabilityName>,
-    /// Time to live of the imported data.
+    /// Time to live of the imported data. The default of the bucket does not apply.
     #[arg(long, value_name = "DURATION", value_parser = starling::parse_duration)]
     ttl: Option<Duration>,
     /// Stop after this many records that cannot be imported.
@@ -129,7 +129,8 @@ pub async fn run(client: &Client, options: ImportOptions, output: Output) -> any
         }
     };
     let (bucket, max_errors) = (options.bucket.clone(), options.max_errors);
-    let import = options.into_import(source, kind)?;
+    let mut import = options.into_import(source, kind)?;
+    import.plan.has_default_ttl = existing.is_some() && has_default_ttl(client, &bucket).await?;
     let progress_file = import.progress.clone();
     let prepared = import.prepare(client).await?;
     if existing.is_none() {
@@ -143,6 +144,15 @@ pub async fn run(client: &Client, options: ImportOptions, output: Output) -> any
     // Only after the summary: a command that is killed before it must not start over next time.
     progress_file.as_deref().map(progress::remove).transpose()?;
     printed.map(|()| Exit::Done)
+}
+
+async fn has_default_ttl(client: &Client, bucket: &str) -> anyhow::Result<bool> {
+    match client.bucket_details(bucket).await {
+        Ok(details) => Ok(details.ttl.is_some()),
+        // An older node knows neither the request nor such defaults.
+        Err(error) if error.kind() == starling::ErrorKind::BadRequest => Ok(false),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Returns the kind of the bucket, or `None` if it does not exist. A new bucket may not be known to
@@ -213,6 +223,7 @@ impl ImportOptions {
                 w: self.w,
                 durability: self.durability.map(Into::into),
                 ttl: self.ttl,
+                has_default_ttl: false,
             },
             concurrency: self.concurrency,
             progress: Some(progress),

@@ -35,6 +35,8 @@ pub struct ImportPlan {
     pub durability: Option<Durability>,
     /// Time to live of the imported data.
     pub ttl: Option<Duration>,
+    /// Whether the bucket has a default time to live, which must not apply.
+    pub has_default_ttl: bool,
 }
 
 /// How the key of a record is made: a sequence of texts and fields, and a field for the sort key.
@@ -291,6 +293,7 @@ mod tests {
             w: None,
             durability: None,
             ttl: None,
+            has_default_ttl: false,
         }
     }
 

@@ -97,6 +97,8 @@ impl RecordWrite {
         }
         if let Some(ttl) = ttl {
             write = write.ttl(ttl);
+        } else if plan.has_default_ttl {
+            write = write.no_ttl();
         }
         let write = write.operation_id(self.operation).tried_before(age);
         Ok(write.await?.is_repeated())

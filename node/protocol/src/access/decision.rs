@@ -8,8 +8,8 @@ use smallvec::SmallVec;
 use super::AccessRules;
 use ring::Roles;
 use wire::{
-    ANONYMOUS, AccessRequest, KeyId, Quota, Request, Right, RingRequest, Role, SessionWork,
-    WriteRequest, validate_bucket_name,
+    ANONYMOUS, AccessRequest, BucketChange, KeyId, Quota, Request, Right, RingRequest, Role,
+    SessionWork, WriteRequest, validate_bucket_name,
 };
 
 /// Who has sent a request, by the certificate of its connection.
@@ -76,6 +76,8 @@ enum Need<'a> {
     Own(&'a str),
     /// These rights on this bucket.
     Rights(&'static [Right], &'a str),
+    /// Any right on this bucket.
+    AnyRight(&'a str),
     /// To be an admin, once the rules are enforced.
     Admin,
     /// To be an admin in any case.
@@ -113,7 +115,7 @@ impl Policy<'_> {
         let is_administrative = match need {
             Need::Admin | Need::AdminAlways => true,
             Need::Rights(rights, _) => rights.contains(&Right::Manage),
-            Need::Routing | Need::Own(_) => false,
+            Need::Routing | Need::Own(_) | Need::AnyRight(_) => false,
         };
         Decision {
             action,
@@ -162,6 +164,12 @@ impl Policy<'_> {
         match (need, role) {
             (Need::Routing, _) => None,
             (Need::Own(client), Role::Client(name)) if client == name => None,
+            (Need::AnyRight(bucket), _) => {
+                let lack = |rights| self.lack(role, Need::Rights(rights, bucket));
+                lack(&[Right::Manage])?;
+                lack(&[Right::Write])?;
+                lack(&[Right::Read])
+            }
             (Need::Rights(rights, bucket), Role::Client(_)) => {
                 let lacking = rights.iter().copied();
                 let lacking = lacking.filter(|&right| !self.grants(role, right, bucket));
@@ -179,6 +187,7 @@ impl Policy<'_> {
 /// Returns what a request does, and what it needs.
 fn demand(request: &Request) -> (&'static str, Need<'_>) {
     let reads = |bucket| Need::Rights(&[Right::Read], bucket);
+    let manages = |bucket| Need::Rights(&[Right::Manage], bucket);
     let monitors = Need::Rights(&[Right::Monitor], "");
     match request {
         Request::Topology => ("topology", Need::Routing),
@@ -186,6 +195,7 @@ fn demand(request: &Request) -> (&'static str, Need<'_>) {
         Request::Read(read) => ("read", reads(&read.bucket)),
         Request::Scan(scan) => ("scan", reads(&scan.bucket)),
         Request::Keys(keys) => ("keys", reads(&keys.bucket)),
+        Request::Sample(sample) => ("sample", reads(&sample.bucket)),
         Request::Inspect(inspect) => ("inspect", reads(&inspect.bucket)),
         Request::Contents(contents) => ("contents", reads(&contents.bucket)),
         Request::Write(write) => ("write", need_of_write(write)),
@@ -194,7 +204,13 @@ fn demand(request: &Request) -> (&'static str, Need<'_>) {
             SessionWork::Scan(scan) => ("scan", reads(&scan.bucket)),
             SessionWork::Write(write) => ("write", need_of_write(write)),
         },
-        Request::CreateBucket(new) => ("create_bucket", Need::Rights(&[Right::Manage], &new.name)),
+        Request::CreateBucket(new) => ("create_bucket", manages(&new.name)),
+        Request::ShowBucket { name } => ("show_bucket", Need::AnyRight(name)),
+        Request::ChangeBucket { name, change } => match change {
+            BucketChange::Set(_) => ("set_bucket", manages(name)),
+            BucketChange::Empty(_) => ("empty_bucket", manages(name)),
+            BucketChange::Drop(_) => ("drop_bucket", manages(name)),
+        },
         Request::Status | Request::NodeStatus => ("status", monitors),
         Request::MemberInfo { .. } => ("member_info", monitors),
         Request::Vnodes { scrub: false } => ("vnodes", monitors),

@@ -9,7 +9,7 @@ use super::token::Scope;
 use crate::cluster::{BucketProperties, BucketRecord};
 use crate::coordinator::ClientOperation;
 use ring::{BucketId, NodeId, PartitionId, Token, VnodeId};
-use wire::{AccessChange, Response, RingRequest};
+use wire::{AccessChange, BucketChange, Response, RingRequest};
 
 /// What the event loop must do with a request.
 #[derive(Debug)]
@@ -37,6 +37,13 @@ pub enum NodeTask {
         name: String,
         /// Its properties.
         properties: BucketProperties,
+    },
+    /// Change, empty or drop a bucket.
+    ChangeBucket {
+        /// Its name, which is valid.
+        name: String,
+        /// The change.
+        change: BucketChange,
     },
     /// Send [`ClientApi::status`](super::ClientApi::status) with the reports of the peers.
     Status,
@@ -94,6 +101,8 @@ pub(super) enum Answer {
     Scan(ScanPage),
     /// The keys of a bucket.
     Keys { now_ms: u64, bucket: BucketId },
+    /// The number of a bucket's keys in a part of the ring.
+    Sample(SampleQuery),
     /// The result of a write.
     Write {
         query: StateQuery,
@@ -115,6 +124,15 @@ pub(super) struct ScanPage {
     /// The most keys that the page may have.
     pub(super) limit: usize,
     pub(super) reverse: bool,
+}
+
+/// What a sample counts.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct SampleQuery {
+    pub(super) bucket: BucketId,
+    /// The first and the last token of the partition.
+    pub(super) tokens: (Token, Token),
+    pub(super) now_ms: u64,
 }
 
 /// The key that is inspected.

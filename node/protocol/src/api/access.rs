@@ -69,6 +69,8 @@ impl ClientApi {
             | Response::Keys(_)
             | Response::Written(_)
             | Response::Bucket(_)
+            | Response::BucketDetails(_)
+            | Response::Sample(_)
             | Response::Status(_)
             | Response::MemberInfo(_)
             | Response::Inspection(_)

@@ -5,13 +5,13 @@ use serde_bytes::ByteBuf;
 use super::failure;
 use super::token::TokenKey;
 use crate::access::{AccessRules, Policy};
-use crate::cluster::{Alarm, BucketError, BucketRecord, Buckets, ClusterState, Gate};
+use crate::cluster::{Alarm, BucketRecord, Buckets, ClusterState, Gate};
 use crate::coordinator;
 use crate::vnode::Limits;
 use ring::{
     Layout, LayoutId, MemberMap, MemberState, NodeId, ReplicaCount, Ring, RingState, Roles,
 };
-use wire::{Bucket, Durability, Failure, MemberAddress, Topology};
+use wire::{Bucket, Failure, MemberAddress, Topology};
 
 /// Checks the requests of clients to one node, and makes the responses.
 #[derive(Debug)]
@@ -166,14 +166,8 @@ impl ClientApi {
 impl ClusterView {
     /// Returns the bucket of a request.
     pub(super) fn bucket(&self, name: &str) -> Result<&BucketRecord, Failure> {
-        let record = self.buckets.of_name(name);
-        let record = record.ok_or_else(|| failure::unknown_bucket(name))?;
-        if record.extension.is_empty() {
-            Ok(record)
-        } else {
-            let name = name.to_owned();
-            Err(failure::of_bucket(&BucketError::Newer { name }))
-        }
+        let record = self.buckets.find(name);
+        record.map_err(|error| failure::of_bucket(&error))
     }
 
     /// Returns the name of a member, or the number of an unknown node.
@@ -189,15 +183,15 @@ impl ClusterView {
 /// Returns a bucket as clients see it. By default r and w are a majority of the owners, so that
 /// every read overlaps with every write.
 pub(crate) fn describe_bucket(record: &BucketRecord, layout: &Layout) -> Bucket {
-    let majority = majority(layout, record.n);
+    let (majority, defaults) = (majority(layout, record.n), record.life.defaults);
     Bucket {
         name: record.name.clone(),
         kind: record.kind,
         n: record.n.into(),
         siblings: record.siblings,
-        r: majority,
-        w: majority,
-        durability: DEFAULT_DURABILITY,
+        r: defaults.r.unwrap_or(majority),
+        w: defaults.w.unwrap_or(majority),
+        durability: defaults.durability(),
         sloppy: record.sloppy,
     }
 }
@@ -208,6 +202,3 @@ pub(super) fn majority(layout: &Layout, n: ReplicaCount) -> u8 {
     // A width is at most 7.
     u8::try_from(coordinator::majority(layout.width(n))).unwrap_or(u8::MAX)
 }
-
-/// The durability of a write if the client does not ask for one.
-pub(super) const DEFAULT_DURABILITY: Durability = Durability::Wal;

@@ -47,7 +47,7 @@ impl ClientApi {
             reverse: false,
             limit: Some(ROWS_PER_PAGE),
         });
-        let (vnode, r) = (location.vnode, location.quorum("r", contents.r)?);
+        let (vnode, r) = (location.vnode, location.read_quorum(contents.r)?);
         let deadline = deadline(now, contents.timeout_ms)?;
         let operation = ReadOperation::new(vnode, selection, r, deadline);
         let query = StateQuery::new(contents.kind, location.bucket.siblings, now);

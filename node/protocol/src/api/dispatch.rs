@@ -5,13 +5,13 @@ use super::client_api::ClientApi;
 use super::contents::contents;
 use super::failure;
 use super::keys::keys;
+use super::sample::sample;
 use super::session::in_session;
 use crate::access::{Decision, Requester, Verdict};
-use crate::cluster::{BucketError, BucketProperties, BucketRecord};
 use crate::coordinator::OperationResult;
 use crate::time::Moment;
-use ring::{NodeId, ReplicaCount};
-use wire::{CreateBucket, Failure, Kind, Request, Response, Right, Siblings};
+use ring::NodeId;
+use wire::{Failure, Request, Response, Right};
 
 impl ClientApi {
     /// Decodes and checks a request. Any bytes are accepted: the result is an operation or a
@@ -65,6 +65,9 @@ impl ClientApi {
             Request::InSession(session) => self.accept_in_session(now, *session),
             Request::Topology => Ok(Accepted::Reply(Response::Topology(self.topology()?))),
             Request::CreateBucket(create) => self.accept_bucket(create),
+            Request::ShowBucket { name } => self.show_bucket(&name).map(Accepted::Reply),
+            Request::ChangeBucket { name, change } => self.accept_bucket_change(name, change),
+            Request::Sample(request) => self.accept_sample(now, &request),
             Request::Access(request) => self.accept_access(request),
             Request::Status => task(NodeTask::Status),
             Request::NodeStatus => task(NodeTask::NodeStatus),
@@ -75,50 +78,6 @@ impl ClientApi {
             Request::DrainAcceptingOutage => task(NodeTask::DrainAcceptingOutage),
             Request::Ring(request) => task(NodeTask::Ring(request)),
             Request::FinishUpgrade => task(NodeTask::FinishUpgrade),
-        }
-    }
-
-    fn accept_bucket(&self, create: CreateBucket) -> Result<Accepted, Failure> {
-        let CreateBucket {
-            name,
-            kind,
-            n,
-            siblings,
-            sloppy,
-        } = create;
-        let cluster = self.serving()?;
-        wire::validate_bucket_name(&name).map_err(|error| failure::bad_request(&error))?;
-        let n = ReplicaCount::new(n).map_err(|error| failure::bad_request(&error))?;
-        let properties = BucketProperties {
-            kind,
-            n,
-            siblings,
-            sloppy,
-        };
-        match cluster.buckets.of_name(&name) {
-            Some(known) => check_equal(known, properties)?,
-            None => self.check_siblings(properties)?,
-        }
-        Ok(Accepted::Task(NodeTask::CreateBucket { name, properties }))
-    }
-
-    /// Refuses a new bucket that promises more siblings than this node lets a put leave.
-    fn check_siblings(&self, properties: BucketProperties) -> Result<(), Failure> {
-        let limit = self.limits.siblings;
-        // A request without a number carries the default, which must work with any limit.
-        let is_chosen = properties.siblings != Siblings::default();
-        let has_siblings = matches!(properties.kind, Kind::Value | Kind::Map);
-        match properties.siblings {
-            Siblings::Keep(count)
-                if is_chosen && has_siblings && usize::from(count.get()) > limit =>
-            {
-                Err(failure::bad_request(&format_args!(
-                    "node {} allows {limit} siblings of a key, not {count}; no bucket was created: \
-                     ask for at most {limit}, or first raise `limits.siblings` on all nodes",
-                    self.name_of(self.node)
-                )))
-            }
-            Siblings::Keep(_) | Siblings::Latest => Ok(()),
         }
     }
 
@@ -137,6 +96,7 @@ impl ClientApi {
             (Answer::Keys { now_ms, bucket }, OperationResult::Read(done)) => self
                 .cluster()
                 .and_then(|cluster| keys(cluster, *bucket, *now_ms, done)),
+            (Answer::Sample(query), OperationResult::Read(done)) => sample(*query, done),
             (Answer::Contents(query), OperationResult::Read(done)) => contents(*query, done),
             (Answer::Write { query, scopes }, OperationResult::Written(done)) => {
                 self.write_response(*query, scopes, done)
@@ -149,6 +109,7 @@ impl ClientApi {
                 | Answer::Fields(_)
                 | Answer::Scan(_)
                 | Answer::Keys { .. }
+                | Answer::Sample(_)
                 | Answer::Write { .. }
                 | Answer::Inspect(_)
                 | Answer::Contents(_),
@@ -169,24 +130,4 @@ impl ClientApi {
             None => response,
         }
     }
-}
-
-/// Refuses other properties than those of the existing bucket, and names them.
-fn check_equal(known: &BucketRecord, wanted: BucketProperties) -> Result<(), Failure> {
-    let differences = known.differences(wanted);
-    // Only a later version can compare a bucket with an extension.
-    if differences.is_empty() || !known.extension.is_empty() {
-        return Ok(());
-    }
-    let known = known.clone();
-    let conflict = failure::of_bucket(&BucketError::Conflict { known });
-    let message = format!(
-        "{} for a bucket with {}",
-        conflict.message,
-        differences.join(", ")
-    );
-    Err(Failure {
-        message,
-        ..conflict
-    })
 }

@@ -9,7 +9,7 @@ use super::client_api::{ClientApi, ClusterView};
 use super::cursor::is_plain;
 use super::failure::{self, Work};
 use super::location::{deadline, quorum};
-use crate::cluster::Feature;
+use crate::cluster::{BucketRecord, Feature};
 use crate::coordinator::{ClientOperation, OperationError, ReadDone, ReadOperation};
 use crate::keys::{KeyPrefix, data_range, successor};
 use crate::messages::{Range, Selection};
@@ -22,25 +22,12 @@ impl ClientApi {
     pub(super) fn accept_keys(&self, now: Moment, keys: &KeysRequest) -> Result<Accepted, Failure> {
         let cluster = self.serving()?;
         let bucket = cluster.bucket(&keys.bucket)?;
-        let partition = PartitionId(keys.ring_partition);
-        let owners = cluster.ring.owners(bucket.n, partition).ok_or_else(|| {
-            failure::bad_request(&format_args!(
-                "the ring has no partition {}; nothing was read: refresh the ring",
-                keys.ring_partition
-            ))
-        })?;
-        if !owners.contains(self.node) {
-            return Err(failure::not_owner(&cluster.name_of(owners.first())));
-        }
-        let vnode = VnodeId {
-            n: bucket.n,
-            partition,
-        };
+        let vnode = self.own_vnode(bucket, keys.ring_partition)?;
         let (start, to) = data_range(vnode, cluster.ring.layout().q_bits());
         let cursor = keys.cursor.as_ref();
-        let cursor = cursor.map(|cursor| position(cluster, bucket.id, cursor));
+        let cursor = cursor.map(|cursor| position(cluster, bucket.storage_id(), cursor));
         let selection = Selection::Keys {
-            bucket: bucket.id,
+            bucket: bucket.storage_id(),
             range: Range {
                 from: ByteBuf::from(cursor.transpose()?.unwrap_or_default().max(start)),
                 to: ByteBuf::from(to),
@@ -48,14 +35,28 @@ impl ClientApi {
                 limit: None,
             },
         };
-        let r = quorum(cluster, bucket, "r", keys.r)?;
+        let r = quorum(cluster, bucket, "r", keys.r.or(bucket.life.defaults.r))?;
         let deadline = deadline(now, keys.timeout_ms)?;
         let operation = ReadOperation::new(vnode, selection, r, deadline);
-        let (now_ms, bucket) = (now.wall_ms, bucket.id);
+        let (now_ms, bucket) = (now.wall_ms, bucket.storage_id());
         Ok(Accepted::operation(
             ClientOperation::Read(operation),
             Answer::Keys { now_ms, bucket },
         ))
+    }
+
+    /// Returns the vnode of a bucket in a partition of the ring, if this node owns it.
+    pub(super) fn own_vnode(&self, bucket: &BucketRecord, number: u32) -> Result<VnodeId, Failure> {
+        let (cluster, n, partition) = (self.cluster()?, bucket.n, PartitionId(number));
+        let owners = cluster.ring.owners(n, partition).ok_or_else(|| {
+            failure::bad_request(&format_args!(
+                "the ring has no partition {number}; nothing was read: refresh the ring"
+            ))
+        })?;
+        if !owners.contains(self.node) {
+            return Err(failure::not_owner(&cluster.name_of(owners.first())));
+        }
+        Ok(VnodeId { n, partition })
     }
 }
 

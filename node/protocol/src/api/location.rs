@@ -63,7 +63,7 @@ impl ClientApi {
                 n: record.n,
                 partition: cluster.ring.partition(token),
             },
-            prefix: KeyPrefix::new(n, token, record.id, &key.partition, &key.sort),
+            prefix: KeyPrefix::new(n, token, record.storage_id(), &key.partition, &key.sort),
         })
     }
 }
@@ -72,7 +72,7 @@ impl KeyLocation<'_> {
     /// Returns the prefix of another key with the same partition key.
     pub(super) fn prefix_of(&self, partition: &[u8], sort: &[u8]) -> KeyPrefix {
         let n = u8::from(self.bucket.n);
-        KeyPrefix::new(n, self.token, self.bucket.id, partition, sort)
+        KeyPrefix::new(n, self.token, self.bucket.storage_id(), partition, sort)
     }
 
     /// Returns what a context token speaks for: a key, a field of it, or one element of either.
@@ -83,7 +83,12 @@ impl KeyLocation<'_> {
             Some(element) => Some([&path.prefix()[..], &[0], element].concat()),
         };
         let tokens = &self.cluster.tokens;
-        tokens.scope(self.bucket.id, key, part.as_deref())
+        tokens.scope(self.bucket.storage_id(), key, part.as_deref())
+    }
+
+    /// Returns the r of a read: `asked`, or the bucket's default.
+    pub(super) fn read_quorum(&self, asked: Option<u8>) -> Result<u8, Failure> {
+        self.quorum("r", asked.or(self.bucket.life.defaults.r))
     }
 
     /// Returns a quorum of nodes: `asked`, or a majority of the owners. `parameter` is its name.

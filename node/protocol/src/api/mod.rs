@@ -15,6 +15,7 @@
 
 mod accepted;
 mod access;
+mod buckets;
 mod client_api;
 mod contents;
 mod cursor;
@@ -28,6 +29,7 @@ mod location;
 mod read;
 mod request_summary;
 mod response;
+mod sample;
 mod scan;
 mod selection;
 mod session;
@@ -45,4 +47,4 @@ pub use request_summary::{RequestSummary, Shortened, describe_change};
 pub use response::encode_response;
 pub use status::{NodeReport, PeerStatus, StatusInput};
 pub use token::{BadToken, Scope, TokenKey};
-pub use write::MAX_TTL_MS;
+pub use wire::MAX_TTL_MS;

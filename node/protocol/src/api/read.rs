@@ -5,7 +5,7 @@ use std::fmt;
 use serde_bytes::ByteBuf;
 
 use super::accepted::{Accepted, Answer};
-use super::client_api::{ClientApi, DEFAULT_DURABILITY};
+use super::client_api::ClientApi;
 use super::failure::{self, Work};
 use super::fields::FieldPage;
 use super::kinds::{Detail, StateQuery, state};
@@ -17,7 +17,7 @@ use crate::keys::RowKey;
 use crate::marks::samples;
 use crate::messages::Selection;
 use crate::time::Moment;
-use wire::{Failure, Kind, Part, ReadRequest, ReadResponse, Response, State};
+use wire::{Durability, Failure, Kind, Part, ReadRequest, ReadResponse, Response, State};
 
 impl ClientApi {
     pub(super) fn accept_read(&self, now: Moment, read: &ReadRequest) -> Result<Accepted, Failure> {
@@ -62,7 +62,7 @@ impl ClientApi {
             is_large: matches!(read.part, Part::Count(_)),
             // The samples of two replicas have different rows, which says nothing of the replicas.
             repair: (read.part != Part::Estimate).then_some(location.prefix),
-            monotonic: read.monotonic.then_some(DEFAULT_DURABILITY),
+            monotonic: read.monotonic.then_some(Durability::Wal),
             ..ReadOperation::new(vnode, selection, r, deadline(now, read.timeout_ms)?)
         };
         Ok(Accepted::operation(
@@ -79,7 +79,7 @@ impl ClientApi {
     ) -> Result<Response, Failure> {
         let done = done.map_err(|error| failure::of_operation(error, Work::Read))?;
         let tokens = &self.cluster()?.tokens;
-        let seal = |scope| tokens.seal(scope, &done.context);
+        let seal = |scope| tokens.seal_read(scope, &done.context, &done.rows);
         let token = scope.map(|scope| seal(scope).ok_or_else(failure::context_too_large));
         let next = done.until.and_then(|until| part_of(&until));
         let mut state = state(query, &done.rows)?;
@@ -112,7 +112,7 @@ fn quorum(location: &KeyLocation<'_>, read: &ReadRequest) -> Result<u8, Failure>
             "r = {r} and `local` cannot be combined; nothing was read: a local read has one replica"
         )),
         (false, is_monotonic, _, r) => {
-            let r = location.quorum("r", r)?;
+            let r = location.read_quorum(r)?;
             let pr = location.owner_quorum("pr", read.pr)?;
             let least = if is_monotonic {
                 location.quorum("r", None)?

@@ -6,8 +6,8 @@ use smallvec::SmallVec;
 
 use ring::NodeId;
 use wire::{
-    AccessChange, AccessRequest, ReadRequest, Request, RingRequest, RoleChange, ScanRequest,
-    SessionWork, WriteRequest,
+    AccessChange, AccessRequest, BucketChange, BucketSetting, ReadRequest, Request, RingRequest,
+    RoleChange, ScanRequest, SessionWork, WriteRequest,
 };
 
 /// The bucket and the key of a request, cut to what a line of the log shows.
@@ -44,6 +44,7 @@ impl RequestSummary {
                 SessionWork::Write(write) => Self::of_write(write),
             }),
             Request::Keys(keys) => Some(Self::new("keys", &keys.bucket, b"", b"")),
+            Request::Sample(sample) => Some(Self::new("sample", &sample.bucket, b"", b"")),
             Request::Inspect(inspect) => {
                 let key = &inspect.key;
                 Some(Self::new(
@@ -59,6 +60,8 @@ impl RequestSummary {
             }
             Request::Topology
             | Request::CreateBucket(_)
+            | Request::ShowBucket { .. }
+            | Request::ChangeBucket { .. }
             | Request::Status
             | Request::MemberInfo { .. }
             | Request::Vnodes { .. }
@@ -130,7 +133,14 @@ impl fmt::Display for Shortened {
 #[must_use]
 pub fn describe_change(request: &Request) -> String {
     let text = match request {
-        Request::CreateBucket(new) => format!("{} kind={} n={}", new.name, new.kind, new.n),
+        Request::CreateBucket(new) => {
+            let settings = describe_settings(&new.settings);
+            format!("{} kind={} n={}{settings}", new.name, new.kind, new.n)
+        }
+        Request::ChangeBucket { name, change } => match change {
+            BucketChange::Set(settings) => format!("{name}{}", describe_settings(settings)),
+            BucketChange::Empty(_) | BucketChange::Drop(_) => name.clone(),
+        },
         Request::Drain(drains) => format!("undo={}", !drains),
         Request::DrainAcceptingOutage => "undo=false accept_outage=true".to_owned(),
         Request::Ring(RingRequest::Stage(changes)) => {
@@ -160,6 +170,11 @@ pub fn describe_change(request: &Request) -> String {
         Some((end, _)) => format!("{}...", &text[..end]),
         None => text,
     }
+}
+
+fn describe_settings(settings: &[BucketSetting]) -> String {
+    let shown = settings.iter().take(MAX_DESCRIBED).map(ToString::to_string);
+    shown.fold(String::new(), |text, setting| text + " " + &setting)
 }
 
 fn describe_role(change: &RoleChange) -> String {

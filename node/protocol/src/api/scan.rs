@@ -31,12 +31,12 @@ impl ClientApi {
             .check()
             .map_err(|error| failure::of_limit(&error))?;
         let selection = Selection::Range(keys_of_scan(&location, scan));
-        let (vnode, r) = (location.vnode, location.quorum("r", scan.r)?);
+        let (vnode, r) = (location.vnode, location.read_quorum(scan.r)?);
         let deadline = deadline(now, scan.timeout_ms)?;
         let operation = ReadOperation::new(vnode, selection, r, deadline);
         let page = ScanPage {
             query: StateQuery::new(scan.kind, location.bucket.siblings, now),
-            bucket: location.bucket.id,
+            bucket: location.bucket.storage_id(),
             partition: scan.partition.clone(),
             limit: usize::try_from(scan.page.limit).unwrap_or(usize::MAX),
             reverse: scan.page.reverse,
@@ -89,7 +89,7 @@ impl ClientApi {
                 sort: ByteBuf::from(prefix.keys().1),
             };
             let scope = tokens.scope(page.bucket, &key, None);
-            let token = tokens.seal(scope, &context_of_reader(&done.bases, &rows));
+            let token = tokens.seal_read(scope, &context_of_reader(&done.bases, &rows), &rows);
             let state = state(page.query, &rows)?;
             if is_something(&state) {
                 keys.push(ScannedKey {

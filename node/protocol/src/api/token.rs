@@ -14,6 +14,7 @@
 //! a read of one element of a set is bound to that element. The authenticator keeps clients from
 //! inventing events. A token is not encrypted: it shows node numbers and counters.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::hash::Hasher;
 
@@ -21,9 +22,11 @@ use siphasher::sip::SipHasher24;
 use siphasher::sip128::{self, Hasher128};
 
 use crate::cluster::Secret;
+use crate::coordinator::context_of_reader;
+use crate::keys::RowKey;
 use crdt::codec::{DecodeError, Decoder, Encoder};
 use crdt::dots::DotSet;
-use crdt::{Context, OpId};
+use crdt::{Context, OpId, Row};
 use ring::{BucketId, ClusterId, NodeId};
 use wire::{Key, MAX_CONTEXT};
 
@@ -78,6 +81,20 @@ impl TokenKey {
         let authenticator = self.authenticator(&token);
         token.extend_from_slice(&authenticator.to_be_bytes());
         (token.len() <= MAX_CONTEXT).then_some(token)
+    }
+
+    /// Returns the token after a read. If the context is too large, because nodes have restarted
+    /// thousands of times, only what the rows say of themselves stays. A write with that token
+    /// replaces what was read, but an older version that only a lagging owner shows can survive it.
+    #[must_use]
+    pub fn seal_read(
+        &self,
+        scope: Scope,
+        context: &Context,
+        rows: &BTreeMap<RowKey, Row>,
+    ) -> Option<Vec<u8>> {
+        let shorter = || self.seal(scope, &context_of_reader(&Context::default(), rows));
+        self.seal(scope, context).or_else(shorter)
     }
 
     /// Returns the token after a write at `node`. If the context is too large for a token, only the

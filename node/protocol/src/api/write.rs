@@ -8,7 +8,7 @@ use serde_bytes::ByteBuf;
 use xxhash_rust::xxh3::{Xxh3Default, xxh3_64};
 
 use super::accepted::{Accepted, Answer};
-use super::client_api::{ClientApi, ClusterView, DEFAULT_DURABILITY};
+use super::client_api::{ClientApi, ClusterView};
 use super::failure::{self, Work};
 use super::kinds::{KindEntry, StateQuery, kind_entry, state};
 use super::location::{KeyLocation, deadline, path};
@@ -24,8 +24,8 @@ use crdt::kinds::rules::Update;
 use crdt::kinds::{Leaf, hll};
 use crdt::{Actor, Context, Dot, OpId};
 use wire::{
-    Edit, Failure, Key, Kind, Mutation, OperationId, Part, Response, WriteItem, WriteRequest,
-    WriteResponse,
+    Edit, Failure, Key, Kind, MAX_TTL_MS, Mutation, NO_TTL, OperationId, Part, Response, WriteItem,
+    WriteRequest, WriteResponse,
 };
 
 impl ClientApi {
@@ -55,7 +55,7 @@ impl ClientApi {
         let mut targets = Vec::with_capacity(write.items.len());
         let mut scopes = Vec::with_capacity(write.items.len());
         for item in write.items {
-            check_ttl(write.ttl_ms, &item.edits)?;
+            check_ttl(asked_ttl(write.ttl_ms), &item.edits)?;
             let (context, scope) = open_context(&location, &write.partition, &item)?;
             scopes.push(scope);
             targets.push(Target {
@@ -67,16 +67,16 @@ impl ClientApi {
                 edits: edits(&location, item, operation)?,
             });
         }
-        let kind = location.bucket.kind;
+        let (kind, defaults) = (location.bucket.kind, location.bucket.life.defaults);
         let path = Path::root();
         let whole = Field { path: &path, kind };
         let read_back = returns_value.then(|| whole.selection(&location.prefix, &Part::Whole));
         let operation = WriteOperation {
             vnode: location.vnode,
-            w: location.quorum("w", write.w)?,
+            w: location.quorum("w", write.w.or(defaults.w))?,
             pw: location.owner_quorum("pw", write.pw)?,
             sloppy,
-            durability: write.durability.unwrap_or(DEFAULT_DURABILITY),
+            durability: write.durability.unwrap_or_else(|| defaults.durability()),
             read_back: read_back.transpose()?,
             session: None,
             deadline: deadline(now, write.timeout_ms)?,
@@ -86,7 +86,7 @@ impl ClientApi {
                 other_id,
                 digest,
                 age_ms: write.age_ms,
-                ttl_ms: write.ttl_ms,
+                ttl_ms: asked_ttl(write.ttl_ms.or(defaults.ttl_ms)),
             },
         };
         let query = StateQuery::new(kind, location.bucket.siblings, now);
@@ -106,7 +106,7 @@ impl ClientApi {
         age_ms: u64,
     ) -> (OpId, Option<OpId>) {
         let ClusterView { gate, tokens, .. } = location.cluster;
-        let of_bucket = || tokens.operation_in(location.bucket.id, given);
+        let of_bucket = || tokens.operation_in(location.bucket.storage_id(), given);
         if !gate.has(Feature::Access) {
             // The first attempt may have gone to a node that heard of the gate before this one.
             return (given, (age_ms > 0).then(of_bucket));
@@ -333,6 +333,11 @@ fn maker(operation: OpId, index: usize) -> Dot {
     Dot::new(Actor { node, nonce }, counter)
 }
 
+/// Returns a time to live, unless it stands for none.
+fn asked_ttl(ttl_ms: Option<u64>) -> Option<u64> {
+    ttl_ms.filter(|&ttl| ttl != NO_TTL)
+}
+
 fn check_ttl(ttl_ms: Option<u64>, edits: &[Edit]) -> Result<(), Failure> {
     let Some(ttl) = ttl_ms else {
         return Ok(());
@@ -362,7 +367,13 @@ fn digest(write: &WriteRequest) -> Result<u32, Failure> {
     });
     let asked: Vec<_> = asked.collect();
     let mut hasher = Hasher(Xxh3Default::new());
-    let asked = (&write.bucket, &write.partition, asked, write.ttl_ms);
+    // The bucket's default is left out too, because it may change between two tries.
+    let asked = (
+        &write.bucket,
+        &write.partition,
+        asked,
+        asked_ttl(write.ttl_ms),
+    );
     let written = rmp_serde::encode::write(&mut hasher, &asked);
     written.map_err(|error| failure::bad_request(&error))?;
     // The upper half of the hash.
@@ -409,6 +420,3 @@ fn op_id(
         sequence,
     }
 }
-
-/// The longest time to live: ten years.
-pub const MAX_TTL_MS: u64 = 10 * 366 * 24 * 3_600 * 1_000;

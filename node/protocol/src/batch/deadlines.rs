@@ -31,6 +31,7 @@ impl Input {
             | Self::Tick
             | Self::Phase(_)
             | Self::TransferLimit(_)
+            | Self::Dropped(_)
             | Self::Topology { .. } => false,
         }
     }
@@ -69,6 +70,7 @@ impl Input {
             | Self::Tick
             | Self::Phase(_)
             | Self::TransferLimit(_)
+            | Self::Dropped(_)
             | Self::Topology { .. } => None,
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::keys::KeyPrefix;
+use crate::keys::{DroppedBuckets, KeyPrefix};
 use crate::messages::{PeerReply, PeerRequest, ReadRows, Refusal, RowsRead};
 use crate::storage::{ReadAhead, WriteBatch};
 use crate::time::Time;
@@ -94,6 +94,8 @@ pub enum Input {
     Phase(Phase),
     /// The most bytes to receive in a second for vnodes that this node is given; 0 for no limit.
     TransferLimit(u64),
+    /// All buckets whose rows are to be deleted. The agreed state on the disk says so.
+    Dropped(DroppedBuckets),
     /// A new ring, or buckets with another number of replicas.
     Topology {
         /// The ring.

@@ -33,6 +33,7 @@ impl Pending {
             | Input::Tick
             | Input::Phase(_)
             | Input::TransferLimit(_)
+            | Input::Dropped(_)
             | Input::Topology { .. } => None,
         }
     }

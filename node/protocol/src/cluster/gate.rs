@@ -29,6 +29,8 @@ pub enum Feature {
     /// Access rules and the names of operators in the agreed state, encrypted cursors, and
     /// operation ids that belong to one bucket.
     Access,
+    /// Buckets that are dropped, emptied or have defaults of their own.
+    BucketChanges,
 }
 
 impl Gate {
@@ -44,7 +46,7 @@ impl Gate {
     #[must_use]
     pub fn has(self, feature: Feature) -> bool {
         let since = match feature {
-            Feature::Access => 3,
+            Feature::Access | Feature::BucketChanges => 3,
         };
         self.format >= since
     }

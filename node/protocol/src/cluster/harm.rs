@@ -141,8 +141,9 @@ impl Survey<'_> {
                     .is_some_and(|it| it.is_intact(vnode))
             };
             let (intact, others): (Vec<NodeId>, Vec<NodeId>) = present.partition(is_intact);
-            let misses_a_majority = owners.len() - intact.len() >= majority(owners.len());
-            if misses_a_majority && owners.iter().any(is_given_up) {
+            // Single writes may ask for a majority although the default is higher.
+            let w = majority(owners.len()).min(group.w.map_or(usize::MAX, usize::from));
+            if owners.len() - intact.len() >= w && owners.iter().any(is_given_up) {
                 *(if intact.is_empty() {
                     &mut lost
                 } else {

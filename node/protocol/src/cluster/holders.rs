@@ -46,6 +46,12 @@ impl Holders {
         }
     }
 
+    /// The members of which a majority is required.
+    #[must_use]
+    pub fn members(&self) -> &BTreeSet<NodeId> {
+        &self.members
+    }
+
     /// How many members hold the record.
     #[must_use]
     pub fn count(&self) -> usize {

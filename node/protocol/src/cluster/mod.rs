@@ -33,7 +33,8 @@ mod step_size;
 mod tests;
 
 pub use buckets::{
-    BucketError, BucketProperties, BucketRecord, BucketStamp, Buckets, Creation, MAX_BUCKETS,
+    BucketError, BucketProperties, BucketRecord, BucketStamp, Buckets, Creation, Defaults,
+    MAX_BUCKETS,
 };
 pub use exchange::{Event, Exchange, ExchangeConfig, Transmit};
 pub use gate::{Feature, Gate};

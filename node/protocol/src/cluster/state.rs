@@ -94,8 +94,8 @@ impl Changed {
 }
 
 impl ClusterState {
-    /// Joins the state of another node: the newer member records, the rings, the bucket records
-    /// with the smaller stamps, the access rules.
+    /// Joins the state of another node: the newer member records, the rings, the buckets, the
+    /// access rules.
     ///
     /// # Errors
     /// When it belongs to another cluster, has another secret, or exceeds a limit. Nothing is

@@ -121,7 +121,7 @@ impl Control {
 
     fn apply_access(&mut self, now: Moment, change: &AccessChange) -> Result<bool, Failure> {
         if !self.changeable_gate()?.has(Feature::Access) {
-            return Err(failure::gate_closed());
+            return Err(failure::gate_closed("have no access rules"));
         }
         let (here, mut applied) = (self.here.node, Ok(false));
         let changed = self.exchange.change_access(now, |_, rules| {
@@ -153,7 +153,7 @@ impl Control {
     }
 
     /// Returns the gate, if this node can make a change now that the others will take.
-    fn changeable_gate(&self) -> Result<Gate, Failure> {
+    pub(super) fn changeable_gate(&self) -> Result<Gate, Failure> {
         self.check_room_for_change()?;
         let state = self.state().ok_or_else(failure::not_initialised)?;
         if self.exchange.is_removed(self.here.node) {

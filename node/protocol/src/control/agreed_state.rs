@@ -49,7 +49,14 @@ impl Control {
             Call::Exchange => self.exchange.handle_reply(now, from, reply),
             Call::Change(ticket) => {
                 let holds = reply == Some(ClusterReply::Joined);
-                self.handle_holder(now.time, ticket, from, holds);
+                self.handle_holder(now, ticket, from, holds);
+            }
+            Call::Consult(ticket) => {
+                let is_known = match reply.filter(|_| !self.exchange.is_removed(from)) {
+                    Some(ClusterReply::State(bytes)) => self.exchange.join(now, &bytes).is_ok(),
+                    reply => reply == Some(ClusterReply::Same),
+                };
+                self.handle_consulted(now, ticket, from, is_known);
             }
         }
     }

@@ -1,37 +1,104 @@
-//! New buckets: created here, sent to all nodes that own data, and acknowledged when a majority of
-//! them has the bucket on disk.
+//! Creates, changes, empties and drops buckets.
+//!
+//! ```text
+//!   consult   fetch the states of a majority of the owners: they know every acknowledged change
+//!   change    the record, here
+//!   spread    acknowledge when a majority has it on disk
+//! ```
+//!
+//! Without the first step, a command that fails on the smaller side of a network partition would
+//! delete the data later, and a node that was away could acknowledge a bucket that is dropped.
+
+use std::collections::BTreeSet;
 
 use super::Control;
 use super::spread::Change;
 use crate::api::{describe_bucket, failure};
-use crate::cluster::{BucketError, BucketProperties, BucketRecord, Holders};
+use crate::cluster::{BucketError, BucketProperties, BucketRecord, Defaults, Feature, Holders};
+use crate::mutants::mutant;
 use crate::time::Moment;
-use ring::RingState;
-use wire::{Bucket, Failure};
+use ring::{NodeId, RingState};
+use wire::{Bucket, BucketChange, Failure};
+
+/// What a client wants done with a bucket.
+#[derive(Debug)]
+pub(super) enum BucketTask {
+    Create(BucketProperties),
+    Change(BucketChange),
+}
 
 impl Control {
-    /// Creates a bucket for a client, or finds an equal one, and sends it to the other owners.
-    pub(super) fn create_bucket(
+    /// Begins a client's task.
+    pub(super) fn begin_bucket_task(
+        &mut self,
+        now: Moment,
+        ticket: u64,
+        name: String,
+        task: BucketTask,
+    ) {
+        let is_gate_open = match self.changeable_gate() {
+            Ok(gate) => gate.has(Feature::BucketChanges),
+            Err(failure) => return self.fail(ticket, failure),
+        };
+        match task {
+            _ if is_gate_open => self.consult(now, ticket, name, task, self.owners()),
+            BucketTask::Create(properties) if properties.defaults == Defaults::default() => {
+                self.create_bucket(now, ticket, &name, properties);
+            }
+            BucketTask::Create(_) | BucketTask::Change(_) => {
+                self.fail(
+                    ticket,
+                    failure::gate_closed("cannot change or drop buckets"),
+                );
+            }
+        }
+    }
+
+    /// Continues a task when these members have sent what they know.
+    pub(super) fn continue_bucket_task(
         &mut self,
         now: Moment,
         ticket: u64,
         name: &str,
-        properties: BucketProperties,
+        task: &BucketTask,
+        consulted: &Holders,
     ) {
-        if let Err(failure) = self.check_room_for_change() {
-            return self.fail(ticket, failure);
+        match task {
+            // A majority of the earlier owners may not know all that the present ones do.
+            _ if *consulted.members() != self.owners() => {
+                self.fail(ticket, failure::owners_changed());
+            }
+            // A new bucket harms nobody, so it may spread even if its creation fails.
+            BucketTask::Create(properties) => self.create_bucket(now, ticket, name, *properties),
+            BucketTask::Change(_) if !may_change(consulted) => {
+                let (count, required) = (consulted.count(), consulted.required());
+                self.fail(
+                    ticket,
+                    failure::no_majority_for_bucket(name, count, required),
+                );
+            }
+            BucketTask::Change(change) => match self.exchange.change_bucket(now, name, change) {
+                Ok(is_new) => {
+                    let name = name.to_owned();
+                    self.spread(now, ticket, Change::Bucket { name, is_new }, self.owners());
+                }
+                Err(error) => self.fail(ticket, failure::of_bucket(&error)),
+            },
         }
-        let record = match self.exchange.create_bucket(now, name, properties) {
-            Ok((_, record)) => record,
-            Err(error) => return self.fail(ticket, failure::of_bucket(&error)),
-        };
+    }
+
+    /// Creates a bucket, or finds an equal one, and sends it to the other owners.
+    fn create_bucket(&mut self, now: Moment, ticket: u64, name: &str, wanted: BucketProperties) {
+        match self.exchange.create_bucket(now, name, wanted) {
+            Ok((_, record)) => self.spread(now, ticket, Change::NewBucket(record), self.owners()),
+            Err(error) => self.fail(ticket, failure::of_bucket(&error)),
+        }
+    }
+
+    /// Returns the nodes that own data in a live layout.
+    fn owners(&self) -> BTreeSet<NodeId> {
         let owners = self.agreed_ring().map(RingState::participants);
-        self.spread(
-            now,
-            ticket,
-            Change::Bucket(record),
-            owners.unwrap_or_default(),
-        );
+        owners.unwrap_or_default()
     }
 
     /// Returns the result of a creation that these members have confirmed.
@@ -47,8 +114,8 @@ impl Control {
         }
         let known = self.state().and_then(|it| it.buckets.of_name(&record.name));
         // Another bucket of this name may have displaced it in the meantime.
-        if let Some(known) = known.filter(|known| known.properties() != record.properties()) {
-            let known = known.clone();
+        if let Some(known) = known.filter(|it| !it.differences(record.properties()).is_empty()) {
+            let known = Box::new(known.clone());
             return Err(failure::of_bucket(&BucketError::Conflict { known }));
         }
         let ring = self.ring.used.as_ref();
@@ -64,4 +131,9 @@ impl Control {
         let describe = |record| describe_bucket(record, ring.layout());
         state.buckets.iter().map(describe).collect()
     }
+}
+
+fn may_change(consulted: &Holders) -> bool {
+    mutant!(DroppedByMinority => return true);
+    consulted.is_reached()
 }

@@ -130,6 +130,8 @@ pub enum Call {
     Exchange,
     /// A change of the agreed state, with the ticket of the client that waits for it.
     Change(u64),
+    /// A comparison of the states before such a change, with the same ticket.
+    Consult(u64),
 }
 
 /// What a client wants to have described.

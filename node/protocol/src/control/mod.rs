@@ -19,7 +19,7 @@
 //! | `persistence` | when the state is written, and which replies wait for that |
 //! | `ring_changes` | which ring the node works by; who makes the next layout, and when |
 //! | `tasks` | which of the following files a client's request goes to |
-//! | `buckets` | a new bucket is acknowledged when a majority has it on disk |
+//! | `buckets` | a bucket is created, changed or dropped with a majority of the owners |
 //! | `access` | changes of the access rules; when the gate may open |
 //! | `spread` | which members a change is pushed to, and when its client is answered |
 //! | `ring_requests` | staging and applying roles; the removal of retiring nodes |
@@ -139,6 +139,7 @@ impl Control {
         if control.state().is_some() {
             control.publish_members(now.time);
             control.publish_transfer_limit();
+            control.publish_stored_drops();
             control.follow_ring(now);
         } else {
             tracing::info!("this node has not joined a cluster yet; `starling init` creates one");
@@ -186,7 +187,7 @@ impl Control {
             self.handle_ring_timeout(now);
         }
         self.finish_surveys(now);
-        self.finish_changes(now.time);
+        self.finish_changes(now);
     }
 
     /// Returns the agreed state. `None` before the node belongs to a cluster.

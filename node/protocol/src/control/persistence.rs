@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use super::{Control, Effect, stored_state};
 use crate::cluster::{ClusterRefusal, ClusterReply};
+use crate::keys::DroppedBuckets;
 use crate::mutants::mutant;
+use crate::replica::Input;
 use crate::time::{Moment, Time};
 
 /// Which states have been written, and who waits for the others.
@@ -24,6 +26,8 @@ pub(super) struct Persistence {
     waiting: VecDeque<(u64, Promise)>,
     /// When to write the state, unless a change causes that earlier.
     write_by: Option<Time>,
+    /// The dropped buckets that the replica knows, or will when the state is written.
+    dropped: DroppedBuckets,
 }
 
 /// Something that may only happen when the present state is on the disk.
@@ -37,6 +41,9 @@ pub(super) enum Promise {
     Change { ticket: u64 },
     /// The members hear how far this node is with a change of the ring.
     Progress,
+    /// The replica deletes the rows of these buckets. Before that, a crash could bring back a
+    /// bucket without its rows.
+    Purge(DroppedBuckets),
 }
 
 impl Persistence {
@@ -76,8 +83,24 @@ impl Control {
         if follower.is_storing() && !promises.any(|(_, it)| *it == Promise::Progress) {
             persistence.waiting.push_back((number, Promise::Progress));
         }
+        let dropped = state.buckets.dropped();
+        if dropped != persistence.dropped {
+            persistence.dropped = dropped.clone();
+            persistence
+                .waiting
+                .push_back((number, Promise::Purge(dropped)));
+        }
         let bytes = stored_state::encode(state, encoded, follower.to_store());
         self.emit(Effect::Persist { number, bytes });
+    }
+
+    /// Tells the replica which buckets are dropped in the state that the process started with.
+    pub(super) fn publish_stored_drops(&mut self) {
+        let dropped = self.state().map(|state| state.buckets.dropped());
+        if let Some(dropped) = dropped.filter(|dropped| !dropped.is_empty()) {
+            self.persistence.dropped = dropped.clone();
+            self.emit(Effect::Submit(Input::Dropped(dropped)));
+        }
     }
 
     /// Resolves a promise as soon as the present state is on the disk, or could not be written.
@@ -111,7 +134,14 @@ impl Control {
             }
             Promise::Ring { ticket } => self.answer_ring_change(now.time, ticket, is_persisted),
             Promise::Change { ticket } => {
-                self.handle_holder(now.time, ticket, self.here.node, is_persisted);
+                self.handle_holder(now, ticket, self.here.node, is_persisted);
+            }
+            Promise::Purge(dropped) if is_persisted => {
+                self.emit(Effect::Submit(Input::Dropped(dropped)));
+            }
+            Promise::Purge(_) => {
+                self.persistence.dropped = DroppedBuckets::default();
+                self.persistence.write_soon(now.time);
             }
             Promise::Progress if is_persisted => self.handle_stored_progress(now),
             // The whole cluster waits for this node, so it tries until it succeeds.

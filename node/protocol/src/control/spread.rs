@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde_bytes::ByteBuf;
 
+use super::buckets::BucketTask;
 use super::persistence::Promise;
 use super::{Call, Control, Effect};
 use crate::api::failure;
@@ -21,13 +22,29 @@ pub(super) struct PendingChange {
     holders: Holders,
 }
 
-/// What was changed.
+/// What was changed, or is about to be.
 #[derive(Debug)]
 pub(super) enum Change {
+    /// Nothing yet: a task waits for the states of a majority of the owners.
+    Intended { name: String, task: BucketTask },
     /// A new bucket. It needs a majority of the owners.
-    Bucket(BucketRecord),
-    /// The access rules or the gate. It needs no majority, but waits for every member that answers.
+    NewBucket(BucketRecord),
+    /// A bucket that was changed, emptied or dropped. It needs a majority of the owners.
+    Bucket { name: String, is_new: bool },
+    /// The access rules or the gate. It needs no majority.
     Access { is_new: bool },
+}
+
+impl Change {
+    /// Returns whether its client waits for every member that answers. A member that does not know
+    /// a new bucket has its clients wait; one that has missed another change would mislead them.
+    fn waits_for_all(&self) -> bool {
+        match self {
+            Self::Intended { .. } => false,
+            Self::NewBucket(record) => !record.is_plain(),
+            Self::Bucket { .. } | Self::Access { .. } => true,
+        }
+    }
 }
 
 impl PendingChange {
@@ -36,9 +53,9 @@ impl PendingChange {
     }
 
     fn is_over(&self, now: Time) -> bool {
-        match self.change {
-            Change::Bucket(_) => self.holders.is_over(now),
-            Change::Access { .. } => self.holders.has_all_answers(now),
+        match self.change.waits_for_all() {
+            true => self.holders.has_all_answers(now),
+            false => self.holders.is_over(now),
         }
     }
 }
@@ -50,6 +67,22 @@ impl Control {
         has_room.then_some(()).ok_or_else(failure::too_many_changes)
     }
 
+    /// Fetches the states of these members where they differ, and then continues the task.
+    pub(super) fn consult(
+        &mut self,
+        now: Moment,
+        ticket: u64,
+        name: String,
+        task: BucketTask,
+        members: BTreeSet<NodeId>,
+    ) {
+        let change = Change::Intended { name, task };
+        let peers = self.wait_for(ticket, change, members, now.time.after(CONSULT_WITHIN));
+        let offer = Offer::Digest(self.exchange.digest());
+        self.offer(peers, Call::Consult(ticket), offer);
+        self.handle_consulted(now, ticket, self.here.node, true);
+    }
+
     /// Sends the present state to these members, and counts those that store it.
     pub(super) fn spread(
         &mut self,
@@ -58,50 +91,86 @@ impl Control {
         change: Change,
         members: BTreeSet<NodeId>,
     ) {
+        let within = match change.waits_for_all() {
+            true => ALL_WITHIN,
+            false => MAJORITY_WITHIN,
+        };
+        let peers = self.wait_for(ticket, change, members, now.time.after(within));
+        self.promise(now, Promise::Change { ticket });
+        let state = ByteBuf::from(self.exchange.encoded_state().unwrap_or_default());
+        self.offer(peers, Call::Change(ticket), Offer::State(state));
+        self.finish_changes(now);
+    }
+
+    /// Begins to wait for this node and the members that are connected. Returns the latter.
+    fn wait_for(
+        &mut self,
+        ticket: u64,
+        change: Change,
+        members: BTreeSet<NodeId>,
+        deadline: Time,
+    ) -> Vec<NodeId> {
         let mut peers: Vec<NodeId> = members.iter().copied().collect();
         peers.retain(|&peer| self.peers.is_connected(peer));
         let asked = peers.iter().copied().chain([self.here.node]);
-        let within = match change {
-            Change::Bucket(_) => MAJORITY_WITHIN,
-            Change::Access { .. } => ALL_WITHIN,
-        };
-        let holders = Holders::new(members, asked, now.time.after(within));
+        let holders = Holders::new(members, asked, deadline);
         self.changes
             .insert(ticket, PendingChange { change, holders });
-        self.promise(now, Promise::Change { ticket });
-        let state = self.exchange.encoded_state().unwrap_or_default();
-        let request = ClusterRequest::Exchange {
-            instance: self.here.instance,
-            offer: Offer::State(ByteBuf::from(state)),
-        };
+        peers
+    }
+
+    fn offer(&mut self, peers: Vec<NodeId>, call: Call, offer: Offer) {
+        let instance = self.here.instance;
+        let request = ClusterRequest::Exchange { instance, offer };
         self.emit(Effect::Call {
             peers,
-            call: Call::Change(ticket),
+            call,
             request,
         });
-        self.finish_changes(now.time);
+    }
+
+    /// Handles that this node now knows what another one does, or has failed to learn it.
+    pub(super) fn handle_consulted(&mut self, now: Moment, ticket: u64, from: NodeId, knows: bool) {
+        // A late answer says nothing about the change that has followed.
+        let change = self.changes.get(&ticket).map(|pending| &pending.change);
+        if matches!(change, Some(Change::Intended { .. })) {
+            self.handle_holder(now, ticket, from, knows);
+        }
     }
 
     /// Handles a node's answer whether it has the change on disk.
-    pub(super) fn handle_holder(&mut self, now: Time, ticket: u64, from: NodeId, holds: bool) {
+    pub(super) fn handle_holder(&mut self, now: Moment, ticket: u64, from: NodeId, holds: bool) {
         if let Some(pending) = self.changes.get_mut(&ticket) {
             pending.holders.handle_answer(from, holds);
         }
         self.finish_changes(now);
     }
 
-    /// Answers the clients whose changes have reached enough members, or cannot do so in time.
-    pub(super) fn finish_changes(&mut self, now: Time) {
-        let is_over = |_: &u64, pending: &mut PendingChange| pending.is_over(now);
+    /// Continues with the changes that have reached enough members, or cannot do so in time.
+    pub(super) fn finish_changes(&mut self, now: Moment) {
+        let is_over = |_: &u64, pending: &mut PendingChange| pending.is_over(now.time);
         let finished: Vec<_> = self.changes.extract_if(.., is_over).collect();
         for (ticket, PendingChange { change, holders }) in finished {
+            let (count, required) = (holders.count(), holders.required());
             let outcome = match change {
-                Change::Bucket(record) => self.new_bucket(&record, &holders).map(Response::Bucket),
-                Change::Access { .. } if holders.count() == 0 => Err(failure::change_not_stored()),
-                Change::Access { is_new } => Ok(Response::Confirmed(Confirmation {
-                    is_new,
-                    unconfirmed: holders.missing().map(|node| node.0).collect(),
-                })),
+                Change::Intended { name, task } => {
+                    self.continue_bucket_task(now, ticket, &name, &task, &holders);
+                    continue;
+                }
+                Change::NewBucket(record) => {
+                    self.new_bucket(&record, &holders).map(Response::Bucket)
+                }
+                Change::Bucket { name, .. } if count < required => {
+                    Err(failure::change_below_majority(&name, count, required))
+                }
+                Change::Access { .. } if count == 0 => Err(failure::change_not_stored()),
+                Change::Bucket { is_new, .. } | Change::Access { is_new } => {
+                    let unconfirmed = holders.missing().map(|node| node.0).collect();
+                    Ok(Response::Confirmed(Confirmation {
+                        is_new,
+                        unconfirmed,
+                    }))
+                }
             };
             self.respond(ticket, outcome.unwrap_or_else(Response::Failed));
         }
@@ -114,3 +183,5 @@ const MAX_PENDING: usize = 256;
 const MAJORITY_WITHIN: Duration = Duration::from_millis(1_500);
 /// How long another change waits for all members. It may follow a survey.
 const ALL_WITHIN: Duration = Duration::from_secs(1);
+/// How long a task waits for the states of a majority.
+const CONSULT_WITHIN: Duration = Duration::from_millis(500);

@@ -1,5 +1,6 @@
 //! What clients ask of the node as a whole.
 
+use super::buckets::BucketTask;
 use super::surveys::Purpose;
 use super::{Control, Effect, Subject};
 use crate::access::Requester;
@@ -13,7 +14,10 @@ impl Control {
     pub fn handle_task(&mut self, now: Moment, ticket: u64, requester: &Requester, task: NodeTask) {
         match task {
             NodeTask::CreateBucket { name, properties } => {
-                self.create_bucket(now, ticket, &name, properties);
+                self.begin_bucket_task(now, ticket, name, BucketTask::Create(properties));
+            }
+            NodeTask::ChangeBucket { name, change } => {
+                self.begin_bucket_task(now, ticket, name, BucketTask::Change(change));
             }
             NodeTask::Ring(request) => {
                 self.handle_ring_request(now, ticket, &requester.role, request);

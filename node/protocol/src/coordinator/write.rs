@@ -386,6 +386,9 @@ impl Write {
     /// Handles an owner's refusal. Returns whether that owner is asked again: it does not know the
     /// newest layout yet, or lacks what the write builds on.
     pub(crate) fn handle_refused(&mut self, now: Time, from: NodeId, refusal: Refusal) -> bool {
+        if refusal == Refusal::Dropped {
+            self.failed = Some(OperationError::Refused(refusal));
+        }
         let may_pass = matches!(
             refusal,
             Refusal::NotOwner | Refusal::Behind | Refusal::Starting

@@ -13,6 +13,10 @@ pub struct BucketGroup {
     pub n: ReplicaCount,
     /// Whether stand-ins count for their writes by default.
     pub is_sloppy: bool,
+    /// Their default r. `None` for a majority of the owners.
+    pub r: Option<u8>,
+    /// Their default w. `None` for a majority of the owners.
+    pub w: Option<u8>,
     /// Their names.
     pub names: Vec<String>,
 }
@@ -30,17 +34,19 @@ impl BucketGroup {
     /// Groups buckets, by ascending n.
     #[must_use]
     pub fn all(buckets: &[Bucket]) -> Vec<Self> {
-        let mut names: BTreeMap<(ReplicaCount, bool), Vec<String>> = BTreeMap::new();
+        let mut names: BTreeMap<_, Vec<String>> = BTreeMap::new();
         for bucket in buckets {
             if let Ok(n) = ReplicaCount::new(bucket.n) {
                 let is_sloppy = bucket.sloppy && bucket.kind != Kind::BoundedCounter;
-                let group = names.entry((n, is_sloppy)).or_default();
+                let group = names.entry((n, is_sloppy, bucket.r, bucket.w)).or_default();
                 group.push(bucket.name.clone());
             }
         }
-        let group = |((n, is_sloppy), names)| Self {
+        let group = |((n, is_sloppy, r, w), names)| Self {
             n,
             is_sloppy,
+            r: Some(r),
+            w: Some(w),
             names,
         };
         names.into_iter().map(group).collect()
@@ -52,6 +58,8 @@ impl BucketGroup {
         Self {
             n,
             is_sloppy: false,
+            r: None,
+            w: None,
             names: Vec::new(),
         }
     }

@@ -110,12 +110,12 @@ impl Quorums {
             .bits
             .partitions()
             .map(|partition| VnodeId { n, partition });
-        let states = vnodes.map(|vnode| self.state(vnode, group.is_sloppy).min(best));
+        let states = vnodes.map(|vnode| self.state(vnode, group).min(best));
         states.collect()
     }
 
     /// A client tries one owner after the other, so the best coordinator counts.
-    fn state(&self, vnode: VnodeId, is_sloppy: bool) -> PartitionState {
+    fn state(&self, vnode: VnodeId, group: &BucketGroup) -> PartitionState {
         let (mut reads, mut writes) = (PartitionState::Unavailable, PartitionState::BelowQuorum);
         for node in self.ring.all_owners(vnode.n, vnode.partition) {
             let Some(reach) = self.coordinators.get(&node) else {
@@ -125,17 +125,23 @@ impl Quorums {
             let Some(owners) = owners.filter(|owners| owners.read().contains(node)) else {
                 continue;
             };
-            reads = reads.max(self.read(reach, &owners, vnode));
+            reads = reads.max(self.read(reach, &owners, vnode, group));
             if self.condition(node).is_writable(vnode) {
-                writes = writes.max(self.write(reach, &owners, vnode, is_sloppy));
+                writes = writes.max(self.write(reach, &owners, vnode, group));
             }
         }
         reads.min(writes)
     }
 
-    fn read(&self, reach: &Reach, owners: &LiveOwners, vnode: VnodeId) -> PartitionState {
+    fn read(
+        &self,
+        reach: &Reach,
+        owners: &LiveOwners,
+        vnode: VnodeId,
+        group: &BucketGroup,
+    ) -> PartitionState {
         let counts = |node| reach.nodes.contains(&node) && self.condition(node).is_intact(vnode);
-        let r = owners.majority();
+        let r = group.r.unwrap_or_else(|| owners.majority());
         if owners.read().iter().all(counts) {
             PartitionState::Complete
         } else if owners.count(Quorum::Read(r), counts) >= r {
@@ -150,20 +156,20 @@ impl Quorums {
         reach: &Reach,
         owners: &LiveOwners,
         vnode: VnodeId,
-        is_sloppy: bool,
+        group: &BucketGroup,
     ) -> PartitionState {
         let acks = |node| reach.nodes.contains(&node) && self.condition(node).is_writable(vnode);
         if owners.all().into_iter().all(acks) {
             return PartitionState::Complete;
         }
-        let w = owners.majority();
+        let w = group.w.unwrap_or_else(|| owners.majority());
         let lacking = usize::from(w.saturating_sub(owners.count(Quorum::Write(w), acks)));
         let of_stand_ins = || {
             let (token, _) = vnode.partition.range(self.bits);
             let stand_ins = reach.ring.stand_ins(vnode.n, token, MOST_STAND_INS);
             stand_ins.into_iter().filter(|node| acks(*node)).count()
         };
-        if lacking == 0 || (is_sloppy && of_stand_ins() >= lacking) {
+        if lacking == 0 || (group.is_sloppy && of_stand_ins() >= lacking) {
             PartitionState::BelowN
         } else {
             PartitionState::BelowQuorum

@@ -19,6 +19,7 @@
 //! contiguous range of `data`. The rows of one key are contiguous, and the keys of one partition
 //! key are ordered by sort key. In a sort key, a zero byte is written as 0 255, and the end as 0 1.
 
+mod dropped;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -30,6 +31,7 @@ use crdt::codec::{DecodeError, Decoder, Encoder};
 use crdt::kinds::Leaf;
 use crdt::kinds::cleared::ClearScope;
 use crdt::kinds::map::{self, Path};
+pub use dropped::DroppedBuckets;
 use ring::{BucketId, PartitionId, QBits, Token, VnodeId};
 pub use tables::{
     Bounds, catch_up_key, catch_up_key_beside, checkpoint_key, checkpoint_range, cleared_key,
@@ -221,8 +223,7 @@ impl RowKey {
     /// The bucket that the row belongs to.
     #[must_use]
     pub fn bucket(&self) -> Option<BucketId> {
-        let id = self.bytes.get(9..)?.first_chunk()?;
-        Some(BucketId(u64::from_be_bytes(*id)))
+        bucket_of(&self.bytes)
     }
 
     /// The key that the row belongs to.
@@ -317,9 +318,7 @@ impl RowKey {
     /// The vnode of the row, on a ring with 2^`bits` partitions.
     #[must_use]
     pub fn vnode(&self, bits: QBits) -> Option<(u8, PartitionId)> {
-        let (&n, rest) = self.bytes.split_first()?;
-        let token = Token(u64::from_be_bytes(*rest.first_chunk()?));
-        Some((n, bits.partition(token)))
+        Some((*self.bytes.first()?, bits.partition(token_of(&self.bytes)?)))
     }
 }
 
@@ -340,6 +339,16 @@ pub fn data_range(vnode: VnodeId, bits: QBits) -> (Vec<u8>, Vec<u8>) {
         None => vec![n + 1],
     };
     (key(n, first.0), end)
+}
+
+/// Returns the token of a row key, or of the beginning of one.
+pub(crate) fn token_of(key: &[u8]) -> Option<Token> {
+    Some(Token(u64::from_be_bytes(*key.get(1..)?.first_chunk()?)))
+}
+
+/// Returns the bucket of a row key, or of the beginning of one.
+pub(crate) fn bucket_of(key: &[u8]) -> Option<BucketId> {
+    Some(BucketId(u64::from_be_bytes(*key.get(9..)?.first_chunk()?)))
 }
 
 fn skip_prefix(decoder: &mut Decoder<'_>) -> Result<(), DecodeError> {

@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use crate::batch::Batch;
-use crate::keys::damaged_key;
+use crate::keys::{DroppedBuckets, damaged_key};
 use crate::lifecycle::Slots;
 use crate::lifecycle::quarantine::Quarantine;
 use crate::lifecycle::scrub_pass::Pass;
@@ -38,6 +38,7 @@ use wire::Durability;
 pub(crate) struct Vnodes {
     pub(super) slots: Slots<Vnode, Quarantine>,
     pub(crate) topology: Topology,
+    dropped: DroppedBuckets,
     /// The last shutdown may have lost acknowledged writes: the machine crashed.
     may_lack_writes: bool,
     /// It was checked whether an earlier process has left vnodes that this node does not own.
@@ -63,6 +64,7 @@ impl Vnodes {
         Self {
             slots: Slots::default(),
             topology: Topology::new(node, shard),
+            dropped: DroppedBuckets::default(),
             may_lack_writes,
             has_looked_for_leftovers: false,
             random,
@@ -116,6 +118,20 @@ impl Vnodes {
     /// Returns the vnodes that are out of use until they can be read.
     pub(crate) fn unreadable(&self) -> impl Iterator<Item = (VnodeId, &Unreadable<Vnode>)> {
         self.slots.unreadable()
+    }
+
+    /// Returns the buckets whose rows are deleted.
+    pub(crate) fn dropped(&self) -> &DroppedBuckets {
+        &self.dropped
+    }
+
+    /// Has all vnodes hide the rows of these buckets from now on, and delete them.
+    pub(crate) fn set_dropped(&mut self, dropped: DroppedBuckets, batch: &mut Batch<'_>) {
+        for vnode in self.slots.values_mut() {
+            vnode.set_dropped(&dropped);
+            batch.touched.push(vnode.id());
+        }
+        self.dropped = dropped;
     }
 
     /// Returns the last read error, once.
@@ -360,6 +376,7 @@ impl Vnodes {
         let mut vnode = Vnode::recover(id, self.vnode_setup(may_lack_writes), source)?;
         vnode.set_owners(self.topology.other_owners(id));
         vnode.set_heir(self.topology.heir(id));
+        vnode.set_dropped(&self.dropped);
         vnode.set_filling(self.topology.is_filling(id));
         Ok(vnode)
     }

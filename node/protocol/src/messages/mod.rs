@@ -109,6 +109,8 @@ pub enum Refusal {
     Quarantined,
     /// It accepts no more hints: it has reached the limit, some are too old, or hints are disabled.
     HintsFull,
+    /// The rows belong to a bucket that was dropped or emptied. Only sent behind the gate.
+    Dropped,
 }
 
 /// A new event and the delta of its row.

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
-use crate::keys::{KeyPrefix, RowKey};
+use crate::keys::{KeyPrefix, RowKey, bucket_of, token_of};
 use crate::messages::{KeyedRow, encoded};
 use crdt::Clock;
 use crdt::dots::DotSet;
@@ -39,6 +39,22 @@ pub enum Selection {
         /// The length of the path to the map.
         depth: u8,
     },
+}
+
+impl Selection {
+    /// Returns the bucket of the rows. `None` for a range that spans buckets.
+    pub(crate) fn bucket(&self) -> Option<BucketId> {
+        match self {
+            Self::Key(prefix) => bucket_of(prefix.as_bytes()),
+            Self::Row(key) => key.bucket(),
+            Self::Keys { bucket, .. } => Some(*bucket),
+            Self::Range(range) | Self::Sample(range) | Self::Names { range, .. } => {
+                let place = |key: &[u8]| token_of(key).zip(bucket_of(key));
+                let first = place(&range.from).filter(|&it| Some(it) == place(&range.to));
+                first.map(|(_, bucket)| bucket)
+            }
+        }
+    }
 }
 
 /// A range of row keys, in order.

@@ -241,6 +241,7 @@ impl Replica {
                 self.ring_work.begin(phase, vnodes, peers, batch);
             }
             Input::TransferLimit(bytes_per_second) => self.pace.set(bytes_per_second),
+            Input::Dropped(dropped) => self.vnodes.set_dropped(dropped, batch),
             Input::Topology { ring, counts } => self.handle_topology(*ring, &counts, batch),
         }
         Ok(())

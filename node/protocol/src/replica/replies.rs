@@ -87,7 +87,8 @@ impl Replica {
                         | Refusal::TooLarge
                         | Refusal::Behind
                         | Refusal::Quarantined
-                        | Refusal::HintsFull,
+                        | Refusal::HintsFull
+                        | Refusal::Dropped,
                     ),
                 )
                 | None,

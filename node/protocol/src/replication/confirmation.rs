@@ -96,7 +96,7 @@ impl Replication<'_> {
         };
         let reply = match from {
             Some(from) => self.confirm(from, AnswerTo::Write(ticket), events, batch),
-            None => Some(self.confirm_held(events.vnode, &events.dots)),
+            None => Some(self.confirm_held(AnswerTo::Write(ticket), vnode, &events.dots, batch)),
         };
         if let Some(reply) = reply {
             let held = Held {
@@ -126,7 +126,7 @@ impl Replication<'_> {
         let want = dots.difference(vnode.clock().dots());
         if want.is_empty() {
             batch.barrier = batch.barrier.max(*durability);
-            return Some(PeerReply::Acked);
+            return Some(self.confirm_held(answer_to, *id, dots, batch));
         }
         if !self.config.takes_growth() {
             return Some(PeerReply::Refused(Refusal::DiskFull));
@@ -180,7 +180,7 @@ impl Replication<'_> {
                 return Ok(());
             }
         }
-        let reply = self.confirm_held(waiting.vnode, &waiting.dots);
+        let reply = self.confirm_held(waiting.answer_to, waiting.vnode, &waiting.dots, batch);
         if reply == PeerReply::Acked {
             batch.barrier = batch.barrier.max(waiting.durability);
         }
@@ -188,13 +188,23 @@ impl Replication<'_> {
         Ok(())
     }
 
-    /// Acknowledges events if a vnode has seen all of them.
-    fn confirm_held(&self, id: VnodeId, dots: &DotSet) -> PeerReply {
-        let has_seen = |vnode: &Vnode| vnode.clock().dots().covers(dots);
-        if self.vnodes.get(&id).is_some_and(has_seen) {
-            PeerReply::Acked
-        } else {
-            PeerReply::Refused(Refusal::Behind)
+    /// Acknowledges events if a vnode has seen all of them, unless a peer repeats a write to a
+    /// dropped bucket.
+    fn confirm_held(
+        &self,
+        answer_to: AnswerTo,
+        id: VnodeId,
+        dots: &DotSet,
+        batch: &Batch<'_>,
+    ) -> PeerReply {
+        let has_seen = |vnode: &&Vnode| vnode.clock().dots().covers(dots);
+        let is_for_peer = matches!(answer_to, AnswerTo::Peer(_));
+        match self.vnodes.get(&id).filter(has_seen) {
+            None => PeerReply::Refused(Refusal::Behind),
+            Some(vnode) if is_for_peer && vnode.is_dropped_write(dots, &batch.stage) => {
+                PeerReply::Refused(Refusal::Dropped)
+            }
+            Some(_) => PeerReply::Acked,
         }
     }
 }

@@ -17,6 +17,7 @@ use crate::messages::{
     Absorb, Bundle, Change, Differences, Fingerprint, PeerReply, PeerRequest, PullKey, Refusal,
     Replicate,
 };
+use crate::mutants::mutant;
 use crate::storage::SourceError;
 use crdt::kinds::Leaf;
 use ring::{NodeId, VnodeId};
@@ -46,6 +47,10 @@ impl Replication<'_> {
         durability: Durability,
         batch: &mut Batch<'_>,
     ) -> Result<Result<Written, WriteError>, SourceError> {
+        let mut keys = command.targets.iter().map(|it| it.prefix.as_bytes());
+        if keys.any(|key| self.vnodes.dropped().has_key(key)) {
+            return Ok(Err(WriteError::Refused(Refusal::Dropped)));
+        }
         let hlc = self.hlc.stamp(batch.now.wall_ms);
         let written =
             self.vnodes
@@ -111,10 +116,21 @@ impl Replication<'_> {
         Ok(match answers {
             Ok(answers) => {
                 self.entered(*id, *durability, &answers, batch);
-                PeerReply::Acked
+                match self.are_dropped(changes) {
+                    true => PeerReply::Refused(Refusal::Dropped),
+                    false => PeerReply::Acked,
+                }
             }
             Err(refusal) => PeerReply::Refused(refusal),
         })
+    }
+
+    /// Returns whether the deltas of a write belong to a dropped bucket. Its coordinator has not
+    /// heard of that, and must not acknowledge the write.
+    pub(crate) fn are_dropped(&self, changes: &[Change]) -> bool {
+        mutant!(DroppedWriteAcknowledged => return false);
+        let mut rows = changes.iter().map(|change| change.event.row.as_bytes());
+        rows.any(|row| self.vnodes.dropped().has_key(row))
     }
 
     /// Stores rows with their events, which a stand-in delivers.

@@ -76,7 +76,11 @@ impl Dispatcher {
                 let tag = tag / shards;
                 submit(shard, Input::Reply { from, tag, reply });
             }
-            Input::Scrub | Input::Served(_) | Input::Tick | Input::Topology { .. } => {
+            Input::Scrub
+            | Input::Served(_)
+            | Input::Tick
+            | Input::Dropped(_)
+            | Input::Topology { .. } => {
                 self.submit_to_all(&input, submit);
             }
             Input::TransferLimit(limit) => {

@@ -47,7 +47,8 @@ impl Vnode {
         lacking: u64,
         stage: &mut Stage<'_>,
     ) -> Result<Option<Change>, SourceError> {
-        if !self.rows.owns(&self.rights(stage).row(counter)) {
+        let row = self.rights(stage).row(counter);
+        if !self.rows.owns(&row) || self.rows.clears.is_dropped(&row) {
             return Ok(None);
         }
         let granted = self.rights(stage).granted(counter, to, lacking)?;
@@ -86,6 +87,9 @@ impl Vnode {
             return Ok(grants);
         }
         for counter in self.counters.uneven.take() {
+            if self.dropped().has_key(counter.as_bytes()) {
+                continue;
+            }
             for Inheritance { node, rights } in self.rights(stage).inherited(&counter)? {
                 let row = counter.row(Leaf::Rights, &part(node));
                 grants.push(self.write_rights_of(hlc, &row, &rights, None, stage)?);

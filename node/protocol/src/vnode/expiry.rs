@@ -1,4 +1,4 @@
-//! Removing expired versions.
+//! Removing expired versions, and the rows of dropped buckets.
 //!
 //! The expiry is part of a version, so readers hide it from that moment on, on every owner alike.
 //! What is left to do is to free the disk space: a sweep goes through the rows and removes the
@@ -14,6 +14,7 @@
 use crate::keys::{Bounds, RowKey};
 use crate::mutants::mutant;
 use crate::storage::{SourceError, Stage, Table, decode_row};
+use crate::vnode::clears::Clears;
 use crate::vnode::{Limits, Vnode};
 use crdt::{Clock, Row};
 
@@ -47,11 +48,17 @@ impl ExpirySweep {
         }
     }
 
+    /// Has every row looked at again, also those that this sweep has passed.
+    pub(super) fn repeat(&mut self) {
+        self.has_found |= !self.next.is_empty();
+        self.is_needed = true;
+    }
+
     /// Sweeps the next `rows` of a range. Returns how many rows lost a version.
     fn step(
         &mut self,
         (start, end): Bounds,
-        clock: &Clock,
+        (clock, clears): (&Clock, &Clears),
         now_ms: u64,
         rows: usize,
         stage: &mut Stage<'_>,
@@ -62,6 +69,12 @@ impl ExpirySweep {
         let before_ms = now_ms.saturating_sub(GRACE_MS);
         let mut changed = 0;
         for (key, stored) in step.entries.iter() {
+            let row_key = || RowKey::decode(key).map_err(|error| SourceError::corrupt(key, error));
+            if clears.dropped.has_key(key) && clears.is_dropped(&row_key()?) {
+                stage.put_row(&row_key()?, &Row::default());
+                changed += 1;
+                continue;
+            }
             let mut row = decode_row(key, stored)?;
             self.observe(&row);
             let removals = row.context().dots().len();
@@ -69,8 +82,7 @@ impl ExpirySweep {
             // A row that only waits for the clock to explain its context is looked at again.
             self.has_found |= row.versions().is_empty() && !row.is_empty();
             if has_expired || row.context().dots().len() < removals {
-                let key = RowKey::decode(key).map_err(|error| SourceError::corrupt(key, error))?;
-                stage.put_row(&key, &row);
+                stage.put_row(&row_key()?, &row);
                 changed += usize::from(has_expired);
             }
         }
@@ -102,8 +114,8 @@ impl Vnode {
         stage: &mut Stage<'_>,
     ) -> Result<usize, SourceError> {
         let (range, rows) = (self.rows.range(), limits.rows_at_once);
-        let expiry = &mut self.rows.expiry;
-        expiry.step(range, &self.clock, now_ms, rows, stage)
+        let (expiry, clears) = (&mut self.rows.expiry, &self.rows.clears);
+        expiry.step(range, (&self.clock, clears), now_ms, rows, stage)
     }
 }
 

@@ -23,6 +23,7 @@ mod change;
 pub mod clears;
 mod comparison;
 mod donor;
+mod dropped;
 mod event_log;
 mod expiry;
 mod full_sync;

@@ -78,6 +78,11 @@ impl Vnode {
                 self.records.duplicates.remove_unrecorded(id);
                 continue;
             };
+            if self.is_dropped_operation(&record) {
+                self.counters.release_duplicates(&record);
+                self.records.duplicates.resolve(id);
+                continue;
+            }
             let taken_back =
                 self.take_back_duplicates(id, &record, hlc, limits, stage, &mut changes)?;
             if self.cancel_increments(hlc, &record, stage, &mut changes)? && taken_back {

@@ -202,6 +202,7 @@ impl Caller<'_> {
             n: 3,
             siblings: Siblings::default(),
             sloppy: false,
+            settings: Vec::new(),
         }))
     }
 

@@ -66,6 +66,7 @@ pub(super) async fn import(
             w: None,
             durability: None,
             ttl: None,
+            has_default_ttl: false,
         };
         import_into(client, &file, plan, steps).await?;
     }

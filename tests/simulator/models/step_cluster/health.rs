@@ -66,6 +66,8 @@ impl Run {
         let group = |n: u8| BucketGroup {
             n: ReplicaCount::new(n).expect("a valid n"),
             is_sloppy: random.u8(..4) == 0,
+            r: None,
+            w: None,
             names: vec![format!("b{n}")],
         };
         let buckets: Vec<BucketGroup> = counts.into_iter().map(group).collect();

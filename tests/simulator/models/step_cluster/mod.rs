@@ -3,6 +3,7 @@
 
 mod catching_up;
 mod damage;
+mod dropped_buckets;
 mod health;
 mod hints;
 mod housekeeping;

@@ -53,6 +53,7 @@ impl Simulation {
             n: ReplicaCount::DEFAULT.into(),
             siblings: Siblings::default(),
             sloppy: false,
+            settings: Vec::new(),
         });
         let asked_at = self.queue.now();
         self.command(node, &request, |state| Command::CreateBucket {

@@ -32,7 +32,7 @@ pub use contents::StoredEntry;
 pub use operations::{command, dots_of, increment, put};
 
 /// The position of all keys on the ring.
-const TOKEN: Token = Token(1);
+pub const TOKEN: Token = Token(1);
 /// The interval between two ticks unless a test chooses another, in milliseconds.
 const HALF_A_SECOND: u64 = 500;
 

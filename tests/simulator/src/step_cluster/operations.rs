@@ -121,6 +121,14 @@ impl StepCluster {
         self.handle(node, Input::TransferLimit(bytes_per_second));
     }
 
+    /// Tells a node that the bucket of [`StepCluster::prefix`] is dropped.
+    pub fn drop_bucket(&mut self, node: NodeId) {
+        self.handle(
+            node,
+            Input::Dropped([(BucketId(1), 1)].into_iter().collect()),
+        );
+    }
+
     /// Starts a scrub pass at one node.
     pub fn scrub(&mut self, node: NodeId) {
         self.handle(node, Input::Scrub);

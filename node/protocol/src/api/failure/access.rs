@@ -55,13 +55,13 @@ pub(crate) fn without_contents(mut failure: Failure) -> Failure {
     failure
 }
 
-/// The rules cannot be stored in the cluster's format.
-pub(crate) fn gate_closed() -> Failure {
-    refused(
-        FailureKind::BadRequest,
-        "the cluster still uses the formats of an earlier release, which have no access rules; \
-         nothing was changed: upgrade all nodes, and run `starling upgrade finish`",
-    )
+/// A change cannot be stored in the cluster's formats. `lack` says what is wrong with those.
+pub(crate) fn gate_closed(lack: &str) -> Failure {
+    let message = format!(
+        "the cluster still uses the formats of an earlier release, which {lack}; nothing was \
+         changed: upgrade all nodes, and run `starling upgrade finish`"
+    );
+    refused(FailureKind::BadRequest, message)
 }
 
 /// Some nodes with a role are not known to support the newest format.

@@ -16,16 +16,18 @@ pub(super) use operations::{Work, of_operation};
 use ring::NodeId;
 use wire::{Failure, FailureKind, Kind, LimitError, Mutation, Outcome, SessionDone, WireError};
 
-/// A bucket was not created.
+/// A bucket cannot be used, or was not created or changed.
 pub(crate) fn of_bucket(error: &BucketError) -> Failure {
     let kind = match error {
         BucketError::NotInitialised => FailureKind::NotInitialised,
         BucketError::Conflict { .. } => FailureKind::WrongKind,
         BucketError::Newer { .. } => FailureKind::Unavailable,
-        BucketError::Full { .. } => FailureKind::TooLarge,
-        BucketError::Name(_) | BucketError::SameHash { .. } | BucketError::Malformed => {
-            FailureKind::BadRequest
-        }
+        BucketError::Unknown { .. } | BucketError::Dropped { .. } => FailureKind::UnknownBucket,
+        BucketError::Full { .. } | BucketError::NoRoom => FailureKind::TooLarge,
+        BucketError::Name(_)
+        | BucketError::Unsuitable { .. }
+        | BucketError::SameHash { .. }
+        | BucketError::Malformed => FailureKind::BadRequest,
     };
     refused(kind, error.to_string())
 }
@@ -42,6 +44,36 @@ pub(crate) fn bucket_below_majority(name: &str, holders: usize, required: usize)
                  reachable, which is safe"
             ),
         )
+    }
+}
+
+/// Too few members can be reached to change a bucket.
+pub(crate) fn no_majority_for_bucket(name: &str, reached: usize, required: usize) -> Failure {
+    let message = format!(
+        "only {reached} of the required {required} nodes can be reached; bucket {name} was not \
+         changed: try again when more nodes are reachable"
+    );
+    refused(FailureKind::Unavailable, message)
+}
+
+/// The ring changed while a node prepared the change of a bucket.
+pub(crate) fn owners_changed() -> Failure {
+    refused(
+        FailureKind::Unavailable,
+        "the nodes that own data have just changed; no bucket was created or changed: try again",
+    )
+}
+
+/// Too few members confirmed that they have the change of a bucket.
+pub(crate) fn change_below_majority(name: &str, holders: usize, required: usize) -> Failure {
+    let message = format!(
+        "only {holders} of the required {required} nodes confirmed the change of bucket {name}; it \
+         may have taken effect, and would then reach all nodes: check `starling bucket show` \
+         before you repeat it"
+    );
+    Failure {
+        outcome: Outcome::MaybeApplied,
+        ..refused(FailureKind::QuorumNotReached, message)
     }
 }
 
@@ -67,8 +99,8 @@ pub(crate) fn ring_not_stored() -> Failure {
 pub(crate) fn too_many_changes() -> Failure {
     busy(
         OVERLOAD_PASSES_MS,
-        "the node is busy with too many new buckets and rules; nothing was changed: try again \
-         later",
+        "the node is busy with too many changes of buckets and rules; nothing was changed: try \
+         again later",
     )
 }
 
@@ -174,19 +206,6 @@ pub(super) fn field_too_large_to_scan(name: &[u8]) -> Failure {
         format!(
             "the field {name} is too large to be returned in a page of its map; nothing was read: \
              read it separately, and scan the fields before and after it"
-        ),
-    )
-}
-
-/// The node does not know the bucket.
-pub(super) fn unknown_bucket(bucket: &str) -> Failure {
-    let is_valid = wire::validate_bucket_name(bucket).is_ok();
-    let bucket = if is_valid { bucket } else { "of that name" };
-    refused(
-        FailureKind::UnknownBucket,
-        format!(
-            "there is no bucket {bucket}; nothing was done: create it with `starling bucket \
-             create`; a new bucket reaches all nodes within seconds"
         ),
     )
 }

@@ -82,6 +82,8 @@ const SESSION_BEHIND: &str = "the owners that answered in time do not hold every
 const SESSION_LOST: &str = "all owners answered, and none holds what the session has seen: a disk \
                             or a machine has lost it; nothing was done: start a new session";
 
+const DROPPED: &str = "the bucket was just emptied or dropped, and the request reached its earlier \
+             contents; nothing of it remains: try again";
 const DISK_FULL: &str = "the node's disk is full; nothing was written, but reads and deletes still \
                          work: ask another owner, delete data, or add space; the node then accepts \
                          writes again automatically";
@@ -308,6 +310,7 @@ fn of_refusal(refusal: Refusal, work: Work) -> Failure {
             "the node's copy of this part of the data is damaged and out of use until it is \
              refilled from the other owners; nothing was done: retry at another owner",
         ),
+        Refusal::Dropped => refused(FailureKind::Unavailable, DROPPED),
         Refusal::HintsFull => busy(
             OVERLOAD_PASSES_MS,
             "no owner can be reached, and the node that would stand in has reached its hint limit, \

@@ -341,6 +341,7 @@ fn a_new_bucket_needs_a_valid_name_and_n() {
             n,
             siblings: Siblings::default(),
             sloppy: false,
+            settings: Vec::new(),
         })
     };
     let made = accept(&api(), &bucket("tags", 2));

@@ -208,7 +208,7 @@ fn only_some_kinds_take_a_time_to_live_and_it_has_bounds() {
             }
         }
     }
-    for ttl_ms in [0, u64::MAX] {
+    for ttl_ms in [0, wire::MAX_TTL_MS + 1, wire::NO_TTL - 1] {
         let put = write("value", Mutation::Put(ByteBuf::from(b"v")));
         let failure = refused(&api, &lasting(put, ttl_ms));
         assert_eq!(failure.kind, FailureKind::BadRequest);

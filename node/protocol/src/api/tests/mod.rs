@@ -2,6 +2,7 @@
 
 mod accept;
 mod access;
+mod buckets;
 mod contents;
 mod contexts;
 mod digests;

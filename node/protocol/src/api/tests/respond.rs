@@ -6,7 +6,9 @@ use serde_bytes::ByteBuf;
 
 use super::{accepted, api, dot, read, refused, row, write};
 use crate::api::{NodeReport, PeerStatus, StatusInput, encode_response};
-use crate::coordinator::{OperationError, OperationResult, ReadDone};
+use crate::coordinator::{
+    ClientOperation, OperationError, OperationResult, ReadDone, WriteOperation,
+};
 use crate::keys::{KeyPrefix, RowKey};
 use crate::messages::Refusal;
 use crate::vnode::Rejected;
@@ -71,6 +73,30 @@ fn answer_to(read: ReadRequest, rows: impl IntoIterator<Item = (RowKey, Row)>) -
         answered: 2,
     };
     api().respond(&format, OperationResult::Read(Ok(done)))
+}
+
+#[test]
+fn a_read_succeeds_after_thousands_of_restarts() {
+    let (_, format) = accepted(&api(), &Request::Read(read("values", Kind::Value)));
+    let mut context = Context::default();
+    (1..=5_000).for_each(|actor| context.insert(dot(actor, 1)));
+    let done = ReadDone {
+        seen: DotSet::default(),
+        rows: [(key(Leaf::Value, b""), row(dot(9, 1), "v"))].into(),
+        until: None,
+        sampled: None,
+        bases: context.clone(),
+        context,
+        answered: 2,
+    };
+    let Response::Read(shown) = api().respond(&format, OperationResult::Read(Ok(done))) else {
+        panic!("the read has failed");
+    };
+    let mut delete = write("values", Mutation::Delete);
+    delete.items[0].context = shown.context;
+    let (operation, _) = accepted(&api(), &Request::Write(delete));
+    let covers = |it: &WriteOperation| it.command.targets[0].context.contains(dot(9, 1));
+    assert!(matches!(operation, ClientOperation::Write(it) if covers(&it)));
 }
 
 #[test]

@@ -1,77 +1,38 @@
 //! The buckets of a cluster.
 //!
-//! Any node can create a bucket at any time, also on both sides of a network partition. Records of
-//! the same name are joined: the one with the smallest stamp stays, on every node alike.
+//! Records of the same name are joined, on every node alike. The later generation stays, then the
+//! dropped one, then the one with the smallest stamp, then the later revision of its defaults.
+//! Emptying a bucket starts a new generation, and so does creating a dropped one again. The record
+//! of a dropped bucket stays for ever: otherwise a node that was away would bring the bucket back.
 //!
 //! If two people create one name with different properties at the same time, the later bucket is
 //! displaced: what was written to it stays on the disks and is not shown. If the second creation
 //! begins after the first was acknowledged, it is refused instead.
 
-use std::collections::BTreeMap;
-use std::fmt;
+mod error;
+mod properties;
+mod record;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use serde_bytes::ByteBuf;
 
-use ring::{BucketId, NodeId, ReplicaCount};
-use wire::{Kind, LimitError, Siblings, validate_bucket_name};
+use crate::keys::DroppedBuckets;
+pub use error::BucketError;
+pub use properties::{BucketProperties, Defaults};
+pub use record::{BucketRecord, BucketStamp};
+use ring::{BucketId, ReplicaCount};
+use wire::{BucketChange, MAX_BUCKET_NAME, OperationId, validate_bucket_name};
 
-/// Most buckets of one cluster. Creating one more is refused; a state that would have more is
-/// refused whole.
+/// Most buckets of one cluster, without dropped ones. Creating one more is refused; a state that
+/// would have more is refused whole.
 pub const MAX_BUCKETS: usize = 10_000;
 
-/// All buckets, by their ids. No bucket is ever removed.
+/// All buckets, by their ids.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Vec<BucketRecord>", into = "Vec<BucketRecord>")]
 pub struct Buckets {
     records: BTreeMap<BucketId, BucketRecord>,
-}
-
-/// One bucket. Its properties never change.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BucketRecord {
-    /// The hash of its name.
-    pub id: BucketId,
-    /// Its name.
-    pub name: String,
-    /// What its keys hold.
-    pub kind: Kind,
-    /// Replicas of each key.
-    pub n: ReplicaCount,
-    /// What happens to values that were written concurrently.
-    pub siblings: Siblings,
-    /// When and where it was made.
-    pub stamp: BucketStamp,
-    /// Whether a write may use stand-ins for unreachable owners, unless the write says otherwise.
-    #[serde(default)]
-    pub sloppy: bool,
-    /// Properties that later versions have added, in their encoding. This version keeps them, sends
-    /// them on, and does not serve the bucket. They are left out if there are none: the first
-    /// release does not accept them.
-    #[serde(default, skip_serializing_if = "no_bytes")]
-    pub extension: ByteBuf,
-}
-
-/// The properties of a bucket, which never change.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct BucketProperties {
-    /// What its keys hold.
-    pub kind: Kind,
-    /// Replicas of each key.
-    pub n: ReplicaCount,
-    /// What happens to values that were written concurrently.
-    pub siblings: Siblings,
-    /// Whether a write may use stand-ins for unreachable owners, unless the write says otherwise.
-    pub sloppy: bool,
-}
-
-/// When and where a bucket was created. Of two records of one name, the smaller stamp wins.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct BucketStamp {
-    /// Milliseconds since the Unix epoch, by the clock of that node.
-    pub wall_ms: u64,
-    /// The node.
-    pub node: NodeId,
 }
 
 /// The result of creating a bucket.
@@ -81,39 +42,6 @@ pub enum Creation {
     Created,
     /// The bucket existed, with the same properties.
     Exists,
-}
-
-/// Why a bucket was not created. Nothing was changed.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum BucketError {
-    /// The node does not belong to a cluster yet.
-    NotInitialised,
-    /// The name breaks the rules.
-    Name(LimitError),
-    /// The name is taken by a bucket with other properties.
-    Conflict {
-        /// The bucket that is there.
-        known: BucketRecord,
-    },
-    /// The bucket has properties that only a later version knows.
-    Newer {
-        /// Its name.
-        name: String,
-    },
-    /// Another name has the same hash.
-    SameHash {
-        /// The name that was asked for.
-        name: String,
-        /// The name that is there.
-        known: String,
-    },
-    /// There would be too many.
-    Full {
-        /// How many there would be.
-        buckets: usize,
-    },
-    /// Received records are unordered, repeated, or have ids that are not of their names.
-    Malformed,
 }
 
 impl Buckets {
@@ -128,43 +56,87 @@ impl Buckets {
         stamp: BucketStamp,
     ) -> Result<Creation, BucketError> {
         validate_bucket_name(name).map_err(BucketError::Name)?;
-        let id = BucketId::of_name(name);
-        match self.records.get(&id) {
-            Some(known) if known.name != name => Err(BucketError::SameHash {
-                name: name.to_owned(),
-                known: known.name.clone(),
-            }),
-            Some(known) if !known.extension.is_empty() => Err(BucketError::Newer {
-                name: name.to_owned(),
-            }),
-            Some(known) if known.properties() == properties => Ok(Creation::Exists),
-            Some(known) => Err(BucketError::Conflict {
-                known: known.clone(),
-            }),
-            None if self.records.len() >= MAX_BUCKETS => Err(BucketError::Full {
-                buckets: self.records.len() + 1,
-            }),
-            None => {
-                let BucketProperties {
-                    kind,
-                    n,
-                    siblings,
-                    sloppy,
-                } = properties;
-                let record = BucketRecord {
-                    id,
-                    name: name.to_owned(),
-                    kind,
-                    n,
-                    siblings,
-                    stamp,
-                    sloppy,
-                    extension: ByteBuf::new(),
-                };
-                self.records.insert(id, record);
-                Ok(Creation::Created)
+        let mut record = BucketRecord::new(name, properties, stamp);
+        match self.find(name) {
+            Ok(known) if known.differences(properties).is_empty() => return Ok(Creation::Exists),
+            Ok(known) => {
+                let known = Box::new(known.clone());
+                return Err(BucketError::Conflict { known });
+            }
+            Err(error @ BucketError::Newer { .. }) => return Err(error),
+            Err(_unknown_or_dropped) if self.records.len() < MAX_BUCKETS => {}
+            Err(_unknown_or_dropped) => check_count(self.len() + 1)?,
+        }
+        match self.records.get(&record.id).filter(|it| it.name == name) {
+            Some(dropped) => {
+                record.life.generation = next_generation(dropped)?;
+                record.life.last_request = dropped.life.last_request;
+                record.life.earlier_counts = dropped.life.earlier_counts | 1 << u8::from(dropped.n);
+            }
+            None => self.check_new_name(&record)?,
+        }
+        self.records.insert(record.id, record);
+        Ok(Creation::Created)
+    }
+
+    /// Refuses a name whose rows could be taken for those of another, or that has no room.
+    fn check_new_name(&self, new: &BucketRecord) -> Result<(), BucketError> {
+        let records = &self.records;
+        let (before, after) = (
+            records.range(..new.id).next_back(),
+            records.range(new.id..).next(),
+        );
+        let neighbours = [
+            before,
+            after,
+            records.first_key_value(),
+            records.last_key_value(),
+        ];
+        let is_near = |(id, _): &(&BucketId, _)| {
+            let distance = id.0.wrapping_sub(new.id.0);
+            distance.min(distance.wrapping_neg()) <= u32::MAX.into()
+        };
+        if let Some((_, known)) = neighbours.into_iter().flatten().find(is_near) {
+            let (name, known) = (new.name.clone(), known.name.clone());
+            return Err(BucketError::SameHash { name, known });
+        }
+        let names = records.values().chain([new]).map(|it| it.name.len());
+        let bytes = || names.map(|name| name + RECORD_BYTES).sum::<usize>();
+        let fits = records.len() < MAX_BUCKETS || bytes() <= MAX_BYTES;
+        fits.then_some(()).ok_or(BucketError::NoRoom)
+    }
+
+    /// Changes, empties or drops a bucket.
+    ///
+    /// # Errors
+    /// When there is no such bucket, or a setting does not suit it.
+    pub fn change(
+        &mut self,
+        name: &str,
+        change: &BucketChange,
+        stamp: BucketStamp,
+    ) -> Result<(), BucketError> {
+        if let BucketChange::Empty(id) | BucketChange::Drop(id) = change
+            && let Some(known) = self.records.get(&BucketId::of_name(name))
+            && known.life.last_request == hash_of(*id)
+        {
+            return Ok(());
+        }
+        let mut record = self.find(name)?.clone();
+        match change {
+            BucketChange::Set(settings) => record.set_defaults(record.properties().with(settings)?),
+            BucketChange::Empty(id) => {
+                record.life.generation = next_generation(&record)?;
+                record.life.last_request = hash_of(*id);
+                record.stamp = stamp;
+            }
+            BucketChange::Drop(id) => {
+                record.life.is_dropped = true;
+                record.life.last_request = hash_of(*id);
             }
         }
+        self.records.insert(record.id, record);
+        Ok(())
     }
 
     /// Joins all records of `other`. Returns whether anything changed, and the displaced records.
@@ -175,127 +147,117 @@ impl Buckets {
     /// # Errors
     /// When both together have too many buckets. Nothing is changed.
     pub fn join(&mut self, other: &Self) -> Result<(bool, Vec<BucketRecord>), BucketError> {
-        let new = other
-            .records
-            .keys()
-            .filter(|id| !self.records.contains_key(id))
-            .count();
-        let buckets = self.records.len() + new;
-        if buckets > MAX_BUCKETS {
-            return Err(BucketError::Full { buckets });
-        }
-        let (mut changed, mut displaced) = (false, Vec::new());
+        let (mut joined, mut displaced) = (self.clone(), Vec::new());
         for (id, theirs) in &other.records {
-            match self.records.get_mut(id) {
-                None => {
-                    self.records.insert(*id, theirs.clone());
-                    changed = true;
-                }
-                Some(ours) if theirs.rank() < ours.rank() => {
-                    let before = std::mem::replace(ours, theirs.clone());
-                    changed = true;
-                    displaced.extend(before.is_another_than(theirs).then_some(before));
-                }
-                Some(_) => {}
-            }
+            let record = joined.records.entry(*id).or_insert_with(|| theirs.clone());
+            record.join(theirs);
+            let ours = self.records.get(id);
+            displaced.extend(ours.filter(|ours| ours.is_rival_of(record)).cloned());
         }
-        Ok((changed, displaced))
+        check_count(joined.len())?;
+        let is_changed = joined != *self;
+        *self = joined;
+        Ok((is_changed, displaced))
     }
 
     /// The bucket of a name.
     #[must_use]
     pub fn of_name(&self, name: &str) -> Option<&BucketRecord> {
-        self.records
-            .get(&BucketId::of_name(name))
-            .filter(|record| record.name == name)
+        let record = self.records.get(&BucketId::of_name(name));
+        record.filter(|record| record.name == name && !record.life.is_dropped)
+    }
+
+    /// Returns the bucket of a name, if this version can serve it.
+    ///
+    /// # Errors
+    /// When there is none, it was dropped, or a later version has made it.
+    pub fn find(&self, name: &str) -> Result<&BucketRecord, BucketError> {
+        let record = self.records.get(&BucketId::of_name(name));
+        let record = record.filter(|record| record.name == name);
+        // The name is printed, so it must be a valid one.
+        let name = || {
+            validate_bucket_name(name)
+                .map_or("of that name", |()| name)
+                .to_owned()
+        };
+        match record {
+            None => Err(BucketError::Unknown { name: name() }),
+            Some(it) if !it.extension.is_empty() => Err(BucketError::Newer { name: name() }),
+            Some(it) if it.life.is_dropped => Err(BucketError::Dropped { name: name() }),
+            Some(record) => Ok(record),
+        }
     }
 
     /// All buckets by ascending id.
     pub fn iter(&self) -> impl Iterator<Item = &BucketRecord> {
-        self.records.values()
+        self.records.values().filter(|it| !it.life.is_dropped)
     }
 
-    /// Every replica count in use, ascending.
+    /// Returns the generations whose rows may be deleted.
+    #[must_use]
+    pub fn dropped(&self) -> DroppedBuckets {
+        let ids = || self.records.keys();
+        let next_ids = ids().skip(1).chain(ids().take(1));
+        let ranges = self.records.values().zip(next_ids).map(|(record, next)| {
+            let count = u64::from(record.life.generation) + u64::from(record.life.is_dropped);
+            // Close ids are refused, but two sides of a network partition can each create one.
+            let distance = next.0.wrapping_sub(record.id.0);
+            (
+                record.id,
+                if distance == 0 {
+                    count
+                } else {
+                    count.min(distance)
+                },
+            )
+        });
+        ranges.collect()
+    }
+
+    /// Every replica count that is or was in use, ascending. The vnodes of a dropped bucket stay,
+    /// so that all nodes have the same ones when the next bucket needs them.
     #[must_use]
     pub fn counts(&self) -> Vec<ReplicaCount> {
-        let counts: std::collections::BTreeSet<_> =
-            self.records.values().map(|record| record.n).collect();
+        let records = self.records.values();
+        let earlier = records
+            .clone()
+            .fold(0, |all, it| all | it.life.earlier_counts);
+        let earlier = (1..8).filter(|n| earlier & (1 << n) != 0);
+        let earlier = earlier.filter_map(|n| ReplicaCount::new(n).ok());
+        let counts: BTreeSet<_> = records.map(|record| record.n).chain(earlier).collect();
         counts.into_iter().collect()
     }
 
     /// How many there are.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.records.len()
+        self.iter().count()
     }
 
     /// Whether there are none.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.records.is_empty()
+        self.iter().next().is_none()
     }
 }
 
-impl BucketProperties {
-    /// The defaults for a kind and a number of replicas.
-    #[must_use]
-    pub fn new(kind: Kind, n: ReplicaCount) -> Self {
-        Self {
-            kind,
-            n,
-            siblings: Siblings::default(),
-            sloppy: false,
-        }
-    }
+fn check_count(buckets: usize) -> Result<(), BucketError> {
+    let fits = buckets <= MAX_BUCKETS;
+    fits.then_some(()).ok_or(BucketError::Full { buckets })
 }
 
-impl BucketRecord {
-    /// Describes each of the `wanted` properties that this bucket does not have.
-    #[must_use]
-    pub fn differences(&self, wanted: BucketProperties) -> Vec<String> {
-        let BucketProperties {
-            kind,
-            n,
-            siblings,
-            sloppy,
-        } = wanted;
-        let all = [
-            (kind != self.kind).then(|| format!("kind {kind}")),
-            (n != self.n).then(|| format!("n = {n}")),
-            (siblings != self.siblings).then(|| format!("siblings = {siblings}")),
-            (sloppy != self.sloppy).then(|| format!("sloppy = {sloppy}")),
-        ];
-        all.into_iter().flatten().collect()
-    }
-
-    pub(crate) fn properties(&self) -> BucketProperties {
-        BucketProperties {
-            kind: self.kind,
-            n: self.n,
-            siblings: self.siblings,
-            sloppy: self.sloppy,
-        }
-    }
-
-    pub(crate) fn rank(&self) -> Rank<'_> {
-        let rest = (self.siblings, self.sloppy, &self.extension);
-        (self.stamp, &self.name, self.kind, self.n, rest)
-    }
-
-    fn is_another_than(&self, other: &Self) -> bool {
-        let properties = |record: &Self| (record.properties(), record.extension.clone());
-        (&self.name, properties(self)) != (&other.name, properties(other))
-    }
+fn next_generation(record: &BucketRecord) -> Result<u32, BucketError> {
+    let next = record.life.generation.checked_add(1);
+    next.ok_or_else(|| BucketError::Unsuitable {
+        reason: "this name has been used 2^32 times; nothing was changed: choose another"
+            .to_owned(),
+    })
 }
 
-/// The order that decides between two records of one name.
-pub(crate) type Rank<'a> = (
-    BucketStamp,
-    &'a str,
-    Kind,
-    ReplicaCount,
-    (Siblings, bool, &'a ByteBuf),
-);
+/// Never 0, which stands for no request. A client's id is random, so this needs no mixing.
+fn hash_of(OperationId { client, sequence }: OperationId) -> u64 {
+    (client.0 ^ client.1).wrapping_add(sequence).max(1)
+}
 
 impl From<Buckets> for Vec<BucketRecord> {
     fn from(buckets: Buckets) -> Self {
@@ -308,11 +270,7 @@ impl TryFrom<Vec<BucketRecord>> for Buckets {
     type Error = BucketError;
 
     fn try_from(records: Vec<BucketRecord>) -> Result<Self, BucketError> {
-        if records.len() > MAX_BUCKETS {
-            return Err(BucketError::Full {
-                buckets: records.len(),
-            });
-        }
+        check_count(records.iter().filter(|it| !it.life.is_dropped).count())?;
         for record in &records {
             validate_bucket_name(&record.name).map_err(BucketError::Name)?;
         }
@@ -331,46 +289,8 @@ impl TryFrom<Vec<BucketRecord>> for Buckets {
     }
 }
 
-impl fmt::Display for BucketError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NotInitialised => f.write_str(
-                "the node has not joined a cluster; no bucket was created: run `starling init`",
-            ),
-            Self::Name(error) => error.fmt(f),
-            Self::Conflict { known } => write!(
-                f,
-                "bucket {} exists with kind {}, n = {}, siblings = {} and sloppy = {}, which \
-                 cannot be changed; nothing was done: choose another name",
-                known.name, known.kind, known.n, known.siblings, known.sloppy
-            ),
-            Self::Newer { name } => write!(
-                f,
-                "bucket {name} has properties that this node does not know, because a later \
-                 version made it; nothing was done: ask another node, and update this one"
-            ),
-            // The client may have no right to know the other bucket.
-            Self::SameHash { name, .. } => write!(
-                f,
-                "bucket {name} would have the id of another bucket; nothing was created: choose \
-                 another name"
-            ),
-            Self::Full { buckets } => write!(
-                f,
-                "a cluster cannot have {buckets} buckets (at most {MAX_BUCKETS}, and its whole \
-                 state must fit into a message); those that exist stay: put several kinds of keys \
-                 into one bucket"
-            ),
-            Self::Malformed => f.write_str(
-                "refused records of buckets, the known ones stay as they are: they are unordered, \
-                 repeated, or have ids that are not of their names",
-            ),
-        }
-    }
-}
-
-impl std::error::Error for BucketError {}
-
-fn no_bytes(bytes: &ByteBuf) -> bool {
-    bytes.is_empty()
-}
+/// The most bytes of a record beside its name.
+const RECORD_BYTES: usize = 110;
+/// The most bytes of all records: half of a state. The rest is for the ring and the rules, so that
+/// a client that creates and drops buckets cannot keep a revocation from spreading.
+const MAX_BYTES: usize = MAX_BUCKETS * (MAX_BUCKET_NAME + RECORD_BYTES);

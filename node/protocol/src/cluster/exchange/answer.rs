@@ -2,6 +2,7 @@
 
 use serde_bytes::ByteBuf;
 
+use crate::cluster::buckets::Buckets;
 use crate::cluster::exchange::{Event, Exchange, Known, ROUNDS_IN_ALARM};
 use crate::cluster::gate::Gate;
 use crate::cluster::instances::{Alarm, SILENCE};
@@ -194,7 +195,7 @@ impl Exchange {
 
     fn adopt(&mut self, now: Moment, state: ClusterState) -> Result<(), StateError> {
         let members = state.members.iter().map(|member| member.id).collect();
-        let (ring, buckets) = (state.ring.is_some(), !state.buckets.is_empty());
+        let (ring, buckets) = (state.ring.is_some(), state.buckets != Buckets::default());
         self.state = Some(Known::of(state, self.here)?);
         let changed = Changed {
             members,

@@ -291,6 +291,12 @@ impl Exchange {
         self.state.as_ref().map(|known| &known.state)
     }
 
+    /// The digest of the state. It is 0 before there is one, so a peer that has a state sends it.
+    #[must_use]
+    pub fn digest(&self) -> u64 {
+        self.state.as_ref().map_or(0, |known| known.digest)
+    }
+
     /// The state's canonical bytes, for the data directory.
     #[must_use]
     pub fn encoded_state(&self) -> Option<&[u8]> {
@@ -308,13 +314,11 @@ impl Exchange {
 
     /// Sends the next request to a peer, unless one is under way.
     fn ask(&mut self, to: NodeId) {
+        let offer = Offer::Digest(self.digest());
         let Some(peer) = self.peers.get_mut(&to) else {
             return;
         };
         let request = if peer.greeted {
-            // Without a state the digest is 0, which no state has. So a peer that has a state sends
-            // it.
-            let offer = Offer::Digest(self.state.as_ref().map_or(0, |known| known.digest));
             ClusterRequest::Exchange {
                 instance: self.here.instance,
                 offer,

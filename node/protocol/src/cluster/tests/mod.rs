@@ -1,5 +1,6 @@
 //! Laws of the cluster's state, and transcripts of its exchange.
 
+mod buckets;
 mod exchange;
 mod harm;
 mod role_changes;

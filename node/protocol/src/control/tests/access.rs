@@ -2,9 +2,9 @@
 
 use serde_bytes::ByteBuf;
 
-use super::{CLUSTER, Disk, TestCluster, admin, create, join, key_of, plan};
+use super::{CLUSTER, Disk, TestCluster, admin, create, join, key_of};
 use crate::api::NodeTask;
-use crate::cluster::{ClusterRefusal, ClusterReply, ClusterRequest, Gate, InitPlan, Offer};
+use crate::cluster::{ClusterRefusal, ClusterReply, ClusterRequest, Gate, Offer};
 use crate::control::Standing;
 use ring::{ClusterId, NodeId};
 use wire::{
@@ -41,18 +41,6 @@ fn revoke_key(key: u64, holder: Role, cluster: ClusterId, accepts_outage: bool) 
 }
 
 impl TestCluster {
-    /// Starts a cluster as an earlier release has created it.
-    fn before_the_gate(owners: u64, guests: u64) -> Self {
-        let mut cluster = Self::blank(owners + guests);
-        let plan = InitPlan {
-            gate: None,
-            ..plan(owners)
-        };
-        cluster.request(1, ClusterRequest::Init(plan));
-        cluster.pass(5);
-        cluster
-    }
-
     fn shop_reads(&self, id: u64) -> bool {
         let rules = &self.state(id).access;
         rules.grant_for("shop", Right::Read, "carts").is_some()
@@ -83,13 +71,6 @@ impl TestCluster {
         control.handle_request(now, ticket, NodeId(from), request);
         self.run();
         self.replies[&ticket].clone()
-    }
-
-    /// Lets a silent node talk again. Its calls have failed meanwhile.
-    fn reconnect(&mut self, id: u64) {
-        self.node(id).is_silent = false;
-        self.start(id);
-        self.pass(10);
     }
 }
 

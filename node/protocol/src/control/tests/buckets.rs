@@ -1,7 +1,80 @@
-//! When a new bucket is acknowledged.
+//! When the creation or the drop of a bucket is acknowledged.
 
 use super::{BUCKET, Disk, TestCluster, create};
-use wire::{FailureKind, Kind, Outcome};
+use crate::api::NodeTask;
+use crate::mutants::{self, Mutant};
+use wire::{BucketChange, FailureKind, Kind, OperationId, Outcome};
+
+fn drop_bucket() -> NodeTask {
+    let (client, sequence) = ((1, 2), 3);
+    NodeTask::ChangeBucket {
+        name: BUCKET.to_owned(),
+        change: BucketChange::Drop(OperationId { client, sequence }),
+    }
+}
+
+fn with_bucket(nodes: u64) -> TestCluster {
+    let mut cluster = TestCluster::new(nodes, 0);
+    cluster.ask(1, create(Kind::Set));
+    cluster
+}
+
+#[test]
+fn a_drop_that_fails_on_the_smaller_side_never_takes_effect() {
+    let survives = |mutant| {
+        let mut cluster = with_bucket(3);
+        cluster.node(3).is_silent = true;
+        mutants::activate(mutant);
+        let ticket = cluster.ask(3, drop_bucket());
+        cluster.pass(2);
+        mutants::activate(None);
+        let outcome = cluster.failure(ticket).outcome;
+        cluster.reconnect(3);
+        (outcome, cluster.state(1).buckets.len())
+    };
+    assert_eq!(survives(None), (Outcome::NotApplied, 1));
+    assert_eq!(survives(Some(Mutant::DroppedByMinority)).1, 0);
+}
+
+#[test]
+fn a_node_that_has_missed_a_drop_creates_a_new_bucket_and_does_not_confirm_the_old_one() {
+    let mut cluster = with_bucket(3);
+    cluster.node(3).is_silent = true;
+    let ticket = cluster.ask(1, drop_bucket());
+    cluster.pass(2);
+    assert!(cluster.has_succeeded(ticket));
+    cluster.node(3).is_silent = false;
+    assert_eq!(cluster.state(3).buckets.len(), 1);
+    let ticket = cluster.ask(3, create(Kind::Set));
+    assert!(cluster.has_succeeded(ticket));
+    assert!((1..=3).all(|id| cluster.state(id).buckets.len() == 1));
+}
+
+#[test]
+fn rows_are_deleted_only_when_the_drop_is_on_the_disk_and_again_after_a_start() {
+    let mut cluster = with_bucket(3);
+    cluster.set_disk(2, Disk::Hangs);
+    cluster.set_disk(3, Disk::Fails);
+    let ticket = cluster.ask(1, drop_bucket());
+    cluster.pass(2);
+    assert_eq!(cluster.failure(ticket).outcome, Outcome::MaybeApplied);
+    let purges = |cluster: &mut TestCluster| [1, 2, 3].map(|id| cluster.node(id).purges);
+    assert_eq!(purges(&mut cluster), [true, false, false]);
+    cluster.set_disk(2, Disk::Works);
+    cluster.set_disk(3, Disk::Works);
+    cluster.node(1).purges = false;
+    cluster.start(1);
+    cluster.pass(2);
+    assert_eq!(purges(&mut cluster), [true; 3]);
+}
+
+#[test]
+fn a_bucket_is_not_dropped_before_the_upgrade_is_finished() {
+    let mut cluster = TestCluster::before_the_gate(1, 0);
+    cluster.ask(1, create(Kind::Set));
+    let ticket = cluster.ask(1, drop_bucket());
+    assert!(cluster.failure(ticket).message.contains("upgrade finish"));
+}
 
 #[test]
 fn a_bucket_is_acknowledged_when_a_majority_has_it_on_disk() {
@@ -48,7 +121,7 @@ fn nodes_without_data_do_not_make_a_majority() {
     let ticket = cluster.ask(4, create(Kind::Set));
     cluster.pass(1);
     assert!(cluster.is_waiting(ticket));
-    cluster.pass(1);
+    cluster.pass(2);
     assert_eq!(cluster.failure(ticket).outcome, Outcome::MaybeApplied);
     assert!(cluster.state(5).buckets.of_name(BUCKET).is_some());
 }

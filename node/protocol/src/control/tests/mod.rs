@@ -54,6 +54,8 @@ struct TestNode {
     /// Messages to and from the node are lost.
     is_silent: bool,
     keeps_hints: bool,
+    /// Its replica was told to delete rows.
+    purges: bool,
     /// The newest format that it reports.
     supports: u8,
     serving: ServingState,
@@ -123,6 +125,7 @@ impl TestCluster {
             is_busy: false,
             is_silent: false,
             keeps_hints: false,
+            purges: false,
             supports: Gate::SUPPORTED,
             serving: ServingState::Starting,
             own: OwnState::default(),
@@ -277,6 +280,25 @@ impl TestCluster {
         let is_lost = from != to && (self.nodes[&from].is_silent || self.nodes[&to].is_silent);
         self.nodes.get_mut(&to).filter(|_| !is_lost)
     }
+
+    /// Starts a cluster as an earlier release has created it.
+    fn before_the_gate(owners: u64, guests: u64) -> Self {
+        let mut cluster = Self::blank(owners + guests);
+        let plan = InitPlan {
+            gate: None,
+            ..plan(owners)
+        };
+        cluster.request(1, ClusterRequest::Init(plan));
+        cluster.pass(5);
+        cluster
+    }
+
+    /// Lets a silent node talk again. Its calls have failed meanwhile.
+    fn reconnect(&mut self, id: u64) {
+        self.node(id).is_silent = false;
+        self.start(id);
+        self.pass(10);
+    }
 }
 
 impl TestNode {
@@ -299,6 +321,7 @@ impl TestNode {
         match effect {
             Effect::Persist { number, bytes } => self.unwritten = Some((number, bytes)),
             Effect::Submit(Input::Phase(phase)) => self.control.handle_phase_done(now, phase),
+            Effect::Submit(Input::Dropped(_)) => self.purges = true,
             Effect::MakeLayout(job) => match &mut self.jobs {
                 Some(jobs) => jobs.push(job),
                 None => self.control.handle_layout(now, job.run()),

@@ -178,6 +178,17 @@ impl BoundedCounters {
         }
     }
 
+    /// Forgets what the duplicates of an operation have reserved: their counter is gone.
+    pub(crate) fn release_duplicates(&mut self, record: &Record) {
+        for increment in increments_of(record) {
+            let counter = increment.row.prefix();
+            for duplicate in record.applied.at_offset(increment.place).skip(1) {
+                let row = counter.row(Leaf::Rights, &bounded::part(duplicate.actor.node));
+                self.release(&row, duplicate);
+            }
+        }
+    }
+
     /// Lets the node spend what it added by this event.
     pub(crate) fn release(&mut self, row: &RowKey, dot: Dot) {
         if self.reserved.remove(row, dot) {

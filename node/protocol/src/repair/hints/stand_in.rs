@@ -65,6 +65,9 @@ impl StandIn<'_> {
         if let Err(refusal) = self.may_stand_in(vnode) {
             return refused(refusal);
         }
+        if matches!(kept, Kept::Changes(it) if self.replication().are_dropped(&it.changes)) {
+            return refused(Refusal::Dropped);
+        }
         let (mut dots, mut stamps) = (DotSet::default(), Vec::new());
         let durability = match kept {
             Kept::Changes(replicate) => {

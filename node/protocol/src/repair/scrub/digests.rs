@@ -11,6 +11,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::keys::successor;
 use crate::messages::{Examined, KeyedRow};
+use crate::mutants::mutant;
 use crate::storage::{Budget, ReadAhead, Source, SourceError, Table, decode_keyed};
 use crate::vnode::{Vnode, hash};
 use crdt::dots::DotSet;
@@ -94,8 +95,14 @@ impl<'a> Digests<'a> {
             let to = to.to_vec().min(end.clone());
             digests.push(self.digest(&from, &to, &mut budget, source)?);
         }
-        let clock = hash(self.vnode.clock());
+        let clock = hash(self.vnode.clock()) ^ self.hash_of_dropped();
         Ok(Examined { clock, digests })
+    }
+
+    /// Owners with equal clocks differ in their rows until all have heard of a drop.
+    fn hash_of_dropped(&self) -> u64 {
+        mutant!(ScrubIgnoresDrops => return 0);
+        self.vnode.dropped().digest()
     }
 
     /// Returns the digest of a range; `None` if the budget is spent before its end.

@@ -9,13 +9,15 @@
 //!
 //! Until it is forgotten, a clear also removes versions that are still on their way to this vnode.
 //! The clock does not know them yet, so the clear alone can tell that they are gone.
+//!
+//! The rows of dropped buckets are hidden in the same places (`vnode::dropped`).
 
 pub(super) mod purge;
 
 use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
 
-use crate::keys::{Bounds, RowKey, cleared_key, cleared_range, row_of_cleared_key};
+use crate::keys::{Bounds, DroppedBuckets, RowKey, cleared_key, cleared_range, row_of_cleared_key};
 use crate::storage::{Source, SourceError, Stage, Table};
 use crdt::Row;
 use crdt::codec::{DecodeError, Decoder, Encoder};
@@ -27,6 +29,8 @@ use ring::VnodeId;
 #[derive(Debug, Clone, Default)]
 pub struct Clears {
     by_key: BTreeMap<RowKey, Clear>,
+    /// Their rows are hidden whatever their dots, and for ever.
+    pub(super) dropped: DroppedBuckets,
 }
 
 /// One range that was cleared.
@@ -114,13 +118,23 @@ impl Clears {
         clear.purge_from = purge_from;
     }
 
-    /// Hides the versions of a row that a clear has removed. True if there were any.
+    /// Hides the versions of a row that a clear has removed, and all of a row that is dropped.
+    /// True if there was anything.
     pub fn hide(&self, key: &RowKey, row: &mut Row) -> bool {
+        if self.is_dropped(key) {
+            return !std::mem::take(row).is_empty();
+        }
         let before = row.versions().len();
         for (_, clear) in self.covering(key) {
             row.hide(&clear.removed);
         }
         row.versions().len() < before
+    }
+
+    /// Returns whether a row is to be deleted with its bucket. That of a clear goes by its own
+    /// rules, when the clear is forgotten.
+    pub(crate) fn is_dropped(&self, key: &RowKey) -> bool {
+        self.dropped.has_key(key.as_bytes()) && key.leaf() != Leaf::Cleared
     }
 
     /// The rows of the clears whose ranges contain a row.

@@ -117,8 +117,8 @@ fn without_bodies(keyed: &KeyedRow) -> KeyedRow {
     }
 }
 
-/// Reads what a request selects, as [`read_rows`] does. A row whose bodies would all be left out of
-/// the answer is not read if the store has its outline.
+/// Reads what a request selects, as [`read_rows`] does, unless its bucket is dropped. A row whose
+/// bodies would all be left out of the answer is not read if the store has its outline.
 ///
 /// # Errors
 /// As for [`read_rows`].
@@ -128,6 +128,10 @@ pub fn select(
     clears: &Clears,
     limits: &Limits,
 ) -> Result<Result<Selected, Refusal>, SourceError> {
+    let bucket = read.selection.bucket();
+    if bucket.is_some_and(|bucket| clears.dropped.contains(bucket)) {
+        return Ok(Err(Refusal::Dropped));
+    }
     if let (Selection::Row(key), Some(most)) = (&read.selection, read.bodies_up_to)
         && let Some(outline) = source.outline(key.as_bytes())
         && is_longer(outline.shortest_body, most)

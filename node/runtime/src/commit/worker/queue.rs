@@ -113,6 +113,7 @@ fn is_large(Queued { input, bytes }: &Queued) -> bool {
         | Input::Tick
         | Input::Phase(_)
         | Input::TransferLimit(_)
+        | Input::Dropped(_)
         | Input::Topology { .. } => false,
     }
 }

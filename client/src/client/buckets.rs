@@ -1,0 +1,246 @@
+//! Creates, shows, changes, empties and drops buckets.
+
+use std::future::IntoFuture;
+use std::time::Duration;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+
+use super::{AdminRequest, Client};
+use crate::bucket::OperationFuture;
+use crate::call::{CallOptions, Route};
+use crate::error::Error;
+use crate::retry::Access;
+use wire::{
+    Bucket as BucketProperties, BucketChange, BucketDetails, BucketSetting, Confirmation,
+    CreateBucket, Kind, Outcome, Request, Response, Sample, SampleRequest, Siblings,
+};
+
+/// A bucket to create. Await it to create the bucket.
+#[derive(Debug)]
+#[must_use = "the bucket is not created until this is awaited"]
+pub struct NewBucket {
+    client: Client,
+    bucket: CreateBucket,
+    timeout: Option<Duration>,
+}
+
+/// The size of a bucket at one replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BucketSize {
+    /// The number of keys.
+    pub keys: u64,
+    /// The bytes of their rows, before compression.
+    pub bytes: u64,
+    /// Whether every row was read. Otherwise both numbers are estimates.
+    pub is_exact: bool,
+}
+
+/// Every change of a bucket needs the right `manage`, and a majority of the nodes that own data.
+impl Client {
+    /// Creates a bucket, or confirms that it exists with the same properties. Once its defaults
+    /// were changed with [`Client::set_bucket`], only its kind and n must be the same.
+    pub fn create_bucket(&self, name: impl Into<String>) -> NewBucket {
+        let bucket = CreateBucket {
+            name: name.into(),
+            kind: Kind::Value,
+            n: u8::from(self.topology().ring().layout().n()),
+            siblings: Siblings::default(),
+            sloppy: false,
+            settings: Vec::new(),
+        };
+        NewBucket {
+            client: self.clone(),
+            bucket,
+            timeout: None,
+        }
+    }
+
+    /// Changes some defaults of a bucket, and keeps the others.
+    ///
+    /// ```no_run
+    /// # async fn run(client: starling::Client) -> Result<(), starling::Error> {
+    /// use starling::BucketSetting::{Ttl, W};
+    ///
+    /// let day = std::time::Duration::from_secs(24 * 3_600);
+    /// client.set_bucket("sessions", &[W(Some(1)), Ttl(Some(day))]).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn set_bucket(&self, name: &str, settings: &[BucketSetting]) -> AdminRequest<Confirmation> {
+        self.change_bucket(name, BucketChange::Set(settings.to_vec()))
+    }
+
+    /// **Deletes all keys** of a bucket, and keeps its properties. Contexts and cursors from before
+    /// are refused afterwards.
+    pub fn empty_bucket(&self, name: &str) -> AdminRequest<Confirmation> {
+        self.change_bucket(name, BucketChange::Empty(self.core.next_operation()))
+    }
+
+    /// **Deletes all keys** of a bucket, and the bucket. Its name can be used again.
+    pub fn drop_bucket(&self, name: &str) -> AdminRequest<Confirmation> {
+        self.change_bucket(name, BucketChange::Drop(self.core.next_operation()))
+    }
+
+    fn change_bucket(&self, name: &str, change: BucketChange) -> AdminRequest<Confirmation> {
+        let name = name.to_owned();
+        AdminRequest::change(self, Ok(Request::ChangeBucket { name, change }))
+    }
+
+    /// Asks a node for the properties and defaults of a bucket. Any right on it is enough.
+    pub fn bucket_details(&self, name: &str) -> AdminRequest<BucketDetails> {
+        let name = name.to_owned();
+        let request = Request::ShowBucket { name };
+        AdminRequest::new(self, request, Route::Any, |response| match response {
+            Response::BucketDetails(details) => Some(details),
+            _ => None,
+        })
+    }
+
+    /// Estimates the size of a bucket from the first 1,024 rows of up to 256 partitions. The rows
+    /// of all buckets with the same n lie together, so a small one beside a large one can be
+    /// missed. It needs the right `read`.
+    ///
+    /// # Errors
+    /// When no owner of a partition answers.
+    pub async fn bucket_size(&self, name: &str) -> Result<BucketSize, Error> {
+        let partitions = self.topology().partitions();
+        let step = partitions.div_ceil(SAMPLED_PARTITIONS) as usize;
+        let requests = (0..partitions).step_by(step).map(|ring_partition| {
+            let request = Request::Sample(SampleRequest {
+                bucket: name.to_owned(),
+                ring_partition,
+                timeout_ms: 0,
+            });
+            let request = AdminRequest::new(self, request, Route::Owners, |it| match it {
+                Response::Sample(sample) => Some(sample),
+                _ => None,
+            });
+            request.into_future()
+        });
+        let requests: Vec<_> = requests.collect();
+        let samples = stream::iter(requests).buffer_unordered(SAMPLES_AT_ONCE);
+        Ok(estimate(
+            &samples.try_collect::<Vec<_>>().await?,
+            partitions,
+        ))
+    }
+}
+
+/// Scales the samples together. One that a single partition key fills covers next to nothing of its
+/// partition, and would alone give an absurd number.
+fn estimate(samples: &[Sample], partitions: u32) -> BucketSize {
+    let covered = |sample: &Sample| sample.covered.map_or(1 << u32::BITS, u128::from);
+    let covered: u128 = samples.iter().map(covered).sum();
+    let whole = u128::from(partitions) << u32::BITS;
+    let scaled = |of: fn(&Sample) -> u64| {
+        let found: u128 = samples.iter().map(of).map(u128::from).sum();
+        let all = found.saturating_mul(whole).checked_div(covered);
+        u64::try_from(all.unwrap_or(found)).unwrap_or(u64::MAX)
+    };
+    BucketSize {
+        keys: scaled(|sample| sample.keys),
+        bytes: scaled(|sample| sample.bytes),
+        is_exact: covered == whole,
+    }
+}
+
+impl NewBucket {
+    /// Sets the kind of the bucket. The default is [`Kind::Value`].
+    pub fn kind(mut self, kind: Kind) -> Self {
+        self.bucket.kind = kind;
+        self
+    }
+
+    /// Lets stand-ins accept writes for owners that are down, unless a write says otherwise. The
+    /// default is `false`.
+    pub fn sloppy(mut self, sloppy: bool) -> Self {
+        self.bucket.sloppy = sloppy;
+        self
+    }
+
+    /// Sets what happens to values that are written concurrently. By default all of them are kept
+    /// as siblings.
+    pub fn siblings(mut self, siblings: Siblings) -> Self {
+        self.bucket.siblings = siblings;
+        self
+    }
+
+    /// Sets a default for its requests: r, w, the durability or the time to live.
+    pub fn setting(mut self, setting: BucketSetting) -> Self {
+        match setting {
+            // Older nodes know these two, but not as settings.
+            BucketSetting::Sloppy(sloppy) => self.bucket.sloppy = sloppy,
+            BucketSetting::Siblings(siblings) => self.bucket.siblings = siblings,
+            other => self.bucket.settings.push(other),
+        }
+        self
+    }
+
+    /// Sets how many replicas each key has, 1 to 7. The default is that of the cluster.
+    pub fn n(mut self, n: u8) -> Self {
+        self.bucket.n = n;
+        self
+    }
+
+    /// Sets how long the request may take, all attempts together.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = Some(timeout);
+        self
+    }
+}
+
+impl IntoFuture for NewBucket {
+    type Output = Result<BucketProperties, Error>;
+    type IntoFuture = OperationFuture<BucketProperties>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        let Self {
+            client,
+            bucket,
+            timeout,
+        } = self;
+        Box::pin(async move {
+            wire::validate_bucket_name(&bucket.name)?;
+            let options = CallOptions {
+                route: Route::Any,
+                access: Access::Write,
+                timeout,
+                operation: None,
+            };
+            let request = Request::CreateBucket(bucket);
+            let reply = client.core.call(options, request).await?;
+            match reply.response {
+                Response::Bucket(bucket) => {
+                    client
+                        .core
+                        .change_map(|map| map.with_bucket(bucket.clone()));
+                    Ok(bucket)
+                }
+                _ => Err(Error::unexpected(reply.node, Outcome::MaybeApplied)),
+            }
+        })
+    }
+}
+
+const SAMPLED_PARTITIONS: u32 = 256;
+const SAMPLES_AT_ONCE: usize = 4;
+
+#[cfg(test)]
+mod tests {
+    use super::{Sample, estimate};
+
+    #[test]
+    fn samples_are_scaled_by_what_they_cover_together() {
+        let sample = |keys, covered| Sample {
+            keys,
+            bytes: 10 * keys,
+            covered,
+        };
+        let exact = estimate(&[sample(3, None), sample(4, None)], 2);
+        assert_eq!((exact.keys, exact.bytes, exact.is_exact), (7, 70, true));
+        let halves = estimate(&[sample(100, Some(1 << 31)), sample(1_000, Some(0))], 2);
+        assert_eq!((halves.keys, halves.is_exact), (4_400, false));
+        assert_eq!(estimate(&[sample(5, Some(0))], 1).keys, 5);
+    }
+}

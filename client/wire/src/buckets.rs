@@ -1,0 +1,90 @@
+//! Requests that show, change, empty and drop a bucket.
+
+use std::fmt;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::requests::{Durability, OperationId};
+use super::responses::Bucket;
+use super::siblings::Siblings;
+
+/// A default of a bucket. It applies to the requests that do not say otherwise.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BucketSetting {
+    /// How many replicas must answer a read. `None` for a majority.
+    R(Option<u8>),
+    /// How many replicas must have a write. `None` for a majority.
+    W(Option<u8>),
+    /// How durable a write must be at each of them.
+    Durability(Durability),
+    /// The time to live of what is written from now on. `None` if it does not expire.
+    Ttl(Option<Duration>),
+    /// Whether stand-ins may replace owners that are down.
+    Sloppy(bool),
+    /// What happens to values that are written concurrently.
+    Siblings(Siblings),
+}
+
+/// A change of a bucket that exists.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BucketChange {
+    /// Changes these defaults, and keeps the others.
+    Set(Vec<BucketSetting>),
+    /// Deletes all keys. A retry has the same id, and deletes nothing.
+    Empty(OperationId),
+    /// Deletes all keys and the bucket. A retry has the same id, and deletes nothing.
+    Drop(OperationId),
+}
+
+/// Everything that a node knows about a bucket without reading its keys.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BucketDetails {
+    /// Its kind, its n and most of its defaults.
+    pub properties: Bucket,
+    /// The default time to live. `None` if writes do not expire.
+    pub ttl: Option<Duration>,
+    /// When it was created or last emptied, in milliseconds since the Unix epoch.
+    pub since_ms: u64,
+}
+
+/// Counts the keys of a bucket at the start of one partition of the ring, at one replica.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SampleRequest {
+    /// The bucket's name.
+    pub bucket: String,
+    /// The partition of the ring.
+    pub ring_partition: u32,
+    /// How long the node may take, in milliseconds.
+    pub timeout_ms: u32,
+}
+
+/// The answer to a [`SampleRequest`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sample {
+    /// The keys that were found.
+    pub keys: u64,
+    /// The bytes of their rows, before compression.
+    pub bytes: u64,
+    /// How much of the partition was read, in parts of 2^32. `None` if all of it was.
+    pub covered: Option<u32>,
+}
+
+/// Shows the setting as `name=value`.
+impl fmt::Display for BucketSetting {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::R(Some(r)) => write!(f, "r={r}"),
+            Self::R(None) => f.write_str("r=majority"),
+            Self::W(Some(w)) => write!(f, "w={w}"),
+            Self::W(None) => f.write_str("w=majority"),
+            Self::Durability(Durability::Memory) => f.write_str("durability=memory"),
+            Self::Durability(Durability::Wal) => f.write_str("durability=wal"),
+            Self::Durability(Durability::Synced) => f.write_str("durability=synced"),
+            Self::Ttl(Some(ttl)) => write!(f, "ttl={}", humantime::format_duration(*ttl)),
+            Self::Ttl(None) => f.write_str("ttl=never"),
+            Self::Sloppy(sloppy) => write!(f, "sloppy={sloppy}"),
+            Self::Siblings(siblings) => write!(f, "siblings={siblings}"),
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! Prints buckets: a table of all, or the details and the size of one.
+
+use bytesize::ByteSize;
+use serde_json::{Value, json};
+
+use crate::clock::wall;
+use crate::output::{Output, TableCell};
+use crate::text::{format_age, group_digits};
+use starling::{BucketProperties, BucketSize, Client, Durability};
+
+/// Prints the details of a bucket, and its size if that can be found out.
+pub(super) async fn details(client: &Client, name: &str, output: Output) -> anyhow::Result<()> {
+    let details = client.bucket_details(name).await?;
+    let size = client.bucket_size(name).await;
+    let bucket = &details.properties;
+    if output.is_json() {
+        let size = size.as_ref().ok();
+        let mut value = to_json(bucket);
+        value["v"] = json!(1);
+        value["ttl_ms"] = json!(details.ttl.map(|ttl| ttl.as_millis()));
+        value["since_ms"] = json!(details.since_ms);
+        value["keys"] = json!(size.map(|size| size.keys));
+        value["bytes"] = json!(size.map(|size| size.bytes));
+        value["exact"] = json!(size.is_some_and(|size| size.is_exact));
+        output.json(&value)?;
+    } else {
+        let ttl = details
+            .ttl
+            .map(|ttl| humantime::format_duration(ttl).to_string());
+        let now_ms = u64::try_from(wall().as_millis()).unwrap_or(u64::MAX);
+        let age = format_age(now_ms.saturating_sub(details.since_ms));
+        let others = [
+            ("ttl", ttl.unwrap_or_else(|| "never".to_owned())),
+            ("age", format!("{age} since it was created or emptied")),
+            (
+                "size",
+                size.as_ref()
+                    .map_or_else(|_| "unknown".to_owned(), describe),
+            ),
+        ];
+        for (what, text) in HEADINGS.into_iter().zip(cells(bucket)).chain(others) {
+            output.line(format_args!("{:<12}{text}", what.to_lowercase()))?;
+        }
+    }
+    if let Err(error) = size {
+        output.note(format_args!("note: the size is unknown: {error}"));
+    }
+    Ok(())
+}
+
+/// Says how large a bucket is.
+pub(super) fn describe(size: &BucketSize) -> String {
+    let about = if size.is_exact { "" } else { "about " };
+    let (keys, bytes) = (group_digits(size.keys), ByteSize(size.bytes));
+    let noun = if size.keys == 1 { "key" } else { "keys" };
+    format!("{about}{keys} {noun}, {bytes} at each replica before compression")
+}
+
+/// Prints a table of buckets.
+pub(super) fn list(buckets: &[BucketProperties], output: Output) -> anyhow::Result<()> {
+    if output.is_json() {
+        let buckets: Vec<_> = buckets.iter().map(to_json).collect();
+        output.json(&json!({ "v": 1, "buckets": buckets }))?;
+    } else if buckets.is_empty() {
+        output.note(
+            "there are no buckets that this client may use; create one: starling bucket create \
+             NAME --kind KIND",
+        );
+    } else {
+        let row = |bucket| cells(bucket).map(TableCell::from).into();
+        output.table(&HEADINGS, buckets.iter().map(row).collect())?;
+    }
+    Ok(())
+}
+
+fn cells(bucket: &BucketProperties) -> [String; HEADINGS.len()] {
+    [
+        bucket.name.clone(),
+        bucket.kind.name().to_owned(),
+        bucket.n.to_string(),
+        bucket.r.to_string(),
+        bucket.w.to_string(),
+        durability_name(bucket.durability).to_owned(),
+        bucket.siblings.to_string(),
+        if bucket.sloppy { "yes" } else { "no" }.to_owned(),
+    ]
+}
+
+fn to_json(bucket: &BucketProperties) -> Value {
+    json!({
+        "name": bucket.name,
+        "kind": bucket.kind.name(),
+        "n": bucket.n,
+        "siblings": bucket.siblings.to_string(),
+        "r": bucket.r,
+        "w": bucket.w,
+        "durability": durability_name(bucket.durability),
+        "sloppy": bucket.sloppy,
+    })
+}
+
+fn durability_name(durability: Durability) -> &'static str {
+    match durability {
+        Durability::Memory => "memory",
+        Durability::Wal => "wal",
+        Durability::Synced => "synced",
+    }
+}
+
+const HEADINGS: [&str; 8] = [
+    "NAME",
+    "KIND",
+    "N",
+    "R",
+    "W",
+    "DURABILITY",
+    "SIBLINGS",
+    "SLOPPY",
+];

@@ -1,0 +1,125 @@
+//! What a bucket is created with: its kind and n, which stay, and its defaults, which can change.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::BucketError;
+use ring::ReplicaCount;
+use wire::{BucketSetting, Durability, Kind, MAX_TTL_MS, Siblings};
+
+/// The properties of a bucket.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct BucketProperties {
+    /// What its keys hold.
+    pub kind: Kind,
+    /// Replicas of each key.
+    pub n: ReplicaCount,
+    /// What happens to values that were written concurrently.
+    pub siblings: Siblings,
+    /// Whether a write may use stand-ins for unreachable owners, unless the write says otherwise.
+    pub sloppy: bool,
+    /// Its other defaults.
+    pub defaults: Defaults,
+}
+
+/// The defaults of a bucket that earlier releases do not have.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Defaults {
+    /// The r of reads. `None` for a majority.
+    pub r: Option<u8>,
+    /// The w of writes. `None` for a majority.
+    pub w: Option<u8>,
+    /// The durability of writes. `None` for that of the write-ahead log.
+    pub durability: Option<Durability>,
+    /// The time to live of writes. `None` if they do not expire.
+    pub ttl_ms: Option<u64>,
+}
+
+impl BucketProperties {
+    /// The defaults for a kind and a number of replicas.
+    #[must_use]
+    pub fn new(kind: Kind, n: ReplicaCount) -> Self {
+        Self {
+            kind,
+            n,
+            siblings: Siblings::default(),
+            sloppy: false,
+            defaults: Defaults::default(),
+        }
+    }
+
+    /// Returns these properties with other defaults.
+    ///
+    /// # Errors
+    /// When a setting does not suit the kind or n.
+    pub fn with(mut self, settings: &[BucketSetting]) -> Result<Self, BucketError> {
+        for &setting in settings {
+            match setting {
+                BucketSetting::R(r) => self.defaults.r = self.checked_quorum("r", r)?,
+                BucketSetting::W(w) => self.defaults.w = self.checked_quorum("w", w)?,
+                BucketSetting::Durability(durability) => {
+                    self.defaults.durability = Some(durability).filter(|&it| it != Durability::Wal);
+                }
+                BucketSetting::Ttl(ttl) => {
+                    self.defaults.ttl_ms = ttl.map(|ttl| self.checked_ttl(ttl)).transpose()?;
+                }
+                BucketSetting::Sloppy(sloppy) => self.sloppy = sloppy,
+                BucketSetting::Siblings(siblings) => self.siblings = siblings,
+            }
+        }
+        Ok(self)
+    }
+
+    fn checked_quorum(&self, name: &str, count: Option<u8>) -> Result<Option<u8>, BucketError> {
+        let n = self.n;
+        match count {
+            Some(count) if !(1..=u8::from(n)).contains(&count) => Err(unsuitable(format!(
+                "{name} = {count} is out of range; nothing was changed: the bucket has n = {n}, so \
+                 choose 1 to {n}"
+            ))),
+            Some(_) | None => Ok(count),
+        }
+    }
+
+    fn checked_ttl(&self, ttl: Duration) -> Result<u64, BucketError> {
+        if !self.kind.takes_ttl() {
+            return Err(unsuitable(format!(
+                "a bucket of kind {} cannot have a time to live; nothing was changed: leave it out",
+                self.kind
+            )));
+        }
+        let ttl_ms = u64::try_from(ttl.as_millis()).ok();
+        let ttl_ms = ttl_ms.filter(|ms| (1..=MAX_TTL_MS).contains(ms));
+        ttl_ms.ok_or_else(|| {
+            let advice = "nothing was changed: allow 1 ms to 10 years";
+            unsuitable(format!(
+                "a time to live of {ttl:?} is out of range; {advice}"
+            ))
+        })
+    }
+}
+
+impl Defaults {
+    /// Returns the durability of a write that asks for none.
+    #[must_use]
+    pub fn durability(self) -> Durability {
+        self.durability.unwrap_or(Durability::Wal)
+    }
+
+    /// Returns those that are set.
+    pub(super) fn settings(self) -> impl Iterator<Item = BucketSetting> {
+        let ttl = self.ttl_ms.map(Duration::from_millis);
+        let all = [
+            self.r.map(|_| BucketSetting::R(self.r)),
+            self.w.map(|_| BucketSetting::W(self.w)),
+            self.durability.map(BucketSetting::Durability),
+            ttl.map(|_| BucketSetting::Ttl(ttl)),
+        ];
+        all.into_iter().flatten()
+    }
+}
+
+fn unsuitable(reason: String) -> BucketError {
+    BucketError::Unsuitable { reason }
+}

@@ -1,0 +1,209 @@
+//! The record of one bucket, and which of two records with one name stays.
+
+use std::cmp::Reverse;
+
+use serde::ser::SerializeTuple;
+use serde::{Deserialize, Serialize, Serializer};
+use serde_bytes::ByteBuf;
+
+use super::{BucketProperties, Defaults};
+use crate::mutants::mutant;
+use ring::{BucketId, NodeId, ReplicaCount};
+use wire::{Kind, Siblings};
+
+/// One bucket, or what is remembered of a dropped one.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub struct BucketRecord {
+    /// The hash of its name. It places the keys on the ring.
+    pub id: BucketId,
+    /// Its name.
+    pub name: String,
+    /// What its keys hold.
+    pub kind: Kind,
+    /// Replicas of each key.
+    pub n: ReplicaCount,
+    /// What happens to values that were written concurrently.
+    pub siblings: Siblings,
+    /// When and where it was created or last emptied.
+    pub stamp: BucketStamp,
+    /// Whether a write may use stand-ins for unreachable owners, unless the write says otherwise.
+    #[serde(default)]
+    pub sloppy: bool,
+    /// Properties that later versions have added, in their encoding. This version keeps them, sends
+    /// them on, and does not serve the bucket.
+    #[serde(default)]
+    pub extension: ByteBuf,
+    /// What format 3 has added.
+    #[serde(default)]
+    pub(crate) life: Life,
+}
+
+/// What has become of a bucket since its name was first used. It has its default value as long as
+/// the gate is closed.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Life {
+    /// How often the bucket was emptied, or created again.
+    pub(super) generation: u32,
+    pub(super) is_dropped: bool,
+    /// A hash of the id of the last request that emptied or dropped it.
+    pub(super) last_request: u64,
+    /// How often its defaults were changed.
+    pub(super) revision: u64,
+    pub(crate) defaults: Defaults,
+    /// Bit n is set if an earlier generation had n replicas.
+    pub(super) earlier_counts: u8,
+}
+
+/// When and where a bucket was created. Of two records of one name, the smaller stamp wins.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct BucketStamp {
+    /// Milliseconds since the Unix epoch, by the clock of that node.
+    pub wall_ms: u64,
+    /// The node.
+    pub node: NodeId,
+}
+
+impl BucketRecord {
+    /// Returns the record of a bucket whose name is used for the first time.
+    pub(super) fn new(name: &str, properties: BucketProperties, stamp: BucketStamp) -> Self {
+        Self {
+            id: BucketId::of_name(name),
+            name: name.to_owned(),
+            kind: properties.kind,
+            n: properties.n,
+            siblings: properties.siblings,
+            stamp,
+            sloppy: properties.sloppy,
+            extension: ByteBuf::new(),
+            life: Life {
+                defaults: properties.defaults,
+                ..Life::default()
+            },
+        }
+    }
+
+    /// Returns the id in its row keys, tokens, cursors and operation ids. Each generation has
+    /// another one, so nothing of an earlier one can appear in it.
+    #[must_use]
+    pub fn storage_id(&self) -> BucketId {
+        mutant!(GenerationsShareRows => return self.id);
+        BucketId(self.id.0.wrapping_add(self.life.generation.into()))
+    }
+
+    /// Returns whether a node of an earlier release could read the record.
+    #[must_use]
+    pub fn is_plain(&self) -> bool {
+        self.life == Life::default()
+    }
+
+    /// Describes each of the `wanted` properties that this bucket does not have. Defaults that an
+    /// operator has changed do not count: a program that creates its bucket must still start.
+    #[must_use]
+    pub fn differences(&self, wanted: BucketProperties) -> Vec<String> {
+        let BucketProperties {
+            kind,
+            n,
+            siblings,
+            sloppy,
+            defaults,
+        } = wanted;
+        let fixed = [
+            (kind != self.kind).then(|| format!("kind {kind}")),
+            (n != self.n).then(|| format!("n = {n}")),
+        ];
+        let changeable = [
+            (siblings != self.siblings).then(|| format!("siblings = {siblings}")),
+            (sloppy != self.sloppy).then(|| format!("sloppy = {sloppy}")),
+        ];
+        let known: Vec<_> = self.life.defaults.settings().collect();
+        let others = defaults.settings().filter(|it| !known.contains(it));
+        let others = others.map(|setting| Some(setting.to_string()));
+        let changeable = changeable.into_iter().chain(others);
+        let changeable = changeable.filter(|_| self.life.revision == 0);
+        fixed.into_iter().chain(changeable).flatten().collect()
+    }
+
+    pub(crate) fn properties(&self) -> BucketProperties {
+        BucketProperties {
+            kind: self.kind,
+            n: self.n,
+            siblings: self.siblings,
+            sloppy: self.sloppy,
+            defaults: self.life.defaults,
+        }
+    }
+
+    /// Takes over the defaults of `properties`.
+    pub(super) fn set_defaults(&mut self, properties: BucketProperties) {
+        if properties != self.properties() {
+            (self.siblings, self.sloppy) = (properties.siblings, properties.sloppy);
+            self.life.defaults = properties.defaults;
+            self.life.revision = self.life.revision.saturating_add(1);
+        }
+    }
+
+    /// Joins another record with the same id.
+    pub(super) fn join(&mut self, other: &Self) {
+        let earlier_counts = self.life.earlier_counts | other.life.earlier_counts;
+        if other.rank() < self.rank() {
+            self.clone_from(other);
+        }
+        self.life.earlier_counts = earlier_counts;
+    }
+
+    /// Returns whether `other` was created at the same time as this one, with other properties.
+    pub(super) fn is_rival_of(&self, other: &Self) -> bool {
+        let is_live = !self.life.is_dropped && !other.life.is_dropped;
+        let is_same_creation = self.stamp == other.stamp && self.name == other.name;
+        let properties = |it: &Self| (it.name.clone(), it.properties(), it.extension.clone());
+        is_live
+            && self.life.generation == other.life.generation
+            && !(is_same_creation && self.life.revision.max(other.life.revision) > 0)
+            && properties(self) != properties(other)
+    }
+
+    /// The smaller rank stays. Between plain records this is the order of earlier releases.
+    fn rank(&self) -> impl Ord {
+        let life = Life {
+            earlier_counts: 0,
+            ..self.life
+        };
+        let creation = (self.stamp, &self.name, self.kind, self.n);
+        let rest = (self.siblings, self.sloppy, &self.extension, life);
+        (
+            Reverse(self.progress()),
+            creation,
+            Reverse(life.revision),
+            rest,
+        )
+    }
+
+    fn progress(&self) -> (u32, bool) {
+        mutant!(DroppedBucketReturns => return (0, false));
+        (self.life.generation, self.life.is_dropped)
+    }
+}
+
+/// Leaves out the last fields while they are empty, because earlier releases do not accept them.
+impl Serialize for BucketRecord {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let has_life = !self.is_plain();
+        let has_extension = has_life || !self.extension.is_empty();
+        let length = 7 + usize::from(has_extension) + usize::from(has_life);
+        let mut fields = serializer.serialize_tuple(length)?;
+        fields.serialize_element(&self.id)?;
+        fields.serialize_element(&self.name)?;
+        fields.serialize_element(&self.kind)?;
+        fields.serialize_element(&self.n)?;
+        fields.serialize_element(&self.siblings)?;
+        fields.serialize_element(&self.stamp)?;
+        fields.serialize_element(&self.sloppy)?;
+        if has_extension {
+            fields.serialize_element(&self.extension)?;
+        }
+        if has_life {
+            fields.serialize_element(&self.life)?;
+        }
+        fields.end()
+    }
+}

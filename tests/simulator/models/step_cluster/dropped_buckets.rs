@@ -1,0 +1,182 @@
+//! A bucket is dropped, and its owners hear of that at different times.
+
+use bytes::Bytes;
+
+use crate::step_cluster::five;
+use crdt::kinds::Leaf;
+use crdt::kinds::rules::Update;
+use protocol::coordinator::OperationError;
+use protocol::keys::KeyPrefix;
+use protocol::messages::{Kept, PeerReply, PeerRequest, Refusal};
+use protocol::mutants::{self, Mutant};
+use protocol::repair::hints::HintConfig;
+use protocol::replica::{ReplicaConfig, WriteError};
+use protocol::storage::{Source, Table};
+use protocol::vnode::{Action, Command, Vnode};
+use ring::{BucketId, NodeId};
+use simulator::step_cluster::{StepCluster, TOKEN, command, put};
+
+fn three() -> StepCluster {
+    StepCluster::new(3, 3, ReplicaConfig::default())
+}
+
+fn with_mutant<T>(mutant: Mutant, run: impl FnOnce() -> T) -> T {
+    mutants::activate(Some(mutant));
+    let result = run();
+    mutants::activate(None);
+    result
+}
+
+fn logged_events(cluster: &StepCluster, node: NodeId) -> u64 {
+    let vnodes = cluster.replica(node).vnodes();
+    vnodes.map(Vnode::logged_events).sum()
+}
+
+/// Returns a put into the next generation of the bucket.
+fn put_after_emptying(sequence: u64) -> Command {
+    let mut put = put(sequence);
+    put.targets[0].prefix = KeyPrefix::new(3, TOKEN, BucketId(2), b"k", b"");
+    put
+}
+
+#[test]
+fn nothing_remains_of_any_kind_whatever_an_owner_that_was_away_has_written() {
+    let elements = (0..3_000_u32).map(|it| Bytes::copy_from_slice(&it.to_be_bytes()));
+    let actions = [
+        Action::Put(Bytes::from_static(b"v")),
+        Action::Increment(1),
+        Action::Bounded(9),
+        Action::each(Leaf::Element, elements.collect(), &Update::Add),
+    ];
+    for action in actions {
+        let mut cluster = three();
+        let owners @ [first, second, away] = cluster.nodes();
+        let marks = |cluster: &StepCluster, node| {
+            let mut count = 0;
+            let engine = cluster.engine(node);
+            let scanned = engine.scan(Table::Meta, b"sampled", b"samplee", &mut |_, _| {
+                count += 1;
+                std::ops::ControlFlow::Continue(())
+            });
+            scanned.map(|()| count).unwrap()
+        };
+        cluster.advance(5);
+        cluster.write(first, 1, action.clone());
+        cluster.advance(5);
+        cluster.cut(away);
+        cluster.write(away, 2, action);
+        cluster.drop_bucket(first);
+        cluster.drop_bucket(second);
+        assert_eq!(cluster.read(first, "k"), Err(Refusal::Dropped));
+        cluster
+            .coordinate(first, put_after_emptying(3), 2, 0, false)
+            .unwrap();
+        cluster.heal();
+        cluster.advance(10);
+        assert_eq!(cluster.rows(first).len(), 1);
+        cluster.drop_bucket(away);
+        cluster.advance(20);
+        for node in owners {
+            assert_eq!(cluster.rows(node), cluster.rows(first));
+            assert_eq!(cluster.clock(node), cluster.clock(away));
+            assert_eq!(
+                (logged_events(&cluster, node), marks(&cluster, node)),
+                (0, 0)
+            );
+        }
+    }
+}
+
+#[test]
+fn a_coordinator_that_has_not_heard_acknowledges_neither_a_write_nor_its_retry() {
+    let write_twice = || {
+        let mut cluster = three();
+        let [first, second, third] = cluster.nodes();
+        cluster.advance(5);
+        cluster.drop_bucket(second);
+        cluster.drop_bucket(third);
+        let refused = cluster.write_at(second, put(9), false);
+        assert_eq!(refused, Err(WriteError::Refused(Refusal::Dropped)));
+        let errors = [(); 2].map(|()| cluster.coordinate(first, put(1), 2, 0, false).err());
+        assert_eq!(
+            cluster.clock(second),
+            cluster.clock(first),
+            "the dot is taken"
+        );
+        errors
+    };
+    let refused = Some(OperationError::Refused(Refusal::Dropped));
+    assert_eq!(write_twice(), [refused; 2]);
+    assert_eq!(
+        with_mutant(Mutant::DroppedWriteAcknowledged, write_twice)[0],
+        None
+    );
+}
+
+#[test]
+fn a_stand_in_keeps_no_write_to_a_dropped_bucket() {
+    let mut cluster = five(HintConfig::default());
+    let [first, _, _, stand_in, _] = cluster.nodes();
+    cluster.drop_bucket(stand_in);
+    let changes = cluster.write(first, 1, Action::Put(Bytes::from_static(b"v")));
+    let reply = cluster.ask(first, stand_in, PeerRequest::Keep(Kept::Changes(changes)));
+    assert_eq!(reply, Some(PeerReply::Refused(Refusal::Dropped)));
+}
+
+#[test]
+fn an_owner_with_a_new_disk_copies_the_vnode_without_the_dropped_rows() {
+    let mut cluster = three();
+    let [first, second, _] = cluster.nodes();
+    cluster.put(first, "old").unwrap();
+    cluster
+        .write_at(first, put_after_emptying(1), false)
+        .unwrap();
+    cluster.advance(20);
+    cluster.replace_disk(second);
+    cluster.drop_bucket(second);
+    cluster.advance(20);
+    assert_eq!(cluster.clock(second), cluster.clock(first));
+    assert_eq!([first, second].map(|node| cluster.rows(node).len()), [2, 1]);
+}
+
+#[test]
+fn a_duplicate_in_a_dropped_bounded_counter_does_not_stay_in_the_log() {
+    let events_left = || {
+        let mut cluster = three();
+        let owners @ [first, second, _] = cluster.nodes();
+        cluster.advance(5);
+        cluster.cut(second);
+        for node in [first, second] {
+            let retry = command(1, Action::Bounded(9));
+            cluster.write_at(node, retry, false).unwrap();
+        }
+        for node in owners {
+            cluster.drop_bucket(node);
+        }
+        cluster.advance(5);
+        cluster.heal();
+        cluster.advance(20);
+        owners.map(|node| logged_events(&cluster, node))
+    };
+    assert_eq!(events_left(), [0; 3]);
+    assert_ne!(
+        with_mutant(Mutant::DroppedDuplicateWaits, events_left),
+        [0; 3]
+    );
+}
+
+#[test]
+fn a_scrub_finds_no_damage_between_owners_of_which_one_has_heard() {
+    let findings = || {
+        let mut cluster = three();
+        let [first, _, _] = cluster.nodes();
+        cluster.put(first, "old").unwrap();
+        cluster.advance(10);
+        cluster.drop_bucket(first);
+        cluster.scrub(first);
+        cluster.advance(30);
+        cluster.replica(first).scrub_counts().restored
+    };
+    assert_eq!(findings(), 0);
+    assert_ne!(with_mutant(Mutant::ScrubIgnoresDrops, findings), 0);
+}
