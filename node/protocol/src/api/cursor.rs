@@ -17,7 +17,8 @@ use ring::BucketId;
 
 impl TokenKey {
     /// Returns the cursor for a position. `None` if the cipher fails.
-    pub(super) fn seal_cursor(&self, bucket: BucketId, position: &[u8]) -> Option<Vec<u8>> {
+    #[must_use]
+    pub fn seal_cursor(&self, bucket: BucketId, position: &[u8]) -> Option<Vec<u8>> {
         let mut text = [position, &[END]].concat();
         text.resize(text.len().next_multiple_of(PADDING), 0);
         let (key, bucket) = (self.cursor_key()?, Aad::from(bucket.0.to_be_bytes()));

@@ -25,6 +25,8 @@ mod window;
 
 pub(crate) use aliases::RowChange;
 pub(crate) use increments::{Cancellation, duplicate_increments, may_cancel};
+#[cfg(feature = "fixtures")]
+pub use record::reencode_record;
 pub(crate) use record::{Increment, Record};
 pub(crate) use records::{RECORDS_PER_SWEEP, Records, operation_of_key};
 pub(crate) use siblings::{Retry, RetrySiblings};

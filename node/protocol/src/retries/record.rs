@@ -233,6 +233,15 @@ impl Record {
     }
 }
 
+/// Decodes a record and encodes it again, for the fuzz targets.
+///
+/// # Errors
+/// When the bytes are not a record.
+#[cfg(feature = "fixtures")]
+pub fn reencode_record(bytes: &[u8]) -> Result<Vec<u8>, DecodeError> {
+    Record::decode(bytes).map(|record| record.encode())
+}
+
 /// Returns the span of the application that an event belongs to, or takes back.
 fn span_of(event: &Event, effect: Effect) -> (Dot, u64) {
     match effect {

@@ -1,6 +1,7 @@
 //! Delivers messages between nodes, and commits the batches that they cause.
 
 use std::collections::VecDeque;
+use std::mem::discriminant;
 
 use super::{StepCluster, StepNode};
 use protocol::messages::{PeerReply, PeerRequest, Refusal, codec};
@@ -17,7 +18,13 @@ impl StepCluster {
         let mut waiting = VecDeque::from([(node, input)]);
         let mut mine = Vec::new();
         while let Some((at, input)) = waiting.pop_front() {
-            for output in self.commit(at, input) {
+            for mut output in self.commit(at, input) {
+                if let Output::Answer { reply, .. } = &mut output {
+                    let fits = |forged: &mut _| discriminant(&*forged) == discriminant(reply);
+                    if let Some(forged) = self.forged_reply.take_if(fits) {
+                        *reply = forged;
+                    }
+                }
                 match output {
                     Output::Call {
                         to,
@@ -90,6 +97,11 @@ impl StepCluster {
             _ => None,
         });
         replies.next()
+    }
+
+    /// Replaces the next reply of the same variant, whichever node sends it.
+    pub fn forge_reply(&mut self, reply: PeerReply) {
+        self.forged_reply = Some(reply);
     }
 
     /// Returns how many bytes the nodes have sent each other since the last call. Requests made

@@ -22,6 +22,7 @@ use std::time::Duration;
 use crate::rings::of_equal_nodes;
 use protocol::coordinator::{Coordinator, CoordinatorConfig};
 use protocol::disk_space::Room;
+use protocol::messages::PeerReply;
 use protocol::replica::{Input, Output, Past, Replica, ReplicaConfig};
 use protocol::time::{Moment, Time};
 use ring::change::Phase;
@@ -57,6 +58,8 @@ pub struct StepCluster {
     sequence: u64,
     failures: usize,
     bytes: usize,
+    /// Takes the place of the next reply of its variant.
+    forged_reply: Option<PeerReply>,
 }
 
 /// A node: its disk and the machines that run on it.
@@ -121,6 +124,7 @@ impl StepCluster {
             sequence: 0,
             failures: 0,
             bytes: 0,
+            forged_reply: None,
         };
         for id in (1..=nodes).map(NodeId) {
             let engine = MemoryEngine::new();
