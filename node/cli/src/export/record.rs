@@ -90,7 +90,7 @@ enum JsonBytes {
 
 impl ExportRecord {
     /// Formats the record as a line of JSON.
-    pub(super) fn to_json(&self) -> serde_json::Result<String> {
+    pub(crate) fn to_json(&self) -> serde_json::Result<String> {
         let is_map = self.kind == Kind::Map;
         let sort = Some(&self.key.sort).filter(|sort| !sort.is_empty());
         let mut fields = Vec::new();

@@ -12,6 +12,8 @@
 //! before the first write · `progress` the progress file · `write` one write · `run` the loop.
 
 mod csv;
+#[cfg(any(test, feature = "fuzz"))]
+pub mod fuzz;
 mod header;
 mod json;
 mod names;
