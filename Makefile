@@ -41,8 +41,11 @@ RELEASES ?= 91aefd2 8baf3f1
 
 SUMMARY := $(abspath $(or $(CARGO_TARGET_DIR),target))/test-summary
 
-# How long `make chaos` goes on.
+# How long `make chaos` goes on, and each target of `make fuzz`.
 MINUTES ?= 10
+
+# The targets that `make fuzz` runs; all if there is none.
+TARGETS ?=
 
 # Where `make install` puts the command: for everybody with PREFIX=/usr/local.
 PREFIX ?= $(HOME)/.local
@@ -64,7 +67,7 @@ all_of = +@STARLING_SUMMARY=$(SUMMARY) $(MAKE) --no-print-directory --keep-going
 
 .PHONY: help demo install package test setup test-programs check format tidy lint lean doc items \
 	build unit units pure-tests other-tests doctests mutants sim chaos release-check crates newest upgrade \
-	fix reference bench-help clean $(RELEASED)
+	fuzz fix reference bench-help clean $(RELEASED)
 
 # These compile whole crates once. Incremental data would only cost them time and gigabytes.
 test demo: export CARGO_INCREMENTAL ?= 0
@@ -159,6 +162,9 @@ sim: ## The simulator alone, optimised, on SEEDS=n fresh seeds.
 chaos: setup test-programs ## Five real nodes under cuts, kills, full disks, wrong clocks, for MINUTES=n.
 	$(call step,chaos,STARLING_CHAOS_SECONDS=$$(($(MINUTES) * 60)) cargo test \
 		--workspace --locked --test processes chaos:: -- --nocapture)
+
+fuzz: setup ## Feeds each parser with bytes that coverage guides, for MINUTES=n; TARGETS=...
+	$(call step,fuzz,deploy/fuzz.sh $(MINUTES) $(TARGETS))
 
 release-check: crates newest upgrade ## What must pass before a release, besides `make test`.
 

@@ -3,6 +3,8 @@
 mod bounded_counters;
 mod causal_model;
 mod exactly_once;
+#[path = "../../fuzz/src/checks/mod.rs"]
+mod fuzz;
 mod growth_limits;
 mod regressions;
 mod step_cluster;

@@ -1,0 +1,272 @@
+//! The state of the cluster, as `cluster.state` stores it and as peers exchange it. The input is a
+//! stored state, or a message about the cluster.
+
+use std::time::Duration;
+
+use bytes::BytesMut;
+
+use super::peer_messages::assert_round_trip;
+use crdt::Hlc;
+use protocol::access::Requester;
+use protocol::api::{Accepted, ClientApi, NodeReport, NodeTask};
+use protocol::cluster::{
+    BucketProperties, BucketStamp, ClusterReply, ClusterRequest, ClusterState, Hello, InitGate,
+    InitMember, InitPlan, Offer, Secret,
+};
+use protocol::control::{Control, ControlSetup, Effect, StoredState};
+use protocol::coordinator::{Coordinator, CoordinatorConfig};
+use protocol::messages::codec::{decode, decode_reply, encode};
+use protocol::time::{Moment, Time};
+use ring::change::Progress;
+use ring::{Address, ClusterId, MemberName, NodeId, NodeRole, QBits, ReplicaCount, Zone};
+use wire::{
+    AccessChange, BucketPattern, CertifiedKey, Grant, KeyId, Kind, Quota, Request, Right,
+    RingRequest, Role, RoleChange,
+};
+
+/// A state survives its encoding, joins obey their laws, and a node can start with it.
+pub fn check(input: &[u8]) {
+    if let Ok(stored) = StoredState::decode(input) {
+        let bytes = encoded(&stored.state);
+        assert_eq!(ClusterState::decode(&bytes).as_ref(), Ok(&stored.state));
+        check_joins(&stored.state);
+        run_node(stored.state.cluster, Some(stored), |_| {});
+    }
+    // A large ring is valid, and only slow.
+    let is_small =
+        |request: &_| !matches!(request, ClusterRequest::Init(plan) if plan.q_bits > QBits::DEMO);
+    if let Some(request) = decode::<ClusterRequest>(input).ok().filter(is_small) {
+        assert_round_trip(&request);
+        for stored in [None, Some(stored_state())] {
+            let send = |node: &mut Control| node.handle_request(at(0), 1, PEER, request.clone());
+            run_node(CLUSTER, stored, send);
+        }
+    }
+    decode_reply::<ClusterReply>(input)
+        .iter()
+        .for_each(assert_round_trip);
+    decode_reply::<NodeReport>(input)
+        .iter()
+        .for_each(assert_round_trip);
+}
+
+/// Returns a state of each format, and the messages that carry one.
+pub fn seeds() -> Vec<Vec<u8>> {
+    let closed = InitPlan {
+        gate: None,
+        ..plan(SOME_BITS)
+    };
+    let mut state = ClusterState::from_plan(&closed).expect("the plan is valid");
+    state.buckets = first_state(SOME_BITS).buckets;
+    let first = encoded(&state);
+
+    let ring = state.ring.as_mut().expect("the cluster has a ring");
+    let role = NodeRole::first(HERE, 200, Zone::new("other").expect("a valid zone"));
+    state.plan.stage(ring.roles(), HERE, NodeId(4), role);
+    let staged = state.plan.staged(ring.roles());
+    state.plan.record_applied(1, HERE, None, &staged);
+    state.plan.set_transfers(HERE, false, 1 << 20);
+    ring.set_roles(&staged);
+    let next = ring.next_layout(&[ReplicaCount::DEFAULT], 1);
+    let progress = rmp_serde::to_vec(&Progress::done(ring.oldest().id()));
+    ring.add(next.expect("the roles have a layout"));
+    let second = encoded(&state);
+
+    state
+        .join(&first_state(SOME_BITS))
+        .expect("the cluster is the same");
+    for change in access_changes() {
+        state
+            .access
+            .apply(&change, PEER, 2)
+            .expect("the change is valid");
+    }
+    let third = encoded(&state);
+
+    let offer = Offer::State(third.clone().into());
+    let messages = [
+        encode(&ClusterRequest::Hello(hello(CLUSTER, PEER))),
+        encode(&ClusterRequest::Init(plan(SOME_BITS))),
+        encode(&ClusterRequest::Exchange { instance: 1, offer }),
+        encode(&ClusterReply::State(first.clone().into())),
+        encode(&NodeReport::default()),
+    ];
+    let mut seeds = messages
+        .map(|bytes| bytes.expect("a message can be encoded"))
+        .to_vec();
+    let progress = progress.expect("the progress can be encoded");
+    seeds.extend([first, [second, progress].concat(), third]);
+    seeds
+}
+
+/// Returns a new cluster of three nodes, with a bucket of every kind that has the kind's name.
+/// It enforces access rules, and no client has a right.
+pub(super) fn first_state(q_bits: u8) -> ClusterState {
+    let mut state = ClusterState::from_plan(&plan(q_bits)).expect("the plan is valid");
+    for (kind, name) in Kind::ALL {
+        let properties = BucketProperties::new(kind, ReplicaCount::DEFAULT);
+        let stamp = BucketStamp {
+            wall_ms: 1,
+            node: HERE,
+        };
+        let created = state.buckets.create(name, properties, stamp);
+        created.expect("the bucket is valid");
+    }
+    state
+}
+
+/// Returns a change of the access rules of each sort.
+pub(super) fn access_changes() -> [AccessChange; 5] {
+    let grant = |rights: &[Right]| Grant {
+        client: "app".to_owned(),
+        rights: rights.to_vec(),
+        buckets: vec![BucketPattern::all()],
+    };
+    let quota = Some(Quota {
+        requests_per_second: 10,
+        bytes_per_second: 1 << 40,
+    });
+    let key = CertifiedKey {
+        id: KeyId([1; 32]),
+        cluster: CLUSTER,
+        holder: Role::Client("lost".to_owned()),
+    };
+    [
+        AccessChange::Grant(grant(&[Right::Read, Right::Write])),
+        AccessChange::Revoke(grant(&[Right::Write])),
+        AccessChange::Limit {
+            client: "app".to_owned(),
+            quota,
+        },
+        AccessChange::RevokeKey {
+            key,
+            accepts_outage: false,
+        },
+        AccessChange::Enforce(false),
+    ]
+}
+
+/// Gives a task of an operator to a node of a new cluster.
+pub(super) fn run_task(task: NodeTask) {
+    let start = |node: &mut Control| node.handle_task(at(0), 1, &admin(), task);
+    run_node(CLUSTER, Some(stored_state()), start);
+}
+
+pub(super) fn admin() -> Requester {
+    Requester {
+        role: Role::Admin("root".to_owned()),
+        key: None,
+    }
+}
+
+fn check_joins(state: &ClusterState) {
+    let mut same = state.clone();
+    assert!(same.join(state).is_ok_and(|changed| changed.is_nothing()));
+    assert_eq!(&same, state);
+
+    let other = first_state(SOME_BITS);
+    let (mut here, mut there) = (other.clone(), state.clone());
+    match (here.join(state), there.join(&other)) {
+        (Ok(_), Ok(_)) => assert_eq!(here, there),
+        (Err(_), Err(_)) => assert_eq!((&here, &there), (&other, state)),
+        results => panic!("only one of two nodes joins the other's state: {results:?}"),
+    }
+}
+
+/// Lets a node run and answer an operator. It must be able to read all that it stores.
+fn run_node(cluster: ClusterId, stored: Option<StoredState>, act: impl FnOnce(&mut Control)) {
+    let setup = ControlSetup {
+        here: hello(cluster, HERE),
+        member: member(HERE.0),
+        http: None,
+        stored,
+        last_stamp: Hlc::at(1),
+        seed: 1,
+    };
+    let Ok(mut node) = Control::new(at(0), setup) else {
+        return;
+    };
+    act(&mut node);
+    let weight = RoleChange::Weight {
+        node: 2,
+        weight: 50,
+    };
+    let [grant, ..] = access_changes();
+    let tasks = [
+        NodeTask::Ring(RingRequest::Stage(vec![weight])),
+        NodeTask::Ring(RingRequest::Show),
+        NodeTask::ChangeAccess(grant),
+    ];
+    let mut api = ClientApi::new(HERE);
+    let mut coordinator = Coordinator::new(HERE, CoordinatorConfig::default());
+    for (second, task) in (1..).zip(tasks) {
+        let now = at(second);
+        node.handle_timeout(now);
+        node.handle_task(now, 1 + second, &admin(), task);
+        while let Some(effect) = node.poll_effect(now) {
+            match effect {
+                Effect::Update(update) => update.apply(&mut coordinator, &mut api),
+                Effect::MakeLayout(job) => node.handle_layout(now, job.run()),
+                Effect::Persist { number, bytes } => {
+                    StoredState::decode(&bytes).expect("a node can read what it has stored");
+                    node.handle_written(now, number, true);
+                }
+                _ => {}
+            }
+        }
+    }
+    let mut request = BytesMut::new();
+    wire::encode(&Request::Topology, &mut request).expect("a request can be encoded");
+    let topology = api.accept(at(3), &admin(), &request);
+    assert!(matches!(topology, Accepted::Reply(_)));
+}
+
+fn stored_state() -> StoredState {
+    StoredState::decode(&encoded(&first_state(SOME_BITS))).expect("the state is valid")
+}
+
+fn encoded(state: &ClusterState) -> Vec<u8> {
+    state.encode().expect("a state can be encoded")
+}
+
+fn plan(q_bits: u8) -> InitPlan {
+    InitPlan {
+        cluster: CLUSTER,
+        secret: Secret::new(SECRET),
+        members: (1..=3).map(member).collect(),
+        q_bits: QBits::new(q_bits).expect("a valid number of partitions"),
+        n: ReplicaCount::DEFAULT,
+        gate: Some(InitGate::newest(true)),
+    }
+}
+
+fn member(id: u64) -> InitMember {
+    InitMember {
+        node: NodeId(id),
+        name: MemberName::new(format!("node-{id}")).expect("a valid name"),
+        addresses: vec![Address::new(format!("127.0.0.{id}:7401")).expect("a valid address")],
+        zone: Zone::new("z").expect("a valid zone"),
+        weight: 100,
+    }
+}
+
+fn hello(cluster: ClusterId, node: NodeId) -> Hello {
+    Hello {
+        cluster,
+        node,
+        instance: 1,
+    }
+}
+
+fn at(seconds: u64) -> Moment {
+    Moment {
+        time: Time::at(Duration::from_secs(seconds)),
+        wall_ms: 1_700_000_000_000 + 1_000 * seconds,
+    }
+}
+
+pub(super) const SECRET: [u8; 16] = [9; 16];
+pub(super) const HERE: NodeId = NodeId(1);
+const PEER: NodeId = NodeId(2);
+const CLUSTER: ClusterId = ClusterId(7);
+const SOME_BITS: u8 = 2;
