@@ -10,10 +10,10 @@ use protocol::api::{Accepted, ClientApi, ServingState, encode_response};
 use ring::ReplicaCount;
 use simulator::step_cluster::StepCluster;
 use wire::{
-    AcceptedHarm, AccessRequest, ContentsRequest, CreateBucket, Edit, InspectRequest, Key,
-    KeysRequest, Kind, Mutation, OperationId, Page, Part, ReadRequest, Request, Response, Right,
-    RingRequest, RoleChange, ScanRequest, SessionRequest, SessionWork, Siblings, WriteItem,
-    WriteRequest, decode, decode_response,
+    AcceptedHarm, AccessRequest, BucketChange, BucketSetting, ContentsRequest, CreateBucket, Edit,
+    InspectRequest, Key, KeysRequest, Kind, Mutation, OperationId, Page, Part, ReadRequest,
+    Request, Response, Right, RingRequest, RoleChange, ScanRequest, SessionRequest, SessionWork,
+    Siblings, WriteItem, WriteRequest, decode, decode_response,
 };
 
 /// A message survives its encoding. A request gets a response that a client can read, also when it
@@ -305,7 +305,12 @@ fn requests_about_the_cluster() -> Vec<Request> {
             n: 3,
             siblings: Siblings::default(),
             sloppy: false,
+            settings: vec![BucketSetting::W(Some(1))],
         }),
+        Request::ChangeBucket {
+            name: "new".to_owned(),
+            change: BucketChange::Set(vec![BucketSetting::Ttl(None)]),
+        },
     ];
     requests.extend(
         access_changes()
