@@ -178,6 +178,10 @@ pub const GROUPS: &[Group] = &[
         examples: &[
             "bucket create carts --kind map",
             "bucket list",
+            "bucket show carts",
+            "bucket set sessions -w 3 --ttl 1d",
+            "bucket empty sessions",
+            "bucket drop sessions --accept-data-loss",
             "import packages.jsonl --bucket pkgs --kind value --key-template '{name}:{arch}'",
             "import sizes.csv --bucket sizes --kind counter --key-field section --value-field kib",
             "import carts.jsonl --bucket carts",

@@ -82,6 +82,10 @@ async fn defaults_are_set_and_shown_and_nothing_is_deleted_without_the_flag() ->
         ("bucket show a --json", 0, r#""keys":0,"#),
         ("bucket drop a --accept-data-loss", 0, "is dropped"),
         ("get a kept", 1, "there is no bucket a any more"),
+        ("bucket create a --n 3 -w 1", 0, ""),
+        ("bucket set a -w 3", 0, "requests that need 3 replicas fail"),
+        ("bucket create a --n 3 -w 1", 0, "did not get w=1"),
+        ("status", 3, "bucket a"),
     ] {
         cluster.run_line(line).await?.expect(code, &[says])?;
     }

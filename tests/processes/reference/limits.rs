@@ -272,4 +272,5 @@ const UNLIMITED: &str = "
 [grow while an owner is down](../troubleshoot.md#the-disk-is-full).
 - Each start of a node adds about 20 bytes to the clock of each partition that it then writes \
 to. These entries are never removed.
+- A counter has a row for each start of a node that has added to it, and every read sums them all.
 ";

@@ -29,10 +29,12 @@ pub struct DefaultOptions {
     /// the last value written.
     #[arg(long, value_name = "COUNT|latest")]
     siblings: Option<Siblings>,
-    /// Let stand-ins accept writes for owners that are down. `--sloppy=false` turns that off.
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
-    #[arg(default_missing_value = "true")]
-    sloppy: Option<bool>,
+    /// Let stand-ins accept writes for owners that are down.
+    #[arg(long)]
+    sloppy: bool,
+    /// Use no stand-ins, as a new bucket does.
+    #[arg(long, conflicts_with = "sloppy")]
+    no_sloppy: bool,
 }
 
 impl DefaultOptions {
@@ -45,7 +47,7 @@ impl DefaultOptions {
             durability.map(BucketSetting::Durability),
             self.ttl,
             self.siblings.map(BucketSetting::Siblings),
-            self.sloppy.map(BucketSetting::Sloppy),
+            (self.sloppy || self.no_sloppy).then_some(BucketSetting::Sloppy(self.sloppy)),
         ];
         all.into_iter().flatten().collect()
     }

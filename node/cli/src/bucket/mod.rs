@@ -14,7 +14,7 @@ use super::exit::{Exit, UsageError};
 use super::output::Output;
 use defaults::DefaultOptions;
 use ring::ReplicaCount;
-use starling::{BucketProperties, BucketSetting, Client, Kind, NewBucket, Siblings};
+use starling::{BucketDetails, BucketProperties, BucketSetting, Client, Kind, NewBucket, Siblings};
 
 /// Create, show, change and drop buckets.
 #[derive(Debug, Clone, Subcommand)]
@@ -87,8 +87,13 @@ impl BucketCommand {
                 if let Some(n) = n {
                     bucket = bucket.n(n);
                 }
-                let settings = defaults.settings().into_iter();
-                let bucket = settings.fold(bucket, NewBucket::setting).await?;
+                let settings = defaults.settings();
+                let bucket = settings
+                    .iter()
+                    .copied()
+                    .fold(bucket, NewBucket::setting)
+                    .await?;
+                note_kept_defaults(client, &bucket.name, &settings, output).await;
                 note_weaknesses(client, &bucket, output);
                 show::list(&[bucket], output)
             }
@@ -143,7 +148,7 @@ impl Deletion {
         if self.accept_data_loss {
             return Ok(name);
         }
-        client.bucket_details(&name).await?;
+        let shown = client.bucket_details(&name).await?;
         let size = client.bucket_size(&name).await;
         let size = size.map_or_else(|_| "size unknown".to_owned(), |it| show::describe(&it));
         let warning = format!("this deletes all of bucket {name} for good ({size})");
@@ -157,6 +162,12 @@ impl Deletion {
         ensure!(
             answer.trim() == name,
             "that is not its name; bucket {name} was not {done}"
+        );
+        let present = client.bucket_details(&name).await?;
+        ensure!(
+            present.since_ms == shown.since_ms,
+            "bucket {name} was emptied or created again while this command waited; it was not \
+             {done}: check `starling bucket show {name}`, and repeat the command"
         );
         Ok(name)
     }
@@ -192,6 +203,32 @@ async fn set(
     Ok(())
 }
 
+/// Says so if a bucket existed already, and has kept defaults that were set since its creation.
+async fn note_kept_defaults(client: &Client, name: &str, wanted: &[BucketSetting], output: Output) {
+    if wanted.is_empty() {
+        return;
+    }
+    let Ok(BucketDetails {
+        properties, ttl, ..
+    }) = client.bucket_details(name).await
+    else {
+        return;
+    };
+    let is_in_effect = |setting: &&BucketSetting| match **setting {
+        BucketSetting::R(r) => r.is_none_or(|r| r == properties.r),
+        BucketSetting::W(w) => w.is_none_or(|w| w == properties.w),
+        BucketSetting::Durability(durability) => durability == properties.durability,
+        BucketSetting::Ttl(wanted) => wanted == ttl,
+        BucketSetting::Sloppy(sloppy) => sloppy == properties.sloppy,
+        BucketSetting::Siblings(siblings) => siblings == properties.siblings,
+    };
+    for setting in wanted.iter().filter(|setting| !is_in_effect(setting)) {
+        output.note(format_args!(
+            "note: the bucket exists and did not get {setting}; `starling bucket set` changes it"
+        ));
+    }
+}
+
 /// Says so if the cluster is too small for the bucket, or its reads can miss its writes.
 fn note_weaknesses(client: &Client, bucket: &BucketProperties, output: Output) {
     let Ok(n) = ReplicaCount::new(bucket.n) else {
@@ -206,7 +243,8 @@ fn note_weaknesses(client: &Client, bucket: &BucketProperties, output: Output) {
     let (r, w) = (usize::from(bucket.r), usize::from(bucket.w));
     if r.max(w) > owners {
         output.note(format_args!(
-            "warning: until then, requests with r = {r} or w = {w} fail"
+            "warning: until then, requests that need {} replicas fail",
+            r.max(w)
         ));
     } else if r + w <= owners {
         output.note(format_args!(

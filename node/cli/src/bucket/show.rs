@@ -50,6 +50,9 @@ pub(super) async fn details(client: &Client, name: &str, output: Output) -> anyh
 
 /// Says how large a bucket is.
 pub(super) fn describe(size: &BucketSize) -> String {
+    if size.keys == 0 && !size.is_exact {
+        return "too small for the sample, but it may have keys".to_owned();
+    }
     let about = if size.is_exact { "" } else { "about " };
     let (keys, bytes) = (group_digits(size.keys), ByteSize(size.bytes));
     let noun = if size.keys == 1 { "key" } else { "keys" };

@@ -201,7 +201,10 @@ impl fmt::Display for BadToken {
                 write!(f, "has version {found}, and this node reads {VERSION}")
             }
             Self::Forged => f.write_str("was changed or cut short after a node made it"),
-            Self::OtherKey => f.write_str("belongs to another key, or to one element of a set"),
+            Self::OtherKey => f.write_str(
+                "belongs to another key, or to one element of a set, or \
+ is from before its bucket was emptied",
+            ),
             Self::OtherCluster => f.write_str("was made by another cluster, or is garbage"),
             Self::Malformed(error) => write!(f, "is genuine, but cannot be decoded ({error})"),
         }?;

@@ -10,7 +10,7 @@ use super::buckets::{BucketGroup, Fraction};
 use super::condition::{Condition, Conditions};
 use super::report::{MemberReport, MemberReports};
 use crate::coordinator::MOST_STAND_INS;
-use crate::quorum::{LiveOwners, Quorum};
+use crate::quorum::{LiveOwners, Quorum, majority};
 use ring::{ClusterId, NodeId, QBits, Ring, RingState, VnodeId};
 
 /// The number of partitions, by how many of their owners take part.
@@ -142,7 +142,7 @@ impl Quorums {
     ) -> PartitionState {
         let counts = |node| reach.nodes.contains(&node) && self.condition(node).is_intact(vnode);
         let r = group.r.unwrap_or_else(|| owners.majority());
-        if owners.read().iter().all(counts) {
+        if owners.read().iter().all(counts) && !lacks_owners(r, owners, vnode) {
             PartitionState::Complete
         } else if owners.count(Quorum::Read(r), counts) >= r {
             PartitionState::BelowN
@@ -159,10 +159,10 @@ impl Quorums {
         group: &BucketGroup,
     ) -> PartitionState {
         let acks = |node| reach.nodes.contains(&node) && self.condition(node).is_writable(vnode);
-        if owners.all().into_iter().all(acks) {
+        let w = group.w.unwrap_or_else(|| owners.majority());
+        if owners.all().into_iter().all(acks) && !lacks_owners(w, owners, vnode) {
             return PartitionState::Complete;
         }
-        let w = group.w.unwrap_or_else(|| owners.majority());
         let lacking = usize::from(w.saturating_sub(owners.count(Quorum::Write(w), acks)));
         let of_stand_ins = || {
             let (token, _) = vnode.partition.range(self.bits);
@@ -181,6 +181,12 @@ impl Quorums {
         static SOUND: Condition = Condition::SOUND;
         self.conditions.get(&node).unwrap_or(&SOUND)
     }
+}
+
+/// Returns whether a bucket's default asks for more owners than the cluster has. A majority of n
+/// does not: it may be what a node reports that already reads by a wider layout.
+fn lacks_owners(quorum: u8, owners: &LiveOwners, vnode: VnodeId) -> bool {
+    usize::from(quorum) > owners.read().len().max(majority(vnode.n.into()))
 }
 
 /// Returns the members that a node can reach. The connection to a node that has just ended may look

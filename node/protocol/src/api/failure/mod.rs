@@ -50,8 +50,8 @@ pub(crate) fn bucket_below_majority(name: &str, holders: usize, required: usize)
 /// Too few members can be reached to change a bucket.
 pub(crate) fn no_majority_for_bucket(name: &str, reached: usize, required: usize) -> Failure {
     let message = format!(
-        "only {reached} of the required {required} nodes can be reached; bucket {name} was not \
-         changed: try again when more nodes are reachable"
+        "only {reached} of the required {required} nodes can be reached; this node has not \
+         changed bucket {name}: try again when more nodes are reachable"
     );
     refused(FailureKind::Unavailable, message)
 }

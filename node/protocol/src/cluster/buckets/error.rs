@@ -64,9 +64,10 @@ impl fmt::Display for BucketError {
             Self::Name(error) => error.fmt(f),
             Self::Conflict { known } => write!(
                 f,
-                "bucket {} exists with kind {}, n = {}, siblings = {} and sloppy = {}; nothing was \
-                 done: `starling bucket set` changes its defaults; otherwise choose another name",
-                known.name, known.kind, known.n, known.siblings, known.sloppy
+                "bucket {} exists with kind {}, n = {}, siblings = {} and sloppy = {}{}; nothing \
+                 was done: `starling bucket set` changes its defaults; otherwise choose another \
+                 name",
+                known.name, known.kind, known.n, known.siblings, known.sloppy, known.life.defaults
             ),
             Self::Unknown { name } => write!(
                 f,

@@ -1,5 +1,6 @@
 //! What a bucket is created with: its kind and n, which stay, and its defaults, which can change.
 
+use std::fmt;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -122,4 +123,12 @@ impl Defaults {
 
 fn unsuitable(reason: String) -> BucketError {
     BucketError::Unsuitable { reason }
+}
+
+/// Shows those that are set, each after a comma.
+impl fmt::Display for Defaults {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.settings()
+            .try_for_each(|setting| write!(f, ", {setting}"))
+    }
 }
