@@ -6,7 +6,7 @@ use crate::step_cluster::five;
 use crdt::kinds::Leaf;
 use crdt::kinds::rules::Update;
 use protocol::coordinator::OperationError;
-use protocol::keys::KeyPrefix;
+use protocol::keys::{KeyPrefix, RowKey};
 use protocol::messages::{Kept, PeerReply, PeerRequest, Refusal};
 use protocol::mutants::{self, Mutant};
 use protocol::repair::hints::HintConfig;
@@ -14,6 +14,7 @@ use protocol::replica::{ReplicaConfig, WriteError};
 use protocol::storage::{Source, Table};
 use protocol::vnode::{Action, Command, Vnode};
 use ring::{BucketId, NodeId};
+use simulator::environment::number;
 use simulator::step_cluster::{StepCluster, TOKEN, command, put};
 
 fn three() -> StepCluster {
@@ -179,4 +180,77 @@ fn a_scrub_finds_no_damage_between_owners_of_which_one_has_heard() {
     };
     assert_eq!(findings(), 0);
     assert_ne!(with_mutant(Mutant::ScrubIgnoresDrops, findings), 0);
+}
+
+/// Returns a random write to bucket 1 or 2. Its id is sometimes that of the previous one.
+fn random_write(random: &mut fastrand::Rng, sequence: u64) -> Command {
+    let sequence = sequence - u64::from(random.u8(..4) == 0);
+    let mut of_id = fastrand::Rng::with_seed(sequence);
+    let elements = (0..of_id.u32(1..200)).map(|it| Bytes::copy_from_slice(&it.to_be_bytes()));
+    let (key, action) = match of_id.u8(..7) {
+        0 => ("value", Action::Put(Bytes::from_static(b"v"))),
+        1 => ("counter", Action::Increment(1)),
+        2 => ("counter", Action::Clear(Some(Leaf::Share))),
+        3 | 4 => ("stock", Action::Bounded(9)),
+        5 => ("set", Action::Clear(Some(Leaf::Element))),
+        _ => (
+            "set",
+            Action::each(Leaf::Element, elements.collect(), &Update::Add),
+        ),
+    };
+    let mut write = command(sequence, action);
+    let bucket = BucketId(of_id.u64(1..=2));
+    write.targets[0].prefix = KeyPrefix::new(3, TOKEN, bucket, key.as_bytes(), b"");
+    write
+}
+
+#[test]
+fn owners_converge_whenever_they_hear_of_a_drop_among_cuts_restarts_and_retries() {
+    for seed in 0..number("STARLING_SEEDS").unwrap_or(20) {
+        let (mut cluster, mut random) = (three(), fastrand::Rng::with_seed(seed));
+        let (owners, mut informed) = (cluster.nodes::<3>(), Vec::new());
+        cluster.advance(5);
+        for step in 1..80 {
+            let node = owners[random.usize(..3)];
+            match random.u8(..20) {
+                0 => cluster.cut(node),
+                1 | 2 => cluster.heal(),
+                3 => cluster.restart(node),
+                4 if step > 20 => informed.push(node),
+                5 if node == owners[0] => {
+                    // An event that is lost for good leaves a gap, behind which a clear is never
+                    // forgotten, in any bucket.
+                    cluster.heal();
+                    cluster.advance(4);
+                    cluster.replace_disk(node);
+                }
+                6..9 => cluster.advance(1),
+                _ => drop(cluster.write_at(
+                    node,
+                    random_write(&mut random, 100 * seed + step),
+                    false,
+                )),
+            }
+            for &node in &informed {
+                cluster.drop_bucket(node);
+            }
+        }
+        cluster.heal();
+        for node in owners {
+            cluster.drop_bucket(node);
+        }
+        cluster.advance(90);
+        for node in owners {
+            let rows = cluster.rows(node);
+            let mut keys = rows.iter().map(|(key, _)| RowKey::decode(key).unwrap());
+            assert!(
+                keys.all(|key| key.bucket() == Some(BucketId(2))),
+                "seed {seed}"
+            );
+            assert_eq!(rows, cluster.rows(owners[0]), "seed {seed}");
+            assert_eq!(cluster.clock(node), cluster.clock(owners[0]), "seed {seed}");
+            assert_eq!(logged_events(&cluster, node), 0, "seed {seed}");
+        }
+        assert_eq!(cluster.failures(), 0, "seed {seed}");
+    }
 }
