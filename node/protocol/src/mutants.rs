@@ -95,6 +95,8 @@ pub enum Mutant {
     DroppedDuplicateWaits,
     /// A scrub compares rows with owners that know of other drops.
     ScrubIgnoresDrops,
+    /// A quiet vnode ignores that another owner has a new clock or a new incarnation.
+    QuietVnodeNeverWoken,
 }
 
 impl Mutant {

@@ -17,6 +17,7 @@
 mod backoff;
 mod deletion;
 mod quarantine;
+mod quiet;
 mod scrub_pass;
 mod slots;
 mod topology;

@@ -169,7 +169,9 @@ fn verify(
     let vnode = vnode.filter(|(known, _)| *known == id);
     let verified = vnode.map(|(_, vnode)| Verifier::of(vnode).verify(position, rows, source));
     let Verified { next, rights } = verified.transpose()?.unwrap_or_default();
-    if let Some(vnode) = vnodes.get_mut(&id) {
+    if !rights.is_empty()
+        && let Some(vnode) = vnodes.get_mut(&id)
+    {
         for row in &rights {
             vnode.note_uneven(&row.prefix());
         }

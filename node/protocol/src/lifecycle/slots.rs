@@ -1,4 +1,7 @@
 //! The slots of vnodes: each one is serving, unreadable or damaged.
+//!
+//! Background work visits only the vnodes that are *awake*. Whatever may change a vnode wakes it,
+//! so no caller has to remember that.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -12,6 +15,7 @@ pub(crate) struct Slots<T, D> {
     slots: BTreeMap<VnodeId, Slot<T, D>>,
     /// The vnodes that could not be read. Usually there is none, and each batch looks for them.
     unreadable: BTreeSet<VnodeId>,
+    awake: BTreeSet<VnodeId>,
 }
 
 /// One vnode, in use or not.
@@ -19,6 +23,8 @@ pub(crate) struct Slots<T, D> {
 struct Slot<T, D> {
     state: State<T, D>,
     backoff: Backoff,
+    /// It is in the set of those that are awake, which saves each write a search there.
+    is_awake: bool,
 }
 
 #[derive(Debug)]
@@ -57,6 +63,7 @@ impl<T, D> Default for Slots<T, D> {
         Self {
             slots: BTreeMap::new(),
             unreadable: BTreeSet::new(),
+            awake: BTreeSet::new(),
         }
     }
 }
@@ -67,18 +74,41 @@ impl<T, D> Slots<T, D> {
         self.slots.get(id)?.serving()
     }
 
-    /// Returns a vnode that serves.
+    /// Returns a vnode that serves, and wakes it.
     pub(crate) fn get_mut(&mut self, id: &VnodeId) -> Option<&mut T> {
-        match &mut self.slots.get_mut(id)?.state {
-            State::Serving(vnode) => Some(vnode),
-            State::Unreadable(_) | State::Damaged(_) => None,
+        let slot = self.slots.get_mut(id)?;
+        let State::Serving(vnode) = &mut slot.state else {
+            return None;
+        };
+        if !std::mem::replace(&mut slot.is_awake, true) {
+            self.awake.insert(*id);
+        }
+        Some(vnode)
+    }
+
+    /// Returns the vnodes that serve and are awake, from one on.
+    pub(crate) fn awake(&self, from: Bound<VnodeId>) -> impl Iterator<Item = &T> {
+        let ids = self.awake.range((from, Bound::Unbounded));
+        ids.filter_map(|id| self.get(id))
+    }
+
+    /// Visits the vnodes that are awake, and serve or have served.
+    pub(crate) fn visit_awake(&mut self, mut visit: impl FnMut(&mut T)) {
+        for id in &self.awake {
+            match self.slots.get_mut(id).map(|slot| &mut slot.state) {
+                Some(State::Serving(vnode)) => visit(vnode),
+                Some(State::Unreadable(it)) => it.before.iter_mut().for_each(|it| visit(it)),
+                Some(State::Damaged(_)) | None => {}
+            }
         }
     }
 
-    /// Returns the vnodes that serve, from one on.
-    pub(crate) fn range(&self, from: Bound<VnodeId>) -> impl Iterator<Item = (VnodeId, &T)> {
-        let slots = self.slots.range((from, Bound::Unbounded));
-        slots.filter_map(|(&id, slot)| Some((id, slot.serving()?)))
+    /// Leaves a vnode out of background work until it is woken.
+    pub(crate) fn sleep(&mut self, id: VnodeId) {
+        self.awake.remove(&id);
+        if let Some(slot) = self.slots.get_mut(&id) {
+            slot.is_awake = false;
+        }
     }
 
     /// Returns the ids of all vnodes that serve.
@@ -92,22 +122,13 @@ impl<T, D> Slots<T, D> {
         self.slots.values().filter_map(Slot::serving)
     }
 
-    /// Returns all vnodes that serve.
+    /// Returns all vnodes that serve, and wakes them.
     pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut T> {
+        self.awake.extend(self.slots.keys());
         let slots = self.slots.values_mut();
         slots.filter_map(|slot| match &mut slot.state {
             State::Serving(vnode) => Some(&mut **vnode),
             State::Unreadable(_) | State::Damaged(_) => None,
-        })
-    }
-
-    /// Returns all vnodes that serve or have served.
-    pub(crate) fn known_mut(&mut self) -> impl Iterator<Item = &mut T> {
-        let slots = self.slots.values_mut();
-        slots.filter_map(|slot| match &mut slot.state {
-            State::Serving(vnode) => Some(&mut **vnode),
-            State::Unreadable(unreadable) => unreadable.before.as_deref_mut(),
-            State::Damaged(_) => None,
         })
     }
 
@@ -230,6 +251,7 @@ impl<T, D> Slots<T, D> {
     pub(crate) fn remove(&mut self, id: VnodeId) {
         self.slots.remove(&id);
         self.unreadable.remove(&id);
+        self.awake.remove(&id);
     }
 
     fn set(&mut self, id: VnodeId, state: State<T, D>) {
@@ -240,7 +262,13 @@ impl<T, D> Slots<T, D> {
         } else {
             self.unreadable.remove(&id);
         }
-        self.slots.insert(id, Slot { state, backoff });
+        let slot = Slot {
+            state,
+            backoff,
+            is_awake: true,
+        };
+        self.slots.insert(id, slot);
+        self.awake.insert(id);
     }
 }
 

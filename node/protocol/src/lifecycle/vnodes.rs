@@ -15,7 +15,6 @@
 //! permanent.
 
 use std::collections::BTreeSet;
-use std::ops::Bound;
 
 use crate::batch::Batch;
 use crate::keys::{DroppedBuckets, damaged_key};
@@ -45,6 +44,8 @@ pub(crate) struct Vnodes {
     pub(super) has_looked_for_leftovers: bool,
     pub(super) random: fastrand::Rng,
     pass: Pass,
+    /// When to wake quiet vnodes, in milliseconds since the Unix epoch.
+    pub(super) alarms: BTreeSet<(u64, VnodeId)>,
     /// How many vnodes have been put into quarantine since the node started.
     pub(super) quarantines: u64,
     /// The damage that failed the current batch.
@@ -69,6 +70,7 @@ impl Vnodes {
             has_looked_for_leftovers: false,
             random,
             pass: Pass::default(),
+            alarms: BTreeSet::new(),
             quarantines: 0,
             damage: None,
             read_error: None,
@@ -80,7 +82,7 @@ impl Vnodes {
         self.slots.get(id)
     }
 
-    /// Returns a vnode that serves.
+    /// Returns a vnode that serves, and wakes it.
     pub(crate) fn get_mut(&mut self, id: &VnodeId) -> Option<&mut Vnode> {
         self.slots.get_mut(id)
     }
@@ -90,19 +92,9 @@ impl Vnodes {
         self.slots.values()
     }
 
-    /// Returns all vnodes that serve, in the order of their ids.
-    pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut Vnode> {
-        self.slots.values_mut()
-    }
-
     /// Returns the ids of all vnodes that serve, in order.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &VnodeId> {
         self.slots.keys()
-    }
-
-    /// Returns the ids of the vnodes that serve, from one on.
-    pub(crate) fn range(&self, from: Bound<VnodeId>) -> impl Iterator<Item = VnodeId> {
-        self.slots.range(from).map(|(id, _)| id)
     }
 
     /// Returns every vnode that this node owns, in use or not.
@@ -127,9 +119,11 @@ impl Vnodes {
 
     /// Has all vnodes hide the rows of these buckets from now on, and delete them.
     pub(crate) fn set_dropped(&mut self, dropped: DroppedBuckets, batch: &mut Batch<'_>) {
-        for vnode in self.slots.values_mut() {
-            vnode.set_dropped(&dropped);
-            batch.touched.push(vnode.id());
+        for id in self.keys().copied().collect::<Vec<_>>() {
+            if let Some(vnode) = self.slots.get_mut(&id) {
+                vnode.set_dropped(&dropped);
+                batch.touched.push(id);
+            }
         }
         self.dropped = dropped;
     }
@@ -280,12 +274,6 @@ impl Vnodes {
         let retries = self.slots.retries();
         let next = retries.map(|(_, backoff)| backoff.next_restart()).min();
         next.filter(|_| limits.room.takes_writes())
-    }
-
-    /// The vnodes in use, and those out of use: they continue from where they are when they
-    /// restart.
-    pub(crate) fn known_mut(&mut self) -> impl Iterator<Item = &mut Vnode> {
-        self.slots.known_mut()
     }
 
     /// Returns what a vnode starts with: an actor that has never existed.

@@ -44,6 +44,11 @@ impl CatchUp {
         self.is_under_way
     }
 
+    /// Has it caught up, and does the store say so?
+    pub(crate) fn is_over(&self) -> bool {
+        !self.is_under_way && !self.is_marked
+    }
+
     /// Stops waiting for an owner.
     pub(crate) fn finish_with(&mut self, owner: NodeId) {
         if self.is_under_way {

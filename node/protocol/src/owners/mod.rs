@@ -60,6 +60,8 @@ pub struct PeerView {
     pub(crate) is_fully_synced: bool,
     /// It has become an owner, and was not fully synced since. What it lacks is on its way.
     is_new: bool,
+    /// A fingerprint has shown that its clock has changed since.
+    pub(crate) has_news: bool,
     /// The incarnations under which it has compared its clock with this vnode's.
     incarnations: Incarnations,
     /// The latest of them when it was last asked to compare clocks.
@@ -71,6 +73,12 @@ impl PeerView {
     #[must_use]
     pub fn clock(&self) -> &Clock {
         &self.clock
+    }
+
+    /// Is it known to hold exactly these events, and all of them durably?
+    pub(crate) fn rests_at(&self, clock: &Clock) -> bool {
+        let is_current = self.is_fully_synced && !self.has_news && self.missing.is_empty();
+        is_current && self.durable == *clock && self.clock == *clock
     }
 
     /// Forgets what it held durably: it has restarted, perhaps with another disk.
@@ -197,6 +205,7 @@ impl Owners {
             view.missing_since = now;
         }
         view.incarnation = incarnation;
+        view.has_news = false;
         view.clock = difference.clock;
         view.durable = difference.durable;
         view.is_fully_synced = difference.whole;
@@ -212,6 +221,7 @@ impl Owners {
         let view = view.filter(|view| !view.is_outdated(None))?;
         view.missing = DotSet::default();
         view.clock = clock.clone();
+        view.has_news = false;
         view.is_fully_synced = true;
         view.is_new = false;
         let incarnation = view.incarnation;

@@ -191,11 +191,11 @@ impl RingWork {
 /// Lets the filled vnodes count for reads, which come to them next. Left alone, one would catch
 /// up only when it covers the latest clock of each owner, at some later comparison.
 fn end_catch_ups(vnodes: &mut Vnodes, batch: &mut Batch<'_>) {
-    for vnode in vnodes.values_mut().filter(|vnode| vnode.is_filled()) {
-        if vnode.end_catch_up() {
+    vnodes.visit_awake(|vnode| {
+        if vnode.is_filled() && vnode.end_catch_up() {
             batch.touched.push(vnode.id());
         }
-    }
+    });
 }
 
 /// The time between two looks at a phase that is under way.

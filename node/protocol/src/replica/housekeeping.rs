@@ -1,4 +1,4 @@
-//! Housekeeping: trims logs and removes what has expired, in all vnodes.
+//! Housekeeping: trims logs and removes what has expired, in the vnodes that are awake.
 //!
 //! ```text
 //!   a round     every 500 ms; every 20 ms while some vnode has more to do than one round takes
@@ -160,7 +160,10 @@ impl Replica {
         // The more requests a batch has, the more events follow, and the longer it takes anyway.
         let most = STEP_ENTRIES.max(2 * self.pending.len());
         let left = self.housekeeping.begin_step();
-        for id in self.vnodes.range(left).collect::<Vec<_>>() {
+        self.vnodes.wake_due(passed_ms);
+        // Each vnode counts as an entry, so the step ends before it needs more of them.
+        let ids = self.vnodes.awake_from(left).take(most).map(Vnode::id);
+        for id in ids.collect::<Vec<_>>() {
             // What has come for a waiting request must not be granted away before it has enough.
             let may_even_out = !self.rights_queue.is_waiting_in(id);
             let cleaned =
@@ -175,9 +178,7 @@ impl Replica {
                     })?;
             // To look at a vnode takes about as long as to trim an entry, even if it has none.
             entries += 1;
-            let Ok(cleaned) = cleaned else {
-                continue;
-            };
+            let cleaned = cleaned.unwrap_or_default();
             if cleaned.is_marked {
                 batch.barrier = batch.barrier.max(Durability::Wal);
             }
@@ -186,6 +187,7 @@ impl Replica {
                 batch.touched.push(id);
                 made.push((id, cleaned.made));
             }
+            self.vnodes.sleep_if_quiet(id, limits);
             entries += cleaned.entries;
             if entries >= most {
                 last = Some(id);
@@ -232,6 +234,7 @@ impl Replica {
 }
 
 /// What housekeeping has done in one vnode.
+#[derive(Default)]
 struct Cleaned {
     /// How many entries were looked at, or could have been.
     entries: usize,

@@ -139,11 +139,11 @@ impl Replica {
         self.pending.clear();
         if barrier == Durability::Synced {
             self.syncs.handle_synced(now);
-            self.known_vnodes().for_each(Vnode::handle_synced);
+            self.visit_unsynced(Vnode::handle_synced);
             self.ring_work.begin_sync();
             self.ring_work.end_sync(true);
         } else if self.syncs.handle_written() {
-            self.known_vnodes().for_each(Vnode::begin_disk_sync);
+            self.visit_unsynced(Vnode::begin_disk_sync);
             self.ring_work.begin_sync();
         }
     }
@@ -154,12 +154,14 @@ impl Replica {
         self.syncs.end(is_done);
         self.ring_work.end_sync(is_done);
         if is_done {
-            self.known_vnodes().for_each(Vnode::end_disk_sync);
+            self.visit_unsynced(Vnode::end_disk_sync);
         }
     }
 
-    fn known_vnodes(&mut self) -> impl Iterator<Item = &mut Vnode> {
-        self.vnodes.known_mut().chain(self.hints.vnodes_mut())
+    /// Visits the vnodes that may have something to sync. A quiet one has not.
+    fn visit_unsynced(&mut self, visit: fn(&mut Vnode)) {
+        self.vnodes.visit_awake(visit);
+        self.hints.vnodes_mut().for_each(visit);
     }
 
     /// Returns the answers to a batch that could not be made or written: nothing is acknowledged.

@@ -31,6 +31,11 @@ impl Replica {
         self.vnodes.values()
     }
 
+    /// Returns those of them that may not be quiet. The others have no entries in the event log.
+    pub fn awake(&self) -> impl Iterator<Item = &Vnode> {
+        self.vnodes.awake()
+    }
+
     /// Returns how many vnodes this node owns, in use or not.
     #[must_use]
     pub fn owned(&self) -> usize {
@@ -73,10 +78,11 @@ impl Replica {
     /// Returns how far each peer and this node are apart.
     #[must_use]
     pub fn lags(&self, now: Time) -> BTreeMap<NodeId, Lag> {
-        let mut lags: BTreeMap<NodeId, Lag> = BTreeMap::new();
+        let peers = self.peers.iter().map(|(peer, _)| (peer, Lag::default()));
+        let mut lags: BTreeMap<NodeId, Lag> = peers.collect();
         for (peer, lag) in self
             .vnodes
-            .values()
+            .awake()
             .flat_map(|vnode| vnode.owners().lags(now, vnode.clock()))
         {
             lags.entry(peer).or_default().add(lag);

@@ -54,7 +54,9 @@ impl Replica {
                 PeerReply::Acked
             }
             PeerRequest::Compare(prints) => {
-                PeerReply::Differences(self.replication().differences(from, &prints))
+                let differences = self.replication().differences(from, &prints);
+                self.peers.compare_hurried(&mut self.vnodes, batch);
+                PeerReply::Differences(differences)
             }
             PeerRequest::Pull(pull) => self.answer_pull(&pull, batch)?,
             PeerRequest::PullKey(pull) => self.answer_pull_key(&pull, batch)?,

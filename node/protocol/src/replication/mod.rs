@@ -253,7 +253,9 @@ impl Replication<'_> {
         for print in prints {
             match self.vnodes.get_mut(&print.vnode) {
                 Some(vnode) => {
-                    vnode.observe_incarnation(from, print);
+                    if vnode.observe(from, print) {
+                        self.peers.hurry(from, print.vnode);
+                    }
                     differences.differing.extend(vnode.difference(print));
                 }
                 None => differences.unknown.push(print.vnode),

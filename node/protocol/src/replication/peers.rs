@@ -180,6 +180,8 @@ impl Peers {
 #[derive(Debug)]
 pub(crate) struct PeerState {
     pub(crate) next_compare: Time,
+    /// How many comparisons were due so far.
+    pub(crate) rounds: u32,
     /// When the comparison of clocks started that is in progress.
     pub(crate) compares_since: Option<Time>,
     /// The vnodes in that comparison, each with the nonce of its actor on this node.
@@ -198,6 +200,7 @@ impl PeerState {
     fn new(now: Time) -> Self {
         Self {
             next_compare: now,
+            rounds: 0,
             compares_since: None,
             compared: BTreeMap::new(),
             silent_since: Some(now),

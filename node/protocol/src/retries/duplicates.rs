@@ -73,6 +73,11 @@ impl Duplicates {
         self.operations.get(&id) == Some(&State::Open)
     }
 
+    /// May an increment of some operation still count twice?
+    pub(super) fn has_open(&self) -> bool {
+        self.operations.values().any(|state| *state == State::Open)
+    }
+
     /// Is this operation among them, and does everything in it count once?
     pub(crate) fn is_resolved(&self, id: OpId) -> bool {
         self.operations.get(&id) == Some(&State::Resolved)

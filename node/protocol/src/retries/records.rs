@@ -211,8 +211,22 @@ impl Records {
 
     /// Is it time to look for expired records?
     pub(crate) fn is_sweep_due(&self, now_ms: u64, window: RetryWindow) -> bool {
-        let is_due = now_ms.saturating_sub(self.swept_ms) >= window.sweep_pause_ms();
-        self.count > 0 && (is_due || !self.sweep_from.is_empty())
+        self.next_sweep_ms(window).is_some_and(|at| at <= now_ms)
+    }
+
+    /// Returns when to look for them next; `None` without records.
+    pub(crate) fn next_sweep_ms(&self, window: RetryWindow) -> Option<u64> {
+        let next_pass_ms = self.swept_ms.saturating_add(window.sweep_pause_ms());
+        (self.count > 0).then_some(if self.sweep_from.is_empty() {
+            next_pass_ms
+        } else {
+            0
+        })
+    }
+
+    /// Is no pass under way, and no duplicate left to cancel?
+    pub(crate) fn is_idle(&self) -> bool {
+        (self.count == 0 || self.sweep_from.is_empty()) && !self.duplicates.has_open()
     }
 
     /// Looks at the next [`RECORDS_PER_SWEEP`] records, and returns those that have expired and of

@@ -133,6 +133,11 @@ impl FullSync {
         self.progress.is_some()
     }
 
+    /// Has the last full sync left nothing to do?
+    pub(crate) fn is_over(&self) -> bool {
+        !self.is_under_way() && !self.settle_pass.is_due()
+    }
+
     /// Will the full sync under way bring an event that is not here? Then the event must not come
     /// by another way in the meantime. Its version may have been removed long ago, and the page
     /// that said so, by leaving it out, may have passed already.

@@ -67,6 +67,11 @@ impl MissingCauses {
         &self.no_ops
     }
 
+    /// Is there nothing to resolve, and no no-op to forget?
+    pub(crate) fn is_empty(&self) -> bool {
+        self.causes.is_empty() && self.no_ops.is_empty()
+    }
+
     /// Returns the missing causes of a vnode with this clock.
     pub(crate) fn missing(&self, clock: &Clock) -> DotSet {
         self.causes.difference(clock.dots())
@@ -126,7 +131,7 @@ impl MissingCauses {
 
     fn store(&self, stage: &mut Stage<'_>) {
         let key = missing_causes_key(self.vnode);
-        if self.causes.is_empty() && self.no_ops.is_empty() {
+        if self.is_empty() {
             stage.delete(Table::Meta, key);
             return;
         }

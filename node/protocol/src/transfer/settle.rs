@@ -43,6 +43,11 @@ impl SettlePass {
         self.named = named;
     }
 
+    /// Is a pass under way, or waiting for those events?
+    pub(super) fn is_due(&self) -> bool {
+        self.next.is_some()
+    }
+
     /// Returns the events that the contexts name.
     pub(crate) fn named(&self) -> &Clock {
         &self.named

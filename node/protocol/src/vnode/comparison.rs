@@ -126,12 +126,47 @@ impl Vnode {
         self.owners.lacking(logged)
     }
 
-    /// Records the incarnation of a peer that compares clocks. If the peer has restarted, what its
+    /// Records the fingerprint of a peer that compares clocks. If the peer has restarted, what its
     /// earlier incarnation held durably does not count any more until the new one reports its
-    /// clock.
-    pub fn observe_incarnation(&mut self, peer: NodeId, fingerprint: &Fingerprint) {
+    /// clock. Returns whether this ends their agreement, so that the peer should be asked at once.
+    pub fn observe(&mut self, peer: NodeId, fingerprint: &Fingerprint) -> bool {
+        let agreed = self.agrees_with(peer);
+        mutant!(QuietVnodeNeverWoken => if agreed { return false });
         self.owners
             .observe_incarnation(peer, fingerprint.incarnation);
+        if let Some(view) = self.owners.peer_mut(peer).filter(|_| agreed) {
+            view.has_news = fingerprint.clock != hash(&self.clock);
+        }
+        agreed && !self.agrees_with(peer)
+    }
+
+    /// Would a comparison with a node tell nothing new, as far as is known here?
+    pub(crate) fn agrees_with(&self, peer: NodeId) -> bool {
+        let Some(view) = self.owners.peer(peer) else {
+            return true;
+        };
+        let (counters, only) = (&self.counters, || std::iter::once(peer));
+        let has_heard = |since: &Filling| since.awaited(only(), &self.clock).is_none();
+        view.rests_at(&self.clock)
+            && !self.is_catching_up()
+            && !self.full_sync.is_under_way()
+            && counters.first_clocks.awaited(only(), &self.clock).is_none()
+            && has_heard(&counters.heard_as_heir)
+            && self.filling.as_ref().is_none_or(has_heard)
+    }
+
+    /// Does it agree with all other owners, and has housekeeping nothing to do but to sweep records
+    /// from time to time?
+    pub(crate) fn is_quiet(&self) -> bool {
+        *self.log.unlogged() == self.clock
+            && *self.owners.durable() == self.clock
+            && self.peers().all(|(peer, _)| self.agrees_with(peer))
+            && self.owners.catch_up().is_over()
+            && self.full_sync.is_over()
+            && self.missing_causes.is_empty()
+            && self.records.is_idle()
+            && self.clears().is_empty()
+            && !self.has_uneven_rights()
     }
 
     /// Another owner has reported its clock; `None` if it equals the clock of this vnode.

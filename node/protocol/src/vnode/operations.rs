@@ -150,6 +150,11 @@ impl Vnode {
         self.records.is_sweep_due(now_ms, limits.retry_window)
     }
 
+    /// Returns when that is the case next, in milliseconds since the Unix epoch.
+    pub(crate) fn next_sweep_ms(&self, limits: &Limits) -> Option<u64> {
+        self.records.next_sweep_ms(limits.retry_window)
+    }
+
     /// Looks at the next records and removes those that have expired. A record stays while an owner
     /// may lack one of its events: that owner may hold the same operation under other dots, and
     /// count it twice. Beyond half of the limit for records it goes all the same. `now_ms` is a

@@ -129,7 +129,7 @@ impl Statistics {
             hints_damaged: damaged_hints(replica.hints()),
             lags: replica.lags(now),
             rows: engine.rows_of(Table::Data),
-            events: replica.vnodes().map(Vnode::logged_events).sum(),
+            events: replica.awake().map(Vnode::logged_events).sum(),
             disk_bytes: engine.disk_bytes,
             stalls: engine.stalls,
             stamps_ahead: replica.stamps_ahead(),

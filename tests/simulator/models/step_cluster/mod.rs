@@ -7,10 +7,12 @@ mod dropped_buckets;
 mod health;
 mod hints;
 mod housekeeping;
+mod quiet_vnodes;
 mod restocks;
 mod ring_changes;
 mod wall_clocks;
 
+use protocol::mutants::{self, Mutant};
 use protocol::repair::hints::HintConfig;
 use protocol::replica::ReplicaConfig;
 use simulator::environment::number;
@@ -28,4 +30,13 @@ fn five(hints: HintConfig) -> StepCluster {
 /// Returns the number of rows for tests whose result must not depend on it.
 fn rows() -> u64 {
     number("STARLING_ROWS").unwrap_or(100_000)
+}
+
+/// Checks that a scenario ends well, and that it does not with a deliberate bug.
+fn assert_catches(mutant: Mutant, ends_well: fn() -> bool) {
+    assert!(ends_well(), "it fails without {mutant:?}");
+    mutants::activate(Some(mutant));
+    let has_escaped = ends_well();
+    mutants::activate(None);
+    assert!(!has_escaped, "{mutant:?} was not caught");
 }

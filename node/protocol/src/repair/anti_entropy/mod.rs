@@ -9,6 +9,10 @@
 //! So replicas become equal without anybody remembering what was sent to whom. Events that every
 //! owner holds durably are trimmed from the event log (`vnode/trim.rs`).
 //!
+//! A comparison leaves out the vnodes that agree with the peer (`lifecycle/quiet.rs`), except for a
+//! few that take turns. These find what a peer cannot tell: that its vnode is out of use, or that
+//! it cannot call this node.
+//!
 //! One comparison with a peer is under way at a time, one pull for a vnode, and a few pulls for a
 //! node. A call that fails is forgotten: the next comparison starts over.
 
@@ -78,8 +82,7 @@ impl AntiEntropy<'_> {
             .map(|(node, _)| node)
             .collect();
         if !due.is_empty() {
-            let vnodes = self.vnodes.values_mut();
-            vnodes.for_each(|vnode| vnode.record_clock(now));
+            self.vnodes.visit_awake(|vnode| vnode.record_clock(now));
         }
         for peer in due {
             let jitter = self.pulls.random.f64() / 2.0 + 0.75;
@@ -92,8 +95,9 @@ impl AntiEntropy<'_> {
             if state.compares_since.is_some() {
                 continue;
             }
-            let vnodes = self.vnodes.values_mut();
-            let fingerprints = vnodes.filter_map(|vnode| vnode.fingerprint(peer));
+            state.rounds = state.rounds.wrapping_add(1);
+            let ids = to_compare(self.vnodes, peer, state.rounds).into_iter();
+            let fingerprints = ids.filter_map(|id| self.vnodes.get_mut(&id)?.fingerprint(peer));
             let fingerprints: Vec<Fingerprint> = fingerprints.chain(questions).collect();
             self.peers.ask_to_compare(peer, fingerprints, batch);
         }
@@ -107,7 +111,7 @@ impl AntiEntropy<'_> {
             return;
         }
         let mut busy = self.peers.pulling();
-        let vnodes = self.vnodes.values().filter(|vnode| vnode.may_pull());
+        let vnodes = self.vnodes.awake().filter(|vnode| vnode.may_pull());
         let vnodes = vnodes.map(|vnode| Candidate {
             id: vnode.id(),
             is_being_filled: vnode.is_being_filled(),
@@ -342,8 +346,8 @@ impl AntiEntropy<'_> {
             }
         };
         if is_unreachable {
-            let vnodes = self.vnodes.values_mut();
-            vnodes.for_each(|vnode| vnode.handle_unreachable(peer));
+            self.vnodes
+                .visit_awake(|vnode| vnode.handle_unreachable(peer));
         }
     }
 
@@ -377,3 +381,14 @@ impl AntiEntropy<'_> {
         }
     }
 }
+
+/// Returns the vnodes whose clocks are compared with a peer in this round.
+fn to_compare(vnodes: &Vnodes, peer: NodeId, round: u32) -> BTreeSet<VnodeId> {
+    let differing = vnodes.awake().filter(|vnode| !vnode.agrees_with(peer));
+    let has_turn = |id: &VnodeId| id.partition.0.wrapping_add(round) % TURNS == TURNS - 1;
+    let in_turn = vnodes.keys().copied().filter(has_turn);
+    differing.map(Vnode::id).chain(in_turn).collect()
+}
+
+/// A quiet vnode is in one of this many comparisons.
+const TURNS: u32 = 64;

@@ -332,14 +332,14 @@ fn changes_of_an_earlier_incarnation_are_outdated_once_the_next_one_compares_clo
     let late_bundle = bundle(&owners[0]);
     assert!(!owners[1].vnode.are_outdated(&late));
     let earlier = owners[0].vnode.fingerprint(NODES[1]).unwrap();
-    owners[1].vnode.observe_incarnation(NODES[0], &earlier);
+    owners[1].vnode.observe(NODES[0], &earlier);
     owners[0].restart(8);
     let fingerprint = owners[0].vnode.fingerprint(NODES[1]).unwrap();
-    owners[1].vnode.observe_incarnation(NODES[0], &fingerprint);
+    owners[1].vnode.observe(NODES[0], &fingerprint);
     assert!(owners[1].vnode.are_outdated(&late));
     assert!(owners[1].vnode.is_bundle_outdated(NODES[0], &late_bundle));
     // A late comparison of the earlier incarnation does not bring it back.
-    owners[1].vnode.observe_incarnation(NODES[0], &earlier);
+    owners[1].vnode.observe(NODES[0], &earlier);
     assert!(owners[1].vnode.are_outdated(&late));
     // The next incarnation may send what the earlier one did, and so may other owners.
     assert!(

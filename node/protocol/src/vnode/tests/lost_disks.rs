@@ -13,9 +13,7 @@ use crdt::dots::DotSet;
 fn compare(owners: &mut [Owner; 3], (asking, answering): (usize, usize)) {
     let peer = NODES[answering];
     let fingerprint = owners[asking].vnode.fingerprint(peer).unwrap();
-    owners[answering]
-        .vnode
-        .observe_incarnation(NODES[asking], &fingerprint);
+    owners[answering].vnode.observe(NODES[asking], &fingerprint);
     let difference = owners[answering].vnode.difference(&fingerprint);
     let vnode = &mut owners[asking].vnode;
     match difference {

@@ -40,7 +40,7 @@ fn what_a_peer_held_before_it_restarted_does_not_count() {
     let holders = |one: &mut Owner| one.write(1, &none, put("a")).unwrap().sending;
     let observe = |one: &mut Owner, two: &mut Owner| {
         let fingerprint = two.vnode.fingerprint(NODES[0]).unwrap();
-        one.vnode.observe_incarnation(NODES[1], &fingerprint);
+        one.vnode.observe(NODES[1], &fingerprint);
     };
     observe(one, two);
     assert_eq!(holders(one), Sending::Held(NODES[1..].to_vec()));

@@ -1,0 +1,51 @@
+//! Quiet vnodes, which cost neither work nor traffic.
+//!
+//! A vnode is *quiet* when every other owner has said that it holds the same events durably, and
+//! housekeeping has nothing left to do. It then sleeps until something changes it, or its records
+//! may have expired.
+//!
+//! It does not ask the other owners for news either, because they do not agree with it any more
+//! after a write or a restart. So they ask, and their fingerprints wake it.
+
+use std::ops::Bound;
+
+use crate::lifecycle::Vnodes;
+use crate::vnode::{Limits, Vnode};
+use ring::VnodeId;
+
+impl Vnodes {
+    /// Returns the vnodes that serve and may not be quiet, in the order of their ids.
+    pub(crate) fn awake(&self) -> impl Iterator<Item = &Vnode> {
+        self.awake_from(Bound::Unbounded)
+    }
+
+    /// Returns those of them from one on.
+    pub(crate) fn awake_from(&self, from: Bound<VnodeId>) -> impl Iterator<Item = &Vnode> {
+        self.slots.awake(from)
+    }
+
+    /// Visits the same, and those that are out of use: they continue from where they are when they
+    /// restart.
+    pub(crate) fn visit_awake(&mut self, visit: impl FnMut(&mut Vnode)) {
+        self.slots.visit_awake(visit);
+    }
+
+    /// Lets a vnode sleep if it is quiet.
+    pub(crate) fn sleep_if_quiet(&mut self, id: VnodeId, limits: &Limits) {
+        if let Some(vnode) = self.get(&id).filter(|vnode| vnode.is_quiet()) {
+            let alarm = vnode.next_sweep_ms(limits).map(|at_ms| (at_ms, id));
+            self.alarms.extend(alarm);
+            self.slots.sleep(id);
+        }
+    }
+
+    /// Wakes the vnodes whose records may have expired at `passed_ms`.
+    pub(crate) fn wake_due(&mut self, passed_ms: u64) {
+        while let Some(&(at_ms, id)) = self.alarms.first()
+            && at_ms <= passed_ms
+        {
+            self.alarms.pop_first();
+            self.slots.get_mut(&id);
+        }
+    }
+}

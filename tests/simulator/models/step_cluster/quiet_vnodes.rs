@@ -1,0 +1,156 @@
+//! Work and traffic follow the partitions that are written, and a quiet vnode misses nothing.
+
+use bytes::Bytes;
+
+use super::assert_catches;
+use crdt::{Context, OpId};
+use protocol::keys::KeyPrefix;
+use protocol::mutants::Mutant;
+use protocol::replica::ReplicaConfig;
+use protocol::vnode::{Action, Command, Vnode};
+use ring::{BucketId, ClusterId, NodeId, PartitionId, QBits, ReplicaCount, VnodeId};
+use simulator::rings::of_equal_nodes;
+use simulator::step_cluster::StepCluster;
+
+#[test]
+fn an_idle_node_compares_a_small_part_of_its_vnodes_and_visits_no_others() {
+    let mut cluster = at_rest(3, 12);
+    cluster.advance(10);
+    // A fingerprint takes about 36 bytes, and each of three nodes has two peers.
+    let of_all_vnodes = 10 * 6 * 4_096 * 36;
+    assert!(cluster.take_bytes() < of_all_vnodes / 50);
+    assert!(cluster.replica(NodeId(1)).awake().count() <= 4_096 / 16);
+}
+
+#[test]
+fn a_write_wakes_only_its_own_partition() {
+    let mut cluster = at_rest(3, 12);
+    let id = write(&mut cluster, 7);
+    cluster.advance(3);
+    for node in [1, 2, 3].map(NodeId) {
+        let replica = cluster.replica(node);
+        assert_eq!(replica.vnode(id).unwrap().clock().dots().len(), 1);
+        assert!(replica.awake().count() <= 4_096 / 16);
+    }
+}
+
+#[test]
+fn a_quiet_vnode_pulls_a_write_that_it_was_not_sent() {
+    assert_catches(Mutant::QuietVnodeNeverWoken, || {
+        let (mut cluster, [a, _, c]) = three_at_rest();
+        cluster.put(a, "new").unwrap();
+        cluster.advance(3);
+        cluster.clock(c) == cluster.clock(a)
+    });
+}
+
+#[test]
+fn a_quiet_vnode_notices_that_another_owner_has_lost_its_disk() {
+    assert_catches(Mutant::QuietVnodeNeverWoken, || {
+        let (mut cluster, [a, _, c]) = three_at_rest();
+        // It cannot refill, so it is all up to the others to notice.
+        cluster.set_room(c, protocol::disk_space::Room::Scarce);
+        cluster.replace_disk(c);
+        cluster.advance(2);
+        cluster.replica(a).lags(cluster.now().time)[&c].missing_there == 1
+    });
+}
+
+#[test]
+fn a_quiet_vnode_finds_the_write_of_an_owner_that_never_asks_it() {
+    let (mut cluster, [a, _, c]) = three_at_rest();
+    cluster.put(a, "new").unwrap();
+    cluster.advance_only(c, 90);
+    assert_eq!(cluster.clock(c), cluster.clock(a));
+}
+
+#[test]
+fn the_records_of_a_quiet_vnode_expire() {
+    let mut cluster = StepCluster::new(1, 1, ReplicaConfig::default());
+    let [only] = cluster.nodes();
+    cluster.put(only, "key").unwrap();
+    cluster.advance(20);
+    let records = |cluster: &StepCluster| cluster.replica(only).vnodes().map(Vnode::records).sum();
+    assert_eq!(
+        (cluster.replica(only).awake().count(), records(&cluster)),
+        (0, 1_u64)
+    );
+    cluster.advance(40 * 60);
+    assert_eq!(records(&cluster), 0_u64);
+}
+
+/// Prints the table of `docs/ring.md`.
+#[test]
+fn two_hundred_nodes_converge_and_come_to_rest() {
+    println!("partitions  vnodes of a node  most peers  idle bytes a second and node");
+    for bits in [8, 10, 12] {
+        let mut cluster = at_rest(200, bits);
+        let written: Vec<VnodeId> = (0..1 << bits).map(|at| write(&mut cluster, at)).collect();
+        cluster.replace_disk(NodeId(7));
+        cluster.advance_in_steps(400, 50);
+        cluster.take_bytes();
+        cluster.advance(5);
+        let idle = cluster.take_bytes() / 5 / 200;
+        let replicas: Vec<_> = (1..=200).map(|id| cluster.replica(NodeId(id))).collect();
+        for id in written {
+            let copies = replicas.iter().filter_map(|replica| replica.vnode(id));
+            let copies: Vec<&Vnode> = copies.collect();
+            assert_eq!(copies.len(), 3);
+            let is_settled =
+                |it: &&Vnode| it.clock() == copies[0].clock() && it.logged_events() == 0;
+            assert!(copies.iter().all(is_settled), "{id:?}");
+        }
+        let sizes = replicas.iter().map(|replica| replica.owned());
+        let (least, most) = (sizes.clone().min().unwrap(), sizes.max().unwrap());
+        assert!(most - least <= 1);
+        let now = cluster.now().time;
+        let peers = replicas.iter().map(|it| it.lags(now).len()).max().unwrap();
+        println!(
+            "{:>10}  {least:>10} to {most:<2}  {peers:>10}  {idle}",
+            1 << bits
+        );
+        assert!(idle < 100 * peers);
+    }
+}
+
+/// Returns a cluster with 2^`bits` partitions that has had time to come to rest.
+fn at_rest(nodes: u64, bits: u8) -> StepCluster {
+    let n = ReplicaCount::DEFAULT;
+    let ring = of_equal_nodes(ClusterId(1), nodes, QBits::new(bits).unwrap(), n);
+    let mut cluster = StepCluster::on_ring(nodes, ring, vec![n]);
+    cluster.advance(4);
+    // A round of housekeeping takes many short steps.
+    cluster.advance_in_steps(if nodes > 3 { 10 } else { 300 }, 5);
+    cluster.take_bytes();
+    cluster
+}
+
+/// Returns three owners of one partition that hold one key, and sleep.
+fn three_at_rest() -> (StepCluster, [NodeId; 3]) {
+    let mut cluster = StepCluster::new(3, 3, ReplicaConfig::default());
+    let nodes = cluster.nodes();
+    cluster.put(nodes[0], "old").unwrap();
+    cluster.advance(15);
+    assert!(
+        nodes
+            .iter()
+            .all(|&it| cluster.replica(it).awake().count() == 0)
+    );
+    (cluster, nodes)
+}
+
+/// Writes a key at the first owner of a partition. The others have to pull it.
+fn write(cluster: &mut StepCluster, partition: u32) -> VnodeId {
+    let (n, partition) = (ReplicaCount::DEFAULT, PartitionId(partition));
+    let (token, _) = partition.range(cluster.ring().layout().q_bits());
+    let owner = cluster.ring().owners(n, partition).unwrap().first();
+    let key = KeyPrefix::new(n.into(), token, BucketId(1), b"k", b"");
+    let id = OpId {
+        client: 1,
+        sequence: 1,
+    };
+    let put = Action::Put(Bytes::from_static(b"v"));
+    let command = Command::single(key, put, Context::default(), id);
+    cluster.write_at(owner, command, false).unwrap();
+    VnodeId { n, partition }
+}
