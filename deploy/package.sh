@@ -36,6 +36,7 @@ lay_out() {
     "$deploy/install.sh" "$binary" "$usr"
     strip "$usr/bin/starling"
     install -D -m 644 "$deploy/systemd/starling.service" "$usr/lib/systemd/system/starling.service"
+    install -D -m 644 "$deploy/systemd/back-off.conf" "$usr/share/starling/back-off.conf"
     install -D -m 644 "$deploy/systemd/sysusers.conf" "$usr/lib/sysusers.d/starling.conf"
     install -D -m 644 "$deploy/systemd/sysctl.conf" "$usr/lib/sysctl.d/60-starling.conf"
     install -D -m 644 "$deploy/../LICENSE" "$doc/copyright"

@@ -249,6 +249,12 @@ impl DotSet {
         }
     }
 
+    /// Returns the dots that are in both sets.
+    #[must_use]
+    pub fn intersection(&self, other: &Self) -> Self {
+        self.difference(&self.difference(other))
+    }
+
     /// Returns the dots of this set up to `last`, in the order of dots; none without `last`.
     #[must_use]
     pub fn up_to(&self, last: Option<Dot>) -> Self {
@@ -359,6 +365,14 @@ impl DotSet {
             place
         });
         &mut self.actors[place].1
+    }
+}
+
+impl FromIterator<Dot> for DotSet {
+    fn from_iter<I: IntoIterator<Item = Dot>>(dots: I) -> Self {
+        let mut set = Self::default();
+        dots.into_iter().for_each(|dot| set.insert(dot));
+        set
     }
 }
 

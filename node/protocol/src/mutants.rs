@@ -97,6 +97,16 @@ pub enum Mutant {
     ScrubIgnoresDrops,
     /// A quiet vnode ignores that another owner has a new clock or a new incarnation.
     QuietVnodeNeverWoken,
+    /// A cut of the event log takes the adds to bounded counters.
+    CapReleasesRights,
+    /// The record of a retry expires after a cut, although an owner may have the first try.
+    CapDropsRetryRecord,
+    /// A vnode in a full sync takes rows from an owner that lacks what the sync brings.
+    StaleSenderTrusted,
+    /// The summary of a vnode leaves out the adds that are reserved.
+    SummaryForgetsReserved,
+    /// A start with a summary does not find the operations that were applied twice.
+    SummaryForgetsDuplicates,
 }
 
 impl Mutant {
@@ -157,6 +167,19 @@ mod switch {
     pub fn activate(mutant: Option<Mutant>) {
         ACTIVE.with(|active| active.set(mutant));
     }
+}
+
+/// Checks that a scenario ends well, and that it does not with a deliberate bug.
+///
+/// # Panics
+/// If either is not so.
+#[cfg(feature = "mutants")]
+pub fn assert_catches(mutant: Mutant, ends_well: impl Fn() -> bool) {
+    assert!(ends_well(), "it fails without {mutant:?}");
+    activate(Some(mutant));
+    let has_escaped = ends_well();
+    activate(None);
+    assert!(!has_escaped, "{mutant:?} was not caught");
 }
 
 #[cfg(not(feature = "mutants"))]

@@ -29,7 +29,7 @@ pub use self::memory::{Fault, MemoryCounters, MemoryEngine};
 pub use self::memory_limit::memory_limit;
 #[cfg(feature = "rocksdb")]
 pub use self::rocks::{LogRecovery, RocksConfig, RocksEngine};
-pub use self::space::free_bytes;
+pub use self::space::{free_bytes, total_bytes};
 
 mod backlog;
 mod directory;

@@ -1,4 +1,4 @@
-//! Measures the free space of a disk.
+//! Measures the space of a disk.
 
 use std::io;
 use std::path::Path;
@@ -11,6 +11,15 @@ use std::path::Path;
 pub fn free_bytes(path: &Path) -> io::Result<u64> {
     let disk = rustix::fs::statvfs(path)?;
     Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
+}
+
+/// The size in bytes of the disk that holds `path`.
+///
+/// # Errors
+/// As for [`free_bytes`].
+pub fn total_bytes(path: &Path) -> io::Result<u64> {
+    let disk = rustix::fs::statvfs(path)?;
+    Ok(disk.f_blocks.saturating_mul(disk.f_frsize))
 }
 
 #[cfg(test)]

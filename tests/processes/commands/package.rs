@@ -31,6 +31,7 @@ async fn the_installed_service_starts_and_notifies_systemd() -> anyhow::Result<(
     ensure!(fs::read_to_string(root.join("etc/passwd"))?.starts_with("starling:"));
     ensure!(root.join("usr/share/man/man1/starling-get.1.gz").exists());
     complete(&root).await?;
+    configure_for_systemd_254(directory.path(), &root).await?;
     serve(directory.path(), &root).await
 }
 
@@ -87,6 +88,20 @@ async fn verify_unit(root: &Path) -> anyhow::Result<()> {
         output.status.success() && complaints.is_empty(),
         "{complaints}"
     );
+    Ok(())
+}
+
+/// Checks that a systemd that knows back-off gets the settings for it.
+async fn configure_for_systemd_254(directory: &Path, root: &Path) -> anyhow::Result<()> {
+    let script = "printf '#!/bin/sh\\necho systemd 254' >\"$0/systemd-sysusers\"
+                  chmod +x \"$0/systemd-sysusers\"
+                  PATH=$0:$PATH DPKG_ROOT=$1 \"$1/var/lib/dpkg/info/starling.postinst\" configure";
+    run(Command::new("sh")
+        .args(["-euc", script])
+        .args([directory, root]))
+    .await?;
+    let drop_in = root.join("usr/lib/systemd/system/starling.service.d/back-off.conf");
+    ensure!(fs::read_to_string(drop_in)?.contains("RestartSteps="));
     Ok(())
 }
 

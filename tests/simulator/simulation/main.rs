@@ -1,6 +1,7 @@
 //! Whole clusters in virtual time, one seed after the other.
 
 mod full_stack;
+mod long_life;
 mod mutants;
 mod over_quic;
 mod ring_changes;

@@ -32,6 +32,7 @@ impl Input {
             | Self::Phase(_)
             | Self::TransferLimit(_)
             | Self::Dropped(_)
+            | Self::GateOpened
             | Self::Topology { .. } => false,
         }
     }
@@ -71,6 +72,7 @@ impl Input {
             | Self::Phase(_)
             | Self::TransferLimit(_)
             | Self::Dropped(_)
+            | Self::GateOpened
             | Self::Topology { .. } => None,
         }
     }

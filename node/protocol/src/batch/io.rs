@@ -96,6 +96,8 @@ pub enum Input {
     TransferLimit(u64),
     /// All buckets whose rows are to be deleted. The agreed state on the disk says so.
     Dropped(DroppedBuckets),
+    /// The cluster has turned on archives, summaries of event logs and their cap.
+    GateOpened,
     /// A new ring, or buckets with another number of replicas.
     Topology {
         /// The ring.
@@ -116,6 +118,15 @@ impl Input {
                     request: PeerRequest::Replicate(_) | PeerRequest::Read(_),
                     ..
                 }
+        )
+    }
+
+    /// Does it only change how the replica works? Nobody sends such an input again, so it has to
+    /// take effect even if its batch fails.
+    pub(crate) fn is_setting(&self) -> bool {
+        matches!(
+            self,
+            Self::Phase(_) | Self::TransferLimit(_) | Self::Dropped(_) | Self::GateOpened
         )
     }
 

@@ -34,6 +34,7 @@ impl Pending {
             | Input::Phase(_)
             | Input::TransferLimit(_)
             | Input::Dropped(_)
+            | Input::GateOpened
             | Input::Topology { .. } => None,
         }
     }

@@ -31,6 +31,8 @@ pub enum Feature {
     Access,
     /// Buckets that are dropped, emptied or have defaults of their own.
     BucketChanges,
+    /// Archives of old actors, summaries of event logs, and the cap on those logs.
+    BoundedGrowth,
 }
 
 impl Gate {
@@ -46,7 +48,7 @@ impl Gate {
     #[must_use]
     pub fn has(self, feature: Feature) -> bool {
         let since = match feature {
-            Feature::Access | Feature::BucketChanges => 3,
+            Feature::Access | Feature::BucketChanges | Feature::BoundedGrowth => 3,
         };
         self.format >= since
     }

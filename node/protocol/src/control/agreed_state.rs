@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use super::persistence::Promise;
 use super::{Call, Control, Effect, Update};
-use crate::cluster::{Changed, ClusterReply, ClusterRequest, Event};
+use crate::cluster::{Changed, ClusterReply, ClusterRequest, Event, Feature};
+use crate::replica::Input;
 use crate::time::Moment;
 use ring::NodeId;
 
@@ -98,12 +99,23 @@ impl Control {
         self.publish_state();
         self.publish_roles(now.time);
         self.publish_transfer_limit();
+        self.publish_gate();
         self.follow_ring(now);
         self.ring.hurry(now.time);
         if changed.buckets {
             self.publish_topology();
         }
         self.announce(now.time);
+    }
+
+    /// Tells the replica once that the gate is open.
+    pub(super) fn publish_gate(&mut self) {
+        let is_open = self
+            .state()
+            .is_some_and(|state| state.gate.has(Feature::BoundedGrowth));
+        if is_open && !std::mem::replace(&mut self.is_gate_published, true) {
+            self.emit(Effect::Submit(Input::GateOpened));
+        }
     }
 
     /// Hands the agreed state to the shards.

@@ -81,6 +81,8 @@ pub struct Control {
     changes: BTreeMap<u64, PendingChange>,
     surveys: Surveys,
     serving: Serving,
+    /// The replica knows that the gate is open.
+    is_gate_published: bool,
     effects: VecDeque<Effect>,
 }
 
@@ -134,12 +136,14 @@ impl Control {
             changes: BTreeMap::new(),
             surveys: Surveys::default(),
             serving: Serving::default(),
+            is_gate_published: false,
             effects: VecDeque::new(),
         };
         if control.state().is_some() {
             control.publish_members(now.time);
             control.publish_transfer_limit();
             control.publish_stored_drops();
+            control.publish_gate();
             control.follow_ring(now);
         } else {
             tracing::info!("this node has not joined a cluster yet; `starling init` creates one");

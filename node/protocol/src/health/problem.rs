@@ -46,6 +46,15 @@ pub enum Problem {
     },
     /// This number of vnodes is damaged and not used.
     Damaged(u64),
+    /// The event log is on its way to the cap, or has reached it.
+    LongEventLog {
+        /// The name of the owner that lacks the most events.
+        owner: String,
+        /// How much of the cap the log takes.
+        percent: u64,
+        /// The vnodes whose logs were cut.
+        cut_vnodes: u64,
+    },
     /// The certificate files cannot be loaded, for this reason.
     RenewalRefused(String),
     /// A certificate expires soon that the node or one of its clients depends on.
@@ -75,6 +84,7 @@ impl Problem {
             Self::NoVnodes => codes::NO_VNODES,
             Self::CatchingUp { .. } => codes::CATCHING_UP,
             Self::Damaged(_) => codes::DAMAGED,
+            Self::LongEventLog { .. } => codes::LONG_EVENT_LOG,
             Self::RenewalRefused(_) | Self::CertificateEnds { .. } => codes::CERTIFICATE_ENDS,
         }
     }
@@ -119,6 +129,11 @@ impl Problem {
                 "the certificate files cannot be used, so the previous certificates stay in use: \
                  {why}"
             ),
+            Self::LongEventLog {
+                owner,
+                percent,
+                cut_vnodes,
+            } => long_event_log(owner, *percent, *cut_vnodes),
             Self::Damaged(vnodes) => format!(
                 "{vnodes} vnodes are damaged and out of use; each is refilled from the other \
                  owners once they have everything that it held"
@@ -156,6 +171,9 @@ impl Problem {
             Self::RenewalRefused(_) => {
                 "fix the files before you restart the node; it tries to load them every second"
             }
+            Self::LongEventLog { .. } => {
+                "bring that node back, or remove it with `starling ring remove NODE`"
+            }
             Self::Damaged(_) => "see its log for what is damaged, and check its disk",
         }
     }
@@ -177,6 +195,7 @@ impl Problem {
             | Self::AwaitingLayout
             | Self::CatchingUp { .. }
             | Self::Damaged(_)
+            | Self::LongEventLog { .. }
             | Self::RenewalRefused(_)
             | Self::CertificateEnds { .. } => false,
         }
@@ -197,5 +216,16 @@ impl From<&Problem> for wire::Reason {
             next: problem.next().to_owned(),
             refuses_writes: problem.refuses_writes(),
         }
+    }
+}
+
+fn long_event_log(owner: &str, percent: u64, cut_vnodes: u64) -> String {
+    match cut_vnodes {
+        0 => format!(
+            "the event log is at {percent} % of its limit, because {owner} lacks writes; beyond the limit writes still succeed, but {owner} has to copy whole vnodes"
+        ),
+        _ => format!(
+            "the event log has reached its limit, because {owner} lacks writes; writes still succeed, but {owner} has to copy {cut_vnodes} vnodes whole, and a write that was retried there can count twice"
+        ),
     }
 }

@@ -29,6 +29,8 @@ pub mod codes {
     pub const DAMAGED: &str = "damaged";
     /// A certificate expires soon. That does no harm yet.
     pub const CERTIFICATE_ENDS: &str = "certificate_ends";
+    /// The event log grows because another owner lags. That does this node no harm.
+    pub const LONG_EVENT_LOG: &str = "long_event_log";
 }
 
 /// The reports of the nodes that answered, by node id.
@@ -128,7 +130,7 @@ impl MemberReport {
 /// Returns whether a problem does harm now.
 #[must_use]
 pub fn is_urgent(reason: &Reason) -> bool {
-    reason.code != codes::CERTIFICATE_ENDS
+    ![codes::CERTIFICATE_ENDS, codes::LONG_EVENT_LOG].contains(&reason.code.as_str())
 }
 
 /// Returns how many writes a member lacks that another has had for long, according to the other

@@ -12,6 +12,7 @@
 //!            "shares" | row key of a share               (`shares`)
 //!            "damaged" | n u8 | partition u32        "borrowed" | n u8 | partition u32
 //!            "syncing" | n u8 | partition u32        "settling" | n u8 | partition u32
+//!            "summary" | n u8 | partition u32        "twice" | key of a record
 //! ```
 //!
 //! The path leads to a field of a map ([`map`]), and is empty outside of maps. Numbers are big
@@ -35,8 +36,9 @@ pub use dropped::DroppedBuckets;
 use ring::{BucketId, PartitionId, QBits, Token, VnodeId};
 pub use tables::{
     Bounds, catch_up_key, catch_up_key_beside, checkpoint_key, checkpoint_range, cleared_key,
-    cleared_range, damaged_key, dot_of_event_key, dots_of_event_keys, event_key, full_sync_key,
-    missing_causes_key, record_key, row_of_cleared_key, settling_key, successor, vnode_end,
+    cleared_range, damaged_key, dot_of_event_key, dots_of_event_keys, duplicate_key,
+    duplicate_range, event_key, full_sync_key, missing_causes_key, record_key,
+    record_of_duplicate_key, row_of_cleared_key, settling_key, successor, summary_key, vnode_end,
     vnode_of_checkpoint, vnode_prefix,
 };
 

@@ -107,6 +107,31 @@ pub fn settling_key(vnode: VnodeId) -> Vec<u8> {
     [&b"settling"[..], &vnode_prefix(vnode)].concat()
 }
 
+/// The key of the summary of a vnode's event log and records.
+#[must_use]
+pub fn summary_key(vnode: VnodeId) -> Vec<u8> {
+    [&b"summary"[..], &vnode_prefix(vnode)].concat()
+}
+
+/// The key of the mark that an operation was applied more than once.
+#[must_use]
+pub fn duplicate_key(vnode: VnodeId, op: OpId) -> Vec<u8> {
+    [DUPLICATE, &record_key(vnode, op)].concat()
+}
+
+/// The range of all such marks of a vnode.
+#[must_use]
+pub fn duplicate_range(vnode: VnodeId) -> Bounds {
+    let from = [DUPLICATE, &vnode_prefix(vnode)].concat();
+    (from, [DUPLICATE, &vnode_end(vnode)].concat())
+}
+
+/// The key of the operation's record in the key of such a mark.
+#[must_use]
+pub fn record_of_duplicate_key(key: &[u8]) -> &[u8] {
+    key.strip_prefix(DUPLICATE).unwrap_or_default()
+}
+
 /// The key of the mark that a vnode is damaged and kept from use.
 #[must_use]
 pub fn damaged_key(vnode: VnodeId) -> Vec<u8> {
@@ -164,3 +189,4 @@ pub fn row_of_cleared_key(key: &[u8]) -> Result<RowKey, DecodeError> {
 }
 
 const CLEARED: &[u8] = b"cleared";
+const DUPLICATE: &[u8] = b"twice";

@@ -4,7 +4,8 @@ use std::ops::ControlFlow;
 
 use crate::keys::{
     Bounds, RowKey, catch_up_key, checkpoint_key, cleared_range, damaged_key, data_range,
-    full_sync_key, missing_causes_key, settling_key, successor, vnode_end, vnode_prefix,
+    duplicate_range, full_sync_key, missing_causes_key, settling_key, successor, summary_key,
+    vnode_end, vnode_prefix,
 };
 use crate::marks::{fields, in_maps, samples};
 use crate::retries::{Record, operation_of_key};
@@ -97,7 +98,7 @@ impl Verifier {
 
 /// Returns the ranges in which the store has entries of a vnode, except for the mark that it is
 /// damaged. What the vnode needs in order to restart comes last.
-pub(super) fn everything_of(id: VnodeId, bits: QBits) -> [(Table, Bounds); 12] {
+pub(super) fn everything_of(id: VnodeId, bits: QBits) -> [(Table, Bounds); 14] {
     let table = (vnode_prefix(id).to_vec(), vnode_end(id));
     [
         (Table::Data, data_range(id, bits)),
@@ -106,6 +107,8 @@ pub(super) fn everything_of(id: VnodeId, bits: QBits) -> [(Table, Bounds); 12] {
         (Table::Meta, in_maps::marks_of_vnode(id, bits)),
         (Table::Dotlog, table.clone()),
         (Table::Records, table),
+        (Table::Meta, duplicate_range(id)),
+        (Table::Meta, only(summary_key(id))),
         (Table::Meta, cleared_range(id)),
         (Table::Meta, only(catch_up_key(id))),
         (Table::Meta, only(missing_causes_key(id))),

@@ -292,10 +292,31 @@ impl Owners {
     pub(crate) fn durable_everywhere(&self) -> DotSet {
         let mut everywhere = self.durable.dots().clone();
         for view in self.peers.values() {
-            let lacking = everywhere.difference(view.durable.dots());
-            everywhere = everywhere.difference(&lacking);
+            everywhere = everywhere.intersection(view.durable.dots());
         }
         everywhere
+    }
+
+    /// Returns those of the `logged` events that all owners hold durably but the ones that are left
+    /// behind; `None` if none is. An owner is left behind if it lacks most of them, and either
+    /// `is_silent` or does not keep up.
+    pub(crate) fn durable_without_laggards(
+        &self,
+        now: Time,
+        logged: &DotSet,
+        is_silent: impl Fn(NodeId) -> bool,
+    ) -> Option<DotSet> {
+        let is_left_behind = |(node, view): &(NodeId, &PeerView)| {
+            logged.difference(view.clock.dots()).len() > logged.len() / 2
+                && (is_silent(*node) || self.history.overdue_in(now, &view.clock) > 0)
+        };
+        let (left, awaited): (Vec<_>, Vec<_>) = self.peers().partition(is_left_behind);
+        let held = awaited
+            .iter()
+            .map(|(_, view)| &view.durable)
+            .chain([&self.durable]);
+        let held = held.fold(logged.clone(), |all, clock| all.intersection(clock.dots()));
+        (!left.is_empty()).then_some(held)
     }
 
     /// Is every owner known to hold an event durably?

@@ -3,7 +3,7 @@
 //! ```text
 //!   a round     every 500 ms; every 20 ms while some vnode has more to do than one round takes
 //!   a step      2 ms after the last one; it ends after 64 entries, so that no write waits long
-//!   the end     damaged vnodes, unreadable hints; more expired versions, if there were some
+//!   the end     damaged vnodes, the cap, unreadable hints; more expired versions, if there were some
 //!
 //!   a sweep     every 500 ms: reads the next rows, removes expired versions, and finds damage
 //! ```
@@ -94,6 +94,7 @@ impl Housekeeping {
 impl Replica {
     /// The disk was measured: so many bytes are free.
     pub fn handle_free(&mut self, bytes: u64) {
+        self.free_bytes = bytes;
         self.housekeeping.allowance = Allowance::of(bytes, self.shard().count());
     }
 
@@ -140,6 +141,7 @@ impl Replica {
         }
         let most = config.limits.rows_at_once / 2;
         self.housekeeping.has_more |= self.vnodes.repair_damaged(most, batch);
+        self.housekeeping.has_more |= self.cap_logs(now);
         self.housekeeping.end_round(now);
         self.stand_in().retry_hints(batch);
         Ok(())
@@ -275,6 +277,7 @@ fn clean(
         Trimmed::default()
     };
     made.extend(trimmed.own_changes);
+    let cut = vnode.cut_log(limits, stage)?;
     let (mut expired, mut swept) = (0, 0);
     if vnode.may_sweep_records(passed_ms, limits) {
         expired = vnode.sweep_records(passed_ms, limits, stage)?;
@@ -283,12 +286,16 @@ fn clean(
     let is_marked = vnode.update_catch_up_mark(stage);
     let settled = vnode.settle_rows(limits, stage)? + vnode.add_contexts(limits, stage)?;
     let has_no_op = vnode.resolve_missing_causes(stage);
-    let changed = trimmed.entries + expired + settled + made.len();
+    vnode.update_summary(limits, stage);
+    let changed = trimmed.entries + cut + expired + settled + made.len();
     let is_changed = has_no_op || purged.is_changed || changed > 0;
     Ok(Cleaned {
-        entries: purged.rows + trimmed.entries + swept + settled + made.len(),
+        entries: purged.rows + trimmed.entries + cut + swept + settled + made.len(),
         is_changed,
-        has_more: purged.has_more || trimmed.has_more || vnode.full_sync().lacks_contexts(),
+        has_more: purged.has_more
+            || trimmed.has_more
+            || cut > 0
+            || vnode.full_sync().lacks_contexts(),
         is_marked,
         made,
     })

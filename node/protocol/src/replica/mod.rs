@@ -9,6 +9,7 @@
 //! This type owns all state and hands each input to the part that it concerns. That part borrows
 //! only the fields that it needs (`handlers`).
 
+mod cap;
 mod handlers;
 mod housekeeping;
 mod replies;
@@ -43,6 +44,7 @@ pub use crate::owners::Lag;
 pub use crate::repair::scrub::ScrubCounts;
 pub use crate::replication::{Past, ReplicaConfig};
 pub use crate::storage::ReadAhead;
+pub use cap::LogUsage;
 
 /// All vnodes of a node, or those of one of its [`Shard`](crate::shards::Shard)s.
 #[derive(Debug)]
@@ -63,6 +65,8 @@ pub struct Replica {
     pending: Vec<Pending>,
     housekeeping: Housekeeping,
     syncs: Syncs,
+    /// The free bytes of the disk, as measured last.
+    free_bytes: u64,
     last_tick: Time,
     /// Inputs that were refused because their deadline had passed.
     expired: u64,
@@ -97,6 +101,7 @@ impl Replica {
             pending: Vec::new(),
             housekeeping: Housekeeping::default(),
             syncs: Syncs::default(),
+            free_bytes: u64::MAX,
             last_tick: Time::default(),
             expired: 0,
         }
@@ -185,9 +190,13 @@ impl Replica {
     }
 
     fn handle_all(&mut self, inputs: Vec<Input>, batch: &mut Batch<'_>) -> Result<(), SourceError> {
+        let mut handled = Ok(());
         for input in inputs {
-            self.handle(input, batch)?;
+            if handled.is_ok() || input.is_setting() {
+                handled = handled.and(self.handle(input, batch));
+            }
         }
+        handled?;
         self.rights().retry(batch)
     }
 
@@ -244,6 +253,7 @@ impl Replica {
             }
             Input::TransferLimit(bytes_per_second) => self.pace.set(bytes_per_second),
             Input::Dropped(dropped) => self.vnodes.set_dropped(dropped, batch),
+            Input::GateOpened => self.config.limits.is_gate_open = true,
             Input::Topology { ring, counts } => self.handle_topology(*ring, &counts, batch),
         }
         Ok(())

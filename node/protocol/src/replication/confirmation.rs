@@ -168,6 +168,7 @@ impl Replication<'_> {
             vnode.is_some_and(|vnode| {
                 vnode.actor().nonce == pulled.incarnation
                     && !vnode.is_bundle_outdated(waiting.from, &pulled.bundle)
+                    && !vnode.sends_too_early(waiting.from, &pulled.bundle)
             })
         };
         if let Some(PeerReply::Pulled(pulled)) = reply

@@ -65,6 +65,12 @@ impl Peers {
         state.is_some_and(|state| state.silent_since.is_none())
     }
 
+    /// Has the peer not answered the last comparison, although it has had time for the first ones?
+    pub(crate) fn is_silent(&self, peer: NodeId) -> bool {
+        let state = self.states.get(&peer);
+        state.is_some_and(|state| state.silent_since.is_some() && state.rounds > FIRST_ROUNDS)
+    }
+
     /// Has the clock of a vnode compared with a peer's at the next [`Self::compare_hurried`].
     /// Returns whether the node is a peer.
     pub(crate) fn hurry(&mut self, peer: NodeId, id: VnodeId) -> bool {
@@ -180,7 +186,7 @@ impl Peers {
 #[derive(Debug)]
 pub(crate) struct PeerState {
     pub(crate) next_compare: Time,
-    /// How many comparisons were due so far.
+    /// How many regular comparisons were begun so far.
     pub(crate) rounds: u32,
     /// When the comparison of clocks started that is in progress.
     pub(crate) compares_since: Option<Time>,
@@ -317,5 +323,7 @@ impl Call {
     }
 }
 
+/// A peer that runs has answered one of so many comparisons after this node started.
+const FIRST_ROUNDS: u32 = 2;
 /// Keys that are pulled at a time because reads found them outdated.
 const MAX_KEY_PULLS: usize = 256;

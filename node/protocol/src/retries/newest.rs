@@ -15,9 +15,19 @@ pub(super) struct Newest {
     numbers: BTreeMap<u128, u64>,
     /// There were more clients than there is room for.
     is_partial: bool,
+    /// There are records that were not noted.
+    is_unknown: bool,
 }
 
 impl Newest {
+    /// Returns the state of a vnode that has not read its records yet.
+    pub(super) fn unknown() -> Self {
+        Self {
+            is_unknown: true,
+            ..Self::default()
+        }
+    }
+
     /// Notes the record of an operation.
     pub(super) fn note(&mut self, id: OpId) {
         if id.sequence == 0 {
@@ -35,6 +45,7 @@ impl Newest {
     /// Is it certain that this operation has no record?
     pub(super) fn is_new(&self, id: OpId) -> bool {
         match self.numbers.get(&id.client) {
+            _ if self.is_unknown => false,
             Some(&number) => id.sequence > number,
             None => id.sequence > 0 && !self.is_partial,
         }

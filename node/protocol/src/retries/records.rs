@@ -16,7 +16,9 @@ use std::borrow::Cow;
 use std::ops::ControlFlow;
 
 use crate::event::Event;
-use crate::keys::{record_key, vnode_end, vnode_prefix};
+use crate::keys::{
+    duplicate_key, duplicate_range, record_key, record_of_duplicate_key, vnode_end, vnode_prefix,
+};
 use crate::messages::KeyedRecord;
 use crate::mutants::mutant;
 use crate::retries::duplicates::Duplicates;
@@ -33,7 +35,12 @@ use ring::VnodeId;
 #[derive(Debug)]
 pub(crate) struct Records {
     pub(super) vnode: VnodeId,
+    /// An estimate from a start with a summary until the end of the first pass.
     count: u64,
+    /// How many records lie before `sweep_from`.
+    passed: u64,
+    /// The store has a mark for each of the duplicates.
+    are_duplicates_marked: bool,
     pub(crate) duplicates: Duplicates,
     newest: Newest,
     /// The same, without clients whose records are gone. The pass over the records fills it.
@@ -50,11 +57,18 @@ pub(crate) struct Records {
 type Recorded = (OpId, Record);
 
 impl Records {
-    /// Reads which records a store has of a vnode.
-    pub(crate) fn recover(vnode: VnodeId, source: &dyn Source) -> Result<Self, SourceError> {
+    /// Reads which records a store has of a vnode. If a summary says `about` how many there are, it
+    /// reads only those of duplicates.
+    pub(crate) fn recover(
+        vnode: VnodeId,
+        about: Option<u64>,
+        source: &dyn Source,
+    ) -> Result<Self, SourceError> {
         let mut records = Self {
             vnode,
             count: 0,
+            passed: 0,
+            are_duplicates_marked: about.is_some(),
             duplicates: Duplicates::default(),
             newest: Newest::default(),
             next_newest: Newest::default(),
@@ -63,6 +77,12 @@ impl Records {
             #[cfg(feature = "mutants")]
             late: LateRecords::default(),
         };
+        if let Some(about) = about {
+            // With a count of 0 there would be no pass that corrects it.
+            (records.count, records.newest) = (about.max(1), Newest::unknown());
+            records.recover_duplicates(source)?;
+            return Ok(records);
+        }
         let (from, to) = (vnode_prefix(vnode), vnode_end(vnode));
         source.try_scan(Table::Records, &from, &to, &mut |key, value| {
             let (id, record) = decode(key, value)?;
@@ -72,6 +92,41 @@ impl Records {
             Ok(ControlFlow::Continue(()))
         })?;
         Ok(records)
+    }
+
+    fn recover_duplicates(&mut self, source: &dyn Source) -> Result<(), SourceError> {
+        let (from, to) = duplicate_range(self.vnode);
+        let marks = Stage::new(source).range(Table::Meta, &from, &to, usize::MAX)?;
+        for key in marks.iter().map(|(mark, _)| record_of_duplicate_key(mark)) {
+            if let Some(value) = source.get(Table::Records, key)? {
+                let (id, record) = decode(key, &value)?;
+                self.note_duplicates(id, &record);
+            }
+        }
+        Ok(())
+    }
+
+    /// Marks the duplicates in the store from now on, so that a start need not search for them.
+    pub(crate) fn mark_duplicates(&mut self, stage: &mut Stage<'_>) {
+        if !std::mem::replace(&mut self.are_duplicates_marked, true) {
+            self.duplicates
+                .operations()
+                .for_each(|id| self.mark(id, stage));
+        }
+    }
+
+    fn mark(&self, id: OpId, stage: &mut Stage<'_>) {
+        mutant!(SummaryForgetsDuplicates => return);
+        if self.are_duplicates_marked {
+            stage.put(Table::Meta, duplicate_key(self.vnode, id), Vec::new());
+        }
+    }
+
+    /// Counts the first record of an operation.
+    fn count_new(&mut self, id: OpId) {
+        self.count += 1;
+        let is_passed = !self.sweep_from.is_empty() && record_key(self.vnode, id) < self.sweep_from;
+        self.passed += u64::from(is_passed);
     }
 
     /// How many there are.
@@ -142,7 +197,9 @@ impl Records {
         mutant!(NoRecord => return None);
         let is_new = known.is_none();
         let mut record = known.or_else(|| Record::new(events.first()?))?;
-        self.count += u64::from(is_new);
+        if is_new {
+            self.count_new(id);
+        }
         events.iter().for_each(|event| record.enter(event));
         self.write(id, record, stage)
     }
@@ -178,7 +235,7 @@ impl Records {
                     ours
                 }
                 None => {
-                    self.count += 1;
+                    self.count_new(id);
                     theirs
                 }
             };
@@ -190,7 +247,11 @@ impl Records {
     /// Stages a record. Returns it if its operation was applied more than once.
     fn write(&mut self, id: OpId, record: Record, stage: &mut Stage<'_>) -> Option<Record> {
         self.stage(id, &record, stage);
-        self.note_duplicates(id, &record).then_some(record)
+        let has_duplicates = self.note_duplicates(id, &record);
+        if has_duplicates {
+            self.mark(id, stage);
+        }
+        has_duplicates.then_some(record)
     }
 
     fn stage(&mut self, id: OpId, record: &Record, stage: &mut Stage<'_>) {
@@ -238,7 +299,7 @@ impl Records {
         stage: &Stage<'_>,
     ) -> Result<Vec<Recorded>, SourceError> {
         if self.sweep_from.is_empty() {
-            self.next_newest = Newest::default();
+            (self.next_newest, self.passed) = (Newest::default(), 0);
         }
         let first = vnode_prefix(self.vnode).to_vec();
         let (from, to) = (first.max(self.sweep_from.clone()), vnode_end(self.vnode));
@@ -251,7 +312,9 @@ impl Records {
                 expired.push((id, record));
             }
         }
+        self.passed += step.entries.len() as u64;
         if step.next.is_none() {
+            self.count = self.passed;
             self.swept_ms = now_ms;
             self.newest = std::mem::take(&mut self.next_newest);
         }
@@ -262,10 +325,14 @@ impl Records {
     /// Removes records.
     pub(crate) fn remove(&mut self, expired: Vec<Recorded>, stage: &mut Stage<'_>) {
         self.count = self.count.saturating_sub(expired.len() as u64);
+        self.passed = self.passed.saturating_sub(expired.len() as u64);
         let gone = expired.into_iter().map(|(id, record)| (id, record.applied));
         let gone: Vec<_> = gone.collect();
         for (id, _) in &gone {
             stage.delete(Table::Records, record_key(self.vnode, *id));
+            if self.are_duplicates_marked && self.duplicates.contains(*id) {
+                stage.delete(Table::Meta, duplicate_key(self.vnode, *id));
+            }
         }
         self.duplicates.remove(&gone);
     }

@@ -80,6 +80,7 @@ impl Dispatcher {
             | Input::Served(_)
             | Input::Tick
             | Input::Dropped(_)
+            | Input::GateOpened
             | Input::Topology { .. } => {
                 self.submit_to_all(&input, submit);
             }

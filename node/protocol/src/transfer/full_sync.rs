@@ -2,8 +2,8 @@
 //!
 //! A vnode needs it for events that the other owner has trimmed from its event log, so that they
 //! cannot be pulled one by one. That happens when the vnode has lost what it once held durably (a
-//! new disk, a restored backup), and when it lacks a no-op for lost events
-//! (`missing_causes`).
+//! new disk, a restored backup), when it was away until the log was cut (`vnode/cap`), and when it
+//! lacks a no-op for lost events (`missing_causes`).
 //!
 //! ```text
 //!   pages of rows       joined with the rows here; rows that a page lacks were removed there
@@ -19,6 +19,7 @@
 
 use crate::keys::{RowKey, full_sync_key};
 use crate::messages::Bundle;
+use crate::mutants::mutant;
 use crate::owners::{Owners, PeerView};
 use crate::storage::{Source, SourceError, Stage, Table};
 use crate::transfer::progress::Progress;
@@ -159,18 +160,28 @@ impl FullSync {
         dots.any(|dot| self.will_bring(dot, clock))
     }
 
-    /// Does another owner send such an event too early? One that is fully synced does not: it has
-    /// seen all removals that the pages reflect and that nobody logs any more. After a restart,
-    /// perhaps from a backup, it has to say so again.
+    /// Does another owner send such an event too early? One that has all events of the sync does
+    /// not: it has seen the removals that the pages reflect and that nobody logs any more. After a
+    /// restart, perhaps from a backup, it has to say so again.
     pub(crate) fn sends_too_early(
         &self,
         owner: Option<&PeerView>,
         bundle: &Bundle,
         clock: &Clock,
     ) -> bool {
-        let is_fully_synced =
-            owner.is_some_and(|view| view.is_fully_synced && view.incarnation == bundle.sender);
-        !is_fully_synced && self.will_bring_some(bundle, clock)
+        let is_current =
+            |view: &&PeerView| view.is_fully_synced && view.incarnation == bundle.sender;
+        let is_trusted = owner
+            .filter(is_current)
+            .is_some_and(|view| self.is_within(view.clock()));
+        !is_trusted && self.will_bring_some(bundle, clock)
+    }
+
+    /// Has a clock all events that the sync will bring, or has brought and holds back?
+    fn is_within(&self, clock: &Clock) -> bool {
+        mutant!(StaleSenderTrusted => return true);
+        let progress = self.progress.as_ref();
+        progress.is_none_or(|sync| sync.is_within(clock)) && clock.dots().covers(&self.held_back)
     }
 
     /// Is a full sync needed for events that a pull from `peer` did not bring, since the peer has

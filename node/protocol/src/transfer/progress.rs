@@ -79,8 +79,7 @@ pub(crate) struct Unexplained {
 impl Brings {
     /// Returns the events that only bases explain at the sources: no row tells of them.
     fn within_bases(&self) -> DotSet {
-        let beyond_bases = self.unlogged.dots().difference(&self.bases);
-        self.unlogged.dots().difference(&beyond_bases)
+        self.unlogged.dots().intersection(&self.bases)
     }
 }
 
@@ -110,6 +109,13 @@ impl Progress {
     pub(crate) fn will_bring(&self, dot: Dot) -> bool {
         let brings = self.brings.as_ref();
         brings.is_some_and(|brings| brings.unlogged.contains(dot))
+    }
+
+    /// Has a clock all events that the sync will bring?
+    pub(crate) fn is_within(&self, clock: &Clock) -> bool {
+        self.brings
+            .as_ref()
+            .is_none_or(|brings| clock.covers(&brings.unlogged))
     }
 
     /// Returns the events that the sync has brought, and the bases of the clocks of all sources;

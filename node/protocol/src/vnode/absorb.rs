@@ -9,6 +9,7 @@ use crate::mutants::mutant;
 use crate::storage::{SourceError, Stage, versions_of};
 use crate::vnode::Vnode;
 use crate::vnode::clears::purge::kept_clear;
+use crate::vnode::event_log::Marks;
 use crdt::dots::DotSet;
 use crdt::{Context, Hlc, Row};
 
@@ -111,7 +112,14 @@ impl Vnode {
         for event in &new {
             let row = rows.get(&event.row);
             let is_unsettled = row.is_some_and(|row| !row.context().is_empty());
-            self.log.append(event, is_unsettled, stage);
+            self.log.append(
+                event,
+                Marks {
+                    is_unsettled,
+                    is_retry: false,
+                },
+                stage,
+            );
         }
         self.record_events(&new, stage)?;
         let mut own_changes = Vec::new();

@@ -5,6 +5,7 @@ use crate::keys::RowKey;
 use crate::messages::Change;
 use crate::storage::{SourceError, Stage};
 use crate::vnode::Vnode;
+use crate::vnode::event_log::Marks;
 use crdt::dots::DotSet;
 use crdt::{Dot, Hlc, Row};
 
@@ -17,13 +18,22 @@ impl Vnode {
         event: &Event,
         mut row: Row,
         delta: &Row,
+        is_retry: bool,
         stage: &mut Stage<'_>,
     ) {
         row.join(delta);
         self.clock.insert(event.dot);
         row.strip(&self.clock);
         self.put_row(&event.row, &mut row, stage);
-        self.log.append(event, !row.context().is_empty(), stage);
+        let is_unsettled = !row.context().is_empty();
+        self.log.append(
+            event,
+            Marks {
+                is_unsettled,
+                is_retry,
+            },
+            stage,
+        );
     }
 
     /// Stages a row that may show new versions.
@@ -77,7 +87,7 @@ impl Vnode {
         };
         self.record_events(&[&event], stage)?;
         let before = stage.row(row)?;
-        self.apply(&event, before, &delta, stage);
+        self.apply(&event, before, &delta, false, stage);
         Ok(Change { event, delta })
     }
 }

@@ -5,6 +5,7 @@
 //!   logged     those with an entry here: it names the row that another owner has to pull
 //!   unlogged   the rest:
 //!                trimmed events, which every owner holds durably
+//!                events that were cut at the cap (`cap`)
 //!                events that came by a full sync, which brings rows without their events
 //!                no-ops for lost events (`missing_causes`)
 //! ```
@@ -33,15 +34,51 @@ pub(crate) struct EventLog {
     postponed: u8,
     /// The entries that must be read before they are trimmed, and all earlier ones of their actors.
     to_read: DotSet,
+    size: LogSize,
+}
+
+/// How large a log is. Most entries are deleted unread, so each counts as one of average size then.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct LogSize {
+    pub(super) entries: u64,
+    /// With the records that the entries hold back.
+    pub(super) bytes: u64,
+}
+
+impl LogSize {
+    /// Adds an entry with this key and value.
+    pub(super) fn add(&mut self, key: &[u8], value: &[u8]) {
+        self.entries += 1;
+        self.bytes += (key.len() + value.len()) as u64 + RECORD_BYTES;
+    }
+
+    /// Returns the size of so many average entries.
+    pub(super) fn of(self, entries: u64) -> Self {
+        let bytes = u128::from(self.bytes) * u128::from(entries) / u128::from(self.entries.max(1));
+        let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
+        Self { entries, bytes }
+    }
+
+    fn remove(&mut self, entries: u64) {
+        *self = self.of(self.entries.saturating_sub(entries));
+    }
+}
+
+/// What an entry says beside its event.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Marks {
+    /// The row had a context when the event was logged: the clock did not explain all removals yet.
+    /// The row has to be settled before the entry may go.
+    pub(crate) is_unsettled: bool,
+    /// This vnode made the event for a retry, so another owner may have applied the first try.
+    pub(crate) is_retry: bool,
 }
 
 /// An entry of the event log.
 #[derive(Debug)]
 pub(crate) struct LogEntry {
     pub(crate) event: Event,
-    /// The row had a context when the event was logged: the clock did not explain all removals yet.
-    /// The row has to be settled before the entry may go.
-    pub(crate) is_unsettled: bool,
+    pub(crate) marks: Marks,
 }
 
 /// What the log holds of some dots.
@@ -56,12 +93,13 @@ pub(crate) struct LogSearch {
 
 impl EventLog {
     /// Returns the log of a vnode with this checkpoint and this clock.
-    pub(super) fn new(vnode: VnodeId, unlogged: Clock, clock: &Clock) -> Self {
+    pub(super) fn new(vnode: VnodeId, unlogged: Clock, clock: &Clock, size: LogSize) -> Self {
         Self {
             vnode,
             to_read: clock.missing_from(&unlogged),
             unlogged,
             postponed: 0,
+            size,
         }
     }
 
@@ -87,6 +125,10 @@ impl EventLog {
         &self.unlogged
     }
 
+    pub(super) fn size(&self) -> LogSize {
+        self.size
+    }
+
     /// Adds dots that never get an entry.
     pub(super) fn add_unlogged(&mut self, dots: &DotSet, stage: &mut Stage<'_>) {
         self.unlogged.join(dots);
@@ -94,20 +136,47 @@ impl EventLog {
     }
 
     /// Writes the entry of an event.
-    pub(super) fn append(&mut self, event: &Event, is_unsettled: bool, stage: &mut Stage<'_>) {
-        if is_unsettled || has_work_at_trim(event) {
+    pub(super) fn append(&mut self, event: &Event, marks: Marks, stage: &mut Stage<'_>) {
+        if marks.is_unsettled || has_work_at_trim(event) {
             self.to_read
                 .insert_range(event.dot.actor, 1, event.dot.counter);
         }
         let mut entry = event.encode_value();
-        entry.insert(0, u8::from(is_unsettled));
-        stage.put(Table::Dotlog, event_key(self.vnode, event.dot), entry);
+        entry.insert(
+            0,
+            u8::from(marks.is_unsettled) * UNSETTLED + u8::from(marks.is_retry) * RETRY,
+        );
+        let key = event_key(self.vnode, event.dot);
+        self.size.add(&key, &entry);
+        stage.put(Table::Dotlog, key, entry);
     }
 
     /// Deletes the entry of an event. The caller writes the checkpoint in the same batch.
     pub(super) fn remove(&mut self, dot: Dot, stage: &mut Stage<'_>) {
         stage.delete(Table::Dotlog, event_key(self.vnode, dot));
         self.unlogged.insert(dot);
+        self.size.remove(1);
+    }
+
+    /// Deletes the entries of these events, as ranges where at least `shortest` follow each other.
+    pub(super) fn remove_all(&mut self, dots: &DotSet, shortest: u64, stage: &mut Stage<'_>) {
+        for (actor, first, last) in dots.ranges() {
+            if last - first + 1 >= shortest {
+                self.remove_range(actor, first, last, stage);
+            } else {
+                (first..=last).for_each(|counter| self.remove(Dot::new(actor, counter), stage));
+            }
+        }
+        self.checkpoint(stage);
+    }
+
+    fn remove_range(&mut self, actor: Actor, first: u64, last: u64, stage: &mut Stage<'_>) {
+        let (from, to) = self.keys(actor, first, last);
+        stage.delete_range(Table::Dotlog, from..to);
+        let mut removed = DotSet::default();
+        removed.insert_range(actor, first, last);
+        self.unlogged.join(&removed);
+        self.size.remove(removed.len());
     }
 
     /// Deletes the entries of these dots that need not be read, if at least `shortest` follow each
@@ -121,11 +190,7 @@ impl EventLog {
         let mut ranges = 0;
         for (actor, first, last) in dots.difference(&self.to_read).ranges() {
             if last - first + 1 >= shortest {
-                let (from, to) = self.keys(actor, first, last);
-                stage.delete_range(Table::Dotlog, from..to);
-                let mut removed = DotSet::default();
-                removed.insert_range(actor, first, last);
-                self.unlogged.join(&removed);
+                self.remove_range(actor, first, last, stage);
                 ranges += 1;
             }
         }
@@ -246,7 +311,7 @@ impl EventLog {
 }
 
 impl LogEntry {
-    /// Reads an entry: a mark that the row is unsettled, and the event.
+    /// Reads an entry: a byte with its marks, and the event.
     pub(crate) fn decode(key: &[u8], stored: &[u8]) -> Result<Self, SourceError> {
         let corrupt = |error| SourceError::corrupt(key, error);
         let dot = dot_of_event_key(key).map_err(corrupt)?;
@@ -255,11 +320,19 @@ impl LogEntry {
         };
         Ok(Self {
             event: Event::decode_value(dot, event).map_err(corrupt)?,
-            is_unsettled: mark != 0,
+            marks: Marks {
+                is_unsettled: mark & UNSETTLED != 0,
+                is_retry: mark & RETRY != 0,
+            },
         })
     }
 }
 
+// The marks of an entry. Earlier releases take any of them for the first, which costs them a read.
+const UNSETTLED: u8 = 1;
+const RETRY: u8 = 2;
+/// About how many bytes the record of an operation takes.
+const RECORD_BYTES: u64 = 96;
 /// This many entries are trimmed at once.
 const ENOUGH: u64 = 64;
 /// Fewer are trimmed after this many rounds of housekeeping, which takes about five seconds.
@@ -267,7 +340,7 @@ const MOST_POSTPONED: u8 = 9;
 
 #[cfg(test)]
 mod tests {
-    use super::{ENOUGH, EventLog, LogSearch};
+    use super::{ENOUGH, EventLog, LogSearch, LogSize, Marks};
     use crate::event::Event;
     use crate::keys::KeyPrefix;
     use crate::storage::Stage;
@@ -281,6 +354,10 @@ mod tests {
         n: ReplicaCount::DEFAULT,
         partition: PartitionId(0),
     };
+
+    fn empty_log() -> EventLog {
+        EventLog::new(ID, Clock::default(), &Clock::default(), LogSize::default())
+    }
 
     fn dots(counters: &[u64]) -> DotSet {
         let mut dots = DotSet::default();
@@ -317,8 +394,8 @@ mod tests {
     #[test]
     fn a_search_tells_logged_events_from_trimmed_and_unknown_ones() {
         let mut stage = Stage::new(&EmptyStore);
-        let mut log = EventLog::new(ID, Clock::default(), &Clock::default());
-        (1..=4).for_each(|counter| log.append(&event(counter), false, &mut stage));
+        let mut log = empty_log();
+        (1..=4).for_each(|counter| log.append(&event(counter), Marks::default(), &mut stage));
         log.remove(dot(2), &mut stage);
         let clock = Clock::of(dots(&[1, 2, 3, 4]));
         let wanted = dots(&[1, 2, 3, 4, 5]);
@@ -331,7 +408,7 @@ mod tests {
 
     #[test]
     fn a_few_entries_wait_for_more_but_not_for_ever() {
-        let mut log = EventLog::new(ID, Clock::default(), &Clock::default());
+        let mut log = empty_log();
         assert!(log.is_trim_due(ENOUGH));
         let rounds = (0..20).filter(|_| log.is_trim_due(1));
         assert_eq!(rounds.count(), 2);
@@ -339,14 +416,17 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_says_whether_its_row_is_settled() {
+    fn an_entry_keeps_its_marks() {
         let mut stage = Stage::new(&EmptyStore);
-        let mut log = EventLog::new(ID, Clock::default(), &Clock::default());
-        log.append(&event(1), true, &mut stage);
-        log.append(&event(2), false, &mut stage);
+        let mut log = empty_log();
+        let marks = [true, false].map(|is_unsettled| Marks {
+            is_unsettled,
+            is_retry: !is_unsettled,
+        });
+        log.append(&event(1), marks[0], &mut stage);
+        log.append(&event(2), marks[1], &mut stage);
         let entries = log.entries(&dots(&[1, 2]), 10, &stage).unwrap();
-        let unsettled: Vec<bool> = entries.iter().map(|entry| entry.is_unsettled).collect();
-        assert_eq!(unsettled, [true, false]);
+        assert_eq!([entries[0].marks, entries[1].marks], marks);
         assert_eq!(entries[0].event, event(1));
     }
 }

@@ -318,9 +318,7 @@ impl Vnode {
 /// Each row here stores them until it is settled. So they include those that have arrived with
 /// earlier pages: without these, the set would have a gap for each row.
 fn trimmed_of(page: &Page) -> Context {
-    let unlogged = page.unlogged.dots();
-    let beyond_bases = unlogged.difference(page.bundle.bases.dots());
-    Context::of(unlogged.difference(&beyond_bases))
+    Context::of(page.unlogged.dots().intersection(page.bundle.bases.dots()))
 }
 
 /// Rows here that one page is compared with at most.

@@ -41,6 +41,13 @@ pub struct Limits {
     /// records expire. A record takes about 150 bytes; if the write inserted list items, 20 more
     /// and 8 for each item. Default 4,194,304.
     pub records: u64,
+    /// Bytes that the event logs of a node may take, with the records that they hold back. Beyond
+    /// that they are cut. Default 1 GiB.
+    pub event_log_bytes: u64,
+    /// Events between two summaries of a vnode. A start reads about so many. Default 256.
+    pub events_per_summary: u64,
+    /// All nodes understand archives, summaries and logs that are cut. Default false.
+    pub is_gate_open: bool,
     /// How much free disk space there is: it decides which writes are accepted. Default
     /// [`Room::Ample`].
     pub room: Room,
@@ -62,6 +69,9 @@ impl Default for Limits {
             events_per_range: 16,
             retry_window: RetryWindow::DEFAULT,
             records: 4_194_304,
+            event_log_bytes: 1 << 30,
+            events_per_summary: 256,
+            is_gate_open: false,
             room: Room::Ample,
         }
     }

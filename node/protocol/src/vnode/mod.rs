@@ -19,6 +19,7 @@
 
 mod absorb;
 mod bounded_counters;
+mod cap;
 mod change;
 pub mod clears;
 mod comparison;
@@ -34,6 +35,7 @@ mod read;
 mod receive;
 mod recover;
 mod rows;
+mod summary;
 mod trim;
 mod write;
 #[cfg(feature = "mutants")]
@@ -49,6 +51,7 @@ pub use crate::owners::{Owners, PeerView, mark_all_catching_up};
 use crate::retries::Records;
 use crate::storage::{SourceError, Stage};
 use crate::transfer::{FullSync, MissingCauses};
+use cap::Cuts;
 pub(crate) use comparison::{fingerprint_of_nothing, hash};
 use crdt::{Actor, Clock};
 use donor::Donor;
@@ -61,6 +64,7 @@ pub(crate) use recover::Remains;
 pub use recover::VnodeSetup;
 use ring::VnodeId;
 use rows::Rows;
+use summary::Summarised;
 pub use trim::Trimmed;
 
 /// The replica of one partition on this node.
@@ -73,6 +77,8 @@ pub struct Vnode {
     clock: Clock,
     rows: Rows,
     log: EventLog,
+    cuts: Cuts,
+    summarised: Summarised,
     /// What is known of the clocks of the other owners.
     owners: Owners,
     full_sync: FullSync,

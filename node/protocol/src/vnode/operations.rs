@@ -157,7 +157,7 @@ impl Vnode {
 
     /// Looks at the next records and removes those that have expired. A record stays while an owner
     /// may lack one of its events: that owner may hold the same operation under other dots, and
-    /// count it twice. Beyond half of the limit for records it goes all the same. `now_ms` is a
+    /// count it twice. It goes all the same beyond half of the limit for records, and after a cut. `now_ms` is a
     /// time that has passed on every node. Returns how many it removed.
     ///
     /// # Errors
@@ -173,7 +173,8 @@ impl Vnode {
         let clocks = self.clocks();
         let has_room = self.records.count() < limits.records / 2;
         expired.retain(|(_, record)| {
-            let is_logged = record.applied.dots().any(|dot| clocks.is_logged(dot));
+            let is_awaited = |dot| clocks.is_logged(dot) || self.cuts.retries.contains(dot);
+            let is_logged = record.applied.dots().any(is_awaited);
             let is_needed = (has_room && is_logged) || self.counters.needs_record(record, clocks);
             !is_needed
         });

@@ -31,10 +31,10 @@ impl Vnode {
                     stage.overwritten(event.row.as_bytes(), &|dot| change.overwrites(dot));
                 let before = outline.map_or_else(|| stage.row(&event.row), Ok)?;
                 if !self.records.may_have_aliases(&event.row) {
-                    self.apply(event, before, delta, stage);
+                    self.apply(event, before, delta, false, stage);
                     continue;
                 }
-                self.apply(event, before.clone(), delta, stage);
+                self.apply(event, before.clone(), delta, false, stage);
                 own_changes.extend(self.remove_aliases(
                     hlc,
                     &event.row,

@@ -4,18 +4,20 @@ use std::ops::ControlFlow;
 
 use crate::counters::rights::BoundedCounters;
 use crate::event::Event;
-use crate::keys::{catch_up_key, dot_of_event_key, vnode_end, vnode_prefix};
+use crate::keys::{catch_up_key, dot_of_event_key, event_key, successor, vnode_end, vnode_prefix};
 use crate::mutants::mutant;
 use crate::owners::{CatchUp, Owners};
 use crate::retries::Records;
 use crate::storage::{Source, SourceError, Table};
 use crate::transfer::{FullSync, MissingCauses};
+use crate::vnode::cap::Cuts;
 use crate::vnode::clears::Clears;
-use crate::vnode::event_log::EventLog;
+use crate::vnode::event_log::{EventLog, LogSize};
 use crate::vnode::rows::Rows;
+use crate::vnode::summary::{Summarised, Summary};
 use crate::vnode::{LogEntry, Vnode};
 use crdt::kinds::Leaf;
-use crdt::{Actor, Clock};
+use crdt::{Actor, Clock, Dot};
 use ring::{NodeId, QBits, VnodeId};
 
 /// What a node tells a vnode that starts.
@@ -48,8 +50,11 @@ impl Vnode {
         let must_catch_up = setup.may_lack_writes || checkpoint.is_none();
         let is_marked = source.get(Table::Meta, &catch_up_key(id))?.is_some();
         let unlogged = checkpoint.unwrap_or_default();
-        let (clock, own) = recover_clock(id, setup.node, unlogged.clone(), source)?;
-        let records = Records::recover(id, source)?;
+        let summary = Summary::read(id, source)?;
+        let records = Records::recover(id, summary.as_ref().map(|it| it.records), source)?;
+        let summary = summary.unwrap_or_default();
+        let Logged { clock, own, size } =
+            Logged::read(id, setup.node, &unlogged, &summary, source)?;
         let counters = BoundedCounters::recover(setup.node, &own, &records, source)?;
         let full_sync = FullSync::recover(id, &clock, source)?;
         let catch_up = CatchUp::new(must_catch_up, is_marked);
@@ -60,7 +65,12 @@ impl Vnode {
                 nonce: nonce(id, setup),
             },
             owners: Owners::new(clock.clone(), catch_up),
-            log: EventLog::new(id, unlogged, &clock),
+            summarised: Summarised {
+                events: unlogged.dots().len() + summary.logged.difference(unlogged.dots()).len(),
+                records: summary.records,
+            },
+            cuts: Cuts::with_retries(summary.retries),
+            log: EventLog::new(id, unlogged, &clock, size),
             clock,
             rows: Rows::new(id, setup.bits, Clears::recover(id, source)?),
             full_sync,
@@ -85,9 +95,9 @@ fn nonce(id: VnodeId, setup: VnodeSetup) -> u64 {
 /// What can still be read of a damaged vnode.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Remains {
-    /// The events without an entry in the event log: every owner held them durably, or they came by
-    /// a full sync from an owner for which that is true. No-ops are left out, since no other
-    /// owner may ever have had them. `None` if the checkpoint is damaged or missing.
+    /// The events without an entry in the event log: every owner that kept up held them durably, or
+    /// they came by a full sync from an owner for which that is true. No-ops are left out, since no
+    /// other owner may ever have had them. `None` if the checkpoint is damaged or missing.
     pub(crate) settled: Option<Clock>,
     /// All events that the vnode had seen; `None` if that can no longer be read.
     pub(crate) seen: Option<Clock>,
@@ -99,7 +109,7 @@ impl Remains {
         let Ok(Some(unlogged)) = EventLog::read_checkpoint(id, source) else {
             return Self::default();
         };
-        let seen = recover_clock(id, node, unlogged.clone(), source);
+        let seen = Logged::read(id, node, &unlogged, &Summary::default(), source);
         let causes = MissingCauses::recover(id, source);
         let settled = match causes {
             Ok(causes) => unlogged.dots().difference(causes.no_ops()),
@@ -107,35 +117,75 @@ impl Remains {
             Err(_damaged) => unlogged.dots().clone(),
         };
         Self {
-            seen: seen.ok().map(|(clock, _)| clock),
+            seen: seen.ok().map(|logged| logged.clock),
             settled: Some(Clock::of(settled)),
         }
     }
 }
 
-/// Adds the dots of the event log to the unlogged ones. Returns the whole clock, and the logged
-/// events of the node's own rows of bounded counters.
-///
-/// The clock must not contain an event whose rows are lost: it would count as removed. That holds
-/// even if a log of the engine is missing, which RocksDB does not notice for the log that it closed
-/// last. Rows and events are in the same batches, so they are lost together, and events are trimmed
-/// only after a sync, which covers all logs before it.
-fn recover_clock(
-    id: VnodeId,
-    node: NodeId,
-    unlogged: Clock,
-    source: &dyn Source,
-) -> Result<(Clock, Vec<Event>), SourceError> {
-    let (mut clock, mut own) = (unlogged, Vec::new());
-    let (from, to) = (vnode_prefix(id), vnode_end(id));
-    source.try_scan(Table::Dotlog, &from, &to, &mut |key, stored| {
-        let dot = dot_of_event_key(key).map_err(|error| SourceError::corrupt(key, error))?;
-        clock.insert(dot);
-        if dot.actor.node == node.0 {
-            let LogEntry { event, .. } = LogEntry::decode(key, stored)?;
-            own.extend(Some(event).filter(|event| event.row.leaf() == Leaf::Rights));
+/// What the event log says when a vnode starts.
+struct Logged {
+    /// The unlogged dots and those of the log.
+    clock: Clock,
+    /// The events of the node's own rows of bounded counters that may have reserved something.
+    own: Vec<Event>,
+    size: LogSize,
+}
+
+impl Logged {
+    /// Reads the entries that the summary does not stand for.
+    ///
+    /// The clock must not contain an event whose rows are lost: it would count as removed. That
+    /// holds even if a log of the engine is missing, which RocksDB does not notice for the log that
+    /// it closed last. Rows and events are in the same batches, so they are lost together, and
+    /// events are trimmed only after a sync, which covers all logs before it.
+    fn read(
+        id: VnodeId,
+        node: NodeId,
+        unlogged: &Clock,
+        summary: &Summary,
+        source: &dyn Source,
+    ) -> Result<Self, SourceError> {
+        let known = summary
+            .logged
+            .difference(&summary.reserved)
+            .difference(unlogged.dots());
+        let size = LogSize {
+            entries: summary.logged.len(),
+            bytes: summary.bytes,
+        };
+        let mut logged = Self {
+            clock: unlogged.clone(),
+            own: Vec::new(),
+            size: size.of(known.len()),
+        };
+        logged.clock.join(&known);
+        let mut from = vnode_prefix(id).to_vec();
+        for (actor, first, last) in known.ranges() {
+            logged.scan(node, &from, &event_key(id, Dot::new(actor, first)), source)?;
+            from = successor(&event_key(id, Dot::new(actor, last)));
         }
-        Ok(ControlFlow::Continue(()))
-    })?;
-    Ok((clock, own))
+        logged.scan(node, &from, &vnode_end(id), source)?;
+        Ok(logged)
+    }
+
+    fn scan(
+        &mut self,
+        node: NodeId,
+        from: &[u8],
+        to: &[u8],
+        source: &dyn Source,
+    ) -> Result<(), SourceError> {
+        source.try_scan(Table::Dotlog, from, to, &mut |key, stored| {
+            let dot = dot_of_event_key(key).map_err(|error| SourceError::corrupt(key, error))?;
+            self.clock.insert(dot);
+            self.size.add(key, stored);
+            if dot.actor.node == node.0 {
+                let LogEntry { event, .. } = LogEntry::decode(key, stored)?;
+                self.own
+                    .extend(Some(event).filter(|event| event.row.leaf() == Leaf::Rights));
+            }
+            Ok(ControlFlow::Continue(()))
+        })
+    }
 }

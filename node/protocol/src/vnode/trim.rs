@@ -121,7 +121,7 @@ impl Vnode {
         entry: &LogEntry,
         stage: &mut Stage<'_>,
     ) -> Result<bool, SourceError> {
-        if !entry.is_unsettled {
+        if !entry.marks.is_unsettled {
             return Ok(true);
         }
         let mut row = stage.row(&entry.event.row)?;

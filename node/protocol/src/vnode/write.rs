@@ -210,7 +210,8 @@ impl Vnode {
                 // The plan does not show cleared versions, but these may have aliases here, too.
                 changed_rows.push((event.row.clone(), stage.row(&event.row)?));
             }
-            self.apply(&event, plan.before, &delta, stage);
+            let is_retry = command.age_ms > 0 && changes.is_empty();
+            self.apply(&event, plan.before, &delta, is_retry, stage);
             changes.push(Change { event, delta });
         }
         let events: Vec<&Event> = changes.iter().map(|change| &change.event).collect();

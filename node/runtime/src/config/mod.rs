@@ -17,7 +17,7 @@ use protocol::retries::RetryWindow;
 use ring::{Address, MemberName, Zone};
 
 pub use error::ConfigError;
-pub use units::{RowCount, ShardCount, Size, TimeSpan};
+pub use units::{DiskShare, RowCount, ShardCount, Size, TimeSpan};
 
 /// The configuration of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -139,6 +139,8 @@ pub struct LimitsSection {
     /// Hints to store, as a stand-in, for owners that are down. Further ones are refused; 0 refuses
     /// all.
     pub hints: u32,
+    /// Space for the events that another owner lacks. Beyond it that owner copies whole vnodes.
+    pub event_log: DiskShare,
     /// How long a node that shuts down waits for requests in flight.
     pub drain: TimeSpan,
 }
@@ -278,6 +280,7 @@ impl Default for LimitsSection {
             rows_per_operation: RowCount::DEFAULT,
             retry_window: TimeSpan::of_milliseconds(RetryWindow::DEFAULT.milliseconds()),
             hints: 100_000,
+            event_log: DiskShare::Percent(10),
             drain: TimeSpan::seconds(20),
         }
     }
@@ -349,6 +352,8 @@ mod tests {
         for text in [
             "[limits]\nconnections = 0\n",
             "[limits]\nrows_per_operation = 100001\n",
+            "[limits]\nevent_log = \"0%\"\n",
+            "[limits]\nevent_log = \"10\"\n",
             "[node]\nshards = 0\n",
             "[node]\nshards = 65\n",
             "[storage]\ncache = \"much\"\n",

@@ -54,6 +54,58 @@ impl fmt::Display for Size {
     }
 }
 
+/// A part of a disk, written as `"10%"` or as a size.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub enum DiskShare {
+    /// So many hundredths of its size, 1 to 100.
+    Percent(u8),
+    /// A fixed size, at least 1 MiB.
+    Size(Size),
+}
+
+impl DiskShare {
+    /// Returns the bytes on a disk that has `total` of them.
+    #[must_use]
+    pub fn of(self, total: u64) -> u64 {
+        match self {
+            Self::Percent(percent) => total / 100 * u64::from(percent),
+            Self::Size(size) => size.0,
+        }
+    }
+}
+
+impl TryFrom<String> for DiskShare {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let share = match text.strip_suffix('%') {
+            Some(number) => {
+                let percent = number.trim_end().parse().ok();
+                percent
+                    .filter(|it| (1..=100).contains(it))
+                    .map(Self::Percent)
+            }
+            None => {
+                let size = Size::try_from(text.clone()).ok();
+                size.filter(|it| *it >= Size::mebibytes(1)).map(Self::Size)
+            }
+        };
+        share.ok_or_else(|| {
+            format!("`{text}` is neither \"1%\" to \"100%\" nor a size of at least \"1MiB\"")
+        })
+    }
+}
+
+impl From<DiskShare> for String {
+    fn from(share: DiskShare) -> Self {
+        match share {
+            DiskShare::Percent(percent) => format!("{percent}%"),
+            DiskShare::Size(size) => size.to_string(),
+        }
+    }
+}
+
 /// Parses a path. Refuses one that starts with `~`, which would create a directory of that name.
 pub(super) fn path<'de, D: Deserializer<'de>>(source: D) -> Result<PathBuf, D::Error> {
     let text = String::deserialize(source)?;

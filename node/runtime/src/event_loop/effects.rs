@@ -107,6 +107,8 @@ impl EventLoop {
             } => {
                 members.iter().for_each(|member| metrics.show(member));
                 metrics.health.set(local_health.into());
+                let names = members.into_iter().map(|member| (member.id, member.name));
+                self.health.set_names(names.collect());
             }
             Notice::MemberDown => _ = metrics.verdicts.inc(),
             Notice::Refuted => _ = metrics.refutations.inc(),

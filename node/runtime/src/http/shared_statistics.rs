@@ -71,6 +71,9 @@ impl Statistics {
         self.quarantined.extend(other.quarantined.clone());
         self.records += other.records;
         self.events += other.events;
+        self.log.bytes += other.log.bytes;
+        self.log.limit += other.log.limit;
+        self.log.cut_vnodes += other.log.cut_vnodes;
         self.clocks = ClockSize {
             actors: self.clocks.actors + other.clocks.actors,
             beyond_bases: self.clocks.beyond_bases + other.clocks.beyond_bases,

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crdt::clock::ClockSize;
 use protocol::disk_space::Room;
 use protocol::repair::hints::{Hints, KeptFor};
-use protocol::replica::{Lag, Quarantine, Replica, ScrubCounts, Unreadable};
+use protocol::replica::{Lag, LogUsage, Quarantine, Replica, ScrubCounts, Unreadable};
 use protocol::storage::Table;
 use protocol::time::Time;
 use protocol::vnode::Vnode;
@@ -43,6 +43,8 @@ pub(crate) struct Statistics {
     pub(crate) rows: u64,
     /// The number of events in the dotlog.
     pub(crate) events: u64,
+    /// How much of its cap the event log takes.
+    pub(crate) log: LogUsage,
     /// The bytes of the store's files.
     pub(crate) disk_bytes: u64,
     /// How often the store has slowed its writers down, or stopped them.
@@ -130,6 +132,7 @@ impl Statistics {
             lags: replica.lags(now),
             rows: engine.rows_of(Table::Data),
             events: replica.awake().map(Vnode::logged_events).sum(),
+            log: replica.log_usage(),
             disk_bytes: engine.disk_bytes,
             stalls: engine.stalls,
             stamps_ahead: replica.stamps_ahead(),
@@ -159,6 +162,12 @@ impl Statistics {
         }
         for message in self.hints_damaged.difference(&earlier.hints_damaged) {
             tracing::error!("{message}");
+        }
+        if self.log.cut_vnodes > 0 && earlier.log.cut_vnodes == 0 {
+            tracing::warn!(
+                limit_bytes = self.log.limit,
+                "the event log has reached its limit and is cut: the owner that lacks these writes has to copy whole vnodes; see `starling status`"
+            );
         }
         let restored = self.scrub.restored.saturating_sub(earlier.scrub.restored);
         if restored > 0 {
@@ -205,7 +214,7 @@ fn quarantine_message(id: VnodeId, damaged: &Quarantine) -> String {
         }
         None => format!(
             "{what} is damaged ({reason}) and out of use: it is refilled once the other owners \
-             have everything that it held; if there is no other owner, it is left unchanged"
+             have everything that it held; until then it is left unchanged, since it may be the last copy"
         ),
     }
 }

@@ -39,7 +39,7 @@ use protocol::retries::RetryWindow;
 use protocol::shards::Shard;
 use protocol::vnode::Limits;
 use ring::Address;
-use store::{DataDirectory, free_bytes};
+use store::{DataDirectory, free_bytes, total_bytes};
 use transport::{Connector, Endpoint};
 
 /// A node that is ready to run.
@@ -408,7 +408,10 @@ fn disk(config: &Config, opened: &DataDirectory) -> Option<DiskParts> {
 /// Returns the limits of the vnodes in the configuration.
 fn limits(config: &Config) -> Limits {
     let count = |count: u32| usize::try_from(count).unwrap_or(usize::MAX);
+    // If the disk does not tell its size, the free space still limits the log.
+    let disk_bytes = total_bytes(&config.node.data_dir).unwrap_or(u64::MAX);
     Limits {
+        event_log_bytes: config.limits.event_log.of(disk_bytes),
         siblings: count(config.limits.siblings.get()),
         rows_per_operation: count(config.limits.rows_per_operation.get()),
         retry_window: RetryWindow::of_milliseconds(config.limits.retry_window.milliseconds()),

@@ -9,6 +9,7 @@ const NO_FAULTS: CounterFaults = CounterFaults {
     restarts: false,
     losses: false,
     time_jumps: false,
+    event_log_bytes: u64::MAX,
 };
 
 impl CounterRun {

@@ -29,6 +29,7 @@ fn no_more_is_spent_than_was_added_on_a_faulty_network() {
         restarts: false,
         losses: false,
         time_jumps: false,
+        event_log_bytes: u64::MAX,
     });
     assert!(coverage.spent > 0 && coverage.refused > 0 && coverage.granted > 0);
     assert!(coverage.duplicates > 0 && coverage.cancelled > 0 && coverage.cuts > 0);
@@ -40,6 +41,7 @@ fn no_more_is_spent_than_was_added_when_processes_restart() {
         restarts: true,
         losses: false,
         time_jumps: false,
+        event_log_bytes: u64::MAX,
     });
     assert!(coverage.restarts > 0 && coverage.not_synced > 0 && coverage.cancelled > 0);
 }
@@ -50,6 +52,7 @@ fn no_more_is_spent_than_was_added_when_disks_are_lost_or_restored() {
         restarts: true,
         losses: true,
         time_jumps: false,
+        event_log_bytes: u64::MAX,
     });
     assert!(coverage.lost > 0 && coverage.restored > 0 && coverage.crashed > 0);
     assert!(coverage.not_synced > 0 && coverage.cancelled > 0);
@@ -61,8 +64,20 @@ fn no_more_is_spent_than_was_added_when_records_expire_while_owners_are_down() {
         restarts: true,
         losses: true,
         time_jumps: true,
+        event_log_bytes: u64::MAX,
     });
     assert!(coverage.lost > 0 && coverage.cancelled > 0 && coverage.expired > 0);
+}
+
+#[test]
+fn no_more_is_spent_than_was_added_when_event_logs_are_cut() {
+    let coverage = run_seeds(CounterFaults {
+        restarts: true,
+        losses: true,
+        time_jumps: true,
+        event_log_bytes: 1,
+    });
+    assert!(coverage.cut_logs > 0 && coverage.cancelled > 0);
 }
 
 /// Each mutant removes one rule of the protocol; the model must notice.
@@ -74,6 +89,7 @@ fn every_mutant_is_caught() {
         restarts: true,
         losses: true,
         time_jumps: false,
+        event_log_bytes: u64::MAX,
     };
     for mutant in Mutant::BOUNDED {
         activate(Some(mutant));

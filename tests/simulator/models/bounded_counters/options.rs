@@ -7,6 +7,8 @@ pub(crate) struct CounterFaults {
     pub(crate) losses: bool,
     /// Whether time sometimes jumps so far that operations expire, and their records too.
     pub(crate) time_jumps: bool,
+    /// The cap on the event log. A small one leaves every owner behind that does not answer.
+    pub(crate) event_log_bytes: u64,
 }
 
 /// How often each kind of event happened.
@@ -21,6 +23,7 @@ pub(crate) struct CounterCoverage {
     pub(crate) granted: u64,
     pub(crate) cancelled: u64,
     pub(crate) cuts: u64,
+    pub(crate) cut_logs: u64,
     pub(crate) restarts: u64,
     pub(crate) lost: u64,
     pub(crate) restored: u64,
@@ -39,6 +42,7 @@ impl CounterCoverage {
         self.granted += other.granted;
         self.cancelled += other.cancelled;
         self.cuts += other.cuts;
+        self.cut_logs += other.cut_logs;
         self.restarts += other.restarts;
         self.lost += other.lost;
         self.restored += other.restored;

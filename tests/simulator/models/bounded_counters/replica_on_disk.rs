@@ -11,7 +11,7 @@ use protocol::messages::Fingerprint;
 use protocol::replica::{Input, Output, Past, Replica, ReplicaConfig};
 use protocol::storage::{Stage, Table, decode_row};
 use protocol::time::Moment;
-use protocol::vnode::{Action, Command, Vnode};
+use protocol::vnode::{Action, Command, Limits, Vnode};
 use ring::{BucketId, ClusterId, NodeId, PartitionId, QBits, ReplicaCount, Ring, Token, VnodeId};
 use simulator::rings::of_equal_nodes;
 use simulator::sim::disk::Image;
@@ -24,6 +24,7 @@ pub(crate) struct ReplicaOnDisk {
     pub(crate) id: NodeId,
     /// The number of the current process.
     pub(crate) incarnation: u64,
+    event_log_bytes: u64,
     replica: Replica,
     engine: MemoryEngine,
     images: Vec<Image>,
@@ -44,11 +45,12 @@ pub(crate) enum DiskFault {
 
 impl ReplicaOnDisk {
     /// Creates a node on an empty disk. Each call needs a new seed.
-    pub(crate) fn new(id: NodeId, incarnation: u64, seed: u64) -> Self {
+    pub(crate) fn new(id: NodeId, incarnation: u64, seed: u64, event_log_bytes: u64) -> Self {
         Self {
             id,
             incarnation,
-            replica: replica(id, false, seed),
+            event_log_bytes,
+            replica: replica(id, false, seed, event_log_bytes),
             engine: MemoryEngine::new(),
             images: Vec::new(),
             written: 0,
@@ -59,7 +61,7 @@ impl ReplicaOnDisk {
     pub(crate) fn restart(&mut self, incarnation: u64, seed: u64) {
         self.engine.crash_process();
         self.incarnation = incarnation;
-        self.replica = replica(self.id, false, seed);
+        self.replica = replica(self.id, false, seed, self.event_log_bytes);
     }
 
     /// Damages the disk and restarts the process.
@@ -74,7 +76,11 @@ impl ReplicaOnDisk {
             DiskFault::Crash(keep) => self.engine.crash_machine(|unsynced| keep % (unsynced + 1)),
         }
         self.incarnation = incarnation;
-        self.replica = replica(self.id, true, seed);
+        self.replica = replica(self.id, true, seed, self.event_log_bytes);
+    }
+
+    pub(crate) fn is_log_cut(&self) -> bool {
+        self.replica.log_usage().cut_vnodes > 0
     }
 
     pub(crate) fn copy_disk(&mut self) {
@@ -182,12 +188,18 @@ fn prefix() -> KeyPrefix {
     KeyPrefix::new(3, Token(7), BucketId(1), b"tickets", b"")
 }
 
-fn replica(id: NodeId, behind: bool, seed: u64) -> Replica {
+fn replica(id: NodeId, behind: bool, seed: u64, event_log_bytes: u64) -> Replica {
     let config = ReplicaConfig {
         compare_every: Duration::from_millis(100),
         pull_delay: Duration::ZERO,
         sync_every: Duration::from_millis(100),
         call_timeout: Duration::from_millis(400),
+        limits: Limits {
+            event_log_bytes,
+            events_per_summary: 4,
+            is_gate_open: true,
+            ..Limits::default()
+        },
         ..ReplicaConfig::default()
     };
     Replica::new(id, config, behind, seed, Past::default())

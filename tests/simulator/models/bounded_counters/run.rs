@@ -75,8 +75,12 @@ impl CounterRun {
         };
         for node in 1..=3 {
             let incarnation = run.next_id();
-            run.nodes
-                .push(ReplicaOnDisk::new(NodeId(node), incarnation, incarnation));
+            run.nodes.push(ReplicaOnDisk::new(
+                NodeId(node),
+                incarnation,
+                incarnation,
+                faults.event_log_bytes,
+            ));
         }
         (0..3).for_each(|node| run.set_topology(node));
         run.settle(2);
@@ -102,6 +106,7 @@ impl CounterRun {
                 self.coverage.cuts += 1;
             }
             950..980 if self.faults.restarts => {
+                self.coverage.cut_logs += u64::from(self.nodes[node].is_log_cut());
                 let incarnation = self.next_id();
                 self.nodes[node].restart(incarnation, incarnation);
                 self.set_topology(node);

@@ -1,6 +1,7 @@
 //! Tests of single mechanisms with a few nodes, step by step. The simulator tests all of them
 //! together.
 
+mod cap;
 mod catching_up;
 mod damage;
 mod dropped_buckets;
@@ -12,7 +13,6 @@ mod restocks;
 mod ring_changes;
 mod wall_clocks;
 
-use protocol::mutants::{self, Mutant};
 use protocol::repair::hints::HintConfig;
 use protocol::replica::ReplicaConfig;
 use simulator::environment::number;
@@ -30,13 +30,4 @@ fn five(hints: HintConfig) -> StepCluster {
 /// Returns the number of rows for tests whose result must not depend on it.
 fn rows() -> u64 {
     number("STARLING_ROWS").unwrap_or(100_000)
-}
-
-/// Checks that a scenario ends well, and that it does not with a deliberate bug.
-fn assert_catches(mutant: Mutant, ends_well: fn() -> bool) {
-    assert!(ends_well(), "it fails without {mutant:?}");
-    mutants::activate(Some(mutant));
-    let has_escaped = ends_well();
-    mutants::activate(None);
-    assert!(!has_escaped, "{mutant:?} was not caught");
 }

@@ -2,10 +2,9 @@
 
 use bytes::Bytes;
 
-use super::assert_catches;
 use crdt::{Context, OpId};
 use protocol::keys::KeyPrefix;
-use protocol::mutants::Mutant;
+use protocol::mutants::{Mutant, assert_catches};
 use protocol::replica::ReplicaConfig;
 use protocol::vnode::{Action, Command, Vnode};
 use ring::{BucketId, ClusterId, NodeId, PartitionId, QBits, ReplicaCount, VnodeId};

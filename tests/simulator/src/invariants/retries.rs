@@ -2,7 +2,8 @@
 //!
 //! Otherwise it would apply the operation a second time. That is repaired when the duplicate spans
 //! reach the same replica, but until then a counter is too high and replaced values reappear.
-//! Vnodes on a new disk are exempt, because a full sync transfers the operation records last.
+//! Vnodes on a new disk are exempt, because a full sync transfers the operation records last. So
+//! are all vnodes once a log was cut.
 
 use super::Observation;
 use crate::sim::ledger::Ledger;
@@ -17,7 +18,8 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
     else {
         return Ok(());
     };
-    if *is_known && !is_repeated && !ledger.new_disks.contains(node) {
+    let may_sync = ledger.has_cuts || ledger.new_disks.contains(node);
+    if *is_known && !is_repeated && !may_sync {
         let id = ledger.operations[*operation].id;
         return Err(format!(
             "node {node} holds {id}, but applied its retry as a new write"

@@ -1,7 +1,8 @@
 //! An atomic batch arrives as a whole: a vnode that has one event of a span has all of them.
 //!
 //! Vnodes on a new disk are exempt until they have caught up. The other owners have trimmed parts
-//! of old spans from their dotlogs, and a full sync transfers those.
+//! of old spans from their dotlogs, and a full sync transfers those. The same holds after a
+//! log was cut.
 
 use super::Observation;
 use crate::sim::ledger::Ledger;
@@ -12,7 +13,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
         return Ok(());
     };
     let clock = committed.vnode.clock();
-    if !ledger.new_disks.is_empty() {
+    if ledger.has_cuts || !ledger.new_disks.is_empty() {
         return Ok(());
     }
     for event in committed.events {

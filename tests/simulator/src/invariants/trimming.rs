@@ -2,7 +2,7 @@
 //! has everything that others have trimmed, and needs no full sync.
 //!
 //! Nodes whose disk was replaced or whose vnodes were damaged are exempt: they had confirmed the
-//! data and then lost it.
+//! data and then lost it. So are all nodes once a log was cut at its cap.
 
 use super::Observation;
 use crate::sim::ledger::Ledger;
@@ -11,7 +11,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
     let Observation::Recovered { node, replica } = observation else {
         return Ok(());
     };
-    if ledger.new_disks.contains(node) {
+    if ledger.has_cuts || ledger.new_disks.contains(node) {
         return Ok(());
     }
     for vnode in replica.vnodes() {

@@ -116,6 +116,7 @@ impl Simulation {
             return Err(format!("{id:?} could not be read: {}", unreadable.reason()));
         }
         is_converged(&resting, &self.ledger)?;
+        self.are_dropped_rows_gone()?;
         if self.plan.expires {
             for resting in &resting {
                 for vnode in resting.replica.vnodes() {

@@ -39,6 +39,7 @@
 //! | `damage` | damaged and lost rows |
 //! | `control`, `state_file` | full stack: the control machine, its messages and its file |
 //! | `api`, `operators` | full stack: the requests of clients and of operators |
+//! | `drops` | full stack: a bucket that is filled, emptied and dropped |
 //! | `owners` | who is bound by which promises while the ring changes |
 //! | `ledger`, `record` | the record of everything that happened |
 //! | `convergence` | heals all faults and waits until nothing changes |
@@ -57,6 +58,7 @@ mod coverage;
 mod damage;
 mod deadlines;
 pub mod disk;
+mod drops;
 mod generator;
 pub(crate) mod ledger;
 pub(crate) mod monotonic;
@@ -138,7 +140,9 @@ impl fmt::Display for RunFailure {
             at % 1_000_000
         )?;
         writeln!(f, "  plan: {plan}")?;
-        let variable = if plan.over_wire {
+        let variable = if plan.is_long_lived {
+            "STARLING_LIFE_SEED"
+        } else if plan.over_wire {
             "STARLING_WIRE_SEED"
         } else if plan.changes_ring {
             "STARLING_RING_SEED"
@@ -181,6 +185,14 @@ pub fn run_full_stack(seed: u64, verbose: bool) -> RunResult {
 /// If an invariant is violated.
 pub fn run_changing(seed: u64, verbose: bool) -> RunResult {
     Simulation::new(Plan::changing(seed), None, verbose).run()
+}
+
+/// Runs one seed of a cluster that ages quickly. Records a log if `verbose` is set.
+///
+/// # Errors
+/// If an invariant is violated.
+pub fn run_long_lived(seed: u64, verbose: bool) -> RunResult {
+    Simulation::new(Plan::long_lived(seed), None, verbose).run()
 }
 
 /// Runs a plan over real connections. Records a log if `verbose` is set.

@@ -65,6 +65,7 @@ impl Simulation {
             FaultKind::FlipBit => self.flip_bit(node),
             FaultKind::ChangeRole => self.change_role(),
             FaultKind::Operate => self.operate(node),
+            FaultKind::ChangeBucket => self.change_scratch_bucket(node),
         }
     }
 

@@ -30,6 +30,10 @@ pub(crate) enum Command {
     },
     /// The operator applies the plan next, accepting this harm.
     Stage(Box<ClusterState>, AcceptedHarm),
+    /// A change of the bucket in `drops`.
+    Scratch {
+        is_drop: bool,
+    },
     Apply,
     Drain(bool),
     /// The state after a change of the access rules.
@@ -190,7 +194,7 @@ impl Simulation {
     }
 
     /// Sends a request to a node. `command` gets the state that the node has right after it.
-    fn command(
+    pub(super) fn command(
         &mut self,
         node: usize,
         request: &Request,
@@ -235,6 +239,9 @@ impl Simulation {
                 self.observe_acknowledged(node, &state);
                 let delay = self.up_to(SECOND / 10);
                 self.schedule_step(node, delay, Step::ApplyPlan(accepted));
+            }
+            Command::Scratch { is_drop } => {
+                self.coverage.add("a bucket was dropped", is_drop.into())
             }
             Command::Apply => self.coverage.count("a role was changed"),
             Command::Drain(true) => {

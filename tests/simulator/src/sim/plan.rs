@@ -22,6 +22,8 @@ pub struct Plan {
     pub(crate) full_stack: bool,
     /// Whether operators change which nodes own something.
     pub(crate) changes_ring: bool,
+    /// Whether the limits are so low that a run reaches what a cluster does in years.
+    pub(crate) is_long_lived: bool,
     /// The number of clients.
     pub(crate) clients: usize,
     /// The duration of faults and client load.
@@ -103,6 +105,8 @@ pub(crate) enum FaultKind {
     ChangeRole,
     /// An operator creates a bucket or drains a node.
     Operate,
+    /// An operator creates, fills, empties or drops a bucket that clients do not use.
+    ChangeBucket,
 }
 
 impl Plan {
@@ -143,6 +147,7 @@ impl Plan {
             },
             full_stack: false,
             changes_ring: false,
+            is_long_lived: false,
             clients: random.usize(2..=4),
             fault_phase: random.u64(15..=40) * SECOND,
             think: random.u64(60..=250) * MS,
@@ -219,6 +224,27 @@ impl Plan {
         }
     }
 
+    /// Returns the plan of a seed for a run with many restarts, archives, logs that are cut, and
+    /// dropped buckets. The ring changes in half of them.
+    #[must_use]
+    pub fn long_lived(seed: u64) -> Self {
+        let mut plan = match seed % 4 {
+            0 => Self::of(seed),
+            1 => Self::with_full_stack(seed),
+            _ => Self::changing(seed),
+        };
+        plan.is_long_lived = true;
+        // A damaged vnode waits for ever if it has cut events that no other owner has.
+        plan.faults
+            .retain(|(fault, _)| *fault != FaultKind::FlipBit);
+        plan.faults.push((FaultKind::ProcessCrash, 4 * SECOND));
+        plan.faults.push((FaultKind::Isolate, 12 * SECOND));
+        if plan.full_stack {
+            plan.faults.push((FaultKind::ChangeBucket, SECOND / 3));
+        }
+        plan
+    }
+
     /// Returns the faults of the links for a [`Wire`](super::Wire).
     #[must_use]
     pub fn links(&self) -> LinkFaults {
@@ -231,11 +257,12 @@ impl Plan {
     }
 
     /// Returns the description of each option, and whether it is enabled.
-    fn switches(&self) -> [(bool, &'static str); 17] {
+    fn switches(&self) -> [(bool, &'static str); 18] {
         [
             (self.over_wire, "over real connections"),
             (self.full_stack, "the full stack"),
             (self.changes_ring, "a changing ring"),
+            (self.is_long_lived, "a long life"),
             (self.batches, "batches"),
             (self.expires, "times to live"),
             (self.sloppy_writes, "sloppy writes"),

@@ -53,6 +53,7 @@ impl Simulation {
                 _ => {}
             }
         }
+        self.record_cuts(node);
         self.record_trimmed_ranges(node, changes);
         let (mut events, mut rows) = (LoggedEvents::new(), ChangedRows::new());
         for (table, key, value) in changes.iter() {
@@ -83,6 +84,11 @@ impl Simulation {
     /// Records the events of a client's write.
     fn record_write(&mut self, ticket: u64, written: &Written) -> Result<(), InvariantViolation> {
         let Some(attempt) = self.attempts.get(&ticket) else {
+            if let Sending::Changes(changes) = &written.sending {
+                changes
+                    .iter()
+                    .for_each(|change| self.record_internal_event(change));
+            }
             return Ok(());
         };
         let operation = attempt.operation;
@@ -172,8 +178,8 @@ impl Simulation {
         }
     }
 
-    /// Records an event that a vnode created by itself: it cancelled a duplicate increment, removed
-    /// a share that had been reset, or removed an alias.
+    /// Records an event that no client asked for. A vnode cancelled a duplicate increment, removed
+    /// a share that had been reset, removed an alias or wrote an archive; or an operator wrote.
     fn record_internal_event(&mut self, change: &Change) {
         if self.ledger.entry(change.event.dot).is_none() {
             let is_share = change.event.row.leaf() == Leaf::Share;
@@ -181,7 +187,9 @@ impl Simulation {
             self.coverage.count(match (is_share, is_removal) {
                 (true, true) => "a reset counter share was removed",
                 (true, false) => "a duplicate increment was cancelled",
-                (false, _) => "an alias was removed",
+                (false, true) => "an alias was removed",
+                (false, false) if change.event.operation.is_some() => "an operator wrote a key",
+                (false, false) => "an archive was written",
             });
             self.trace.say(
                 self.queue.now(),

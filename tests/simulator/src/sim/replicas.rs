@@ -140,6 +140,10 @@ impl Replicas {
         self.shards.iter().flat_map(Replica::vnodes)
     }
 
+    pub(crate) fn has_cut_a_log(&self) -> bool {
+        self.shards.iter().any(|it| it.log_usage().cut_vnodes > 0)
+    }
+
     pub(crate) fn owned(&self) -> usize {
         self.shards.iter().map(Replica::owned).sum()
     }

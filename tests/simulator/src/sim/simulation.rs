@@ -369,6 +369,13 @@ impl Simulation {
         if !self.plan.hints {
             config.hints.events = 0;
         }
+        if self.plan.is_long_lived {
+            // With the full stack, the control machine opens the gate.
+            config.limits.is_gate_open = !self.plan.full_stack;
+            config.limits.event_log_bytes = 2_000;
+            config.limits.events_per_summary = 4;
+            config.limits.actors_per_archive = 2;
+        }
         if self.plan.waits_for_all {
             config.patience = Duration::from_secs(1_000_000);
         }

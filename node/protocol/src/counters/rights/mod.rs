@@ -62,6 +62,7 @@ use crate::keys::{KeyPrefix, RowKey};
 use crate::owners::{Clocks, Filling, FirstClocks};
 use crate::retries::{Increment, Record, Records};
 use crate::storage::{Source, SourceError, Stage};
+use crdt::dots::DotSet;
 use crdt::kinds::{Leaf, bounded};
 use crdt::{Dot, OpId};
 use even_out::Uneven;
@@ -131,6 +132,12 @@ impl BoundedCounters {
     /// Is something reserved that was added to a counter?
     pub(crate) fn has_reserved(&self) -> bool {
         !self.reserved.is_empty()
+    }
+
+    /// Returns the events by which this node added what is reserved.
+    pub(crate) fn own_reserved(&self) -> DotSet {
+        let own = self.reserved.all_events();
+        own.filter(|dot| dot.actor.node == self.node).collect()
     }
 
     /// Notes that a row is written.

@@ -41,6 +41,11 @@ impl Reserved {
         others.fold(0, |sum, (_, &amount)| sum.saturating_add(amount))
     }
 
+    /// Returns the events of all reserved adds.
+    pub(super) fn all_events(&self) -> impl Iterator<Item = Dot> {
+        self.0.values().flat_map(BTreeMap::keys).copied()
+    }
+
     /// Returns the events by which this node added what is reserved in a row.
     pub(super) fn events(&self, row: &RowKey) -> impl Iterator<Item = Dot> {
         let adds = self.0.get(row).into_iter().flatten();

@@ -156,9 +156,7 @@ impl<'a> BundleBuilder<'a> {
     /// Returns the finished bundle.
     pub(super) fn finish(mut self) -> Bundle {
         let unlogged = self.donor.log.unlogged().missing_from(self.have);
-        let bases = self.donor.clock.dots().bases();
-        let beyond_bases = unlogged.difference(&bases);
-        self.bundle.trimmed = unlogged.difference(&beyond_bases);
+        self.bundle.trimmed = unlogged.intersection(self.bundle.bases.dots());
         let causes = self.donor.missing_causes;
         let missing = causes.missing(self.donor.clock);
         let missing = missing.difference(self.have.dots());

@@ -2,6 +2,7 @@
 
 mod aliases;
 mod bounded_counters;
+mod cap;
 mod clears;
 mod duplicates;
 mod edits;
@@ -21,6 +22,7 @@ mod repeated_updates;
 mod retries;
 mod retry_siblings;
 mod selections;
+mod summaries;
 mod writes;
 
 use std::cell::Cell;

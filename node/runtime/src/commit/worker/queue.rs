@@ -114,6 +114,7 @@ fn is_large(Queued { input, bytes }: &Queued) -> bool {
         | Input::Phase(_)
         | Input::TransferLimit(_)
         | Input::Dropped(_)
+        | Input::GateOpened
         | Input::Topology { .. } => false,
     }
 }

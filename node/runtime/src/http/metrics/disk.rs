@@ -16,6 +16,9 @@ pub(super) struct DiskMetrics {
     unsorted_bytes: Gauge,
     pressure: Gauge,
     stalls: Gauge,
+    log_bytes: Gauge,
+    log_limit: Gauge,
+    cut_vnodes: Gauge,
 }
 
 impl DiskMetrics {
@@ -53,6 +56,21 @@ impl DiskMetrics {
                 "Write stalls and slowdowns since the store was opened. Usually 0",
                 &self.stalls,
             ),
+            (
+                "event_log_bytes",
+                "Bytes of the event log and the records that it holds back, estimated. It grows while an owner is down",
+                &self.log_bytes,
+            ),
+            (
+                "event_log_limit_bytes",
+                "The limit of that: `limits.event_log`, or the free space if that is less",
+                &self.log_limit,
+            ),
+            (
+                "event_log_cut_vnodes",
+                "Vnodes that another owner has to copy whole, because the event log reached its limit",
+                &self.cut_vnodes,
+            ),
         ];
         register(registry, gauges);
     }
@@ -73,6 +91,9 @@ impl DiskMetrics {
             (&self.unsorted_bytes, backlog.bytes),
             (&self.pressure, u64::from(backlog.pressure())),
             (&self.stalls, statistics.stalls),
+            (&self.log_bytes, statistics.log.bytes),
+            (&self.log_limit, statistics.log.limit),
+            (&self.cut_vnodes, statistics.log.cut_vnodes),
         ]);
     }
 }

@@ -2,6 +2,7 @@
 
 mod certificates;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -10,6 +11,8 @@ use super::statistics::Statistics;
 use protocol::control::{OwnState, Standing};
 use protocol::disk_space::Room;
 use protocol::health::Problem;
+use protocol::replica::LogUsage;
+use ring::NodeId;
 
 pub(crate) use certificates::CertificateState;
 
@@ -30,6 +33,7 @@ pub(crate) struct Health {
     statistics: SharedStatistics,
     state: Mutex<OwnState>,
     certificates: Mutex<CertificateState>,
+    names: Mutex<BTreeMap<NodeId, String>>,
 }
 
 impl Health {
@@ -39,6 +43,7 @@ impl Health {
             statistics,
             state: Mutex::default(),
             certificates: Mutex::default(),
+            names: Mutex::default(),
         }
     }
 
@@ -52,6 +57,11 @@ impl Health {
         *lock(&self.certificates) = state;
     }
 
+    /// Records the names of the other members.
+    pub(crate) fn set_names(&self, names: BTreeMap<NodeId, String>) {
+        *lock(&self.names) = names;
+    }
+
     /// Returns the latest statistics.
     pub(crate) fn statistics(&self) -> Arc<Statistics> {
         self.statistics.latest()
@@ -60,7 +70,10 @@ impl Health {
     /// Returns whether the node is ready now.
     pub(crate) fn readiness(&self) -> Readiness {
         let state = *lock(&self.state);
-        let mut readiness = Readiness::of(state, &self.statistics.latest());
+        let statistics = self.statistics.latest();
+        let mut readiness = Readiness::of(state, &statistics);
+        let long_log = long_event_log(&statistics, &lock(&self.names));
+        readiness.problems.extend(long_log);
         readiness.add_certificates(&lock(&self.certificates));
         readiness
     }
@@ -104,6 +117,7 @@ impl Readiness {
         let unusable = catching_up.saturating_add(damaged);
         let is_tolerable = |problem: &Problem| match problem {
             Problem::DiskNearlyFull
+            | Problem::LongEventLog { .. }
             | Problem::RenewalRefused(_)
             | Problem::CertificateEnds { .. } => true,
             Problem::CatchingUp { .. } | Problem::Damaged(_) => {
@@ -154,6 +168,27 @@ impl fmt::Display for Readiness {
             write!(f, "not ready: {}", lines.join("\n"))
         }
     }
+}
+
+/// Warns if an owner that does not keep up has let the event log grow to a quarter of its limit.
+fn long_event_log(statistics: &Statistics, names: &BTreeMap<NodeId, String>) -> Option<Problem> {
+    let LogUsage {
+        bytes,
+        limit,
+        cut_vnodes,
+    } = statistics.log;
+    let (node, lag) = statistics
+        .lags
+        .iter()
+        .max_by_key(|(_, lag)| lag.missing_there)?;
+    let percent = bytes.saturating_mul(100) / limit.max(1);
+    (cut_vnodes > 0 || (percent >= 25 && lag.overdue_there > 0)).then(|| Problem::LongEventLog {
+        owner: names
+            .get(node)
+            .map_or_else(|| node.to_string(), Clone::clone),
+        percent,
+        cut_vnodes,
+    })
 }
 
 fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {

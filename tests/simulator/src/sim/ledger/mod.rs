@@ -33,6 +33,8 @@ pub(crate) struct Ledger {
     pub(crate) has_unknown_loss: bool,
     /// Whether an event may be lost for good, because a crash took a batch or a disk was replaced.
     pub(crate) has_loss: bool,
+    /// Whether an event log was cut at its cap.
+    pub(crate) has_cuts: bool,
     /// The nodes whose disk was replaced by an empty one or an older copy.
     pub(crate) new_disks: BTreeSet<usize>,
     /// The nodes that were removed from the cluster.
@@ -209,6 +211,7 @@ impl Ledger {
             operations: Vec::new(),
             has_unknown_loss: false,
             has_loss: false,
+            has_cuts: false,
             new_disks: BTreeSet::new(),
             removed: BTreeSet::new(),
             left: BTreeSet::new(),

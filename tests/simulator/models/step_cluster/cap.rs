@@ -1,0 +1,216 @@
+//! The cap on the event log: an owner that stays down costs the others a bounded amount of space,
+//! and gets everything when it returns.
+
+use bytes::Bytes;
+
+use crdt::kinds::rules::Update;
+use crdt::kinds::{Leaf, counter};
+use protocol::mutants::{Mutant, assert_catches};
+use protocol::replica::ReplicaConfig;
+use protocol::retries::RetryWindow;
+use protocol::storage::Table;
+use protocol::vnode::{Action, Command};
+use ring::NodeId;
+use simulator::step_cluster::{StepCluster, command, increment};
+use store::Engine;
+
+/// The cap: about 100 entries.
+const CAP: u64 = 20_000;
+
+#[test]
+fn log_and_records_stay_small_and_the_owner_that_returns_gets_writes_and_deletes() {
+    let mut cluster = capped(3);
+    let [a, b, c] = cluster.nodes();
+    cluster.put(a, "k").unwrap();
+    cluster.advance(10);
+    cluster.cut(c);
+    cluster.write(a, 1, Action::Clear(Some(Leaf::Value)));
+    fill(&mut cluster, &[a, b], 30);
+    for node in [a, b] {
+        let (usage, stored) = (
+            cluster.replica(node).log_usage(),
+            cluster.engine(node).statistics(),
+        );
+        assert!(usage.bytes <= CAP && usage.cut_vnodes == 1, "{usage:?}");
+        assert!(stored.rows_of(Table::Dotlog) + stored.rows_of(Table::Records) < 300);
+    }
+    heal(&mut cluster, &[a, b, c]);
+    assert!(cluster.read(c, "k").unwrap().rows.is_empty());
+}
+
+#[test]
+fn the_only_owner_that_is_left_cuts_its_log_too() {
+    let mut cluster = capped(2);
+    let [a, b] = cluster.nodes();
+    cluster.cut(b);
+    fill(&mut cluster, &[a], 10);
+    assert!(cluster.replica(a).log_usage().bytes <= CAP);
+    heal(&mut cluster, &[a, b]);
+}
+
+#[test]
+fn both_sides_of_a_partition_cut_their_logs_and_copy_from_each_other() {
+    let mut cluster = capped(3);
+    let [a, b, c] = cluster.nodes();
+    cluster.put(a, "k").unwrap();
+    cluster.advance(10);
+    cluster.cut(c);
+    cluster.write(c, 1, Action::Clear(Some(Leaf::Value)));
+    fill(&mut cluster, &[a, c], 10);
+    assert!(
+        [a, b, c]
+            .iter()
+            .all(|&it| cluster.replica(it).log_usage().cut_vnodes == 1)
+    );
+    heal(&mut cluster, &[a, b, c]);
+    assert_eq!(cluster.rows(b).len(), 2 * 10 * 50);
+}
+
+#[test]
+fn owners_that_keep_up_are_not_left_behind_by_a_burst() {
+    let mut cluster = capped(3);
+    let nodes: [NodeId; 3] = cluster.nodes();
+    for round in 0..20 {
+        (0..300).for_each(|key| cluster.put(nodes[0], &format!("{round}-{key}")).unwrap());
+        cluster.advance(1);
+        assert!(
+            nodes
+                .iter()
+                .all(|&it| cluster.replica(it).log_usage().cut_vnodes == 0)
+        );
+    }
+}
+
+#[test]
+fn nothing_is_cut_before_the_gate_is_open() {
+    let mut config = config();
+    config.limits.is_gate_open = false;
+    let mut cluster = StepCluster::new(3, 3, config);
+    let [a, _, c] = cluster.nodes();
+    cluster.cut(c);
+    fill(&mut cluster, &[a], 10);
+    assert_eq!(cluster.engine(a).statistics().rows_of(Table::Dotlog), 500);
+}
+
+#[test]
+fn an_increment_that_the_owner_applied_before_it_died_counts_once() {
+    assert_catches(Mutant::CapDropsRetryRecord, || {
+        let mut cluster = capped(3);
+        let [a, b, c] = cluster.nodes();
+        cluster.cut(c);
+        cluster.write_at(c, increment(1), false).unwrap();
+        cluster.write_at(a, retry(increment(1)), false).unwrap();
+        fill(&mut cluster, &[a], 10);
+        cluster.restart(a);
+        cluster.advance(20);
+        heal(&mut cluster, &[a, b, c]);
+        let rows = cluster.read(c, "k").unwrap().rows;
+        counter::value(rows.iter().map(|keyed| &keyed.row)) == Ok(1)
+    });
+}
+
+#[test]
+fn a_value_that_the_owner_applied_before_it_died_stays_deleted() {
+    assert_catches(Mutant::CapDropsRetryRecord, || {
+        let mut cluster = capped(3);
+        let [a, b, c] = cluster.nodes();
+        let put = command(1, Action::Put(Bytes::from_static(b"v")));
+        cluster.cut(c);
+        cluster.write_at(c, put.clone(), false).unwrap();
+        cluster.write_at(a, retry(put), false).unwrap();
+        cluster.write(a, 2, Action::Clear(Some(Leaf::Value)));
+        fill(&mut cluster, &[a], 10);
+        heal(&mut cluster, &[a, b, c]);
+        cluster.read(b, "k").unwrap().rows.is_empty()
+    });
+}
+
+#[test]
+fn a_restock_on_both_sides_of_a_cut_is_sold_exactly_once() {
+    assert_catches(Mutant::CapReleasesRights, || {
+        let mut cluster = capped(3);
+        let [a, b, c] = cluster.nodes();
+        cluster.advance(5);
+        cluster.cut(c);
+        let restock = command(1, Action::Bounded(30));
+        cluster.write_at(a, restock.clone(), false).unwrap();
+        cluster.write_at(c, retry(restock), false).unwrap();
+        fill(&mut cluster, &[a], 10);
+        cluster.restart(a);
+        cluster.heal();
+        cluster.advance(30);
+        let orders = (100..190).zip([a, b, c].into_iter().cycle());
+        let sales = orders.filter(|&(sequence, seller)| {
+            let spend = command(sequence, Action::Bounded(-1));
+            cluster.coordinate(seller, spend, 2, 0, false).is_ok()
+        });
+        sales.count() == 30
+    });
+}
+
+#[test]
+fn a_large_set_that_was_cleared_stays_empty() {
+    let mut cluster = capped(3);
+    let [a, b, c] = cluster.nodes();
+    let elements = (0..200_u8).map(|element| Bytes::from(vec![element]));
+    cluster.write(
+        a,
+        1,
+        Action::each(Leaf::Member, elements.collect(), &Update::Add),
+    );
+    cluster.advance(10);
+    cluster.cut(c);
+    cluster.write(a, 2, Action::Clear(Some(Leaf::Member)));
+    fill(&mut cluster, &[a], 10);
+    heal(&mut cluster, &[a, b, c]);
+    assert!(cluster.read(c, "k").unwrap().rows.is_empty());
+}
+
+fn config() -> ReplicaConfig {
+    let mut config = ReplicaConfig::default();
+    config.limits.is_gate_open = true;
+    config.limits.event_log_bytes = CAP;
+    config.limits.retry_window = RetryWindow::of_milliseconds(1_000);
+    config
+}
+
+fn capped(owners: u8) -> StepCluster {
+    let mut cluster = StepCluster::new(owners.into(), owners, config());
+    cluster.advance(3);
+    cluster
+}
+
+fn retry(command: Command) -> Command {
+    Command {
+        age_ms: 5,
+        ..command
+    }
+}
+
+/// Lets each of these owners write 50 new keys a second, and then lets the records expire.
+fn fill(cluster: &mut StepCluster, owners: &[NodeId], seconds: u64) {
+    for second in 0..seconds {
+        for (&owner, key) in owners
+            .iter()
+            .flat_map(|it| std::iter::repeat(it).zip(0..50))
+        {
+            cluster
+                .put(owner, &format!("{owner}-{second}-{key}"))
+                .unwrap();
+        }
+        cluster.advance(1);
+    }
+    cluster.advance(10);
+}
+
+/// Heals the cluster, and checks that its owners become equal and quiet.
+fn heal(cluster: &mut StepCluster, owners: &[NodeId]) {
+    cluster.heal();
+    cluster.advance(40);
+    for &owner in owners {
+        assert_eq!(cluster.clock(owner), cluster.clock(owners[0]));
+        assert!(cluster.rows(owner) == cluster.rows(owners[0]), "{owner}");
+        let usage = cluster.replica(owner).log_usage();
+        assert_eq!((usage.bytes, usage.cut_vnodes), (0, 0));
+    }
+}
