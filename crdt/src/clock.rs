@@ -1,9 +1,11 @@
 //! The clock of a vnode: which events it has seen.
 
+use std::sync::Arc;
+
 use crate::actor::Actor;
 use crate::codec::{DecodeError, Decoder, Encoder};
 use crate::dot::Dot;
-use crate::dots::DotSet;
+use crate::dots::{Archive, DotSet};
 
 /// The events that a vnode's rows reflect. Each actor has a contiguous base and, where events are
 /// missing, single dots above it.
@@ -43,6 +45,11 @@ impl Clock {
     /// Adds dots whose events the rows now reflect.
     pub fn join(&mut self, dots: &DotSet) {
         self.dots.join(dots);
+    }
+
+    /// Shares an archive if it has seen all of its events. The clock stays the same.
+    pub fn share(&mut self, archive: &Arc<Archive>) {
+        self.dots.share(archive);
     }
 
     /// Returns the first dot that `actor` has not used. `actor` is the vnode that owns this clock.

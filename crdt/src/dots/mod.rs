@@ -9,160 +9,27 @@
 //!   in the set # # # # . # # . #      ranges (1,4) (6,7) (9,9)      base 4
 //! ```
 
+mod archive;
+mod ranges;
+
+use std::sync::Arc;
+
 use smallvec::SmallVec;
 
 use crate::actor::Actor;
 use crate::codec::{DecodeError, Decoder, Encoder};
 use crate::dot::Dot;
-
-/// Sorted ranges of counters from 1, both ends included. They are disjoint and not adjacent.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Ranges(SmallVec<[(u64, u64); 1]>);
-
-impl Clone for Ranges {
-    /// Copies all ranges at once, which the derived method does not.
-    fn clone(&self) -> Self {
-        Self(SmallVec::from_slice(&self.0))
-    }
-}
-
-impl Ranges {
-    fn contains(&self, counter: u64) -> bool {
-        let after = self.0.partition_point(|&(first, _)| first <= counter);
-        after
-            .checked_sub(1)
-            .and_then(|i| self.0.get(i))
-            .is_some_and(|&(_, last)| counter <= last)
-    }
-
-    fn base(&self) -> u64 {
-        match self.0.first() {
-            Some(&(1, last)) => last,
-            _ => 0,
-        }
-    }
-
-    fn insert(&mut self, first: u64, last: u64) {
-        // Most events arrive in order.
-        match self.0.last_mut() {
-            Some((begin, _)) if first < *begin => self.insert_between(first, last),
-            Some((_, end)) if first <= end.saturating_add(1) => *end = last.max(*end),
-            Some(_) | None => self.0.push((first, last)),
-        }
-    }
-
-    fn insert_between(&mut self, first: u64, last: u64) {
-        // All ranges that overlap or touch the new one are merged with it.
-        let from = self
-            .0
-            .partition_point(|&(_, end)| end.saturating_add(1) < first);
-        let to = self
-            .0
-            .partition_point(|&(begin, _)| begin <= last.saturating_add(1));
-        let merged =
-            self.0.get(from..to).unwrap_or_default().iter().fold(
-                (first, last),
-                |(begin, end), &(other_begin, other_end)| {
-                    (begin.min(other_begin), end.max(other_end))
-                },
-            );
-        if from < to {
-            self.0[from] = merged;
-            self.0.drain(from + 1..to);
-        } else {
-            self.0.insert(from, merged);
-        }
-    }
-
-    fn join(&mut self, other: &Self) {
-        if let [(first, last)] = other.0[..] {
-            return self.insert(first, last);
-        }
-        let mut joined: Vec<(u64, u64)> = Vec::with_capacity(self.0.len() + other.0.len());
-        let mut here = self.0.iter().copied().peekable();
-        let mut there = other.0.iter().copied().peekable();
-        while let Some((first, last)) = match (here.peek(), there.peek()) {
-            (Some(a), Some(b)) if b < a => there.next(),
-            (Some(_), _) => here.next(),
-            (None, _) => there.next(),
-        } {
-            match joined.last_mut() {
-                Some((_, end)) if first <= end.saturating_add(1) => *end = last.max(*end),
-                _ => joined.push((first, last)),
-            }
-        }
-        self.0 = joined.into();
-    }
-
-    /// Returns the counters that are in `self` and not in `other`.
-    fn difference(&self, other: &Self) -> Self {
-        let mut left = SmallVec::new();
-        let mut others = other.0.iter().copied().peekable();
-        for &(first, last) in &self.0 {
-            while others.next_if(|&(_, end)| end < first).is_some() {}
-            // The start of the part that is not decided yet; `None` once a range of `other` covers
-            // the end.
-            let mut rest = Some(first);
-            while let Some((from, (begin, end))) = rest.zip(others.peek().copied()) {
-                if begin > last {
-                    break;
-                }
-                if from < begin {
-                    left.push((from, begin - 1));
-                }
-                rest = (end < last).then(|| end + 1);
-                if rest.is_some() {
-                    others.next();
-                }
-            }
-            if let Some(from) = rest {
-                left.push((from, last));
-            }
-        }
-        Self(left)
-    }
-
-    fn encode(&self, encoder: &mut Encoder) {
-        encoder.varint(self.0.len() as u64);
-        let mut before = 0;
-        for &(first, last) in &self.0 {
-            encoder.varint(first - before);
-            encoder.varint(last - first);
-            before = last;
-        }
-    }
-
-    fn decode(decoder: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        let invalid = DecodeError::Invalid {
-            field: "range of counters",
-        };
-        let count = decoder.count("ranges of counters")?;
-        let mut ranges = SmallVec::with_capacity(count);
-        let mut before = 0_u64;
-        for index in 0..count {
-            let gap = decoder.varint("gap before a range")?;
-            // Adjacent ranges would have been merged. Only the first range may follow 0 directly.
-            if gap == 0 || (index > 0 && gap == 1) {
-                return Err(invalid);
-            }
-            let first = before.checked_add(gap).ok_or(invalid)?;
-            let length = decoder.varint("length of a range")?;
-            before = first.checked_add(length).ok_or(invalid)?;
-            ranges.push((first, before));
-        }
-        if ranges.is_empty() {
-            Err(invalid)
-        } else {
-            Ok(Self(ranges))
-        }
-    }
-}
+pub use archive::Archive;
+use ranges::Ranges;
 
 /// A set of dots.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default)]
 pub struct DotSet {
-    /// Sorted by actor. Most sets have one actor with one range, and need no allocation.
+    /// Sorted by actor. Most sets have one actor with one range, and need no allocation. An actor
+    /// of the archive is listed only if it has further dots, and then with all of them.
     actors: SmallVec<[(Actor, Ranges); 1]>,
+    /// Its dots are in the set too.
+    archive: Option<Arc<Archive>>,
 }
 
 impl DotSet {
@@ -175,22 +42,56 @@ impl DotSet {
     pub fn insert_range(&mut self, actor: Actor, first: u64, last: u64) {
         let first = first.max(1);
         if first <= last {
-            self.ranges_mut(actor).insert(first, last);
+            self.join_actor(actor, &Ranges([(first, last)].into()));
         }
     }
 
     /// Adds every dot of `other`.
     pub fn join(&mut self, other: &Self) {
-        for (actor, ranges) in &other.actors {
-            match self.place_of(*actor) {
-                Ok(place) => self.actors[place].1.join(ranges),
-                Err(place) => self.actors.insert(place, (*actor, ranges.clone())),
-            }
+        if let Some(archive) = &other.archive {
+            self.join_archive(archive);
         }
+        self.join_entries(&other.actors);
+    }
+
+    /// Adds every dot of an archive. The set shares it from now on, unless it has a larger one.
+    pub fn join_archive(&mut self, archive: &Arc<Archive>) {
+        match &self.archive {
+            Some(own) if own.name() == archive.name() => {}
+            Some(own) if own.events() > archive.events() => self.join_entries(&archive.bases),
+            Some(_) | None => self.rebase(archive),
+        }
+    }
+
+    /// Shares an archive if the set has all of its dots. The set stays the same.
+    pub fn share(&mut self, archive: &Arc<Archive>) {
+        let is_shared = self
+            .archive()
+            .is_some_and(|own| own.name() == archive.name());
+        let has_base = |(actor, ranges): &(Actor, Ranges)| self.base(*actor) >= ranges.base();
+        if !is_shared && archive.bases.iter().all(has_base) {
+            self.rebase(archive);
+        }
+    }
+
+    /// Returns the archive that the set shares.
+    #[must_use]
+    pub fn archive(&self) -> Option<&Arc<Archive>> {
+        self.archive.as_ref()
+    }
+
+    /// Returns the dots of the actors that differ from the archive. Joined with it, they give this
+    /// set again.
+    #[must_use]
+    pub fn without_archive(&self) -> Self {
+        Self::of(self.actors.clone())
     }
 
     /// Removes the dots at or below the base that `floor` has for their actor.
     pub fn remove_bases(&mut self, floor: &Self) {
+        if self.archive.is_some() {
+            *self = Self::of(self.entries_beside(floor).cloned().collect());
+        }
         self.actors.retain(|(actor, ranges)| {
             let base = floor.base(*actor);
             if base > 0 {
@@ -229,10 +130,12 @@ impl DotSet {
     pub fn bases(&self) -> Self {
         let bases = self.actors.iter().filter_map(|&(actor, ref ranges)| {
             let base = ranges.base();
-            (base > 0).then(|| (actor, Ranges([(1, base)].into())))
+            let archived = self.archived(actor).map_or(0, Ranges::base);
+            (base > archived).then(|| (actor, Ranges([(1, base)].into())))
         });
         Self {
             actors: bases.collect(),
+            archive: self.archive.clone(),
         }
     }
 
@@ -240,13 +143,13 @@ impl DotSet {
     #[must_use]
     pub fn difference(&self, other: &Self) -> Self {
         let none = Ranges::default();
-        let left = self.actors.iter().filter_map(|&(actor, ref ranges)| {
-            let left = ranges.difference(other.ranges_of(actor).unwrap_or(&none));
-            (!left.0.is_empty()).then_some((actor, left))
-        });
-        Self {
-            actors: left.collect(),
-        }
+        let left = self
+            .entries_beside(other)
+            .filter_map(|&(actor, ref ranges)| {
+                let left = ranges.difference(other.ranges_of(actor).unwrap_or(&none));
+                (!left.0.is_empty()).then_some((actor, left))
+            });
+        Self::of(left.collect())
     }
 
     /// Returns the dots that are in both sets.
@@ -282,21 +185,26 @@ impl DotSet {
     /// Returns whether the set is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.actors.is_empty()
+        self.entries().next().is_none()
     }
 
     /// Returns the number of dots in the set.
     #[must_use]
     pub fn len(&self) -> u64 {
+        let archived = |actor| self.archived(actor).map_or(0, Ranges::base);
         let lengths = self
-            .ranges()
-            .map(|(_, first, last)| (last - first).saturating_add(1));
-        lengths.fold(0, u64::saturating_add)
+            .actors
+            .iter()
+            .map(|(actor, ranges)| ranges.len() - archived(*actor));
+        lengths.fold(
+            self.archive().map_or(0, |it| it.events()),
+            u64::saturating_add,
+        )
     }
 
     /// Returns the actors that have dots in the set, in order.
     pub fn actors(&self) -> impl Iterator<Item = Actor> + '_ {
-        self.actors.iter().map(|(actor, _)| *actor)
+        self.entries().map(|(actor, _)| *actor)
     }
 
     /// Returns all dots in order. Ranges can be long, so use it only for sets that are known to be
@@ -310,7 +218,7 @@ impl DotSet {
 
     /// Returns all ranges as (actor, first, last), in order.
     pub fn ranges(&self) -> impl Iterator<Item = (Actor, u64, u64)> + '_ {
-        self.actors.iter().flat_map(|&(actor, ref ranges)| {
+        self.entries().flat_map(|&(actor, ref ranges)| {
             ranges
                 .0
                 .iter()
@@ -320,8 +228,13 @@ impl DotSet {
 
     /// Appends the number of actors, then each actor with its ranges as gaps and lengths.
     pub fn encode(&self, encoder: &mut Encoder) {
-        encoder.varint(self.actors.len() as u64);
-        for (actor, ranges) in &self.actors {
+        let unarchived = self
+            .actors
+            .iter()
+            .filter(|(actor, _)| self.archived(*actor).is_none());
+        let archived = self.archive().map_or(0, |archive| archive.bases.len());
+        encoder.varint((archived + unarchived.count()) as u64);
+        for (actor, ranges) in self.entries() {
             actor.encode(encoder);
             ranges.encode(encoder);
         }
@@ -346,27 +259,100 @@ impl DotSet {
             }
             actors.push((actor, Ranges::decode(decoder)?));
         }
-        Ok(Self { actors })
+        Ok(Self::of(actors))
+    }
+
+    fn of(actors: SmallVec<[(Actor, Ranges); 1]>) -> Self {
+        Self {
+            actors,
+            archive: None,
+        }
+    }
+
+    /// Returns all actors with their ranges, in order.
+    fn entries(&self) -> impl Iterator<Item = &(Actor, Ranges)> {
+        merge(
+            &self.actors,
+            self.archive().map_or(&[], |archive| &archive.bases),
+        )
+    }
+
+    /// Returns the same without those that are in `other` because it shares the same archive.
+    fn entries_beside(&self, other: &Self) -> impl Iterator<Item = &(Actor, Ranges)> + use<'_> {
+        let archive = self.archive().filter(|_| !self.has_archive_of(other));
+        merge(&self.actors, archive.map_or(&[], |archive| &archive.bases))
+    }
+
+    fn has_archive_of(&self, other: &Self) -> bool {
+        self.archive().map(|it| it.name()) == other.archive().map(|it| it.name())
+    }
+
+    /// Adds the dots of an archive, and shares it in place of any other.
+    fn rebase(&mut self, archive: &Arc<Archive>) {
+        let before = std::mem::take(self);
+        self.archive = Some(Arc::clone(archive));
+        for (actor, ranges) in before.entries() {
+            self.join_actor(*actor, ranges);
+        }
+    }
+
+    fn join_entries(&mut self, entries: &[(Actor, Ranges)]) {
+        for (actor, ranges) in entries {
+            self.join_actor(*actor, ranges);
+        }
+    }
+
+    fn join_actor(&mut self, actor: Actor, ranges: &Ranges) {
+        match self.place_of(actor) {
+            Ok(place) => self.actors[place].1.join(ranges),
+            Err(place) => {
+                let (mut all, archived) = (ranges.clone(), self.archived(actor));
+                archived.inspect(|archived| all.join(archived));
+                if archived != Some(&all) {
+                    self.actors.insert(place, (actor, all));
+                }
+            }
+        }
+    }
+
+    fn ranges_of(&self, actor: Actor) -> Option<&Ranges> {
+        let listed = self.place_of(actor).ok().map(|place| &self.actors[place].1);
+        listed.or_else(|| self.archived(actor))
+    }
+
+    fn archived(&self, actor: Actor) -> Option<&Ranges> {
+        self.archive()?.ranges_of(actor)
     }
 
     fn place_of(&self, actor: Actor) -> Result<usize, usize> {
         self.actors
             .binary_search_by_key(&actor, |(known, _)| *known)
     }
+}
 
-    fn ranges_of(&self, actor: Actor) -> Option<&Ranges> {
-        self.place_of(actor).ok().map(|place| &self.actors[place].1)
-    }
+/// Merges two sorted lists. Of an actor in both, `listed` has all ranges.
+fn merge<'a>(
+    mut listed: &'a [(Actor, Ranges)],
+    mut archived: &'a [(Actor, Ranges)],
+) -> impl Iterator<Item = &'a (Actor, Ranges)> {
+    std::iter::from_fn(move || match (listed.first(), archived.first()) {
+        (Some((next, _)), Some((old, _))) if next == old => {
+            archived.split_off_first();
+            listed.split_off_first()
+        }
+        (Some((next, _)), Some((old, _))) if old < next => archived.split_off_first(),
+        (Some(_), _) => listed.split_off_first(),
+        (None, _) => archived.split_off_first(),
+    })
+}
 
-    /// Returns the ranges of an actor. The caller must not leave them empty.
-    fn ranges_mut(&mut self, actor: Actor) -> &mut Ranges {
-        let place = self.place_of(actor).unwrap_or_else(|place| {
-            self.actors.insert(place, (actor, Ranges::default()));
-            place
-        });
-        &mut self.actors[place].1
+impl PartialEq for DotSet {
+    fn eq(&self, other: &Self) -> bool {
+        self.entries_beside(other).eq(other.entries_beside(self))
     }
 }
+
+impl Eq for DotSet {}
 
 impl FromIterator<Dot> for DotSet {
     fn from_iter<I: IntoIterator<Item = Dot>>(dots: I) -> Self {

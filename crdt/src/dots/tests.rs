@@ -1,11 +1,12 @@
 //! Compares sets of dots with plain sets.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use proptest::collection::vec;
 use proptest::prelude::{Strategy, prop_assert, prop_assert_eq, proptest};
 
-use super::DotSet;
+use super::{Archive, DotSet};
 use crate::actor::Actor;
 use crate::codec::{Decoder, Encoder};
 use crate::dot::Dot;
@@ -31,7 +32,54 @@ fn plain(set: &DotSet) -> BTreeSet<Dot> {
         .collect()
 }
 
+/// Returns a set that has some dots and perhaps one of three archives, and the same without it.
+fn archived() -> impl Strategy<Value = (DotSet, DotSet)> {
+    let bases = [[4, 0, 9], [6, 3, 9], [2, 11, 0]];
+    (dots(), 0_usize..4).prop_map(move |(dots, name)| {
+        let (mut shared, mut plain) = (set(&dots), set(&dots));
+        if let Some(bases) = bases.get(name) {
+            let mut old = DotSet::default();
+            for (node, &base) in (0..).zip(bases) {
+                old.insert_range(Actor { node, nonce: 9 }, 1, base);
+            }
+            shared.join_archive(&Arc::new(Archive::new(name as u64, &old)));
+            plain.join(&old);
+        }
+        (shared, plain)
+    })
+}
+
+fn bytes(set: &DotSet) -> Vec<u8> {
+    let mut encoder = Encoder::default();
+    set.encode(&mut encoder);
+    encoder.finish()
+}
+
 proptest! {
+    #[test]
+    fn archives_change_no_result((a, plain_a) in archived(), (b, plain_b) in archived()) {
+        let results = |a: &DotSet, b: &DotSet| {
+            let mut changed = [(); 4].map(|()| a.clone());
+            changed[0].join(b);
+            changed[1].remove_bases(b);
+            b.iter().for_each(|dot| changed[2].insert(dot));
+            if let Some(archive) = b.archive() {
+                changed[3].share(archive);
+            }
+            [changed, [a.bases(), a.difference(b), a.intersection(b), b.clone()]].concat()
+        };
+        for (shared, plain) in results(&a, &b).iter().zip(results(&plain_a, &plain_b)) {
+            prop_assert_eq!(bytes(shared), bytes(&plain));
+            prop_assert_eq!((shared, shared.len()), (&plain, plain.len()));
+            prop_assert_eq!(shared.is_empty(), plain.is_empty());
+            prop_assert_eq!(*shared == a, plain == plain_a);
+            prop_assert!(plain_b.iter().all(|dot| shared.contains(dot) == plain.contains(dot)));
+        }
+        let mut again = a.without_archive();
+        a.archive().inspect(|archive| again.join_archive(archive));
+        prop_assert_eq!(again, a);
+    }
+
     #[test]
     fn a_set_holds_all_inserted_and_joined_dots(a in dots(), b in dots()) {
         let mut joined = set(&a);

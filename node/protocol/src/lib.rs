@@ -54,6 +54,7 @@ pub mod access;
     reason = "most requests concern a few kinds of data, and refuse all others alike"
 )]
 pub mod api;
+pub mod archives;
 pub mod cluster;
 pub mod control;
 pub mod health;

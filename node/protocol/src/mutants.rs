@@ -107,6 +107,16 @@ pub enum Mutant {
     SummaryForgetsReserved,
     /// A start with a summary does not find the operations that were applied twice.
     SummaryForgetsDuplicates,
+    /// An owner that lacks an archive applies a delta without it.
+    ArchiveIgnoredByReplica,
+    /// An archive covers later dots of its actors too.
+    ArchiveCoversLateDot,
+    /// A vnode uses an archive of which it lacks events.
+    ArchiveUsedUncovered,
+    /// A session does not demand the events in its archive.
+    SessionSkipsArchive,
+    /// A context token names only the versions that were read, and no archive.
+    TokenWithoutBases,
 }
 
 impl Mutant {

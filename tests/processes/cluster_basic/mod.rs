@@ -7,6 +7,8 @@ mod certificates;
 mod init;
 mod large_maps;
 mod listing;
+#[cfg(feature = "rocksdb")]
+mod long_life;
 mod many_operations;
 #[cfg(feature = "rocksdb")]
 mod restart;

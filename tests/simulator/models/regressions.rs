@@ -78,6 +78,7 @@ fn a_duplicate_increment_is_cancelled_when_the_last_owner_confirms_the_winning_c
         clock: winner.vnode.clock().clone(),
         durable: winner.vnode.clock().clone(),
         whole: true,
+        archive: None,
     };
     winner
         .vnode

@@ -1,15 +1,20 @@
 //! The client API of a node: what it knows of the cluster, and whether it serves.
 
+use std::sync::Arc;
+
+use rustc_hash::FxHashMap;
 use serde_bytes::ByteBuf;
 
 use super::failure;
-use super::token::TokenKey;
+use super::token::{SealedDots, TokenKey};
 use crate::access::{AccessRules, Policy};
+use crate::archives::Archives;
 use crate::cluster::{Alarm, BucketRecord, Buckets, ClusterState, Gate};
 use crate::coordinator;
 use crate::vnode::Limits;
+use crdt::dots::DotSet;
 use ring::{
-    Layout, LayoutId, MemberMap, MemberState, NodeId, ReplicaCount, Ring, RingState, Roles,
+    Layout, LayoutId, MemberMap, MemberState, NodeId, ReplicaCount, Ring, RingState, Roles, VnodeId,
 };
 use wire::{Bucket, Failure, MemberAddress, Topology};
 
@@ -21,6 +26,8 @@ pub struct ClientApi {
     /// The layout that this node reads by, while there are several.
     reads: Option<LayoutId>,
     cluster: Option<ClusterView>,
+    /// The archives of this node's vnodes, which tokens name.
+    archives: FxHashMap<VnodeId, Arc<Archives>>,
     /// The limits of this node's vnodes.
     pub(super) limits: Limits,
 }
@@ -62,6 +69,7 @@ impl ClientApi {
             state: ServingState::Starting,
             reads: None,
             cluster: None,
+            archives: FxHashMap::default(),
             limits: Limits::default(),
         }
     }
@@ -90,6 +98,19 @@ impl ClientApi {
     /// [`ClientApi::set_cluster`] on.
     pub fn set_reads(&mut self, layout: LayoutId) {
         self.reads = Some(layout);
+    }
+
+    /// Takes over the archives of a vnode, from [`Output::Archives`](crate::replica::Output).
+    pub fn set_archives(&mut self, vnode: VnodeId, archives: Arc<Archives>) {
+        self.archives.insert(vnode, archives);
+    }
+
+    /// Returns all dots of a token of a vnode; `None` if this node lacks its archive.
+    pub(super) fn expand(&self, vnode: VnodeId, dots: &SealedDots) -> Option<DotSet> {
+        match dots.archive {
+            Some(name) => self.archives.get(&vnode)?.expand(name, dots.rest.clone()),
+            None => Some(dots.rest.clone()),
+        }
     }
 
     /// Sets whether the node accepts operations.

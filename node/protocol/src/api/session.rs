@@ -7,6 +7,9 @@
 //!   +------+----+-----------+---------------------------+---------------+------------------------+
 //! ```
 //!
+//! Kind 0x52 has the name of an archive before the dots, which leave that archive out
+//! ([`crate::archives`]).
+//!
 //! `until` is the latest wall-clock time that a response of the session was based on. A node whose
 //! clock is slow uses it, so that an expired value does not come back.
 
@@ -15,8 +18,9 @@ use serde_bytes::ByteBuf;
 use super::accepted::{Accepted, SessionSeal};
 use super::client_api::ClientApi;
 use super::failure;
-use super::token::{BadToken, TokenKey};
+use super::token::{BadToken, SealedDots, TokenKey};
 use crate::coordinator::{ClientOperation, OperationResult};
+use crate::mutants::mutant;
 use crate::time::Moment;
 use crdt::codec::{Decoder, Encoder};
 use crdt::dots::DotSet;
@@ -28,7 +32,7 @@ use wire::{
 /// What a session has seen of a vnode.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Seen {
-    dots: DotSet,
+    dots: SealedDots,
     until_ms: u64,
 }
 
@@ -62,7 +66,7 @@ impl ClientApi {
                 }
                 ClientOperation::Write(write) => (write.vnode, &mut write.session),
             };
-            *session = Some(events_of(vnode, &opened)?);
+            *session = Some(self.events_of(vnode, &opened)?);
             format.session = Some(SessionSeal { vnode, until_ms });
         }
         Ok(accepted)
@@ -79,26 +83,28 @@ impl ClientApi {
         };
         let tokens = &self.cluster().ok()?.tokens;
         let seen = Seen {
-            dots: dots.clone(),
+            dots: SealedDots::of(dots),
             until_ms: seal.until_ms,
         };
         Some(ByteBuf::from(encode(tokens, seal.vnode, &seen)))
     }
-}
 
-/// Returns the events of a vnode that the session has seen.
-fn events_of(vnode: VnodeId, opened: &[(VnodeId, Seen)]) -> Result<DotSet, Failure> {
-    let mut dots = DotSet::default();
-    for (of, seen) in opened {
-        if of.partition != vnode.partition {
-            return Err(failure::bad_session(&BadToken::OtherKey));
+    /// Returns the events of a vnode that the session has seen.
+    fn events_of(&self, vnode: VnodeId, opened: &[(VnodeId, Seen)]) -> Result<DotSet, Failure> {
+        let mut dots = DotSet::default();
+        for (of, seen) in opened {
+            if of.partition != vnode.partition {
+                return Err(failure::bad_session(&BadToken::OtherKey));
+            }
+            // A client sends all tokens of a partition, also those of buckets with another n.
+            if of.n == vnode.n {
+                mutant!(SessionSkipsArchive => return Ok(seen.dots.rest.clone()));
+                let all = self.expand(vnode, &seen.dots);
+                dots.join(&all.ok_or_else(failure::session_behind)?);
+            }
         }
-        // A client sends all tokens of a partition, also those of buckets with another n.
-        if of.n == vnode.n {
-            dots.join(&seen.dots);
-        }
+        Ok(dots)
     }
-    Ok(dots)
 }
 
 /// Adds to a response what the session has seen. Failures stay as they are.
@@ -117,7 +123,11 @@ pub(super) fn in_session(response: Response, seen: ByteBuf) -> Response {
 
 fn encode(tokens: &TokenKey, vnode: VnodeId, seen: &Seen) -> Vec<u8> {
     let mut encoder = Encoder::with_capacity(64);
-    encoder.u8(KIND);
+    encoder.u8(if seen.dots.archive.is_some() {
+        WITH_ARCHIVE
+    } else {
+        KIND
+    });
     encoder.u8(vnode.n.into());
     encoder.u64(u64::from(vnode.partition.0));
     encoder.u64(seen.until_ms);
@@ -130,11 +140,12 @@ fn encode(tokens: &TokenKey, vnode: VnodeId, seen: &Seen) -> Vec<u8> {
 
 fn open(tokens: &TokenKey, token: &[u8]) -> Result<(VnodeId, Seen), BadToken> {
     let (signed, authenticator) = token.split_last_chunk::<8>().ok_or(BadToken::Truncated)?;
-    match signed.first() {
-        Some(&KIND) => {}
+    let has_archive = match signed.first() {
+        Some(&KIND) => false,
+        Some(&WITH_ARCHIVE) => true,
         Some(&found) => return Err(BadToken::UnknownVersion { found }),
         None => return Err(BadToken::Truncated),
-    }
+    };
     if tokens.authenticator(signed) != u64::from_be_bytes(*authenticator) {
         return Err(BadToken::Forged);
     }
@@ -143,7 +154,7 @@ fn open(tokens: &TokenKey, token: &[u8]) -> Result<(VnodeId, Seen), BadToken> {
         let n = decoder.u8("n")?;
         let partition = decoder.u64("partition")?;
         let until_ms = decoder.u64("until")?;
-        let dots = DotSet::decode(&mut decoder)?;
+        let dots = SealedDots::decode(has_archive, &mut decoder)?;
         Ok((n, partition, Seen { dots, until_ms }))
     };
     let (n, partition, seen) = read().map_err(BadToken::Malformed)?;
@@ -156,11 +167,13 @@ fn open(tokens: &TokenKey, token: &[u8]) -> Result<(VnodeId, Seen), BadToken> {
 
 /// The first byte of a session token. No context token begins with it.
 const KIND: u8 = 0x51;
+const WITH_ARCHIVE: u8 = 0x52;
 
 #[cfg(test)]
 mod tests {
     use super::{
-        BadToken, DotSet, PartitionId, ReplicaCount, Seen, TokenKey, VnodeId, encode, open,
+        BadToken, DotSet, PartitionId, ReplicaCount, SealedDots, Seen, TokenKey, VnodeId, encode,
+        open,
     };
     use crate::cluster::Secret;
     use crdt::{Actor, Dot};
@@ -178,7 +191,7 @@ mod tests {
         dots.insert_range(Actor { node: 1, nonce: 2 }, 1, 7);
         dots.insert(Dot::new(Actor { node: 3, nonce: 4 }, 9));
         Seen {
-            dots,
+            dots: SealedDots::of(&dots),
             until_ms: 1_700_000_000_000,
         }
     }

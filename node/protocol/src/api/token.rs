@@ -9,6 +9,9 @@
 //!             bucket, key, element                         keyed by the cluster's secret
 //! ```
 //!
+//! Version 2 has the name of an archive before the dots, which leave that archive out
+//! ([`crate::archives`]).
+//!
 //! A token is bound to one cluster and one key. For another key it would claim events that the
 //! client has not seen, and a write would remove values that the client has not read. A token from
 //! a read of one element of a set is bound to that element. The authenticator keeps clients from
@@ -21,9 +24,11 @@ use std::hash::Hasher;
 use siphasher::sip::SipHasher24;
 use siphasher::sip128::{self, Hasher128};
 
+use crate::archives::name_in;
 use crate::cluster::Secret;
 use crate::coordinator::context_of_reader;
 use crate::keys::RowKey;
+use crate::mutants::mutant;
 use crdt::codec::{DecodeError, Decoder, Encoder};
 use crdt::dots::DotSet;
 use crdt::{Context, OpId, Row};
@@ -40,6 +45,39 @@ pub struct TokenKey {
 /// What a token is bound to: a key, or one element of a set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Scope(u64);
+
+/// The dots in a token of a context or a session.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SealedDots {
+    /// The name of the archive that has the other dots.
+    pub archive: Option<u64>,
+    /// The dots that are listed.
+    pub rest: DotSet,
+}
+
+impl SealedDots {
+    pub(super) fn of(dots: &DotSet) -> Self {
+        Self {
+            archive: name_in(dots),
+            rest: dots.without_archive(),
+        }
+    }
+
+    pub(super) fn encode(&self, encoder: &mut Encoder) {
+        self.archive.inspect(|&name| encoder.u64(name));
+        self.rest.encode(encoder);
+    }
+
+    pub(super) fn decode(
+        has_archive: bool,
+        decoder: &mut Decoder<'_>,
+    ) -> Result<Self, DecodeError> {
+        Ok(Self {
+            archive: has_archive.then(|| decoder.u64("archive")).transpose()?,
+            rest: DotSet::decode(decoder)?,
+        })
+    }
+}
 
 impl TokenKey {
     /// Creates the key of a cluster with this secret.
@@ -73,10 +111,20 @@ impl TokenKey {
     /// Returns the token of a context. `None` if it would be larger than [`MAX_CONTEXT`].
     #[must_use]
     pub fn seal(&self, scope: Scope, context: &Context) -> Option<Vec<u8>> {
+        self.seal_dots(scope, &SealedDots::of(context.dots()))
+    }
+
+    /// Returns the token of these dots. `None` if it would be larger than [`MAX_CONTEXT`].
+    #[must_use]
+    pub fn seal_dots(&self, scope: Scope, dots: &SealedDots) -> Option<Vec<u8>> {
         let mut encoder = Encoder::with_capacity(64);
-        encoder.u8(VERSION);
+        encoder.u8(if dots.archive.is_some() {
+            WITH_ARCHIVE
+        } else {
+            VERSION
+        });
         encoder.u64(scope.0);
-        context.encode(&mut encoder);
+        dots.encode(&mut encoder);
         let mut token = encoder.finish();
         let authenticator = self.authenticator(&token);
         token.extend_from_slice(&authenticator.to_be_bytes());
@@ -84,8 +132,9 @@ impl TokenKey {
     }
 
     /// Returns the token after a read. If the context is too large, because nodes have restarted
-    /// thousands of times, only what the rows say of themselves stays. A write with that token
-    /// replaces what was read, but an older version that only a lagging owner shows can survive it.
+    /// thousands of times without an archive, only what the rows say of themselves stays. A write
+    /// with that token replaces what was read, but an older version that only a lagging owner shows
+    /// can survive it.
     #[must_use]
     pub fn seal_read(
         &self,
@@ -94,7 +143,16 @@ impl TokenKey {
         rows: &BTreeMap<RowKey, Row>,
     ) -> Option<Vec<u8>> {
         let shorter = || self.seal(scope, &context_of_reader(&Context::default(), rows));
-        self.seal(scope, context).or_else(shorter)
+        let mut dots = SealedDots::of(context.dots());
+        if dots.archive.is_some() {
+            // A stand-in has no archives. With these dots its put still replaces what was read.
+            let shown = rows.values().flat_map(|row| row.versions().keys());
+            shown
+                .take(MOST_SHOWN)
+                .for_each(|&dot| dots.rest.insert(dot));
+        }
+        mutant!(TokenWithoutBases => dots.archive = None);
+        self.seal_dots(scope, &dots).or_else(shorter)
     }
 
     /// Returns the token after a write at `node`. If the context is too large for a token, only the
@@ -109,23 +167,24 @@ impl TokenKey {
         self.seal(scope, context).unwrap_or_else(shorter)
     }
 
-    /// Returns the context in a token, and which of the allowed scopes the token has. Empty bytes
+    /// Returns the dots in a token, and which of the allowed scopes the token has. Empty bytes
     /// are the empty context of the first scope.
     ///
     /// # Errors
     /// When the token is damaged, forged, or of another key or cluster.
-    pub fn open(&self, token: &[u8], allowed: &[Scope]) -> Result<(Context, Scope), BadToken> {
+    pub fn open(&self, token: &[u8], allowed: &[Scope]) -> Result<(SealedDots, Scope), BadToken> {
         if token.is_empty() {
             let first = allowed.first().copied().ok_or(BadToken::OtherKey)?;
-            return Ok((Context::default(), first));
+            return Ok((SealedDots::default(), first));
         }
         if token.len() > MAX_CONTEXT {
             return Err(BadToken::TooLarge { size: token.len() });
         }
-        match token.first() {
-            Some(&VERSION) | None => {}
+        let has_archive = match token.first() {
+            Some(&VERSION) | None => false,
+            Some(&WITH_ARCHIVE) => true,
             Some(&found) => return Err(BadToken::UnknownVersion { found }),
-        }
+        };
         let (signed, authenticator) = token.split_last_chunk::<8>().ok_or(BadToken::Truncated)?;
         let mut decoder = Decoder::new(signed.get(1..).ok_or(BadToken::Truncated)?);
         let found = Scope(decoder.u64("scope").map_err(|_short| BadToken::Truncated)?);
@@ -138,9 +197,9 @@ impl TokenKey {
             (false, true) => return Err(BadToken::Forged),
             (false, false) => return Err(BadToken::OtherCluster),
         }
-        let context = Context::decode(&mut decoder).map_err(BadToken::Malformed)?;
+        let dots = SealedDots::decode(has_archive, &mut decoder).map_err(BadToken::Malformed)?;
         decoder.finish().map_err(BadToken::Malformed)?;
-        Ok((context, found))
+        Ok((dots, found))
     }
 
     /// Returns the id under which an operation on a bucket is recorded. The buckets of a vnode
@@ -198,7 +257,10 @@ impl fmt::Display for BadToken {
             }
             Self::Truncated => f.write_str("is cut short"),
             Self::UnknownVersion { found } => {
-                write!(f, "has version {found}, and this node reads {VERSION}")
+                write!(
+                    f,
+                    "has version {found}, and this node reads {VERSION} and {WITH_ARCHIVE}"
+                )
             }
             Self::Forged => f.write_str("was changed or cut short after a node made it"),
             Self::OtherKey => f.write_str(
@@ -231,6 +293,9 @@ fn latest_of(context: &Context, node: NodeId) -> Context {
 }
 
 const VERSION: u8 = 1;
+const WITH_ARCHIVE: u8 = 2;
+/// The versions that a token names one by one although its archive has them.
+const MOST_SHOWN: usize = 4;
 
 /// The hash key of scopes. It is no secret, but must be the same at all nodes.
 const SCOPES: [u8; 16] = *b"starling context";
@@ -243,7 +308,7 @@ mod tests {
     use ring::{BucketId, ClusterId, NodeId};
     use wire::{Key, MAX_CONTEXT};
 
-    use super::{BadToken, Scope, TokenKey};
+    use super::{BadToken, Scope, SealedDots, TokenKey};
     use crate::cluster::Secret;
 
     fn key() -> TokenKey {
@@ -273,8 +338,11 @@ mod tests {
     fn each_misuse_has_a_message_of_its_own() {
         let (ours, ada) = (key(), scope(&key(), "ada"));
         let token = ours.seal(ada, &context()).unwrap();
-        assert_eq!(ours.open(&token, &[ada]), Ok((context(), ada)));
-        assert_eq!(ours.open(&[], &[ada]), Ok((Context::default(), ada)));
+        assert_eq!(
+            ours.open(&token, &[ada]),
+            Ok((SealedDots::of(context().dots()), ada))
+        );
+        assert_eq!(ours.open(&[], &[ada]), Ok((SealedDots::default(), ada)));
         assert_eq!(ours.open(&token[..10], &[ada]), Err(BadToken::Truncated));
         assert_eq!(
             ours.open(&token[..token.len() - 1], &[ada]),
@@ -287,10 +355,10 @@ mod tests {
         let theirs = TokenKey::new(ClusterId(8), &Secret::new([8; 16]));
         let there = scope(&theirs, "ada");
         assert_eq!(theirs.open(&token, &[there]), Err(BadToken::OtherCluster));
-        let newer = [&[2], &token[1..]].concat();
+        let newer = [&[3], &token[1..]].concat();
         assert_eq!(
             ours.open(&newer, &[ada]),
-            Err(BadToken::UnknownVersion { found: 2 })
+            Err(BadToken::UnknownVersion { found: 3 })
         );
         let endless = vec![1; MAX_CONTEXT + 1];
         assert!(matches!(
@@ -315,8 +383,8 @@ mod tests {
         assert_eq!(ours.seal(ada, &context), None);
         let token = ours.seal_written(ada, &context, NodeId(1));
         let (kept, _) = ours.open(&token, &[ada]).unwrap();
-        assert!(kept.contains(Dot::new(Actor { node: 1, nonce: 2 }, 5)));
-        assert!(context.dots().covers(kept.dots()));
+        assert!(kept.rest.contains(Dot::new(Actor { node: 1, nonce: 2 }, 5)));
+        assert!(context.dots().covers(&kept.rest));
     }
 
     proptest! {

@@ -13,7 +13,7 @@ use super::failure::{self, Work};
 use super::kinds::{KindEntry, StateQuery, kind_entry, state};
 use super::location::{KeyLocation, deadline, path};
 use super::selection::Field;
-use super::token::Scope;
+use super::token::{Scope, SealedDots};
 use crate::cluster::Feature;
 use crate::coordinator::{ClientOperation, OperationError, WriteDone, WriteOperation};
 use crate::time::Moment;
@@ -56,7 +56,8 @@ impl ClientApi {
         let mut scopes = Vec::with_capacity(write.items.len());
         for item in write.items {
             check_ttl(asked_ttl(write.ttl_ms), &item.edits)?;
-            let (context, scope) = open_context(&location, &write.partition, &item)?;
+            let (dots, scope) = open_context(&location, &write.partition, &item)?;
+            let context = self.context_of(&location, dots, &item)?;
             scopes.push(scope);
             targets.push(Target {
                 prefix: location.prefix_of(&write.partition, &item.sort),
@@ -94,6 +95,25 @@ impl ClientApi {
             ClientOperation::Write(operation),
             Answer::Write { query, scopes },
         ))
+    }
+
+    /// Returns the context of a write. An owner that lacks its archive refuses the write, since
+    /// another one has it. A stand-in takes a put without it, which at worst leaves a sibling.
+    fn context_of(
+        &self,
+        location: &KeyLocation<'_>,
+        dots: SealedDots,
+        item: &WriteItem,
+    ) -> Result<Context, Failure> {
+        if let Some(all) = self.expand(location.vnode, &dots) {
+            return Ok(Context::of(all));
+        }
+        let is_put = |edit: &Edit| matches!(edit.mutation, Mutation::Put(_));
+        match self.check_owner(location) {
+            Err(_) if item.edits.iter().all(is_put) => Ok(Context::of(dots.rest)),
+            Err(not_owner) => Err(not_owner),
+            Ok(()) => Err(failure::unknown_archive()),
+        }
     }
 
     /// Returns the id under which an operation is recorded, and the one that an earlier attempt may
@@ -148,7 +168,7 @@ fn open_context(
     location: &KeyLocation<'_>,
     partition: &ByteBuf,
     item: &WriteItem,
-) -> Result<(Context, Scope), Failure> {
+) -> Result<(SealedDots, Scope), Failure> {
     let key = Key {
         partition: partition.clone(),
         sort: item.sort.clone(),

@@ -139,6 +139,7 @@ mod tests {
             whole_clock: false,
             durable: None,
             bodies_up_to: None,
+            archive: None,
         }));
         assert!(!read.is_overdue(at(49)) && read.is_overdue(at(50)));
         assert!(read.refused().is_some());
@@ -157,6 +158,7 @@ mod tests {
             vnode: VNODE,
             durability: Durability::Wal,
             changes: Vec::new(),
+            archives: Vec::new(),
         }));
         assert!(!copy.is_overdue(at(1_000_000)));
     }

@@ -1,7 +1,9 @@
 //! What goes into a replica and what comes out.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use crate::archives::Archives;
 use crate::keys::{DroppedBuckets, KeyPrefix};
 use crate::messages::{PeerReply, PeerRequest, ReadRows, Refusal, RowsRead};
 use crate::storage::{ReadAhead, WriteBatch};
@@ -205,6 +207,13 @@ pub enum Output {
         peer: NodeId,
         /// The vnodes.
         vnodes: BTreeSet<VnodeId>,
+    },
+    /// The archives of a vnode have changed. The coordinator and the API need them.
+    Archives {
+        /// The vnode.
+        vnode: VnodeId,
+        /// All that it has now.
+        archives: Arc<Archives>,
     },
     /// The vnodes have done what a change of the ring asks of them.
     PhaseDone(Phase),

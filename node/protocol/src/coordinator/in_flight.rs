@@ -64,9 +64,15 @@ impl InFlight {
     }
 
     /// Handles an owner's refusal. Returns whether that owner is asked again.
-    pub(crate) fn handle_refused(&mut self, now: Time, from: NodeId, refusal: Refusal) -> bool {
+    pub(crate) fn handle_refused(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        refusal: Refusal,
+        out: &mut Outbox,
+    ) -> bool {
         match self {
-            Self::Write(write) => write.handle_refused(now, from, refusal),
+            Self::Write(write) => write.handle_refused(now, from, refusal, out),
             Self::ClocksFirst(_) | Self::Read(_) | Self::Confirmation(_) | Self::Inspect(_) => {
                 false
             }

@@ -33,6 +33,7 @@ impl Inspect {
                 whole_clock: true,
                 durable: None,
                 bodies_up_to: None,
+                archive: None,
             };
             out.read(now, ticket, owner, read, operation.deadline);
         }

@@ -146,6 +146,7 @@ mod tests {
             until: None,
             sampled: None,
             left_out: DotSet::default(),
+            archive: None,
         }
     }
 

@@ -95,6 +95,7 @@ mod tests {
             until: None,
             sampled: None,
             left_out: DotSet::default(),
+            archive: None,
         }
     }
 

@@ -267,14 +267,15 @@ impl Coordinator {
                 });
             }
             Output::Behind { peer, vnodes } => self.peers.set_lagging(peer, vnodes),
+            Output::Archives { vnode, archives } => self.outbox.set_archive(vnode, archives.used()),
             // Messages between replicas, which the event loop sends itself.
             Output::Answer { .. } | Output::Call { .. } | Output::PhaseDone(_) => {}
         }
     }
 
     /// Handles a peer's reply to a call. `None` if there is none.
-    pub fn handle_reply(&mut self, now: Moment, call: u64, reply: Option<PeerReply>) {
-        let ended = self.outbox.end_call(now.time, call, reply.is_some());
+    pub fn handle_reply(&mut self, now: Moment, call: u64, mut reply: Option<PeerReply>) {
+        let ended = self.outbox.end_call(now.time, call, &mut reply);
         let Some((ticket, from)) = ended else {
             return;
         };
@@ -283,7 +284,9 @@ impl Coordinator {
             Some(PeerReply::Acked) => return self.handle_ack(now, ticket, from, true),
             Some(PeerReply::Refused(refusal)) => {
                 let operation = self.in_flight.get_mut(&ticket);
-                if operation.is_some_and(|op| op.handle_refused(now.time, from, refusal)) {
+                if operation
+                    .is_some_and(|op| op.handle_refused(now.time, from, refusal, &mut self.outbox))
+                {
                     return self.advance(now, ticket);
                 }
                 OperationError::Refused(refusal)

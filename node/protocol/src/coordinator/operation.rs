@@ -116,6 +116,7 @@ impl ReadOperation {
             whole_clock: self.session.is_some() || self.monotonic.is_some(),
             durable: self.monotonic,
             bodies_up_to,
+            archive: None,
         }
     }
 }

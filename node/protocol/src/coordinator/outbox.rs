@@ -1,15 +1,17 @@
 //! What a coordinator sends: inputs to this node's replica, and calls to peers.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
 
 use crate::batch::Input;
 use crate::coordinator::OperationResult;
-use crate::messages::{PeerRequest, ReadRows, Selection};
+use crate::messages::{PeerReply, PeerRequest, ReadRows, Selection};
 use crate::time::Time;
-use ring::NodeId;
+use crdt::dots::Archive;
 use ring::latency::LatencyTracker;
+use ring::{NodeId, VnodeId};
 
 /// What the event loop must do for the coordinator.
 #[derive(Debug)]
@@ -42,6 +44,8 @@ pub(crate) struct Outbox {
     effects: VecDeque<Effect>,
     next_call: u64,
     calls: FxHashMap<u64, Call>,
+    /// The archives that this node's vnodes use.
+    archives: FxHashMap<VnodeId, Arc<Archive>>,
     /// How fast the peers answer.
     pub(crate) pace: LatencyTracker,
     /// The number of hedged reads.
@@ -57,6 +61,8 @@ struct Call {
     to: NodeId,
     /// When the call was made. `None` if its duration says nothing about the peer.
     timed_from: Option<Time>,
+    /// The archive that the reply may leave out.
+    archive: Option<Arc<Archive>>,
 }
 
 impl Outbox {
@@ -67,6 +73,7 @@ impl Outbox {
             effects: VecDeque::new(),
             next_call: 0,
             calls: FxHashMap::default(),
+            archives: FxHashMap::default(),
             pace,
             hedged: 0,
             values_fetched: 0,
@@ -76,6 +83,12 @@ impl Outbox {
     /// Returns this node.
     pub(crate) fn node(&self) -> NodeId {
         self.node
+    }
+
+    /// Records which archive a vnode of this node uses. Peers leave it out of their answers.
+    pub(crate) fn set_archive(&mut self, vnode: VnodeId, used: Option<&Arc<Archive>>) {
+        self.archives
+            .extend(used.map(|used| (vnode, Arc::clone(used))));
     }
 
     /// Hands an input to this node's replica.
@@ -89,7 +102,7 @@ impl Outbox {
         now: Time,
         ticket: u64,
         owner: NodeId,
-        read: ReadRows,
+        mut read: ReadRows,
         until: Time,
     ) {
         if owner == self.node {
@@ -108,7 +121,9 @@ impl Outbox {
             | Selection::Sample(_)
             | Selection::Names { .. } => None,
         };
-        let call = self.begin_call(ticket, owner, timed_from);
+        let archive = self.archives.get(&read.vnode).cloned();
+        read.archive = archive.as_ref().map(|archive| archive.name());
+        let call = self.begin_call(ticket, owner, timed_from, archive);
         self.effects.push_back(Effect::Call {
             calls: vec![(owner, call)],
             request: PeerRequest::Read(read),
@@ -128,7 +143,7 @@ impl Outbox {
             return;
         }
         let calls = peers.iter();
-        let calls = calls.map(|&peer| (peer, self.begin_call(ticket, peer, None)));
+        let calls = calls.map(|&peer| (peer, self.begin_call(ticket, peer, None, None)));
         let calls = calls.collect();
         self.effects.push_back(Effect::Call {
             calls,
@@ -163,21 +178,28 @@ impl Outbox {
         self.calls.get(&call).map(|call| call.ticket)
     }
 
-    /// Removes a call that has ended. Returns its operation and the peer.
+    /// Removes a call that has ended, and completes the clock in its reply. Returns its operation
+    /// and the peer.
     pub(crate) fn end_call(
         &mut self,
         now: Time,
         call: u64,
-        is_answered: bool,
+        reply: &mut Option<PeerReply>,
     ) -> Option<(u64, NodeId)> {
         let Call {
             ticket,
             to,
             timed_from,
+            archive,
         } = self.calls.remove(&call)?;
+        if let Some(PeerReply::Rows(rows)) = reply
+            && !rows.expand(archive.as_ref())
+        {
+            *reply = None;
+        }
         if let Some(begun) = timed_from {
             let question = (begun.since_start(), call);
-            if is_answered {
+            if reply.is_some() {
                 self.pace.handle_answer(now.since_start(), to, question);
             } else {
                 self.pace.handle_failure(to, question);
@@ -186,7 +208,13 @@ impl Outbox {
         Some((ticket, to))
     }
 
-    fn begin_call(&mut self, ticket: u64, to: NodeId, timed_from: Option<Time>) -> u64 {
+    fn begin_call(
+        &mut self,
+        ticket: u64,
+        to: NodeId,
+        timed_from: Option<Time>,
+        archive: Option<Arc<Archive>>,
+    ) -> u64 {
         let call = self.next_call;
         self.next_call += 1;
         if let Some(begun) = timed_from {
@@ -198,6 +226,7 @@ impl Outbox {
                 ticket,
                 to,
                 timed_from,
+                archive,
             },
         );
         call

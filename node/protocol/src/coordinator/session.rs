@@ -41,9 +41,11 @@ impl MissingEvents {
     pub(crate) fn new(now: Time, seen: Option<&DotSet>, owners: &LiveOwners) -> Option<Self> {
         mutant!(SessionUnchecked => return None);
         let dots = seen.filter(|seen| !seen.is_empty())?.clone();
-        let makers = dots.actors().map(|actor| NodeId(actor.node));
+        let mut makers: Vec<NodeId> = dots.actors().map(|actor| NodeId(actor.node)).collect();
+        makers.dedup();
+        makers.retain(|node| owners.is_removed(*node));
         Some(Self {
-            removed: makers.filter(|node| owners.is_removed(*node)).collect(),
+            removed: makers,
             dots,
             owners: *owners.read(),
             begun: now,

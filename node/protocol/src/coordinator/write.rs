@@ -46,6 +46,8 @@ pub(crate) struct Write {
     stand_ins: StandIns,
     /// What stand-ins are asked to keep. `None` in a strict write, and until the write is entered.
     kept: Option<Kept>,
+    /// The request for owners that lack an archive. `None` if the others got no name.
+    whole: Option<Replicate>,
     /// Until then a sloppy write waits for owners that have not answered. `None` afterwards.
     owners_until: Option<Time>,
     /// Waits until this node holds what the session has seen. `None` once it does.
@@ -117,6 +119,7 @@ impl Write {
             tally,
             stand_ins: StandIns::new(stand_ins),
             kept: None,
+            whole: None,
             owners_until: operation.sloppy.then_some(owners_until),
             catch_up: missing.map(|missing| CatchUp::new(missing, here, reachable)),
             entered: None,
@@ -228,11 +231,19 @@ impl Write {
                     vnode,
                     durability,
                     changes,
+                    archives: Vec::new(),
                 };
                 self.kept = self
                     .operation
                     .sloppy
                     .then(|| Kept::Changes(replicate.clone()));
+                let replicate = match replicate.shortened() {
+                    Some(short) => {
+                        self.whole = Some(replicate);
+                        short
+                    }
+                    None => replicate,
+                };
                 self.send_to_owners(PeerRequest::Replicate(replicate), out);
             }
             Sending::Again(dots) => {
@@ -300,6 +311,7 @@ impl Write {
                 whole_clock: self.operation.session.is_some(),
                 durable: None,
                 bodies_up_to: None,
+                archive: None,
             };
             out.submit(Input::Read {
                 ticket: self.ticket,
@@ -384,8 +396,19 @@ impl Write {
     }
 
     /// Handles an owner's refusal. Returns whether that owner is asked again: it does not know the
-    /// newest layout yet, or lacks what the write builds on.
-    pub(crate) fn handle_refused(&mut self, now: Time, from: NodeId, refusal: Refusal) -> bool {
+    /// newest layout yet, or lacks an archive or what the write builds on.
+    pub(crate) fn handle_refused(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        refusal: Refusal,
+        out: &mut Outbox,
+    ) -> bool {
+        if let (Refusal::UnknownArchive, Some(whole)) = (refusal, &self.whole) {
+            let request = PeerRequest::Replicate(whole.clone());
+            out.call(self.ticket, &[from], request, self.operation.deadline);
+            return true;
+        }
         if refusal == Refusal::Dropped {
             self.failed = Some(OperationError::Refused(refusal));
         }

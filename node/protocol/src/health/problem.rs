@@ -222,10 +222,13 @@ impl From<&Problem> for wire::Reason {
 fn long_event_log(owner: &str, percent: u64, cut_vnodes: u64) -> String {
     match cut_vnodes {
         0 => format!(
-            "the event log is at {percent} % of its limit, because {owner} lacks writes; beyond the limit writes still succeed, but {owner} has to copy whole vnodes"
+            "the event log is at {percent} % of its limit, because {owner} lacks writes; beyond \
+             the limit writes still succeed, but {owner} has to copy whole vnodes"
         ),
         _ => format!(
-            "the event log has reached its limit, because {owner} lacks writes; writes still succeed, but {owner} has to copy {cut_vnodes} vnodes whole, and a write that was retried there can count twice"
+            "the event log has reached its limit, because {owner} lacks writes; writes still \
+             succeed, but {owner} has to copy {cut_vnodes} vnodes whole, and a write that was \
+             retried there can count twice"
         ),
     }
 }

@@ -343,6 +343,26 @@ pub fn data_range(vnode: VnodeId, bits: QBits) -> (Vec<u8>, Vec<u8>) {
     (key(n, first.0), end)
 }
 
+/// The key of the row of an archive.
+pub(crate) fn archive_key(vnode: VnodeId, bits: QBits, name: u64) -> RowKey {
+    let (first, _) = vnode.partition.range(bits);
+    let prefix = KeyPrefix::new(
+        vnode.n.into(),
+        first,
+        RESERVED_BUCKET,
+        &name.to_be_bytes(),
+        &[],
+    );
+    prefix.row(Leaf::Value, &[])
+}
+
+/// The range of all such rows of a vnode. They are its first ones.
+pub(crate) fn archive_range(vnode: VnodeId, bits: QBits) -> Bounds {
+    let (from, _) = data_range(vnode, bits);
+    let to = [&from[..], &(RESERVED_BUCKET.0 + 1).to_be_bytes()].concat();
+    (from, to)
+}
+
 /// Returns the token of a row key, or of the beginning of one.
 pub(crate) fn token_of(key: &[u8]) -> Option<Token> {
     Some(Token(u64::from_be_bytes(*key.get(1..)?.first_chunk()?)))
@@ -369,6 +389,8 @@ fn skip_prefix(decoder: &mut Decoder<'_>) -> Result<(), DecodeError> {
     }
 }
 
+/// The id in the keys of rows that belong to no bucket.
+pub const RESERVED_BUCKET: BucketId = BucketId(0);
 /// The length of n, token and bucket in a key.
 const FIXED: usize = 17;
 const ESCAPED_ZERO: u8 = 255;

@@ -39,6 +39,11 @@ impl Vnodes {
         }
     }
 
+    /// Wakes all vnodes.
+    pub(crate) fn wake_all(&mut self) {
+        self.slots.values_mut().for_each(drop);
+    }
+
     /// Wakes the vnodes whose records may have expired at `passed_ms`.
     pub(crate) fn wake_due(&mut self, passed_ms: u64) {
         while let Some(&(at_ms, id)) = self.alarms.first()

@@ -16,7 +16,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::batch::Batch;
+use crate::batch::{Batch, Output};
 use crate::keys::{DroppedBuckets, damaged_key};
 use crate::lifecycle::Slots;
 use crate::lifecycle::quarantine::Quarantine;
@@ -126,6 +126,15 @@ impl Vnodes {
             }
         }
         self.dropped = dropped;
+    }
+
+    /// Tells the rest of the node which archives this batch has changed.
+    pub(crate) fn publish_archives(&mut self, batch: &mut Batch<'_>) {
+        for &vnode in &batch.touched {
+            if let Some(archives) = self.get_mut(&vnode).and_then(Vnode::take_archives) {
+                batch.outputs.push(Output::Archives { vnode, archives });
+            }
+        }
     }
 
     /// Returns the last read error, once.

@@ -18,6 +18,7 @@
 pub mod codec;
 mod encoded;
 mod reading;
+mod shortened;
 
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -111,6 +112,8 @@ pub enum Refusal {
     HintsFull,
     /// The rows belong to a bucket that was dropped or emptied. Only sent behind the gate.
     Dropped,
+    /// It lacks an archive that the request names. The sender repeats the request without names.
+    UnknownArchive,
 }
 
 /// A new event and the delta of its row.
@@ -140,6 +143,10 @@ pub struct Replicate {
     pub durability: Durability,
     /// The changes, in the order of their dots.
     pub changes: Vec<Change>,
+    /// The archives that were left out of the contexts of deltas: the index of a change, and a
+    /// name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub archives: Vec<(usize, u64)>,
 }
 
 /// Asks for rights to spend from a bounded counter. If the receiver grants some, they arrive as a
@@ -221,6 +228,9 @@ pub struct Fingerprint {
     pub clock: u64,
     /// A hash of the receiver's durable clock, as the sender knows it.
     pub known_durable: u64,
+    /// The name of an archive that the sender has, and that the answer may leave out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive: Option<u64>,
 }
 
 /// How the receiver's vnodes differ from the fingerprints. A vnode in neither list is equal and
@@ -251,6 +261,9 @@ pub struct Difference {
     /// It is fully synced: it has everything that each other owner had seen when it was first
     /// heard.
     pub whole: bool,
+    /// The name of the archive that was left out of both clocks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive: Option<u64>,
 }
 
 /// Asks for the rows of missing dots.

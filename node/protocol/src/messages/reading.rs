@@ -87,6 +87,9 @@ pub struct ReadRows {
     /// with equal dots are equal. `None` leaves out nothing.
     #[serde(default)]
     pub bodies_up_to: Option<u32>,
+    /// The name of an archive that the sender has, and that the answer may leave out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive: Option<u64>,
 }
 
 /// Rows and the clock that belongs to them, read atomically.
@@ -107,4 +110,7 @@ pub struct RowsRead {
     /// The versions whose values were left out. They have an empty value in the rows.
     #[serde(default, with = "encoded")]
     pub left_out: DotSet,
+    /// The name of the archive that was left out of the clock.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive: Option<u64>,
 }

@@ -9,13 +9,14 @@ mod incarnations;
 mod lag;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::messages::Difference;
 use crate::mutants::mutant;
 use crate::time::Time;
 use clock_history::ClockHistory;
-use crdt::dots::DotSet;
+use crdt::dots::{Archive, DotSet};
 use crdt::{Clock, Dot, Row};
 use incarnations::Incarnations;
 use ring::NodeId;
@@ -154,6 +155,15 @@ impl Owners {
     /// The part of this vnode's clock that survives power loss.
     pub(crate) fn durable(&self) -> &Clock {
         &self.durable
+    }
+
+    /// Lets the clocks share an archive, as far as they have its events.
+    pub(crate) fn share(&mut self, archive: &Arc<Archive>) {
+        let peers = self.peers.values_mut();
+        let clocks = peers.flat_map(|view| [&mut view.clock, &mut view.durable]);
+        clocks
+            .chain([&mut self.durable])
+            .for_each(|clock| clock.share(archive));
     }
 
     /// Notes that a sync has begun, which covers this clock.
@@ -361,14 +371,17 @@ impl Owners {
         })
     }
 
-    /// Records the incarnation under which a peer compares clocks.
-    pub(crate) fn observe_incarnation(&mut self, peer: NodeId, incarnation: u64) {
+    /// Records the incarnation under which a peer compares clocks. Returns whether it has
+    /// restarted.
+    pub(crate) fn observe_incarnation(&mut self, peer: NodeId, incarnation: u64) -> bool {
         if let Some(view) = self.peers.get_mut(&peer)
             && view.incarnations.observe(incarnation)
             && view.incarnation != incarnation
         {
             view.forget_durable();
+            return true;
         }
+        false
     }
 
     /// Takes over the known incarnations of the peers from the vnode that this one replaces within

@@ -46,6 +46,7 @@ fn difference(seen: &[u64], durable: &[u64]) -> Difference {
         clock: clock(seen),
         durable: clock(durable),
         whole: true,
+        archive: None,
     }
 }
 

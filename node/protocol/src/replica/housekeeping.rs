@@ -3,7 +3,7 @@
 //! ```text
 //!   a round     every 500 ms; every 20 ms while some vnode has more to do than one round takes
 //!   a step      2 ms after the last one; it ends after 64 entries, so that no write waits long
-//!   the end     damaged vnodes, the cap, unreadable hints; more expired versions, if there were some
+//!   the end     damaged vnodes, the cap, unreadable hints; more expired versions, if any
 //!
 //!   a sweep     every 500 ms: reads the next rows, removes expired versions, and finds damage
 //! ```
@@ -278,6 +278,7 @@ fn clean(
     };
     made.extend(trimmed.own_changes);
     let cut = vnode.cut_log(limits, stage)?;
+    made.extend(vnode.update_archives(hlc, limits, stage)?);
     let (mut expired, mut swept) = (0, 0);
     if vnode.may_sweep_records(passed_ms, limits) {
         expired = vnode.sweep_records(passed_ms, limits, stage)?;
@@ -288,7 +289,7 @@ fn clean(
     let has_no_op = vnode.resolve_missing_causes(stage);
     vnode.update_summary(limits, stage);
     let changed = trimmed.entries + cut + expired + settled + made.len();
-    let is_changed = has_no_op || purged.is_changed || changed > 0;
+    let is_changed = has_no_op || purged.is_changed || vnode.has_new_archives() || changed > 0;
     Ok(Cleaned {
         entries: purged.rows + trimmed.entries + cut + swept + settled + made.len(),
         is_changed,

@@ -130,6 +130,7 @@ impl Replica {
             self.vnodes.note_damage(&error);
             return Err(error);
         }
+        self.vnodes.publish_archives(&mut batch);
         let now = batch.now.time;
         let commit = batch.finish();
         self.syncs.handle_changes(&commit.changes);
@@ -253,7 +254,10 @@ impl Replica {
             }
             Input::TransferLimit(bytes_per_second) => self.pace.set(bytes_per_second),
             Input::Dropped(dropped) => self.vnodes.set_dropped(dropped, batch),
-            Input::GateOpened => self.config.limits.is_gate_open = true,
+            Input::GateOpened => {
+                self.config.limits.is_gate_open = true;
+                self.vnodes.wake_all();
+            }
             Input::Topology { ring, counts } => self.handle_topology(*ring, &counts, batch),
         }
         Ok(())

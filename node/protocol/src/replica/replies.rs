@@ -88,7 +88,8 @@ impl Replica {
                         | Refusal::Behind
                         | Refusal::Quarantined
                         | Refusal::HintsFull
-                        | Refusal::Dropped,
+                        | Refusal::Dropped
+                        | Refusal::UnknownArchive,
                     ),
                 )
                 | None,

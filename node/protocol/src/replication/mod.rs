@@ -90,6 +90,7 @@ impl Replication<'_> {
             vnode: id,
             durability,
             changes,
+            ..
         } = replicate;
         if self.lacks_space(*id, &mut changes.iter().map(|change| &change.event)) {
             return Ok(PeerReply::Refused(Refusal::DiskFull));
@@ -99,6 +100,9 @@ impl Replication<'_> {
             .observe(changes.iter().map(|change| change.event.hlc), batch.now);
         let Some(vnode) = self.vnodes.get(id) else {
             return Ok(PeerReply::Refused(self.vnodes.refusal(*id)));
+        };
+        let Some(changes) = &replicate.expanded(vnode.archives()) else {
+            return Ok(PeerReply::Refused(Refusal::UnknownArchive));
         };
         let mut dots = changes.iter().map(|change| change.event.dot);
         if vnode.are_outdated(changes) || dots.any(|dot| vnode.sync_will_bring(dot)) {
@@ -238,6 +242,7 @@ impl Replication<'_> {
                 vnode: id,
                 durability: Durability::Memory,
                 changes: changes.to_vec(),
+                archives: Vec::new(),
             };
             let request = PeerRequest::Replicate(replicate);
             self.peers.call(peer, Purpose::Spread, request, batch);

@@ -128,7 +128,10 @@ impl Dispatcher {
                 let done = self.done.values().filter(|done| **done == phase);
                 (done.count() == self.shards).then_some(Output::PhaseDone(phase))
             }
-            Output::Written { .. } | Output::RowsRead { .. } | Output::Held { .. } => Some(output),
+            Output::Written { .. }
+            | Output::RowsRead { .. }
+            | Output::Held { .. }
+            | Output::Archives { .. } => Some(output),
         }
     }
 

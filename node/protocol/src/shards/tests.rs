@@ -31,6 +31,7 @@ fn comparison(call: u64, partitions: &[u32]) -> Input {
         incarnation: 1,
         clock: 1,
         known_durable: 1,
+        archive: None,
     };
     Input::Request {
         from: PEER,

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::archives::name_in;
 use crate::messages::{Difference, Fingerprint, Pull};
 use crate::mutants::mutant;
 use crate::owners::{Filling, PeerView};
@@ -54,6 +55,7 @@ impl Vnode {
             incarnation: self.actor.nonce,
             clock: hash(&self.clock),
             known_durable,
+            archive: name_in(self.clock.dots()),
         })
     }
 
@@ -65,13 +67,15 @@ impl Vnode {
         let is_equal = whole
             && fingerprint.clock == hash(&self.clock)
             && fingerprint.known_durable == hash(self.durable_clock());
-        (!is_equal).then(|| Difference {
+        let difference = (!is_equal).then(|| Difference {
             vnode: self.id,
             incarnation: self.actor.nonce,
             clock: self.clock.clone(),
             durable: self.durable_clock().clone(),
             whole,
-        })
+            archive: None,
+        });
+        difference.map(|difference| difference.shortened(fingerprint.archive))
     }
 
     /// The part of the clock that the other owners may trim by: it survives power loss.
@@ -83,6 +87,9 @@ impl Vnode {
     /// Handles the answer that the clock of a peer differs. An answer from an incarnation that has
     /// ended since is ignored.
     pub fn handle_difference(&mut self, now: Time, peer: NodeId, difference: Difference) {
+        let Some(difference) = difference.expanded(self.archives()) else {
+            return;
+        };
         let (incarnation, clock) = (difference.incarnation, difference.clock.clone());
         let owners = &mut self.owners;
         if owners.handle_difference(now, peer, difference, &self.clock) {
@@ -128,16 +135,18 @@ impl Vnode {
 
     /// Records the fingerprint of a peer that compares clocks. If the peer has restarted, what its
     /// earlier incarnation held durably does not count any more until the new one reports its
-    /// clock. Returns whether this ends their agreement, so that the peer should be asked at once.
+    /// clock. Returns whether that or a new clock is news, so that the peer should be asked at
+    /// once.
     pub fn observe(&mut self, peer: NodeId, fingerprint: &Fingerprint) -> bool {
         let agreed = self.agrees_with(peer);
         mutant!(QuietVnodeNeverWoken => if agreed { return false });
-        self.owners
+        let has_restarted = self
+            .owners
             .observe_incarnation(peer, fingerprint.incarnation);
         if let Some(view) = self.owners.peer_mut(peer).filter(|_| agreed) {
             view.has_news = fingerprint.clock != hash(&self.clock);
         }
-        agreed && !self.agrees_with(peer)
+        has_restarted || (agreed && !self.agrees_with(peer))
     }
 
     /// Would a comparison with a node tell nothing new, as far as is known here?
@@ -274,6 +283,7 @@ pub(crate) fn fingerprint_of_nothing(vnode: VnodeId, incarnation: u64) -> Finger
         incarnation,
         clock: nothing,
         known_durable: nothing,
+        archive: None,
     }
 }
 

@@ -14,6 +14,7 @@
 //! So the clock is always the checkpoint and the dots of the log.
 
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 use crate::event::Event;
 use crate::keys::{
@@ -21,7 +22,7 @@ use crate::keys::{
 };
 use crate::storage::{Source, SourceError, Stage, Table};
 use crate::vnode::trim::has_work_at_trim;
-use crdt::dots::DotSet;
+use crdt::dots::{Archive, DotSet};
 use crdt::{Actor, Clock, Dot};
 use ring::VnodeId;
 
@@ -123,6 +124,11 @@ impl EventLog {
     /// The dots without an entry.
     pub(crate) fn unlogged(&self) -> &Clock {
         &self.unlogged
+    }
+
+    /// Lets the checkpoint share an archive, if it has all of its events.
+    pub(super) fn share(&mut self, archive: &Arc<Archive>) {
+        self.unlogged.share(archive);
     }
 
     pub(super) fn size(&self) -> LogSize {

@@ -162,7 +162,7 @@ impl Vnode {
     /// empty. A page may lack very many rows. Then this function goes through some of them and
     /// returns where the next page has to begin.
     fn join_absent_rows(
-        &self,
+        &mut self,
         page: &Page,
         trimmed: &Context,
         stage: &mut Stage<'_>,
@@ -185,6 +185,9 @@ impl Vnode {
             if !sent.contains(&key) {
                 let mut joined = self.joined(&key, &absent, (&page.bundle, trimmed), stage)?;
                 joined.strip(&self.clock);
+                if !joined.context().is_empty() {
+                    self.full_sync.note_context();
+                }
                 if joined != here {
                     stage.put_row(&key, &joined);
                 }

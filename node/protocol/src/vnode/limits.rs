@@ -44,6 +44,8 @@ pub struct Limits {
     /// Bytes that the event logs of a node may take, with the records that they hold back. Beyond
     /// that they are cut. Default 1 GiB.
     pub event_log_bytes: u64,
+    /// Actors that are in no archive, from which on a vnode writes one. Default 8.
+    pub actors_per_archive: usize,
     /// Events between two summaries of a vnode. A start reads about so many. Default 256.
     pub events_per_summary: u64,
     /// All nodes understand archives, summaries and logs that are cut. Default false.
@@ -70,6 +72,7 @@ impl Default for Limits {
             retry_window: RetryWindow::DEFAULT,
             records: 4_194_304,
             event_log_bytes: 1 << 30,
+            actors_per_archive: 8,
             events_per_summary: 256,
             is_gate_open: false,
             room: Room::Ample,

@@ -18,6 +18,7 @@
 //! `owners`, `retries`, `counters` and `transfer`. When it talks to whom is decided in `repair`.
 
 mod absorb;
+mod archives;
 mod bounded_counters;
 mod cap;
 mod change;

@@ -157,8 +157,8 @@ impl Vnode {
 
     /// Looks at the next records and removes those that have expired. A record stays while an owner
     /// may lack one of its events: that owner may hold the same operation under other dots, and
-    /// count it twice. It goes all the same beyond half of the limit for records, and after a cut. `now_ms` is a
-    /// time that has passed on every node. Returns how many it removed.
+    /// count it twice. It goes all the same beyond half of the limit for records, and after a cut.
+    /// `now_ms` is a time that has passed on every node. Returns how many it removed.
     ///
     /// # Errors
     /// When the store cannot be read.

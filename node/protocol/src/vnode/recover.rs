@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 
+use crate::archives::Archives;
 use crate::counters::rights::BoundedCounters;
 use crate::event::Event;
 use crate::keys::{catch_up_key, dot_of_event_key, event_key, successor, vnode_end, vnode_prefix};
@@ -58,7 +59,9 @@ impl Vnode {
         let counters = BoundedCounters::recover(setup.node, &own, &records, source)?;
         let full_sync = FullSync::recover(id, &clock, source)?;
         let catch_up = CatchUp::new(must_catch_up, is_marked);
-        Ok(Self {
+        let archives = Archives::recover(id, setup.bits, source)?;
+        let archive = archives.successor(&clock, |dot| unlogged.contains(dot));
+        let mut vnode = Self {
             id,
             actor: Actor {
                 node: setup.node.0,
@@ -72,13 +75,15 @@ impl Vnode {
             cuts: Cuts::with_retries(summary.retries),
             log: EventLog::new(id, unlogged, &clock, size),
             clock,
-            rows: Rows::new(id, setup.bits, Clears::recover(id, source)?),
+            rows: Rows::new(id, setup.bits, Clears::recover(id, source)?, archives),
             full_sync,
             filling: None,
             missing_causes: MissingCauses::recover(id, source)?,
             records,
             counters,
-        })
+        };
+        vnode.use_archive(archive);
+        Ok(vnode)
     }
 }
 

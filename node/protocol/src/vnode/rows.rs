@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::archives::Archives;
 use crate::keys::{Bounds, RowKey, data_range};
 use crate::mutants::mutant;
 use crate::storage::{SourceError, Stage};
@@ -16,15 +17,20 @@ pub(crate) struct Rows {
     vnode: VnodeId,
     bits: QBits,
     pub(super) clears: Arc<Clears>,
+    pub(super) archives: Arc<Archives>,
+    /// The rest of the node has not been told of them yet.
+    pub(super) are_archives_new: bool,
     pub(super) expiry: ExpirySweep,
 }
 
 impl Rows {
-    pub(super) fn new(vnode: VnodeId, bits: QBits, clears: Clears) -> Self {
+    pub(super) fn new(vnode: VnodeId, bits: QBits, clears: Clears, archives: Archives) -> Self {
         Self {
             vnode,
             bits,
             clears: Arc::new(clears),
+            are_archives_new: archives != Archives::default(),
+            archives: Arc::new(archives),
             expiry: ExpirySweep::default(),
         }
     }
@@ -62,6 +68,10 @@ impl Rows {
         self.clears.hide(key, row);
         if key.cleared().is_some() && Arc::make_mut(&mut self.clears).observe(key, row) {
             self.clears.mark(self.vnode, key, stage);
+        }
+        if Archives::is_row(key) {
+            Arc::make_mut(&mut self.archives).observe(key, row);
+            self.are_archives_new = true;
         }
         self.expiry.observe(row);
         stage.put_row(key, row);

@@ -69,7 +69,8 @@ impl Vnode {
         stage: &Stage<'_>,
     ) -> Result<(), SourceError> {
         for (target, context) in command.targets.iter().zip(&mut written.contexts) {
-            let exact = context.dots().ranges().filter(|&(_, first, _)| first > 1);
+            let rest = context.dots().without_archive();
+            let exact = rest.ranges().filter(|&(_, first, _)| first > 1);
             // A value outside of maps is the only row of its key.
             if exact.count() > MOST_EXACT_DOTS
                 && let [

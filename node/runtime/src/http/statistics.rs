@@ -166,7 +166,8 @@ impl Statistics {
         if self.log.cut_vnodes > 0 && earlier.log.cut_vnodes == 0 {
             tracing::warn!(
                 limit_bytes = self.log.limit,
-                "the event log has reached its limit and is cut: the owner that lacks these writes has to copy whole vnodes; see `starling status`"
+                "the event log has reached its limit and is cut: the owner that lacks these \
+                 writes has to copy whole vnodes; see `starling status`"
             );
         }
         let restored = self.scrub.restored.saturating_sub(earlier.scrub.restored);
@@ -214,7 +215,8 @@ fn quarantine_message(id: VnodeId, damaged: &Quarantine) -> String {
         }
         None => format!(
             "{what} is damaged ({reason}) and out of use: it is refilled once the other owners \
-             have everything that it held; until then it is left unchanged, since it may be the last copy"
+             have everything that it held; until then it is left unchanged, since it may be the \
+             last copy"
         ),
     }
 }

@@ -96,7 +96,7 @@ impl Outlets {
             Output::Answer { call, .. } => of(*call),
             Output::Call { .. } => Some(shard),
             Output::PhaseDone(_) => Some(0),
-            Output::Behind { .. } => None,
+            Output::Behind { .. } | Output::Archives { .. } => None,
         }
     }
 }

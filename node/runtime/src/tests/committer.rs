@@ -259,6 +259,7 @@ fn vnodes_restart_when_another_shard_has_reopened_the_store() {
         whole_clock: false,
         durable: None,
         bodies_up_to: None,
+        archive: None,
     };
     let shown = |store: &SharedStore| {
         let read = views.read(&read, &Limits::default(), &*store.borrow());

@@ -125,6 +125,7 @@ impl Case {
             whole_clock: false,
             durable: None,
             bodies_up_to: None,
+            archive: None,
         };
         let until = Time::NEVER;
         let input = Input::Read {

@@ -46,6 +46,7 @@ fn pairs_of_row_and_clock_are_never_torn() {
         whole_clock: false,
         durable: None,
         bodies_up_to: None,
+        archive: None,
     };
     let stopped = Arc::clone(&stop);
     let reader = thread::spawn(move || read_until(&stopped, &read, &views, &engine));
@@ -166,6 +167,7 @@ fn a_listing_that_meets_a_write_is_neither_repeated_nor_left_to_the_committer() 
         whole_clock: false,
         durable: None,
         bodies_up_to: None,
+        archive: None,
     };
     let scans = AtomicUsize::new(0);
     let store = Disturbed { views, scans };

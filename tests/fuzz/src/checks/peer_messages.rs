@@ -98,6 +98,7 @@ pub(super) fn written_cluster(nodes: u64) -> (StepCluster, Vec<Replicate>) {
                 vnode: cluster.vnode(),
                 durability: Durability::Wal,
                 changes,
+                archives: Vec::new(),
             });
         }
     }
@@ -171,6 +172,7 @@ fn repair_requests(cluster: &StepCluster, from: NodeId) -> Vec<PeerRequest> {
             incarnation,
             clock: 1,
             known_durable: 2,
+            archive: None,
         }]),
         PeerRequest::Examine(Examine { vnode, bounds }),
         PeerRequest::Pull(Pull {
@@ -226,6 +228,7 @@ fn reads(cluster: &StepCluster) -> [PeerRequest; 6] {
             whole_clock: false,
             durable: None,
             bodies_up_to: Some(9),
+            archive: None,
         })
     })
 }

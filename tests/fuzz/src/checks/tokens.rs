@@ -96,11 +96,11 @@ impl Fixture {
 
     fn check_context(&self, token: &[u8]) {
         let opened = self.tokens.open(token, &[self.scope]);
-        let Some((context, _)) = opened.ok().filter(|_| !token.is_empty()) else {
+        let Some((dots, _)) = opened.ok().filter(|_| !token.is_empty()) else {
             return;
         };
         assert_eq!(
-            self.tokens.seal(self.scope, &context).as_deref(),
+            self.tokens.seal_dots(self.scope, &dots).as_deref(),
             Some(token)
         );
         assert!(self.tokens.open(&changed(token), &[self.scope]).is_err());

@@ -128,6 +128,7 @@ impl ReplicaOnDisk {
             incarnation: 0,
             clock: 0,
             known_durable: 0,
+            archive: None,
         };
         let difference = self.vnode().difference(&stranger);
         difference.expect("no clock has this hash").durable

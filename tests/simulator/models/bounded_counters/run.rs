@@ -200,6 +200,7 @@ impl CounterRun {
                     vnode,
                     durability,
                     changes,
+                    archives: Vec::new(),
                 })
             }
             Sending::Again(dots) => PeerRequest::Again(Again {
@@ -291,6 +292,7 @@ impl CounterRun {
                 Output::RowsRead { .. }
                 | Output::Held { .. }
                 | Output::Behind { .. }
+                | Output::Archives { .. }
                 | Output::PhaseDone(_) => {}
             }
         }

@@ -239,6 +239,7 @@ impl TrackedVnode {
             whole_clock: false,
             durable: None,
             bodies_up_to: None,
+            archive: None,
         };
         let read = self
             .vnode

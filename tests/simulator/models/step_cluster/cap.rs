@@ -156,11 +156,11 @@ fn a_large_set_that_was_cleared_stays_empty() {
     cluster.write(
         a,
         1,
-        Action::each(Leaf::Member, elements.collect(), &Update::Add),
+        Action::each(Leaf::Element, elements.collect(), &Update::Add),
     );
     cluster.advance(10);
     cluster.cut(c);
-    cluster.write(a, 2, Action::Clear(Some(Leaf::Member)));
+    cluster.write(a, 2, Action::Clear(Some(Leaf::Element)));
     fill(&mut cluster, &[a], 10);
     heal(&mut cluster, &[a, b, c]);
     assert!(cluster.read(c, "k").unwrap().rows.is_empty());

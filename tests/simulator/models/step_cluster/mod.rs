@@ -1,6 +1,7 @@
 //! Tests of single mechanisms with a few nodes, step by step. The simulator tests all of them
 //! together.
 
+mod archives;
 mod cap;
 mod catching_up;
 mod damage;

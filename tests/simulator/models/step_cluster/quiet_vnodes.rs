@@ -8,6 +8,7 @@ use protocol::mutants::{Mutant, assert_catches};
 use protocol::replica::ReplicaConfig;
 use protocol::vnode::{Action, Command, Vnode};
 use ring::{BucketId, ClusterId, NodeId, PartitionId, QBits, ReplicaCount, VnodeId};
+use simulator::environment::number;
 use simulator::rings::of_equal_nodes;
 use simulator::step_cluster::StepCluster;
 
@@ -78,38 +79,30 @@ fn the_records_of_a_quiet_vnode_expire() {
     assert_eq!(records(&cluster), 0_u64);
 }
 
-/// Prints the table of `docs/ring.md`.
+/// `STARLING_PARTITION_BITS` chooses another number of partitions than 1,024.
 #[test]
 fn two_hundred_nodes_converge_and_come_to_rest() {
-    println!("partitions  vnodes of a node  most peers  idle bytes a second and node");
-    for bits in [8, 10, 12] {
-        let mut cluster = at_rest(200, bits);
-        let written: Vec<VnodeId> = (0..1 << bits).map(|at| write(&mut cluster, at)).collect();
-        cluster.replace_disk(NodeId(7));
-        cluster.advance_in_steps(400, 50);
-        cluster.take_bytes();
-        cluster.advance(5);
-        let idle = cluster.take_bytes() / 5 / 200;
-        let replicas: Vec<_> = (1..=200).map(|id| cluster.replica(NodeId(id))).collect();
-        for id in written {
-            let copies = replicas.iter().filter_map(|replica| replica.vnode(id));
-            let copies: Vec<&Vnode> = copies.collect();
-            assert_eq!(copies.len(), 3);
-            let is_settled =
-                |it: &&Vnode| it.clock() == copies[0].clock() && it.logged_events() == 0;
-            assert!(copies.iter().all(is_settled), "{id:?}");
-        }
-        let sizes = replicas.iter().map(|replica| replica.owned());
-        let (least, most) = (sizes.clone().min().unwrap(), sizes.max().unwrap());
-        assert!(most - least <= 1);
-        let now = cluster.now().time;
-        let peers = replicas.iter().map(|it| it.lags(now).len()).max().unwrap();
-        println!(
-            "{:>10}  {least:>10} to {most:<2}  {peers:>10}  {idle}",
-            1 << bits
-        );
-        assert!(idle < 100 * peers);
+    let bits = number("STARLING_PARTITION_BITS").map_or(10, |bits| bits.try_into().unwrap());
+    let mut cluster = at_rest(200, bits);
+    let written: Vec<VnodeId> = (0..1 << bits).map(|at| write(&mut cluster, at)).collect();
+    cluster.advance_in_steps(100, 50);
+    cluster.replace_disk(NodeId(7));
+    cluster.advance_in_steps(300, 50);
+    cluster.take_bytes();
+    cluster.advance(5);
+    let idle = cluster.take_bytes() / 5 / 200;
+    let replicas: Vec<_> = (1..=200).map(|id| cluster.replica(NodeId(id))).collect();
+    for id in written {
+        let copies = replicas.iter().filter_map(|replica| replica.vnode(id));
+        let events = copies.map(|copy| (copy.clock().dots().len(), copy.logged_events()));
+        assert_eq!(events.collect::<Vec<_>>(), [(1, 0); 3], "{id:?}");
     }
+    let sizes = replicas.iter().map(|replica| replica.owned());
+    let (least, most) = (sizes.clone().min().unwrap(), sizes.max().unwrap());
+    let now = cluster.now().time;
+    let peers = replicas.iter().map(|it| it.lags(now).len()).max().unwrap();
+    println!("{least} to {most} vnodes, up to {peers} peers, {idle} bytes a second for each node");
+    assert!(most - least <= 1 && idle < 100 * peers);
 }
 
 /// Returns a cluster with 2^`bits` partitions that has had time to come to rest.

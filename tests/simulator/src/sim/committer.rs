@@ -272,6 +272,15 @@ impl Simulation {
                 self.record_local_output(node, &output);
                 self.pass_to_coordinator(node, output);
             }
+            Output::Archives { vnode, archives } => {
+                if archives.used().is_some() {
+                    self.coverage.count("an archive was used");
+                }
+                if let Some(stack) = self.stack_mut(node) {
+                    stack.api.set_archives(*vnode, archives.clone());
+                }
+                self.pass_to_coordinator(node, output);
+            }
             Output::Answer { .. } => self.send_answer(node, output),
             Output::Call { .. } => self.send_call(node, output),
             Output::PhaseDone(phase) => self.drive(node, |stack, now| {

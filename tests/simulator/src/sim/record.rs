@@ -183,12 +183,13 @@ impl Simulation {
     fn record_internal_event(&mut self, change: &Change) {
         if self.ledger.entry(change.event.dot).is_none() {
             let is_share = change.event.row.leaf() == Leaf::Share;
+            let is_operators = change.event.operation.is_some();
             let is_removal = change.delta.versions().is_empty();
             self.coverage.count(match (is_share, is_removal) {
                 (true, true) => "a reset counter share was removed",
                 (true, false) => "a duplicate increment was cancelled",
                 (false, true) => "an alias was removed",
-                (false, false) if change.event.operation.is_some() => "an operator wrote a key",
+                (false, false) if is_operators => "an operator wrote a key",
                 (false, false) => "an archive was written",
             });
             self.trace.say(
@@ -200,7 +201,13 @@ impl Simulation {
                 operation: None,
                 body: None,
                 expires_ms: None,
-                covers: change.delta.context().clone(),
+                // Owners that know of a drop discard what its writes overwrite, so one that has not
+                // heard of it may show such a version until it does.
+                covers: if is_operators {
+                    Context::default()
+                } else {
+                    change.delta.context().clone()
+                },
                 covered_by: Vec::new(),
             });
         }

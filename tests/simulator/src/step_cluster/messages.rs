@@ -52,6 +52,10 @@ impl StepCluster {
                         let (from, tag, reply) = (at, call >> 8, Some(reply));
                         waiting.push_back((to, Input::Reply { from, tag, reply }));
                     }
+                    Output::Archives { .. } => {
+                        let now = self.now();
+                        self.node_mut(at).coordinator.handle_output(now, output);
+                    }
                     output => mine.push(output),
                 }
             }
@@ -104,14 +108,14 @@ impl StepCluster {
         self.forged_reply = Some(reply);
     }
 
-    /// Returns how many bytes the nodes have sent each other since the last call. Requests made
-    /// with [`Self::ask`] do not count.
+    /// Returns how many bytes the nodes have sent each other since the last call. Requests that a
+    /// test makes with [`Self::ask`] do not count.
     pub fn take_bytes(&mut self) -> usize {
         std::mem::take(&mut self.bytes)
     }
 }
 
-fn encoded(message: &impl serde::Serialize) -> usize {
+pub(super) fn encoded(message: &impl serde::Serialize) -> usize {
     codec::encode(message)
         .expect("every message can be encoded")
         .len()

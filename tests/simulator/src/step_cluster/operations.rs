@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::messages::encoded;
 use super::{StepCluster, TOKEN};
 use crdt::kinds::Leaf;
 use crdt::{Context, Dot, OpId};
@@ -67,6 +68,7 @@ impl StepCluster {
             vnode: self.vnode(),
             durability: Durability::Synced,
             changes,
+            archives: Vec::new(),
         }
     }
 
@@ -96,6 +98,7 @@ impl StepCluster {
             whole_clock: false,
             durable: None,
             bodies_up_to: None,
+            archive: None,
         };
         let (ticket, until) = (0, Time::NEVER);
         let read = Input::Read {
@@ -188,7 +191,9 @@ impl StepCluster {
                 Effect::Call { calls, request, .. } => {
                     for (to, call) in calls {
                         let request = self.reaches(at, to).then(|| request.clone());
+                        self.bytes += request.as_ref().map_or(0, encoded);
                         let reply = request.and_then(|request| self.ask(at, to, request));
+                        self.bytes += reply.as_ref().map_or(0, encoded);
                         self.node_mut(at).coordinator.handle_reply(now, call, reply);
                     }
                 }

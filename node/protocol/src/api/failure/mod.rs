@@ -12,7 +12,7 @@ pub(crate) use access::{
     change_not_stored, denied, gate_closed, key_in_use, node_removed, own_node_key,
     upgrade_incomplete, without_contents,
 };
-pub(super) use operations::{Work, of_operation};
+pub(super) use operations::{Work, of_operation, session_behind, unknown_archive};
 use ring::NodeId;
 use wire::{Failure, FailureKind, Kind, LimitError, Mutation, Outcome, SessionDone, WireError};
 

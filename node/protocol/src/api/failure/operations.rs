@@ -52,7 +52,7 @@ pub(crate) fn of_operation(error: OperationError, work: Work) -> Failure {
             timed_out,
         } => too_few_answers(answered, required, timed_out),
         OperationError::Unconfirmed { holding, required } => unconfirmed(holding, required),
-        OperationError::SessionBehind => refused(FailureKind::SessionBehind, SESSION_BEHIND),
+        OperationError::SessionBehind => session_behind(),
         OperationError::SessionLost => refused(FailureKind::SessionLost, SESSION_LOST),
         OperationError::Unknown => Failure {
             outcome: Outcome::MaybeApplied,
@@ -310,6 +310,7 @@ fn of_refusal(refusal: Refusal, work: Work) -> Failure {
             "the node's copy of this part of the data is damaged and out of use until it is \
              refilled from the other owners; nothing was done: retry at another owner",
         ),
+        Refusal::UnknownArchive => unknown_archive(),
         Refusal::Dropped => refused(FailureKind::Unavailable, DROPPED),
         Refusal::HintsFull => busy(
             OVERLOAD_PASSES_MS,
@@ -323,4 +324,16 @@ fn of_refusal(refusal: Refusal, work: Work) -> Failure {
              read single elements",
         ),
     }
+}
+
+pub(crate) fn session_behind() -> Failure {
+    refused(FailureKind::SessionBehind, SESSION_BEHIND)
+}
+
+pub(crate) fn unknown_archive() -> Failure {
+    refused(
+        FailureKind::Unavailable,
+        "the node has not yet copied the old history that this context refers to; nothing was \
+         written: retry at another owner, or read the key again for a new context",
+    )
 }

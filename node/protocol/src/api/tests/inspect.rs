@@ -51,6 +51,7 @@ fn holding(rows: impl IntoIterator<Item = Row>, clock: &[(u64, u64)]) -> Reply {
         until: None,
         sampled: None,
         left_out: DotSet::default(),
+        archive: None,
     })
 }
 
@@ -159,6 +160,7 @@ fn a_counters_rows_are_shown_as_text() {
         until: None,
         sampled: None,
         left_out: DotSet::default(),
+        archive: None,
     };
     let answers = vec![(NodeId(1), Ok(read))];
     let Response::Inspection(inspection) =

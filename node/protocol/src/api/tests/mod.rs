@@ -2,6 +2,7 @@
 
 mod accept;
 mod access;
+mod archives;
 mod buckets;
 mod contents;
 mod contexts;

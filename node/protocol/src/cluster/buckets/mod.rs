@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::keys::DroppedBuckets;
+use crate::keys::{DroppedBuckets, RESERVED_BUCKET};
 pub use error::BucketError;
 pub use properties::{BucketProperties, Defaults};
 pub use record::{BucketRecord, BucketStamp};
@@ -92,12 +92,17 @@ impl Buckets {
             records.first_key_value(),
             records.last_key_value(),
         ];
-        let is_near = |(id, _): &(&BucketId, _)| {
+        let is_near = |id: BucketId| {
             let distance = id.0.wrapping_sub(new.id.0);
             distance.min(distance.wrapping_neg()) <= u32::MAX.into()
         };
-        if let Some((_, known)) = neighbours.into_iter().flatten().find(is_near) {
-            let (name, known) = (new.name.clone(), known.name.clone());
+        let near = neighbours
+            .into_iter()
+            .flatten()
+            .find(|(id, _)| is_near(**id));
+        let reserved = is_near(RESERVED_BUCKET).then_some("(reserved)");
+        if let Some(known) = near.map(|(_, known)| known.name.as_str()).or(reserved) {
+            let (name, known) = (new.name.clone(), known.to_owned());
             return Err(BucketError::SameHash { name, known });
         }
         let names = records.values().chain([new]).map(|it| it.name.len());

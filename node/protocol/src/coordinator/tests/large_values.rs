@@ -72,6 +72,7 @@ fn whole(body: &'static str) -> RowsRead {
         until: None,
         sampled: None,
         left_out: DotSet::default(),
+        archive: None,
     }
 }
 

@@ -209,6 +209,7 @@ impl Harness {
             until: None,
             sampled: None,
             left_out: DotSet::default(),
+            archive: None,
         }
     }
 

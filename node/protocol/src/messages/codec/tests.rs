@@ -128,6 +128,7 @@ fn requests() -> Vec<PeerRequest> {
             vnode,
             durability,
             changes: vec![change(), change()],
+            archives: Vec::new(),
         }),
         PeerRequest::Again(Again {
             vnode,
@@ -153,6 +154,7 @@ fn requests() -> Vec<PeerRequest> {
             incarnation: 5,
             clock: 1,
             known_durable: 2,
+            archive: None,
         }]),
         PeerRequest::Pull(Pull {
             vnode,
@@ -194,6 +196,7 @@ fn reads() -> Vec<PeerRequest> {
             whole_clock: true,
             durable: Some(Durability::Wal),
             bodies_up_to: Some(4_096),
+            archive: None,
         })
     };
     selections.map(read).to_vec()
@@ -207,6 +210,7 @@ fn replies() -> Vec<PeerReply> {
         clock: clock(),
         durable: clock(),
         whole: true,
+        archive: None,
     };
     let differences = Differences {
         differing: vec![difference],
@@ -220,6 +224,7 @@ fn replies() -> Vec<PeerReply> {
         until: Some(vec![1, 2].into()),
         sampled: Some(9),
         left_out: dots(),
+        archive: None,
     };
     let trimmed = dots();
     let pulled = Pulled {

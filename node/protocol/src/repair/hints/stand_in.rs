@@ -68,6 +68,9 @@ impl StandIn<'_> {
         if matches!(kept, Kept::Changes(it) if self.replication().are_dropped(&it.changes)) {
             return refused(Refusal::Dropped);
         }
+        if matches!(kept, Kept::Changes(it) if !it.archives.is_empty()) {
+            return refused(Refusal::UnknownArchive);
+        }
         let (mut dots, mut stamps) = (DotSet::default(), Vec::new());
         let durability = match kept {
             Kept::Changes(replicate) => {

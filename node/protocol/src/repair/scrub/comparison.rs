@@ -162,6 +162,7 @@ impl Task {
                 whole_clock: true,
                 durable: None,
                 bodies_up_to: None,
+                archive: None,
             }),
         }
     }
@@ -176,6 +177,7 @@ fn shown(read: RowsRead) -> Option<OwnerRows> {
         until,
         sampled: _,
         left_out: _,
+        archive: _,
     } = read;
     (!catching_up).then_some(OwnerRows { clock, rows, until })
 }

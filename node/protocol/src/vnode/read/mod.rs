@@ -73,14 +73,17 @@ impl Selected {
                 leave_bodies_out(keyed, most, &mut self.left_out);
             }
         }
-        RowsRead {
+        let mut answer = RowsRead {
             rows: self.rows,
             clock,
             catching_up,
             until: self.until,
             sampled: self.sampled,
             left_out: self.left_out,
-        }
+            archive: None,
+        };
+        answer.shorten(read.archive);
+        answer
     }
 }
 

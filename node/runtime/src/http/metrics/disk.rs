@@ -58,7 +58,8 @@ impl DiskMetrics {
             ),
             (
                 "event_log_bytes",
-                "Bytes of the event log and the records that it holds back, estimated. It grows while an owner is down",
+                "Bytes of the event log and the records that it holds back, estimated. It grows \
+                 while an owner is down",
                 &self.log_bytes,
             ),
             (
@@ -68,7 +69,8 @@ impl DiskMetrics {
             ),
             (
                 "event_log_cut_vnodes",
-                "Vnodes that another owner has to copy whole, because the event log reached its limit",
+                "Vnodes that another owner has to copy whole, because the event log reached its \
+                 limit",
                 &self.cut_vnodes,
             ),
         ];

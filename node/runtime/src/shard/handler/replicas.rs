@@ -1,6 +1,7 @@
 //! Messages between this node's replica, the coordinator and the replicas of peers.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -65,6 +66,13 @@ impl RequestHandler {
                 self.coordinator.handle_output(self.clock.now(), output);
             }
             Output::Behind { .. } => {
+                self.coordinator.handle_output(self.clock.now(), output);
+            }
+            Output::Archives {
+                vnode,
+                ref archives,
+            } => {
+                self.api.set_archives(vnode, Arc::clone(archives));
                 self.coordinator.handle_output(self.clock.now(), output);
             }
             Output::PhaseDone(phase) => self.state.done_phase = Some(phase),
