@@ -278,6 +278,8 @@ pub enum Rejected {
         /// The retry window in milliseconds.
         window_ms: u64,
     },
+    /// A full sync has brought a row of an earlier attempt, and may not have brought the others.
+    StillCopying,
     /// The operation id was used for another change.
     OperationReused,
     /// The counter would leave the range of 64 bits.

@@ -16,7 +16,9 @@ const RUNNER: SeedRunner = SeedRunner {
 
 #[test]
 fn fixed_seeds_violate_no_invariant_in_a_long_life() {
-    RUNNER.run_all(0..FIXED).assert_has(SOMETIMES);
+    RUNNER
+        .run_all((0..FIXED).chain(FAILED_BEFORE))
+        .assert_has(SOMETIMES);
 }
 
 /// Runs only with `STARLING_LIFE_SEEDS`.
@@ -32,6 +34,9 @@ fn replay() {
 
 /// The number of seeds that always run, from 0.
 const FIXED: u64 = 200;
+
+/// Seeds that found a bug during development.
+const FAILED_BEFORE: [u64; 1] = [3_429];
 
 /// The paths that the fixed seeds must take at least once.
 const SOMETIMES: &[&str] = &[

@@ -133,6 +133,9 @@ impl Vnode {
             for row in command.rows_with_id() {
                 let row = stage.row(&row)?;
                 let dot = row.version_of(command.operation).map(|(dot, _)| dot);
+                if dot.is_some_and(|dot| !self.clock.contains(dot)) {
+                    return Ok(Err(Rejected::StillCopying));
+                }
                 earlier.dots.extend(dot);
             }
         }

@@ -82,6 +82,8 @@ const SESSION_BEHIND: &str = "the owners that answered in time do not hold every
 const SESSION_LOST: &str = "all owners answered, and none holds what the session has seen: a disk \
                             or a machine has lost it; nothing was done: start a new session";
 
+const TOO_MANY_ROWS: &str = "the key's rows do not fit in one response; nothing was changed: read \
+                             it in pages, or read single elements";
 const DROPPED: &str = "the bucket was just emptied or dropped, and the request reached its earlier \
              contents; nothing of it remains: try again";
 const DISK_FULL: &str = "the node's disk is full; nothing was written, but reads and deletes still \
@@ -178,6 +180,7 @@ fn of_rejected(rejected: Rejected) -> Failure {
             "the key has changes that the context does not cover; nothing was written: read it, \
              and decide again",
         ),
+        Rejected::StillCopying => still_copying(),
         Rejected::DiskFull => refused(FailureKind::DiskFull, DISK_FULL),
         Rejected::TooManyRecords { limit } => busy(
             RECORDS_EXPIRE_MS,
@@ -318,11 +321,7 @@ fn of_refusal(refusal: Refusal, work: Work) -> Failure {
              or has kept some for too long; nothing was done: bring the owners back, and see \
              `starling hints list`",
         ),
-        Refusal::TooLarge => refused(
-            FailureKind::TooLarge,
-            "the key's rows do not fit in one response; nothing was changed: read it in pages, or \
-             read single elements",
-        ),
+        Refusal::TooLarge => refused(FailureKind::TooLarge, TOO_MANY_ROWS),
     }
 }
 
@@ -336,4 +335,15 @@ pub(crate) fn unknown_archive() -> Failure {
         "the node has not yet copied the old history that this context refers to; nothing was \
          written: retry at another owner, or read the key again for a new context",
     )
+}
+
+fn still_copying() -> Failure {
+    Failure {
+        outcome: Outcome::MaybeApplied,
+        ..refused(
+            FailureKind::Unavailable,
+            "an earlier attempt of the write was applied, but this node is still copying it and \
+             cannot confirm it: try again with the same operation id",
+        )
+    }
 }

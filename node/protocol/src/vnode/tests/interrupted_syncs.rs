@@ -5,7 +5,8 @@ use crate::storage::{Stage, Table};
 use crate::time::Time;
 use crate::vnode::tests::full_sync::{absorb, lose_the_disk, sync, trimmed};
 use crate::vnode::tests::missing_causes::sync_first_page;
-use crate::vnode::tests::{NODES, Owner, exchange_clocks, key, pull_all, put};
+use crate::vnode::tests::{NODES, Owner, command, edit, exchange_clocks, key, pull_all, put};
+use crate::vnode::{Command, Rejected};
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::{Context, Dot, Hlc, Row, Version};
@@ -200,4 +201,16 @@ fn an_owner_sends_too_early_after_a_restart_until_it_has_told_its_clock() {
     assert!(!owners[1].vnode.sends_too_early(NODES[2], &bundle));
     bundle.sender += 1;
     assert!(owners[1].vnode.sends_too_early(NODES[2], &bundle));
+}
+
+#[test]
+fn a_retry_is_not_confirmed_by_a_row_whose_event_has_not_come_yet() {
+    let (mut owners, _) = first_page();
+    let retry = Command {
+        age_ms: 1,
+        ..command(3, vec![edit(&[], put("new"))])
+    };
+    assert_eq!(owners[1].run(&retry), Err(Rejected::StillCopying));
+    remaining_pages(&mut owners);
+    assert!(owners[1].run(&retry).unwrap().repeated);
 }
