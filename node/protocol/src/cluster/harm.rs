@@ -170,7 +170,9 @@ impl Survey<'_> {
         // Copies that a join has not made yet are not given up if it is taken back.
         let before = copies(wanted).min(self.layout.width(group.n));
         let after = copies(after);
-        (majority(after) < majority(before)).then(|| Harm::FewerCopies {
+        let is_lost = |quorum: u8| (after + 1..=before).contains(&quorum.into());
+        let loses_default = [group.r, group.w].into_iter().flatten().any(is_lost);
+        (majority(after) < majority(before) || loses_default).then(|| Harm::FewerCopies {
             buckets: group.clone(),
             before,
             after,
@@ -252,6 +254,15 @@ impl fmt::Display for Harm {
                     absent.join(", ")
                 )
             }
+            Self::FewerCopies {
+                buckets,
+                before,
+                after,
+            } if majority(*after) == majority(*before) => write!(
+                f,
+                "It would leave {after} of {before} copies of every key of {buckets}, too few for \
+                 the default r or w, which `starling bucket set` lowers"
+            ),
             Self::FewerCopies {
                 buckets,
                 before,

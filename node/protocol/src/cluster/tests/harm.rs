@@ -211,6 +211,19 @@ fn the_default_w_falls_only_with_the_flag_for_that() {
 }
 
 #[test]
+fn fewer_owners_than_a_default_quorum_need_the_same_flag() {
+    let leave = [RoleChange::Leave { node: 3 }];
+    let mut cluster = Cluster::new(3, &[3]);
+    cluster.buckets[0].w = Some(3);
+    let refusal = cluster.change(&leave, NOTHING).unwrap();
+    assert!(
+        refusal.contains("too few for the default r or w"),
+        "{refusal}"
+    );
+    assert_eq!(cluster.change(&leave, FEWER_COPIES), None);
+}
+
+#[test]
 fn a_node_with_a_full_disk_gets_no_share() {
     let mut cluster = Cluster::new(3, &[3]);
     cluster.condition(4).takes_writes = false;
