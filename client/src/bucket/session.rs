@@ -32,7 +32,7 @@ use wire::{Outcome, Request, Response, SessionRequest, SessionWork};
 /// be seen. Lists of a bucket's keys are not part of sessions. A reader outside of the session may
 /// see a later write and not yet an earlier one, if their keys are in different partitions.
 ///
-/// A session stores a few bytes for each actor that has written in a partition it has used, up to
+/// A session stores 50 to 300 bytes for each partition that it has used, up to
 /// [`MAX_SESSION_BYTES`].
 ///
 /// ```no_run

@@ -22,6 +22,7 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::keys::{RESERVED_BUCKET, RowKey, archive_key, archive_range};
+use crate::messages::{ExpandsArchives, name_in};
 use crate::mutants::mutant;
 use crate::storage::{Source, SourceError, Table, decode_keyed};
 use crdt::codec::{DecodeError, Decoder, Encoder};
@@ -87,17 +88,6 @@ impl Archives {
         self.used.as_ref()
     }
 
-    /// Returns `rest` with the dots of the archive of this name; `None` if that is unknown here.
-    #[must_use]
-    pub fn expand(&self, name: u64, mut rest: DotSet) -> Option<DotSet> {
-        match self.used().filter(|used| used.name() == name) {
-            Some(used) => rest.join_archive(used),
-            None => rest.join_archive(&self.assemble(name)?),
-        }
-        mutant!(ArchiveCoversLateDot => return Some(crate::vnode::wrong::with_next_dots(rest)));
-        Some(rest)
-    }
-
     /// Returns the largest archive within `clock` whose event `accepts` accepts, if it is larger
     /// than the one in use.
     pub(crate) fn successor(
@@ -139,6 +129,17 @@ impl Archives {
     }
 }
 
+impl ExpandsArchives for Archives {
+    fn expand(&self, name: u64, mut rest: DotSet) -> Option<DotSet> {
+        match self.used().filter(|used| used.name() == name) {
+            Some(used) => rest.join_archive(used),
+            None => rest.join_archive(&self.assemble(name)?),
+        }
+        mutant!(ArchiveCoversLateDot => return Some(with_next_dots(rest)));
+        Some(rest)
+    }
+}
+
 impl Stored {
     fn decode(dot: Dot, body: &[u8]) -> Result<Self, DecodeError> {
         let mut decoder = Decoder::new(body);
@@ -167,11 +168,6 @@ pub(crate) fn new_row(id: VnodeId, bits: QBits, bases: &DotSet) -> (RowKey, Byte
     )
 }
 
-/// Returns the name of the archive that a set shares.
-pub(crate) fn name_in(dots: &DotSet) -> Option<u64> {
-    dots.archive().map(|archive| archive.name())
-}
-
 /// Returns the dots of an archive.
 pub(crate) fn dots_of(archive: &Arc<Archive>) -> DotSet {
     let mut dots = DotSet::default();
@@ -191,3 +187,12 @@ fn is_within(dots: &DotSet, clock: &Clock) -> bool {
 }
 
 const FORMAT: u8 = 1;
+
+/// Adds the next dot of each actor, which may be on its way.
+#[cfg(feature = "mutants")]
+fn with_next_dots(mut dots: DotSet) -> DotSet {
+    for (actor, _, last) in dots.clone().ranges() {
+        dots.insert_range(actor, last, last + 1);
+    }
+    dots
+}

@@ -22,7 +22,7 @@ pub fn page() -> anyhow::Result<String> {
     for (heading, rows) in [
         ("Requests", requests()),
         ("Keys and buckets", keys()),
-        ("Clusters and nodes", nodes()),
+        ("Clusters and nodes", [nodes(), disks()].concat()),
         ("Access rules", access()),
     ] {
         write!(
@@ -173,19 +173,28 @@ fn access() -> Vec<Row> {
 
 fn nodes() -> Vec<Row> {
     let config = Config::default();
-    let hints = ReplicaConfig::default().hints;
     let partitions = format!(
         "1 to {}, default {}",
         count(most_partitions()),
         QBits::DEFAULT.partition_count()
     );
     vec![
-        ("nodes", count(MAX_MEMBERS), "Tests run with up to 16"),
+        (
+            "nodes",
+            count(MAX_MEMBERS),
+            "Tests run 16 real ones and 200 simulated ones",
+        ),
         (
             "partitions",
             partitions,
             "`starling init` accepts more, but the cluster state can then outgrow its limit. The \
              number cannot be changed later",
+        ),
+        (
+            "event log, while an owner is down",
+            format!("{} of the disk", String::from(config.limits.event_log)),
+            "That owner [copies whole vnodes](../guarantees.md#an-owner-that-stays-down). \
+             `limits.event_log`",
         ),
         (
             "cluster state: members, buckets, partitions",
@@ -208,6 +217,13 @@ fn nodes() -> Vec<Row> {
             count(config.limits.connections.get() as usize),
             "Refused. `limits.connections`",
         ),
+    ]
+}
+
+fn disks() -> Vec<Row> {
+    let config = Config::default();
+    let hints = ReplicaConfig::default().hints;
+    vec![
         (
             "hints: writes that a stand-in keeps",
             count(config.limits.hints as usize),
@@ -268,9 +284,11 @@ otherwise, and nothing was written. Where a limit is configurable, the table nam
 const UNLIMITED: &str = "
 ## What has no limit
 
-- The event log and the operation records \
-[grow while an owner is down](../troubleshoot.md#the-disk-is-full).
+- Adds to bounded counters stay in the event log \
+[while an owner is down](../guarantees.md#an-owner-that-stays-down).
 - Each start of a node adds about 20 bytes to the clock of each partition that it then writes \
-to. These entries are never removed.
-- A counter has a row for each start of a node that has added to it, and every read sums them all.
+to. These entries are never removed, but requests carry only the last few. While an owner is \
+down, they carry all that were added since.
+- A counter has a row for each start of a node that has added to it, and every read sums them all. \
+A reset is refused beyond 10,000 of them.
 ";

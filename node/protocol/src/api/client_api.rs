@@ -11,6 +11,7 @@ use crate::access::{AccessRules, Policy};
 use crate::archives::Archives;
 use crate::cluster::{Alarm, BucketRecord, Buckets, ClusterState, Gate};
 use crate::coordinator;
+use crate::messages::ExpandsArchives;
 use crate::vnode::Limits;
 use crdt::dots::DotSet;
 use ring::{

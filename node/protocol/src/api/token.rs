@@ -24,10 +24,10 @@ use std::hash::Hasher;
 use siphasher::sip::SipHasher24;
 use siphasher::sip128::{self, Hasher128};
 
-use crate::archives::name_in;
 use crate::cluster::Secret;
 use crate::coordinator::context_of_reader;
 use crate::keys::RowKey;
+use crate::messages::name_in;
 use crate::mutants::mutant;
 use crdt::codec::{DecodeError, Decoder, Encoder};
 use crdt::dots::DotSet;

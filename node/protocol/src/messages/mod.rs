@@ -31,6 +31,7 @@ use ring::VnodeId;
 use wire::Durability;
 
 pub use reading::{Range, ReadRows, RowsRead, Selection};
+pub(crate) use shortened::{ExpandsArchives, name_in};
 
 /// A request from one replica to another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -419,6 +420,16 @@ pub enum Kept {
     Changes(Replicate),
     /// The events of a repeated operation.
     Again(Again),
+}
+
+impl Kept {
+    /// Returns the vnode that it is for.
+    pub(crate) fn vnode(&self) -> VnodeId {
+        match self {
+            Self::Changes(replicate) => replicate.vnode,
+            Self::Again(again) => again.vnode,
+        }
+    }
 }
 
 /// Asks for digests of some ranges.

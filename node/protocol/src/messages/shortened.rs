@@ -3,11 +3,16 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use crate::archives::{Archives, name_in};
 use crate::messages::{Change, Difference, Replicate, RowsRead};
 use crate::mutants::mutant;
-use crdt::dots::Archive;
+use crdt::dots::{Archive, DotSet};
 use crdt::{Clock, Context};
+
+/// Knows archives by their names.
+pub(crate) trait ExpandsArchives {
+    /// Returns the dots of an archive together with `rest`; `None` if the name is unknown.
+    fn expand(&self, name: u64, rest: DotSet) -> Option<DotSet>;
+}
 
 impl Replicate {
     /// Returns the request with names in place of archives; `None` if no delta has one.
@@ -35,7 +40,7 @@ impl Replicate {
     }
 
     /// Returns the changes with whole contexts; `None` if an archive is unknown.
-    pub(crate) fn expanded(&self, archives: &Archives) -> Option<Cow<'_, [Change]>> {
+    pub(crate) fn expanded(&self, archives: &impl ExpandsArchives) -> Option<Cow<'_, [Change]>> {
         let mut changes = Cow::from(&self.changes);
         for &(index, name) in &self.archives {
             let delta = &mut changes.to_mut().get_mut(index)?.delta;
@@ -77,7 +82,7 @@ impl Difference {
     }
 
     /// Returns the answer with whole clocks; `None` if the archive is unknown.
-    pub(crate) fn expanded(mut self, archives: &Archives) -> Option<Self> {
+    pub(crate) fn expanded(mut self, archives: &impl ExpandsArchives) -> Option<Self> {
         if let Some(name) = self.archive.take() {
             for clock in [&mut self.clock, &mut self.durable] {
                 *clock = Clock::of(archives.expand(name, clock.dots().clone())?);
@@ -94,4 +99,9 @@ fn shorten(clocks: &mut [&mut Clock], name: Option<u64>) -> Option<u64> {
         **clock = Clock::of(clock.dots().without_archive());
     }
     Some(name)
+}
+
+/// Returns the name of the archive that a set shares.
+pub(crate) fn name_in(dots: &DotSet) -> Option<u64> {
+    dots.archive().map(|archive| archive.name())
 }

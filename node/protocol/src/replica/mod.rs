@@ -194,7 +194,8 @@ impl Replica {
         let mut handled = Ok(());
         for input in inputs {
             if handled.is_ok() || input.is_setting() {
-                handled = handled.and(self.handle(input, batch));
+                let result = self.handle(input, batch);
+                handled = handled.and(result);
             }
         }
         handled?;

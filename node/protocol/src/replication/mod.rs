@@ -101,7 +101,7 @@ impl Replication<'_> {
         let Some(vnode) = self.vnodes.get(id) else {
             return Ok(PeerReply::Refused(self.vnodes.refusal(*id)));
         };
-        let Some(changes) = &replicate.expanded(vnode.archives()) else {
+        let Some(changes) = &replicate.expanded(&**vnode.archives()) else {
             return Ok(PeerReply::Refused(Refusal::UnknownArchive));
         };
         let mut dots = changes.iter().map(|change| change.event.dot);

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::batch::{Input, Output};
-use crate::messages::{Fingerprint, Kept, PeerReply, PeerRequest};
+use crate::messages::{Fingerprint, PeerReply, PeerRequest};
 use crate::shards::{part_of, shard_of};
 use ring::change::Phase;
 use ring::{NodeId, VnodeId};
@@ -181,10 +181,9 @@ impl Dispatcher {
 /// Returns the vnode that a request is about. A comparison is about several.
 fn vnode_of(request: &PeerRequest) -> Option<VnodeId> {
     Some(match request {
-        PeerRequest::Replicate(replicate) | PeerRequest::Keep(Kept::Changes(replicate)) => {
-            replicate.vnode
-        }
-        PeerRequest::Again(again) | PeerRequest::Keep(Kept::Again(again)) => again.vnode,
+        PeerRequest::Replicate(replicate) => replicate.vnode,
+        PeerRequest::Again(again) => again.vnode,
+        PeerRequest::Keep(kept) => kept.vnode(),
         PeerRequest::Grant(grant) => grant.vnode,
         PeerRequest::Absorb(absorb) => absorb.vnode,
         PeerRequest::Read(read) => read.vnode,

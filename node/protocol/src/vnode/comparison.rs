@@ -12,8 +12,7 @@ use std::time::Duration;
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::archives::name_in;
-use crate::messages::{Difference, Fingerprint, Pull};
+use crate::messages::{Difference, Fingerprint, Pull, name_in};
 use crate::mutants::mutant;
 use crate::owners::{Filling, PeerView};
 use crate::storage::Stage;
@@ -87,7 +86,7 @@ impl Vnode {
     /// Handles the answer that the clock of a peer differs. An answer from an incarnation that has
     /// ended since is ignored.
     pub fn handle_difference(&mut self, now: Time, peer: NodeId, difference: Difference) {
-        let Some(difference) = difference.expanded(self.archives()) else {
+        let Some(difference) = difference.expanded(&**self.archives()) else {
             return;
         };
         let (incarnation, clock) = (difference.incarnation, difference.clock.clone());

@@ -83,11 +83,3 @@ impl Vnode {
         Ok(removals)
     }
 }
-
-/// Adds the next dot of each actor, which may be on its way.
-pub(crate) fn with_next_dots(mut dots: DotSet) -> DotSet {
-    for (actor, _, last) in dots.clone().ranges() {
-        dots.insert_range(actor, last, last + 1);
-    }
-    dots
-}

@@ -356,7 +356,7 @@ impl AntiEntropy<'_> {
     fn update_far_behind(&mut self, peer: NodeId, differing: &[Difference], batch: &mut Batch<'_>) {
         let is_far_behind = |difference: &&Difference| {
             self.vnodes.get(&difference.vnode).is_some_and(|vnode| {
-                let whole = Difference::clone(difference).expanded(vnode.archives());
+                let whole = Difference::clone(difference).expanded(&**vnode.archives());
                 whole.is_some_and(|it| {
                     vnode.clock().missing_from(&it.clock).len() >= self.config.far_behind
                 })

@@ -45,10 +45,7 @@ impl StandIn<'_> {
         kept: &Kept,
         batch: &mut Batch<'_>,
     ) -> Result<Option<PeerReply>, SourceError> {
-        let vnode = match kept {
-            Kept::Changes(replicate) => replicate.vnode,
-            Kept::Again(again) => again.vnode,
-        };
+        let vnode = kept.vnode();
         if self.vnodes.get(&vnode).is_some() {
             // This node has become an owner since the sender learnt of the topology.
             return match kept {
@@ -65,14 +62,14 @@ impl StandIn<'_> {
         if let Err(refusal) = self.may_stand_in(vnode) {
             return refused(refusal);
         }
-        if matches!(kept, Kept::Changes(it) if self.replication().are_dropped(&it.changes)) {
-            return refused(Refusal::Dropped);
-        }
-        if matches!(kept, Kept::Changes(it) if !it.archives.is_empty()) {
-            return refused(Refusal::UnknownArchive);
-        }
         let (mut dots, mut stamps) = (DotSet::default(), Vec::new());
         let durability = match kept {
+            Kept::Changes(it) if self.replication().are_dropped(&it.changes) => {
+                return refused(Refusal::Dropped);
+            }
+            Kept::Changes(it) if !it.archives.is_empty() => {
+                return refused(Refusal::UnknownArchive);
+            }
             Kept::Changes(replicate) => {
                 for event in replicate.changes.iter().map(|change| &change.event) {
                     dots.insert(event.dot);
