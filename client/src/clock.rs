@@ -22,6 +22,20 @@ impl Clock {
         self.start.elapsed()
     }
 
+    /// Returns a reading of a clock that also runs while the machine is suspended, where there is
+    /// one. It has another zero than [`Clock::now`].
+    #[cfg_attr(
+        target_os = "linux",
+        expect(clippy::unused_self, reason = "other systems need it")
+    )]
+    pub(crate) fn uptime(&self) -> Duration {
+        #[cfg(target_os = "linux")]
+        return Duration::try_from(rustix::time::clock_gettime(rustix::time::ClockId::Boottime))
+            .unwrap_or(Duration::MAX);
+        #[cfg(not(target_os = "linux"))]
+        return self.now();
+    }
+
     pub(crate) async fn sleep_until(&self, at: Duration) {
         match self.start.checked_add(at) {
             Some(instant) => tokio::time::sleep_until(instant).await,

@@ -75,7 +75,13 @@
 //! [`Bucket::update`] and [`Typed::update`] read, change and write a value with its context, and
 //! start again if another write came first. [`only_if_current`](Write::only_if_current) writes
 //! nothing if the coordinator has something that the context does not cover. This is not
-//! compare-and-swap, which is impossible in a store that stays available during network partitions.
+//! compare-and-swap, which is impossible for keys that stay writable during network partitions.
+//!
+//! # Strong keys and leases
+//!
+//! A [`StrongBucket`] gives that availability up: each request needs a majority of the key's
+//! owners, and is linearizable. It has compare-and-set, and [leases](Lease) for locks and
+//! elections.
 //!
 //! # Many keys
 //!
@@ -210,6 +216,7 @@ mod routing;
 pub use {transport, wire};
 
 pub use bucket::session::{MAX_SESSION_BYTES, Session};
+pub use bucket::strong::{Lease, LeaseRequest, StrongBucket, StrongCall, StrongWritten, Versioned};
 #[cfg(feature = "json")]
 pub use bucket::typed::Json;
 pub use bucket::typed::{Codec, MessagePack, ModifyTyped, Typed};
@@ -230,8 +237,8 @@ pub use routing::{ClusterMap, NodeInfo};
 pub use wire::{
     AccessAudit, AccessCheck, AccessList, BadDuration, BadOperationId, Bucket as BucketProperties,
     BucketDetails, BucketPattern, BucketSetting, Confirmation, Durability, Grant, Inspection, Key,
-    Kind, MemberInfo, NodeStatus, OperationId, Outcome, Quota, Right, Siblings, State, Status,
-    parse_duration,
+    Kind, LeaseHolder, MemberInfo, NodeStatus, OperationId, Outcome, Quota, Right, Siblings, State,
+    Status, parse_duration,
 };
 
 /// Earlier names, which existing programs use.

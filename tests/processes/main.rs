@@ -12,4 +12,5 @@ mod membership;
 mod real_data;
 mod reference;
 mod ring_under_load;
+mod strong_keys;
 mod upgrade;

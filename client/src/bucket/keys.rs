@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde_bytes::ByteBuf;
 
 use super::options::read_options;
-use super::{KeyTarget, cursor};
+use super::{KeyTarget, cursor, strong};
 use crate::call::{CallOptions, Route};
 use crate::context::hash;
 use crate::error::{Error, ErrorKind};
@@ -48,6 +48,8 @@ pub struct Keys {
     /// Where the next page starts.
     next_page: ListPosition,
     has_paged: bool,
+    /// It lists the leases of a strong bucket.
+    lists_leases: bool,
 }
 
 /// The start of a page.
@@ -74,6 +76,16 @@ impl Keys {
             page_start: ListPosition::default(),
             next_page: ListPosition::default(),
             has_paged: false,
+            lists_leases: false,
+        }
+    }
+
+    /// Returns a list of the keys or the leases of a strong bucket.
+    pub(super) fn of_strong(target: KeyTarget, lists_leases: bool) -> Self {
+        Self {
+            r: None,
+            lists_leases,
+            ..Self::new(target)
         }
     }
 
@@ -163,7 +175,12 @@ impl Keys {
         if self.has_paged && !self.pause.is_zero() {
             tokio::time::sleep(self.pause).await;
         }
-        let request = Request::Keys(KeysRequest {
+        let ask = if self.lists_leases {
+            Request::Leases
+        } else {
+            Request::Keys
+        };
+        let request = ask(KeysRequest {
             bucket: self.target.bucket.clone(),
             ring_partition: self.page_start.partition,
             cursor: self.page_start.cursor.clone(),
@@ -175,8 +192,10 @@ impl Keys {
         let Response::Keys(response) = reply.response else {
             return Err(Error::unexpected(reply.node, Outcome::NotApplied));
         };
+        let confirmed =
+            strong::confirmed(&self.target, response.keys, self.lists_leases, self.timeout);
+        self.buffer = confirmed.await?.into();
         self.has_paged = true;
-        self.buffer = response.keys.into();
         self.next_page = match response.next {
             Some(cursor) => ListPosition {
                 partition: self.page_start.partition,

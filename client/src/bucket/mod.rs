@@ -22,6 +22,7 @@ mod send;
 pub(crate) mod session;
 mod set;
 mod stream;
+pub(crate) mod strong;
 pub(crate) mod typed;
 mod update;
 mod write;

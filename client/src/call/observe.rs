@@ -143,7 +143,8 @@ fn name(request: &Request) -> &'static str {
     match request {
         Request::Read(read) => name_of_read(read),
         Request::Scan(_) => "scan",
-        Request::Keys(_) => "keys",
+        Request::Keys(_) | Request::Leases(_) => "keys",
+        Request::Strong(strong) => strong.action.name(),
         Request::Write(_) => "write",
         Request::InSession(session) => match &session.work {
             SessionWork::Read(read) => name_of_read(read),
@@ -152,7 +153,7 @@ fn name(request: &Request) -> &'static str {
         },
         Request::Inspect(_) => "inspect",
         Request::Topology => "topology",
-        Request::CreateBucket(_) => "create_bucket",
+        Request::CreateBucket(_) | Request::CreateStrongBucket { .. } => "create_bucket",
         Request::ShowBucket { .. } => "show_bucket",
         Request::ChangeBucket { .. } => "change_bucket",
         Request::Sample(_) => "sample",

@@ -103,6 +103,13 @@ impl CallProgress {
         let AttemptError { report, message } = best.unwrap_or(last);
         let unreachable = log.unreachable_message(options.access);
         let message = unreachable.unwrap_or_else(|| message.clone());
+        // The message may say that nothing was written, which holds only for its own attempt.
+        let message = match (report.outcome, retry.outcome()) {
+            (Outcome::NotApplied, Outcome::MaybeApplied) => {
+                format!("one attempt has an unknown outcome, and another one failed: {message}")
+            }
+            _ => message,
+        };
         let message = match reason {
             StopReason::Final | StopReason::Attempts => message,
             StopReason::Deadline => format!("{message}; no time is left for another attempt"),

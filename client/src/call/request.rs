@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::admission::ROOM;
 use crate::retry::Access;
-use wire::{Mutation, Part, Request, SessionWork, WriteRequest};
+use wire::{Mutation, Part, Request, SessionWork, StrongAction, StrongRequest, WriteRequest};
 
 /// Returns the write that a request carries, if any.
 pub(super) fn as_write(request: &Request) -> Option<&WriteRequest> {
@@ -30,18 +30,20 @@ pub(super) fn location(request: &Request) -> Option<(&str, Location<'_>)> {
     let (bucket, partition_key) = match request {
         Request::Read(read) => (&read.bucket, &read.key.partition),
         Request::Scan(scan) => (&scan.bucket, &scan.partition),
-        Request::Keys(keys) => {
+        Request::Keys(keys) | Request::Leases(keys) => {
             return Some((&keys.bucket, Location::RingPartition(keys.ring_partition)));
         }
         Request::Sample(it) => {
             return Some((&it.bucket, Location::RingPartition(it.ring_partition)));
         }
         Request::Write(write) => (&write.bucket, &write.partition),
+        Request::Strong(strong) => (&strong.bucket, &strong.key.partition),
         Request::InSession(session) => session.work.bucket_and_partition_key(),
         Request::Inspect(inspect) => (&inspect.bucket, &inspect.key.partition),
         Request::Contents(contents) => (&contents.bucket, &contents.key.partition),
         Request::Topology
         | Request::CreateBucket(_)
+        | Request::CreateStrongBucket { .. }
         | Request::ShowBucket { .. }
         | Request::ChangeBucket { .. }
         | Request::Status
@@ -67,9 +69,16 @@ pub(super) fn needed_bucket(request: &Request) -> Option<&str> {
 }
 
 /// Returns in which of a node's queues a request waits. `None` for a request about the cluster,
-/// which a node answers from memory.
+/// which a node answers from memory, and for one about a lease, which must not wait behind others.
 pub(super) fn queued_access(request: &Request) -> Option<Access> {
-    let access = as_write(request).map_or(Access::Read, |_| Access::Write);
+    let access = match request {
+        Request::Strong(strong) => match strong.action {
+            StrongAction::Get => Access::Read,
+            StrongAction::Write { .. } => Access::Write,
+            StrongAction::Lease(_) => return None,
+        },
+        _ => as_write(request).map_or(Access::Read, |_| Access::Write),
+    };
     location(request).map(|_| access)
 }
 
@@ -83,6 +92,8 @@ pub(super) fn measured_access(request: &Request) -> Option<Access> {
             SessionWork::Scan(_) => return None,
             SessionWork::Write(_) => return Some(Access::Write),
         },
+        // Its reads need the proposer too, so a second node would not answer sooner.
+        Request::Strong(strong) => return strong.action.wait().is_zero().then_some(Access::Write),
         _ => return as_write(request).map(|_| Access::Write),
     };
     match read.part {
@@ -101,7 +112,15 @@ pub(super) fn is_large(request: &Request) -> bool {
 pub(super) fn weight(request: &Request) -> u32 {
     let edits = as_write(request).into_iter().flat_map(|write| &write.items);
     let edits = edits.flat_map(|item| &item.edits);
-    let bytes: usize = edits.map(|edit| size(&edit.mutation)).sum();
+    let bytes: usize = match request {
+        Request::Strong(StrongRequest {
+            action: StrongAction::Write {
+                value: Some(value), ..
+            },
+            ..
+        }) => value.len(),
+        _ => edits.map(|edit| size(&edit.mutation)).sum(),
+    };
     u32::try_from(bytes / UNIT).unwrap_or(u32::MAX).min(ROOM)
 }
 
@@ -128,9 +147,10 @@ pub(super) fn set_times(request: &mut Request, timeout: Duration, age: Option<Du
     match request {
         Request::Read(read) => read.timeout_ms = allowed_ms,
         Request::Scan(scan) => scan.timeout_ms = allowed_ms,
-        Request::Keys(keys) => keys.timeout_ms = allowed_ms,
+        Request::Keys(keys) | Request::Leases(keys) => keys.timeout_ms = allowed_ms,
         Request::Sample(sample) => sample.timeout_ms = allowed_ms,
         Request::Write(write) => set_write_times(write, allowed_ms, age),
+        Request::Strong(strong) => (strong.timeout_ms, strong.age_ms) = (allowed_ms, age_ms(age)),
         Request::InSession(session) => match &mut session.work {
             SessionWork::Read(read) => read.timeout_ms = allowed_ms,
             SessionWork::Scan(scan) => scan.timeout_ms = allowed_ms,
@@ -140,6 +160,7 @@ pub(super) fn set_times(request: &mut Request, timeout: Duration, age: Option<Du
         Request::Contents(contents) => contents.timeout_ms = allowed_ms,
         Request::Topology
         | Request::CreateBucket(_)
+        | Request::CreateStrongBucket { .. }
         | Request::ShowBucket { .. }
         | Request::ChangeBucket { .. }
         | Request::Status
@@ -156,10 +177,14 @@ pub(super) fn set_times(request: &mut Request, timeout: Duration, age: Option<Du
 }
 
 fn set_write_times(write: &mut WriteRequest, allowed_ms: u32, age: Option<Duration>) {
-    write.timeout_ms = allowed_ms;
-    // Rounded up, because an age of 0 marks a first attempt.
-    let age_ms = |age: Duration| u64::try_from(age.as_millis()).map_or(u64::MAX, |ms| ms + 1);
-    write.age_ms = age.map_or(0, age_ms);
+    (write.timeout_ms, write.age_ms) = (allowed_ms, age_ms(age));
+}
+
+/// Rounds an age up, because an age of 0 marks a first attempt.
+fn age_ms(age: Option<Duration>) -> u64 {
+    age.map_or(0, |age| {
+        u64::try_from(age.as_millis()).map_or(u64::MAX, |ms| ms + 1)
+    })
 }
 
 /// The largest difference between the client's timeout and the node's.

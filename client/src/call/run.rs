@@ -197,7 +197,10 @@ impl ClientCore {
         let retries = self.profile.max_retries;
         let mut retry = RetryState::new(self.clock.now(), timeout, options.access, retries);
         retry.set_large(is_large(request));
-        let age_ms = as_write(request).map_or(0, |write| write.age_ms);
+        let age_ms = match request {
+            Request::Strong(strong) => strong.age_ms,
+            _ => as_write(request).map_or(0, |write| write.age_ms),
+        };
         retry.handle_tried_before(Duration::from_millis(age_ms));
         CallProgress::new(retry)
     }
@@ -245,6 +248,10 @@ impl ClientCore {
         };
         let (now, ranking) = (self.clock.now(), self.ranking());
         match (measured_access(request), as_write(request)) {
+            // The first owner usually is the proposer.
+            _ if matches!(request, Request::Strong(_)) => {
+                ranking.order_for_write(now, true, &mut nodes);
+            }
             (_, Some(write)) => {
                 let has_affinity =
                     has_write_affinity(&write.items) || is_of_idempotency_key(write.operation);

@@ -139,6 +139,7 @@ pub struct AdminRequest<T> {
     route: Route,
     access: Access,
     timeout: Option<Duration>,
+    ends_leases: bool,
     finish: fn(Response) -> Option<T>,
 }
 
@@ -155,6 +156,7 @@ impl<T> AdminRequest<T> {
             route,
             access: Access::Read,
             timeout: None,
+            ends_leases: false,
             finish,
         }
     }
@@ -173,6 +175,13 @@ impl<T> AdminRequest<T> {
 }
 
 impl AdminRequest<Confirmation> {
+    /// Empties or drops a strong bucket although leases may be held. Their holders learn that only
+    /// at their next renewal, so a new holder can overlap with them.
+    pub fn end_leases(mut self) -> Self {
+        self.ends_leases = true;
+        self
+    }
+
     /// Returns a change that every node must learn.
     pub(super) fn change(client: &Client, request: Result<Request, Error>) -> Self {
         Self {
@@ -181,6 +190,7 @@ impl AdminRequest<Confirmation> {
             route: Route::Any,
             access: Access::Write,
             timeout: None,
+            ends_leases: false,
             finish: |response| match response {
                 Response::Confirmed(confirmation) => Some(confirmation),
                 _ => None,
@@ -200,6 +210,7 @@ impl<T: 'static> IntoFuture for AdminRequest<T> {
             route,
             access,
             timeout,
+            ends_leases,
             finish,
         } = self;
         Box::pin(async move {
@@ -208,6 +219,14 @@ impl<T: 'static> IntoFuture for AdminRequest<T> {
                 ..CallOptions::read(route, timeout)
             };
             let request = request?;
+            if let Request::ChangeBucket {
+                name,
+                change: BucketChange::Empty(_) | BucketChange::Drop(_),
+            } = &request
+                && !ends_leases
+            {
+                client.strong(name).check_no_lease_is_held().await?;
+            }
             let dropped = match &request {
                 Request::ChangeBucket {
                     name,

@@ -8,7 +8,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use super::{AdminRequest, Client};
 use crate::bucket::OperationFuture;
 use crate::call::{CallOptions, Route};
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::retry::Access;
 use wire::{
     Bucket as BucketProperties, BucketChange, BucketDetails, BucketSetting, Confirmation,
@@ -21,6 +21,7 @@ use wire::{
 pub struct NewBucket {
     client: Client,
     bucket: CreateBucket,
+    is_strong: bool,
     timeout: Option<Duration>,
 }
 
@@ -52,6 +53,7 @@ impl Client {
         NewBucket {
             client: self.clone(),
             bucket,
+            is_strong: false,
             timeout: None,
         }
     }
@@ -72,12 +74,13 @@ impl Client {
     }
 
     /// **Deletes all keys** of a bucket, and keeps its properties. Contexts and cursors from before
-    /// are refused afterwards.
+    /// are refused afterwards. It is refused while a lease is held ([`AdminRequest::end_leases`]).
     pub fn empty_bucket(&self, name: &str) -> AdminRequest<Confirmation> {
         self.change_bucket(name, BucketChange::Empty(self.core.next_operation()))
     }
 
-    /// **Deletes all keys** of a bucket, and the bucket. Its name can be used again.
+    /// **Deletes all keys** of a bucket, and the bucket. Its name can be used again. It is refused
+    /// while a lease is held ([`AdminRequest::end_leases`]).
     pub fn drop_bucket(&self, name: &str) -> AdminRequest<Confirmation> {
         self.change_bucket(name, BucketChange::Drop(self.core.next_operation()))
     }
@@ -152,6 +155,12 @@ impl NewBucket {
         self
     }
 
+    /// Makes it a bucket of [strong keys and leases](crate::StrongBucket). Only its n can be set.
+    pub fn strong(mut self) -> Self {
+        self.is_strong = true;
+        self
+    }
+
     /// Lets stand-ins accept writes for owners that are down, unless a write says otherwise. The
     /// default is `false`.
     pub fn sloppy(mut self, sloppy: bool) -> Self {
@@ -198,6 +207,7 @@ impl IntoFuture for NewBucket {
         let Self {
             client,
             bucket,
+            is_strong,
             timeout,
         } = self;
         Box::pin(async move {
@@ -208,7 +218,11 @@ impl IntoFuture for NewBucket {
                 timeout,
                 operation: None,
             };
-            let request = Request::CreateBucket(bucket);
+            let request = if is_strong {
+                strong_creation(bucket)?
+            } else {
+                Request::CreateBucket(bucket)
+            };
             let reply = client.core.call(options, request).await?;
             match reply.response {
                 Response::Bucket(bucket) => {
@@ -221,6 +235,18 @@ impl IntoFuture for NewBucket {
             }
         })
     }
+}
+
+fn strong_creation(bucket: CreateBucket) -> Result<Request, Error> {
+    let has_defaults =
+        bucket.sloppy || bucket.siblings != Siblings::default() || !bucket.settings.is_empty();
+    if has_defaults || bucket.kind != Kind::Value {
+        let message = "a strong bucket holds values, and every request needs a majority and is \
+                       synced; nothing was created: set only its n";
+        return Err(Error::local(ErrorKind::BadRequest, message));
+    }
+    let CreateBucket { name, n, .. } = bucket;
+    Ok(Request::CreateStrongBucket { name, n })
 }
 
 const SAMPLED_PARTITIONS: u32 = 256;

@@ -13,6 +13,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::bucket::session::Session;
+use crate::bucket::strong::StrongBucket;
 use crate::bucket::typed::Typed;
 use crate::bucket::{Bucket, Bulk};
 use crate::call::ClientCore;
@@ -60,6 +61,11 @@ impl Client {
     /// Returns a handle to a bucket. Nothing is sent until it is used.
     pub fn bucket(&self, name: impl Into<String>) -> Bucket {
         Bucket::new(Arc::clone(&self.core), name.into())
+    }
+
+    /// Returns a handle to a bucket of strong keys and leases ([`NewBucket::strong`]).
+    pub fn strong(&self, name: impl Into<String>) -> StrongBucket {
+        StrongBucket::new(self.bucket(name))
     }
 
     /// Returns a handle to a bucket whose values have a Rust type, encoded as MessagePack.

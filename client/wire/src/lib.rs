@@ -34,6 +34,7 @@ mod responses;
 mod ring;
 mod session;
 mod siblings;
+mod strong;
 
 pub use access::{
     AccessAudit, AccessChange, AccessCheck, AccessList, AccessRequest, BadPattern, BucketPattern,
@@ -69,3 +70,7 @@ pub use responses::{
 pub use ring::{AcceptedHarm, AppliedChange, RingNode, RingReport, RingRequest, RoleChange};
 pub use session::{MAX_SEEN, SessionDone, SessionRequest, SessionResponse, SessionWork};
 pub use siblings::{Siblings, UnknownSiblings};
+pub use strong::{
+    LeaseAction, LeaseHolder, MAX_LEASE_MS, MAX_LEASE_NOTE, MIN_LEASE_MS, Precondition,
+    StrongAction, StrongRequest, StrongResponse, lease_validity,
+};

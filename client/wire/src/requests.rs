@@ -10,6 +10,7 @@ use super::kinds::{Edit, Kind};
 use super::ring::RingRequest;
 use super::session::SessionRequest;
 use super::siblings::Siblings;
+use super::strong::StrongRequest;
 
 /// The time to live of a write that must not expire, whatever the default of its bucket. Older
 /// nodes refuse it.
@@ -111,6 +112,17 @@ pub enum Request {
     },
     /// Counts some keys of a bucket. Older nodes do not know this request.
     Sample(SampleRequest),
+    /// Creates a bucket of strong keys and leases. Older nodes do not know this request.
+    CreateStrongBucket {
+        /// The bucket's name.
+        name: String,
+        /// The number of replicas of each key.
+        n: u8,
+    },
+    /// Works on a strong key or a lease. Older nodes do not know this request.
+    Strong(StrongRequest),
+    /// Lists the leases of a strong bucket that may be held. Older nodes do not know this request.
+    Leases(KeysRequest),
 }
 
 impl Request {
@@ -120,7 +132,8 @@ impl Request {
         Some(match self {
             Self::Read(read) => &read.bucket,
             Self::Scan(scan) => &scan.bucket,
-            Self::Keys(keys) => &keys.bucket,
+            Self::Keys(keys) | Self::Leases(keys) => &keys.bucket,
+            Self::Strong(strong) => &strong.bucket,
             Self::Sample(sample) => &sample.bucket,
             Self::Write(write) => &write.bucket,
             Self::Inspect(inspect) => &inspect.bucket,
@@ -128,6 +141,7 @@ impl Request {
             Self::InSession(session) => session.work.bucket_and_partition_key().0,
             Self::Topology
             | Self::CreateBucket(_)
+            | Self::CreateStrongBucket { .. }
             | Self::ShowBucket { .. }
             | Self::ChangeBucket { .. }
             | Self::Status

@@ -7,6 +7,7 @@ use super::buckets::{BucketDetails, Sample};
 use super::{
     AccessAudit, AccessCheck, AccessList, Confirmation, ContentsResponse, Durability, Failure, Key,
     Kind, MemberInfo, MemberView, NodeStatus, RingReport, SessionResponse, Siblings,
+    StrongResponse,
 };
 
 /// The answer to a [`Request`](super::Request).
@@ -56,6 +57,8 @@ pub enum Response {
     BucketDetails(BucketDetails),
     /// The keys of a bucket in a part of the ring.
     Sample(Sample),
+    /// The result of an operation on a strong key or a lease.
+    Strong(StrongResponse),
 }
 
 /// The state of a key.
@@ -178,7 +181,7 @@ pub struct Bucket {
     pub n: u8,
     /// What happens to values that are written concurrently.
     pub siblings: Siblings,
-    /// The default r of reads.
+    /// The default r of reads; 0 in a [strong](Bucket::is_strong) bucket.
     pub r: u8,
     /// The default w of writes.
     pub w: u8,
@@ -187,6 +190,15 @@ pub struct Bucket {
     /// The default for writes: whether stand-ins may replace owners that are down.
     #[serde(default)]
     pub sloppy: bool,
+}
+
+impl Bucket {
+    /// Returns whether it holds strong keys and leases. Its kind is [`Kind::Value`] then, and its r
+    /// is 0: the first release decodes neither another kind nor another field.
+    #[must_use]
+    pub fn is_strong(&self) -> bool {
+        self.r == 0
+    }
 }
 
 /// The map of the cluster, by which clients route requests.
@@ -318,6 +330,9 @@ pub struct VnodeStatus {
     /// How long ago, in milliseconds, all its rows were last found equal to those of all other
     /// owners. `None` if that has not happened since the node started.
     pub agreed_ms_ago: Option<u64>,
+    /// Whether it does not vote on strong keys yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub recovers_votes: bool,
 }
 
 /// The hints that a node keeps for one owner.

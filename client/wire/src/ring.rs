@@ -27,6 +27,9 @@ pub enum RingRequest {
     },
     /// Applies the plan even if it does this harm. Older nodes do not know this request.
     ApplyAccepting(AcceptedHarm),
+    /// Lets strong keys continue in the partitions in which most owners have lost their data.
+    /// Acknowledged writes may be lost there. Older nodes do not know this request.
+    AcceptLoss,
 }
 
 /// The harm that an operator allows a plan to do.

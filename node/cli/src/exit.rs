@@ -16,7 +16,7 @@ pub enum Exit {
     Degraded = 2,
     /// The cluster, or the part of it that the command needs, did not do the work in time.
     Unavailable = 3,
-    /// The key has siblings.
+    /// The key has siblings or another version, or another client holds the lease.
     Conflict = 4,
     /// The command line is wrong.
     Usage = 64,
@@ -30,7 +30,7 @@ Exit codes:
       found a difference.
   2   The cluster is degraded, or the replicas of a key differ.
   3   Too few nodes could be reached, or they did not finish in time.
-  4   The key has siblings.
+  4   The key has siblings, the condition on a strong key fails, or another client holds the lease.
   64  The command line is wrong. Nothing was done.
 
 After codes 1 and 3, a write may still have been applied. The message then says so, and names the
@@ -41,9 +41,17 @@ operation. Repeat it with --operation ID, and it counts once.";
 #[error("{0}")]
 pub struct UsageError(pub String);
 
+/// The context of a write to a strong key that was refused for its version.
+#[derive(Debug, thiserror::Error)]
+#[error("the condition does not hold")]
+pub(crate) struct ConditionFailed;
+
 impl Exit {
     /// Returns the exit code for an error, by the outermost cause that has one.
     pub fn of(error: &anyhow::Error) -> Self {
+        if error.is::<ConditionFailed>() {
+            return Self::Conflict;
+        }
         for cause in error.chain() {
             if let Some(error) = cause.downcast_ref::<Error>() {
                 return Self::of_error(error);

@@ -9,6 +9,7 @@ use std::time::{Duration, SystemTime};
 
 use serde_json::{Value, json};
 
+use super::bucket::BucketKind;
 use super::data::{KeyArgs, path_text};
 use super::exit::Exit;
 use super::output::{Output, Style};
@@ -43,7 +44,7 @@ fn print(inspection: &Inspection, target: &KeyArgs, output: Output) -> anyhow::R
         "{} {}   {}   n={}   token {token:016x}   partition {partition}",
         bucket.name,
         target.key(),
-        bucket.kind.name(),
+        BucketKind::of(bucket),
         bucket.n
     ))?;
     for (index, replica) in replicas.iter().enumerate() {
@@ -219,7 +220,7 @@ fn to_json(inspection: &Inspection) -> Value {
     json!({
         "v": 1,
         "bucket": inspection.bucket.name,
-        "kind": inspection.bucket.kind.name(),
+        "kind": BucketKind::of(&inspection.bucket).to_string(),
         "n": inspection.bucket.n,
         "token": format!("{:016x}", inspection.token),
         "partition": inspection.partition,

@@ -30,6 +30,7 @@ pub mod hints;
 pub mod http;
 pub mod import;
 pub mod inspect;
+pub mod lock;
 pub mod node;
 pub mod output;
 mod progress_bar;

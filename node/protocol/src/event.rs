@@ -1,6 +1,7 @@
 //! An event: everything that one dot stands for, as the event log stores it and peers get it.
 
 use crate::keys::RowKey;
+use crate::proposals::Decision;
 use crdt::codec::{DecodeError, Decoder, Encoder};
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
@@ -52,6 +53,8 @@ pub enum Effect {
     Removal,
     /// Reverts an earlier application of the same operation, because another one counts.
     TakenBack(Application),
+    /// Proposes this outcome for a write of a strong key.
+    Proposed(Decision),
 }
 
 /// One application of an increment.
@@ -71,13 +74,19 @@ impl Event {
     #[must_use]
     pub fn has_version(&self) -> bool {
         let is_put = |operation: Operation| operation.effect == Effect::Carried;
-        self.row.leaf().is_total() || self.operation.is_some_and(is_put)
+        let is_removal = |operation: Operation| operation.effect == Effect::Removal;
+        let is_proposal = self.row.strong().is_some() && !self.operation.is_some_and(is_removal);
+        self.row.leaf().is_total() || self.operation.is_some_and(is_put) || is_proposal
     }
 
     /// Whether it grows the store. Removals and housekeeping do not.
     #[must_use]
     pub fn grows(&self) -> bool {
-        let writes = |operation: Operation| operation.effect != Effect::Removal;
+        let writes = |operation: Operation| match operation.effect {
+            Effect::Removal => false,
+            Effect::Proposed(decision) => decision.version != 0,
+            Effect::Carried | Effect::Increment(_) | Effect::TakenBack(_) => true,
+        };
         self.row.leaf() != Leaf::Cleared && self.operation.is_some_and(writes)
     }
 
@@ -86,8 +95,8 @@ impl Event {
     /// ```text
     ///   u8 format = 2 | u64 hlc | varint dots before in the span | varint dots after
     ///   | u8 operation: 0 none, 1 carried, 2 increment, 3 removal, 4 taken back, 5 carried over
-    ///     others; [24 B id, varint digest]; [zigzag amount]; [dot, varint before, varint after];
-    ///     [set of dots, not empty]
+    ///     others, 6 proposed; [24 B id, varint digest]; [zigzag amount]; [dot, varint before,
+    ///     varint after]; [set of dots, not empty]; [u64 ballot, u8 applied, varint version]
     ///   | row key
     /// ```
     #[must_use]
@@ -169,12 +178,14 @@ fn encode_operation(operation: Option<Operation>, covers: &DotSet, encoder: &mut
         Effect::Increment(_) => 2,
         Effect::Removal => 3,
         Effect::TakenBack(_) => 4,
+        Effect::Proposed(_) => 6,
     });
     id.encode(encoder);
     encoder.varint(u64::from(digest));
     match effect {
         Effect::Carried if !covers.is_empty() => covers.encode(encoder),
         Effect::Carried | Effect::Removal => {}
+        Effect::Proposed(decision) => decision.encode(encoder),
         Effect::Increment(amount) => encoder.signed(i128::from(amount)),
         Effect::TakenBack(Application { dot, first, last }) => {
             dot.encode(encoder);
@@ -221,6 +232,7 @@ fn decode_operation(decoder: &mut Decoder<'_>) -> Result<(Option<Operation>, Dot
             covers = decode_covers(decoder)?;
             Effect::Carried
         }
+        6 => Effect::Proposed(Decision::decode(decoder)?),
         _ => {
             return Err(DecodeError::Invalid {
                 field: "event's operation mark",

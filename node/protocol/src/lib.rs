@@ -23,6 +23,7 @@ pub mod keys;
 pub mod marks;
 pub mod messages;
 pub mod mutants;
+pub mod proposals;
 pub mod storage;
 pub mod time;
 
@@ -42,6 +43,7 @@ pub mod replica;
 mod replication;
 mod rights_queue;
 pub mod shards;
+pub mod strong;
 
 // Operations across their owners.
 pub mod coordinator;

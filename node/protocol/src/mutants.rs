@@ -117,6 +117,52 @@ pub enum Mutant {
     SessionSkipsArchive,
     /// A context token names only the versions that were read, and no archive.
     TokenWithoutBases,
+    /// An owner votes for every proposal that it stores, whatever it has promised.
+    StoredProposalCounts,
+    /// A proposer answers a read from its own row.
+    ReadWithoutVotes,
+    /// An owner votes for what is not on its disk yet.
+    VotedBeforeSync,
+    /// A new proposer does not fetch what its voters have.
+    TakeoverUncovered,
+    /// An owner votes for a claim although another one has the same term.
+    TermGrantedTwice,
+    /// A read answers from a proposal of an earlier term without proposing it again.
+    EarlierTermTrusted,
+    /// A proposer writes over a proposal of a later term.
+    LaterTermOverwritten,
+    /// Votes are counted only among the owners that reads ask.
+    VotesOfOneLayout,
+    /// An owner answers a node that has another view of the owners.
+    ViewsIgnored,
+    /// A node reports its new vnodes as filled before they vote.
+    FilledWithoutVoting,
+    /// A new vnode votes at once.
+    EmptyVnodeVotes,
+    /// A vnode recovers its votes without the owners that are away.
+    RecoveredFromSome,
+    /// Emptied vnodes take their partition for a new one if no owner has a claim.
+    UnclaimedTakenForNew,
+    /// A vnode from a backup votes at once.
+    RestoredDiskVotes,
+    /// A retry of a strong write is applied again.
+    StrongRetryApplied,
+    /// The record of a proposal counts although that has lost against another one.
+    LostProposalCounts,
+    /// An owner stores a proposal without those that it builds on.
+    ProposalStoredAfterGap,
+    /// A write whose condition fails leaves no record.
+    RefusalUnrecorded,
+    /// Tombstones are purged without the owners that are away.
+    PurgedUnheard,
+    /// A tombstone is purged while its writes can be retried.
+    PurgedEarly,
+    /// The version of a strong key is the one before it plus one.
+    VersionsCounted,
+    /// A new proposer expires leases by the clock readings of the one before.
+    ForeignReadingsKept,
+    /// A client of the simulator counts its lease from the answer, not from the request.
+    LeaseCountedFromAnswer,
 }
 
 impl Mutant {
@@ -155,6 +201,33 @@ impl Mutant {
 
     /// Those of bounded counters, which a model of its own must catch.
     pub const BOUNDED: [Self; 2] = [Self::SpentBeforeSynced, Self::AddedSpendableAtOnce];
+
+    /// Those of strong keys, each of which has a directed trace.
+    pub const STRONG: [Self; 23] = [
+        Self::StoredProposalCounts,
+        Self::ReadWithoutVotes,
+        Self::VotedBeforeSync,
+        Self::TakeoverUncovered,
+        Self::TermGrantedTwice,
+        Self::EarlierTermTrusted,
+        Self::LaterTermOverwritten,
+        Self::VotesOfOneLayout,
+        Self::ViewsIgnored,
+        Self::FilledWithoutVoting,
+        Self::EmptyVnodeVotes,
+        Self::RecoveredFromSome,
+        Self::UnclaimedTakenForNew,
+        Self::RestoredDiskVotes,
+        Self::StrongRetryApplied,
+        Self::LostProposalCounts,
+        Self::ProposalStoredAfterGap,
+        Self::RefusalUnrecorded,
+        Self::PurgedUnheard,
+        Self::PurgedEarly,
+        Self::VersionsCounted,
+        Self::ForeignReadingsKept,
+        Self::LeaseCountedFromAnswer,
+    ];
 }
 
 #[cfg(feature = "mutants")]

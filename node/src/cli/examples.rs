@@ -156,6 +156,7 @@ pub const GROUPS: &[Group] = &[
             "ring pause",
             "ring resume",
             "ring limit 20MB",
+            "ring accept-loss --accept-data-loss",
             "inspect users ada",
             "hints list",
             "repair status --vnodes",
@@ -177,6 +178,7 @@ pub const GROUPS: &[Group] = &[
         title: "Buckets",
         examples: &[
             "bucket create carts --kind map",
+            "bucket create jobs --kind strong",
             "bucket list",
             "bucket show carts",
             "bucket set sessions -w 3 --ttl 1d",
@@ -200,7 +202,14 @@ pub const GROUPS: &[Group] = &[
     },
     Group {
         title: "Values",
-        examples: &["put users ada '{\"name\":\"Ada\"}' -w 3 --ttl 1h"],
+        examples: &[
+            "put users ada '{\"name\":\"Ada\"}' -w 3 --ttl 1h",
+            "put names ada account-1 --if-absent",
+        ],
+    },
+    Group {
+        title: "Leases (strong)",
+        examples: &["lock jobs report --ttl 30s -- ./report.sh"],
     },
     Group {
         title: "Counters (counter, bounded-counter)",

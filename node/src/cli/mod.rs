@@ -28,7 +28,8 @@ use starling_cli::data::{DataCommand, KeyArgs};
 use starling_cli::exit::{self, Exit};
 use starling_cli::output::{Color, Output, Style};
 use starling_cli::{
-    access, bench, bucket, export, hints, import, inspect, node, repair, ring, status, upgrade,
+    access, bench, bucket, export, hints, import, inspect, lock, node, repair, ring, status,
+    upgrade,
 };
 
 /// A leaderless key-value store.
@@ -89,6 +90,17 @@ enum Command {
     Bucket(bucket::BucketCommand),
     #[command(flatten)]
     Data(DataCommand),
+    /// Run a command while holding a lease of a strong bucket.
+    ///
+    /// Waits for its turn, and passes the fencing token in `STARLING_FENCING_TOKEN`. The command's
+    /// process group is killed when the lease is lost, or when this process dies. Processes that
+    /// leave the group survive, such as those of `setsid`, or of `timeout` without `--foreground`.
+    /// SIGINT, SIGTERM and SIGHUP are passed on as SIGTERM. A command that reads from the terminal,
+    /// such as a password prompt, hangs.
+    ///
+    /// The exit code is that of the command, or 137 if the lease was lost. If the command was not
+    /// run, it is 3 without a majority, 4 when --wait has run out, and otherwise 1.
+    Lock(lock::LockOptions),
     /// Show every replica of a key: its versions, its clock, and the writes that it lacks.
     ///
     /// Exit code 2 if the replicas differ.
@@ -117,7 +129,8 @@ enum Command {
     /// again, and values get siblings, unless --replace is given. Registers, flags, and values in a
     /// bucket with `--siblings latest` take the imported content, as with any other write.
     ///
-    /// Only an export can be imported into lists and maps.
+    /// Only an export can be imported into lists and maps. A strong key with another value keeps
+    /// it, and its record fails, unless --replace is given.
     Import(import::ImportOptions),
     /// Export a bucket to a file that `import` can read.
     ///
@@ -179,7 +192,7 @@ pub fn run() -> ExitCode {
     };
     let output = cli.global.output();
     match execute(cli, output) {
-        Ok(exit) => exit.into(),
+        Ok(code) => code,
         Err(error) if exit::is_broken_pipe(&error) => Exit::Done.into(),
         Err(error) => {
             report(&error, output);
@@ -188,12 +201,15 @@ pub fn run() -> ExitCode {
     }
 }
 
-fn execute(cli: Cli, output: Output) -> anyhow::Result<Exit> {
+fn execute(cli: Cli, output: Output) -> anyhow::Result<ExitCode> {
     let Cli { global, command } = cli;
     if !matches!(command, Command::Data(_)) {
         global.request.refuse_session()?;
     }
-    match command {
+    let exit = match command {
+        Command::Lock(options) => {
+            return with_client(&global, async |it| lock::run(&it, options, output).await);
+        }
         Command::Demo(options) => demo::run(&options, &global),
         Command::Server(options) => server::run(&options, output),
         Command::Init(options) => block_on(init::run(options, output))?,
@@ -239,7 +255,8 @@ fn execute(cli: Cli, output: Output) -> anyhow::Result<Exit> {
         Command::Completions(options) => manual::complete(&options, definition(), output),
         Command::Man(options) => manual::run(&options, definition(), output),
         Command::Version => version::run(output).map(|()| Exit::Done),
-    }
+    };
+    exit.map(ExitCode::from)
 }
 
 /// Returns the port in the configuration file of a node.
@@ -248,10 +265,10 @@ fn configured_port(file: &Path) -> Option<u16> {
 }
 
 /// Connects to the cluster, runs `work`, and closes the connections.
-fn with_client(
+fn with_client<T>(
     global: &GlobalOptions,
-    work: impl AsyncFnOnce(Client) -> anyhow::Result<Exit>,
-) -> anyhow::Result<Exit> {
+    work: impl AsyncFnOnce(Client) -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
     block_on(async {
         let client = global.connect().await?;
         let result = work(client.clone()).await;

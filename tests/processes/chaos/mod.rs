@@ -1,7 +1,7 @@
 //! Five real nodes, each with its own network namespace, disk and clock, are exposed to cuts,
 //! packet loss, SIGSTOP, `kill -9`, full disks and wrong clocks while clients write. In most rounds
 //! a node leaves or joins meanwhile. Then all faults are healed and the history is checked
-//! ([`starling_tests::history`]).
+//! ([`starling_tests::history`]). That of strong keys must be linearizable.
 //!
 //! A run consists of rounds. Each round draws its faults from a seed, heals them, waits until the
 //! replicas are equal, and checks its own history. `STARLING_CHAOS_SECONDS` makes the run longer.
@@ -21,6 +21,7 @@ mod large_values;
 mod nemesis;
 mod plan;
 mod ring_changes;
+mod strong_keys;
 mod summary;
 
 use std::collections::BTreeSet;
@@ -42,6 +43,7 @@ use starling_tests::netns::{Sandbox, enter};
 use starling_tests::workload::{
     BUCKETS, HistoryCheck, Session, Shared, check_history, clients, make_bucket,
 };
+use strong_keys::StrongCounts;
 use summary::RunSummary;
 
 #[test]
@@ -86,13 +88,14 @@ async fn run() -> anyhow::Result<()> {
         make_bucket(&nemesis.cluster, &client, bucket, *kind).await?;
     }
     make_bucket(&nemesis.cluster, &client, large_values::BUCKET, Kind::Value).await?;
+    client.create_bucket(strong_keys::BUCKET).strong().await?;
     let mut summary = RunSummary::default();
     for seed in (0..).map(|round| first.wrapping_add(round)) {
         let plan = RoundPlan::draw(seed);
         let result = round(&mut nemesis, &client, seed, &plan).await;
-        let result =
+        let (result, strong) =
             result.with_context(|| format!("in the round with STARLING_CHAOS_SEED={seed}"))?;
-        summary.add(&plan, &result);
+        summary.add(&plan, &result, strong);
         // A busy machine, or a round with long outages, takes more rounds to get enough writes.
         let has_enough = summary.operations().acknowledged > ENOUGH_WRITES;
         if began.elapsed() >= if has_enough { time } else { time + PATIENCE } {
@@ -118,7 +121,7 @@ async fn round(
     client: &Client,
     seed: u64,
     plan: &RoundPlan,
-) -> anyhow::Result<HistoryCheck> {
+) -> anyhow::Result<(HistoryCheck, StrongCounts)> {
     println!("\nround with seed {seed}, {:.1?}:", plan.window);
     for episode in &plan.episodes {
         let (begin, end) = (episode.begin.as_secs_f64(), episode.end.as_secs_f64());
@@ -130,6 +133,8 @@ async fn round(
         let clients = clients(&nemesis.cluster).await?;
         work.spawn(Session::new(number, seed, clients, Arc::clone(&shared)).run());
     }
+    let strong = strong_keys::run(clients(&nemesis.cluster).await?, seed, Arc::clone(&shared));
+    let strong = tokio::spawn(strong);
     if plan.fills_a_disk() {
         let [_, once] = clients(&nemesis.cluster).await?;
         work.spawn(large_values::overwrite_large_values(
@@ -146,6 +151,7 @@ async fn round(
         ended?;
     }
     outcome?;
+    let strong = strong.await??;
     ring_changes::wait(&nemesis.cluster).await?;
     let result = check_history(&nemesis.cluster, client, &shared).await?;
     let (equal, settled) = (result.equal_after, result.settled_after);
@@ -158,7 +164,7 @@ async fn round(
         may_be_refused || shared.refused_retries() == 0,
         "a retry was refused permanently"
     );
-    Ok(result)
+    Ok((result, strong))
 }
 
 /// Injects the faults of a plan at their times, and heals them.

@@ -5,6 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::chaos::plan::RoundPlan;
+use crate::chaos::strong_keys::StrongCounts;
 use starling_tests::workload::{HistoryCheck, HistorySummary};
 
 /// The totals of all rounds.
@@ -15,13 +16,16 @@ pub struct RunSummary {
     /// For each kind of fault: how often it happened, and for how long in total.
     faults: BTreeMap<&'static str, (usize, Duration)>,
     operations: HistorySummary,
+    strong: StrongCounts,
     equal_after: Vec<Duration>,
     settled_after: Vec<Duration>,
 }
 
 impl RunSummary {
     /// Adds the result of a round.
-    pub fn add(&mut self, plan: &RoundPlan, result: &HistoryCheck) {
+    pub fn add(&mut self, plan: &RoundPlan, result: &HistoryCheck, strong: StrongCounts) {
+        self.strong.operations += strong.operations;
+        self.strong.leases += strong.leases;
         self.rounds += 1;
         self.ring_changes += usize::from(plan.changed_node.is_some());
         for episode in &plan.episodes {
@@ -62,6 +66,8 @@ impl fmt::Display for RunSummary {
             ("writes refused", refused),
             ("reads answered", read),
             ("reads failed", unread),
+            ("linearizable operations", self.strong.operations),
+            ("leases held", self.strong.leases),
         ] {
             writeln!(f, "{name:<28}{count:>9}")?;
         }

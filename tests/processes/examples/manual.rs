@@ -76,7 +76,11 @@ async fn the_commands_for_data_and_guarantees_work_as_printed() -> anyhow::Resul
     let cluster = Cluster::start(Options::default()).await?;
     let connect = format!("export STARLING_URL='{}'", cluster.url());
     let directory = tempfile::tempdir()?;
-    for page in ["docs/data-types.md", "docs/guarantees.md"] {
+    for page in [
+        "docs/data-types.md",
+        "docs/guarantees.md",
+        "docs/strong-keys.md",
+    ] {
         let page = Page::read(page)?;
         for block in page.blocks().iter().filter(|block| block.language == "sh") {
             run_lines(&connect, block.text, directory.path()).await?;
@@ -164,7 +168,14 @@ fn every_program_on_the_pages_is_a_part_of_an_example() -> anyhow::Result<()> {
     for entry in fs::read_dir(root().join("client/examples"))? {
         examples.push(without_indentation(&fs::read_to_string(entry?.path())?));
     }
-    for name in ["tutorial", "recipes", "client", "guarantees", "data-types"] {
+    for name in [
+        "tutorial",
+        "recipes",
+        "client",
+        "guarantees",
+        "data-types",
+        "strong-keys",
+    ] {
         let page = Page::read(&format!("docs/{name}.md"))?;
         for block in page
             .blocks()

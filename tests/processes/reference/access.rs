@@ -11,8 +11,9 @@ use crate::bad_input::raw::Raw;
 use starling::transport::{Alpn, Pem, certified_key};
 use starling::wire::{
     AcceptedHarm, AccessChange, AccessRequest, BucketChange, ContentsRequest, CreateBucket, Edit,
-    FailureKind, InspectRequest, KeysRequest, Mutation, Page, Part, ReadRequest, Request, Response,
-    RingRequest, SampleRequest, ScanRequest, SessionRequest, SessionWork, WriteItem, WriteRequest,
+    FailureKind, InspectRequest, KeysRequest, LeaseAction, Mutation, Page, Part, Precondition,
+    ReadRequest, Request, Response, RingRequest, SampleRequest, ScanRequest, SessionRequest,
+    SessionWork, StrongAction, StrongRequest, WriteItem, WriteRequest,
 };
 use starling::{Client, Grant, Key, Kind, Right, Siblings};
 use starling_node::authority::CertificateFiles;
@@ -126,8 +127,16 @@ async fn is_allowed(raw: &Raw, request: &Request) -> anyhow::Result<bool> {
     let Response::Failed(failure) = answer.await? else {
         return Ok(true);
     };
-    let is_expected = matches!(failure.kind, FailureKind::Denied | FailureKind::NotCurrent)
-        || failure.message.starts_with("nothing is staged");
+    let is_expected = matches!(
+        failure.kind,
+        FailureKind::Denied | FailureKind::NotCurrent | FailureKind::WrongKind
+    ) || [
+        "nothing is staged",
+        "bucket carts exists",
+        "the cluster has no strong bucket",
+    ]
+    .iter()
+    .any(|it| failure.message.starts_with(it));
     ensure!(is_expected, "{}: {failure:?}", name(request));
     Ok(failure.kind != FailureKind::Denied)
 }
@@ -152,6 +161,15 @@ fn name(request: &Request) -> &'static str {
             SessionWork::Write(_) => "write in a session",
         },
         Request::CreateBucket(_) => "`bucket create`",
+        Request::CreateStrongBucket { .. } => "`bucket create --kind strong`",
+        Request::Leases(_) => "list leases",
+        Request::Strong(strong) => match strong.action {
+            StrongAction::Get => "read of a strong key",
+            StrongAction::Write { .. } => "write of a strong key",
+            StrongAction::Lease(LeaseAction::Show) => "holder of a lease",
+            StrongAction::Lease(_) => "acquire, renew or release a lease",
+        },
+        Request::Ring(RingRequest::AcceptLoss) => "`ring accept-loss`",
         Request::ShowBucket { .. } => "`bucket show`: the defaults",
         Request::Sample(_) => "`bucket show`: the size",
         Request::ChangeBucket { change, .. } => match change {
@@ -193,6 +211,7 @@ fn requests(admin: &Client, spare: &CertificateFiles) -> anyhow::Result<Vec<Requ
     all.extend(writes(admin));
     let node = admin.topology().nodes().next().map_or(0, |it| it.node.0);
     let (is_paused, bytes_per_second) = (None, None);
+    all.extend(strong_requests(admin));
     all.extend(bucket_requests(admin));
     all.extend([
         Request::Status,
@@ -209,12 +228,50 @@ fn requests(admin: &Client, spare: &CertificateFiles) -> anyhow::Result<Vec<Requ
             is_paused,
             bytes_per_second,
         }),
+        Request::Ring(RingRequest::AcceptLoss),
         Request::DrainAcceptingOutage,
         Request::Drain(false),
     ]);
     all.extend(access_requests(spare)?.map(Request::Access));
     all.push(Request::FinishUpgrade);
     Ok(all)
+}
+
+/// The bucket is not strong, so a node that allows one of these refuses it for its kind.
+fn strong_requests(admin: &Client) -> Vec<Request> {
+    let bucket = || "carts".to_owned();
+    let write = StrongAction::Write {
+        value: None,
+        condition: Precondition::None,
+    };
+    let actions = [
+        StrongAction::Get,
+        write,
+        StrongAction::Lease(LeaseAction::Show),
+        StrongAction::Lease(LeaseAction::Renew),
+    ];
+    let mut all = Vec::from(actions.map(|action| {
+        Request::Strong(StrongRequest {
+            bucket: bucket(),
+            key: "k".into(),
+            action,
+            operation: admin.next_operation(),
+            age_ms: 0,
+            timeout_ms: TIMEOUT_MS,
+        })
+    }));
+    all.push(Request::Leases(KeysRequest {
+        bucket: bucket(),
+        ring_partition: 0,
+        cursor: None,
+        r: None,
+        timeout_ms: TIMEOUT_MS,
+    }));
+    all.push(Request::CreateStrongBucket {
+        name: bucket(),
+        n: 3,
+    });
+    all
 }
 
 /// The requests that delete have one id, so all but the first are retries, which delete nothing.

@@ -7,6 +7,8 @@ use std::time::Duration;
 use protocol::access::{MAX_AUDITED, MAX_AUDITED_OF_CLIENT, MAX_REVOKED_KEYS, MAX_RULES};
 use protocol::api::MAX_TTL_MS;
 use protocol::cluster::{MAX_BUCKETS, MAX_STATE};
+use protocol::coordinator::MAX_STRONG_OPERATIONS;
+use protocol::proposals::MAX_CONTENDERS;
 use protocol::replica::ReplicaConfig;
 use ring::{MAX_MEMBERS, QBits, ReplicaCount};
 use runtime::config::Config;
@@ -22,6 +24,7 @@ pub fn page() -> anyhow::Result<String> {
     for (heading, rows) in [
         ("Requests", requests()),
         ("Keys and buckets", keys()),
+        ("Strong keys", strong_keys()),
         ("Clusters and nodes", [nodes(), disks()].concat()),
         ("Access rules", access()),
     ] {
@@ -131,6 +134,28 @@ fn keys() -> Vec<Row> {
             "writes to one key, sustained for over half an hour",
             format!("{} per second", count(sustained / 100 * 100)),
             "`Overloaded`. Put several changes into one write",
+        ),
+    ]
+}
+
+fn strong_keys() -> Vec<Row> {
+    let ttl = format!(
+        "{} s to {} h",
+        wire::MIN_LEASE_MS / 1_000,
+        wire::MAX_LEASE_MS / 3_600_000
+    );
+    vec![
+        ("time to live of a lease", ttl, "`BadRequest`"),
+        ("note of a lease", bytes(wire::MAX_LEASE_NOTE), ""),
+        (
+            "clients that hold or wait for one lease",
+            count(MAX_CONTENDERS),
+            "",
+        ),
+        (
+            "requests in flight at a shard, waiters included",
+            count(MAX_STRONG_OPERATIONS),
+            "`Overloaded`",
         ),
     ]
 }

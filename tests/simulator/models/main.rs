@@ -8,3 +8,4 @@ mod fuzz;
 mod growth_limits;
 mod regressions;
 mod step_cluster;
+mod strong_keys;

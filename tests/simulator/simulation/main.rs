@@ -6,3 +6,4 @@ mod mutants;
 mod over_quic;
 mod ring_changes;
 mod stable_ring;
+mod strong_keys;

@@ -8,6 +8,7 @@
 //! ```
 
 mod history_check;
+mod registers;
 mod session;
 mod summary;
 
@@ -19,6 +20,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 pub use history_check::{HistoryCheck, check_history};
+pub use registers::Registers;
 pub use session::Session;
 pub use summary::HistorySummary;
 

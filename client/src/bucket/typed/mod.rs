@@ -7,6 +7,7 @@ mod codec;
 mod list;
 mod register;
 mod set;
+mod strong;
 mod update;
 mod value;
 

@@ -32,9 +32,10 @@ use clap::Args;
 use indicatif::ProgressBar;
 use tokio::task::JoinSet;
 
+use super::bucket::BucketKind;
 use super::clock::Stopwatch;
 use super::data::DurabilityName;
-use super::exit::Exit;
+use super::exit::{Exit, UsageError};
 use super::output::Output;
 use super::progress_bar;
 pub use cpu::PortIn;
@@ -214,14 +215,21 @@ pub async fn run(
 /// Returns the name of the bucket, and creates it unless there is one that suits the options.
 async fn prepare_bucket(client: &Client, options: &BenchOptions) -> anyhow::Result<String> {
     let kind = options.workload.kind();
+    let has_quorums = options.r.or(options.w).is_some() || options.durability.is_some();
+    if kind == BucketKind::Strong && has_quorums {
+        let message = "-r, -w and --durability do not apply to strong keys; nothing was \
+                       measured: leave them out";
+        return Err(UsageError(message.to_owned()).into());
+    }
     let name = options.bucket.clone();
     let name = name.unwrap_or_else(|| format!("bench-{kind}"));
     let topology = client.topology();
     let existing = topology.bucket(&name);
-    let suits = existing
-        .is_some_and(|bucket| bucket.kind == kind && options.n.is_none_or(|n| n == bucket.n));
+    let suits = existing.is_some_and(|bucket| {
+        BucketKind::of(bucket) == kind && options.n.is_none_or(|n| n == bucket.n)
+    });
     if !suits {
-        let mut create = client.create_bucket(&name).kind(kind);
+        let mut create = kind.create(client, &name);
         if let Some(n) = options.n {
             create = create.n(n);
         }

@@ -4,11 +4,12 @@ use std::sync::atomic::Ordering;
 
 use super::worker::Benchmark;
 use super::workload::Workload;
-use starling::{Bucket, Context, Error, Key, Query, Scan, Write};
+use starling::{Bucket, Client, Context, Error, Key, Query, Scan, StrongBucket, Write};
 
 /// Runs single operations of a benchmark.
 pub(super) struct OperationRunner<'a> {
     pub(super) benchmark: &'a Benchmark,
+    pub(super) client: &'a Client,
     pub(super) bucket: &'a Bucket,
     pub(super) random: &'a mut fastrand::Rng,
 }
@@ -35,6 +36,10 @@ impl OperationRunner<'_> {
             Workload::Members => self.members(key).await,
             Workload::Length => self.length(key).await,
             Workload::Estimate => self.estimate(key).await,
+            Workload::StrongPut | Workload::StrongGet | Workload::Lock => Ok(OperationResult {
+                is_not_found: self.strong().get(key).await?.is_none(),
+                ..OperationResult::default()
+            }),
             Workload::Put
             | Workload::Get
             | Workload::Mixed
@@ -105,18 +110,36 @@ impl OperationRunner<'_> {
             | Workload::Scan
             | Workload::Members
             | Workload::Length
-            | Workload::Estimate => {
-                let mut write = self.bucket.put(key, self.benchmark.value.clone());
-                if let Some(context) = context {
-                    write = write.context(context);
-                }
-                let context = self.with_options(write).await?.context().clone();
-                Ok(OperationResult {
-                    context: Some(context),
-                    ..OperationResult::default()
-                })
+            | Workload::Estimate => self.put(key, context).await,
+            Workload::StrongPut | Workload::StrongGet | Workload::Lock => {
+                self.write_strong(key).await
             }
         }
+    }
+
+    async fn put(&self, key: String, context: Option<&Context>) -> Result<OperationResult, Error> {
+        let mut write = self.bucket.put(key, self.benchmark.value.clone());
+        if let Some(context) = context {
+            write = write.context(context);
+        }
+        let context = self.with_options(write).await?.context().clone();
+        Ok(OperationResult {
+            context: Some(context),
+            ..OperationResult::default()
+        })
+    }
+
+    async fn write_strong(&self, key: String) -> Result<OperationResult, Error> {
+        if self.benchmark.workload == Workload::Lock {
+            self.strong().lease(key).await?.release().await?;
+        } else {
+            self.strong().put(key, self.benchmark.value.clone()).await?;
+        }
+        Ok(OperationResult::default())
+    }
+
+    fn strong(&self) -> StrongBucket {
+        self.client.strong(&self.benchmark.bucket)
     }
 
     /// Writes the elements of a key from number `from` on, at most [`ELEMENTS_PER_WRITE`] of them.
@@ -164,7 +187,10 @@ impl OperationRunner<'_> {
             | Workload::ListPush
             | Workload::Members
             | Workload::Length
-            | Workload::Estimate => {
+            | Workload::Estimate
+            | Workload::StrongPut
+            | Workload::StrongGet
+            | Workload::Lock => {
                 self.bucket.set(key).add_all(numbers.map(element)).await?;
             }
         }

@@ -23,7 +23,7 @@ pub(super) async fn check(
     let workload = options.workload;
     let is_named = options.bucket.is_some() && options.prefix.is_some();
     let only_reads = options.no_load && workload.is_read(99, options.reads);
-    let only_adds = matches!(workload.kind(), Kind::Counter | Kind::Sketch);
+    let only_adds = matches!(workload.kind().of_keys(), Kind::Counter | Kind::Sketch);
     if !is_named || only_reads || only_adds || options.overwrite {
         return Ok(());
     }
@@ -73,7 +73,7 @@ async fn has_other_data(
         }
         return Ok(false);
     }
-    let mut contents = bucket.contents(key, workload.kind());
+    let mut contents = bucket.contents(key, workload.kind().of_keys());
     if let Some(r) = r {
         contents = contents.r(r);
     }

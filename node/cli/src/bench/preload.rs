@@ -95,6 +95,7 @@ async fn write(
 ) -> Result<OperationResult, Error> {
     let mut runner = OperationRunner {
         benchmark,
+        client,
         bucket: &client.bucket(&benchmark.bucket),
         random: &mut fastrand::Rng::with_seed(number),
     };

@@ -69,6 +69,7 @@ pub(super) type KeyContexts = Vec<Option<Context>>;
 /// One worker.
 struct BenchWorker {
     benchmark: Arc<Benchmark>,
+    client: Client,
     bucket: Bucket,
     /// The number of its first key. The others follow at intervals of `step`.
     first: u64,
@@ -140,6 +141,7 @@ impl Benchmark {
         }
         let worker = BenchWorker {
             bucket: client.bucket(&self.bucket),
+            client,
             benchmark: self,
             first,
             step,
@@ -231,6 +233,7 @@ impl BenchWorker {
         let context = slot.and_then(|slot| self.contexts.get(slot)?.as_ref());
         let mut runner = OperationRunner {
             benchmark: &benchmark,
+            client: &self.client,
             bucket: &self.bucket,
             random: &mut self.random,
         };

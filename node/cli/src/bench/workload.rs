@@ -2,6 +2,7 @@
 
 use clap::ValueEnum;
 
+use crate::bucket::BucketKind;
 use starling::Kind;
 
 /// A kind of operations.
@@ -44,12 +45,19 @@ pub(super) enum Workload {
     Length,
     /// Estimate the size of sets.
     Estimate,
+    /// Write strong keys.
+    StrongPut,
+    /// Read strong keys.
+    StrongGet,
+    /// Acquire leases, and release them.
+    Lock,
 }
 
 impl Workload {
     /// Returns the kind of bucket that the workload needs.
-    pub(super) fn kind(self) -> Kind {
-        match self {
+    pub(super) fn kind(self) -> BucketKind {
+        BucketKind::Of(match self {
+            Self::StrongPut | Self::StrongGet | Self::Lock => return BucketKind::Strong,
             Self::Put | Self::Get | Self::Mixed | Self::Scan | Self::Queue => Kind::Value,
             Self::Counter => Kind::Counter,
             Self::SetAdd
@@ -61,13 +69,16 @@ impl Workload {
             Self::MapUpdate | Self::MapIncrement | Self::MapGet | Self::MapRemove => Kind::Map,
             Self::HllAdd => Kind::Sketch,
             Self::ListPush => Kind::List,
-        }
+        })
     }
 
     /// Returns the names of the operations in the report.
     pub(super) fn names(self) -> OperationNames {
         let (read, write) = match self {
-            Self::Put | Self::Get | Self::Mixed => ("get", "put"),
+            Self::Put | Self::Get | Self::Mixed | Self::StrongPut | Self::StrongGet => {
+                ("get", "put")
+            }
+            Self::Lock => ("holder", "lock"),
             Self::Counter | Self::MapIncrement => ("read", "incr"),
             Self::SetAdd | Self::SetContains => ("contains", "sadd"),
             Self::SetRemove => ("contains", "srem"),
@@ -94,7 +105,8 @@ impl Workload {
             | Self::Scan
             | Self::Members
             | Self::Length
-            | Self::Estimate => true,
+            | Self::Estimate
+            | Self::StrongGet => true,
             Self::Mixed | Self::Queue => percentile < reads,
             Self::Put
             | Self::Counter
@@ -104,7 +116,9 @@ impl Workload {
             | Self::MapIncrement
             | Self::MapRemove
             | Self::HllAdd
-            | Self::ListPush => false,
+            | Self::ListPush
+            | Self::StrongPut
+            | Self::Lock => false,
         }
     }
 
@@ -131,9 +145,15 @@ impl Workload {
                     is_preloaded: false,
                 },
             },
-            Self::Put | Self::Get | Self::Mixed | Self::Counter | Self::HllAdd | Self::ListPush => {
-                KeyElements::default()
-            }
+            Self::Put
+            | Self::Get
+            | Self::Mixed
+            | Self::Counter
+            | Self::HllAdd
+            | Self::ListPush
+            | Self::StrongPut
+            | Self::StrongGet
+            | Self::Lock => KeyElements::default(),
         }
     }
 
@@ -149,7 +169,7 @@ impl Workload {
 
     /// Whether every key must be written before the measurement.
     pub(super) fn loads_keys(self) -> bool {
-        matches!(self, Self::Get | Self::Mixed)
+        matches!(self, Self::Get | Self::Mixed | Self::StrongGet)
     }
 
     /// Returns the name on the command line.

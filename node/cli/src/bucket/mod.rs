@@ -1,6 +1,7 @@
 //! `starling bucket`: creates, shows, changes, empties and drops buckets.
 
 mod defaults;
+mod kind;
 mod show;
 
 use std::io::{self, IsTerminal};
@@ -9,12 +10,15 @@ use anyhow::ensure;
 use clap::{Args, Subcommand};
 
 use super::confirmation::{explain_older_node, report_change};
-use super::data::kind_parser;
 use super::exit::{Exit, UsageError};
 use super::output::Output;
 use defaults::DefaultOptions;
+pub(crate) use kind::BucketKind;
 use ring::ReplicaCount;
-use starling::{BucketDetails, BucketProperties, BucketSetting, Client, Kind, NewBucket, Siblings};
+use starling::{
+    AdminRequest, BucketDetails, BucketProperties, BucketSetting, Client, Confirmation, NewBucket,
+    Siblings,
+};
 
 /// Create, show, change and drop buckets.
 #[derive(Debug, Clone, Subcommand)]
@@ -24,8 +28,8 @@ pub enum BucketCommand {
         /// The bucket's name: 1 to 255 letters, digits, '.', '_' and '-'.
         name: String,
         /// The kind of data that its keys hold. It cannot be changed later.
-        #[arg(long, value_parser = kind_parser(), default_value = "value")]
-        kind: Kind,
+        #[arg(long, value_parser = BucketKind::parser(), default_value = "value")]
+        kind: BucketKind,
         /// Replicas of each key, 1 to 7; the cluster's default if omitted. It cannot be changed
         /// later.
         #[arg(long, value_name = "COUNT")]
@@ -66,6 +70,9 @@ pub struct Deletion {
     /// Do not ask for confirmation. Without a terminal, the command needs this.
     #[arg(long)]
     accept_data_loss: bool,
+    /// Continue although leases of a strong bucket may be held. Their holders notice only later.
+    #[arg(long)]
+    end_leases: bool,
 }
 
 impl BucketCommand {
@@ -83,7 +90,7 @@ impl BucketCommand {
                 n,
                 defaults,
             } => {
-                let mut bucket = client.create_bucket(name).kind(kind);
+                let mut bucket = kind.create(client, &name);
                 if let Some(n) = n {
                     bucket = bucket.n(n);
                 }
@@ -119,7 +126,7 @@ impl BucketCommand {
             }
             Self::Empty(deletion) => {
                 let name = deletion.confirmed(client, "emptied", output).await?;
-                let done = client.empty_bucket(&name).await?;
+                let done = deletion.apply(client.empty_bucket(&name)).await?;
                 report_change(
                     client,
                     &done,
@@ -129,7 +136,7 @@ impl BucketCommand {
             }
             Self::Drop(deletion) => {
                 let name = deletion.confirmed(client, "dropped", output).await?;
-                let done = client.drop_bucket(&name).await?;
+                let done = deletion.apply(client.drop_bucket(&name)).await?;
                 report_change(client, &done, &format!("bucket {name} is dropped"), output)
             }
         }
@@ -137,14 +144,22 @@ impl BucketCommand {
 }
 
 impl Deletion {
+    fn apply(&self, request: AdminRequest<Confirmation>) -> AdminRequest<Confirmation> {
+        if self.end_leases {
+            request.end_leases()
+        } else {
+            request
+        }
+    }
+
     /// Returns the name of the bucket, once the operator has confirmed it.
     async fn confirmed(
-        self,
+        &self,
         client: &Client,
         done: &str,
         output: Output,
     ) -> anyhow::Result<String> {
-        let name = self.name;
+        let name = self.name.clone();
         if self.accept_data_loss {
             return Ok(name);
         }
@@ -240,7 +255,7 @@ fn note_weaknesses(client: &Client, bucket: &BucketProperties, output: Output) {
             "each key has only {owners} of its {n} replicas until more nodes join the ring"
         ));
     }
-    let (r, w) = (usize::from(bucket.r), usize::from(bucket.w));
+    let (r, w) = (usize::from(show::default_r(bucket)), usize::from(bucket.w));
     if r.max(w) > owners {
         output.note(format_args!(
             "warning: until then, requests that need {} replicas fail",

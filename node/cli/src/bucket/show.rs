@@ -3,6 +3,7 @@
 use bytesize::ByteSize;
 use serde_json::{Value, json};
 
+use super::BucketKind;
 use crate::clock::wall;
 use crate::output::{Output, TableCell};
 use crate::text::{format_age, group_digits};
@@ -79,9 +80,9 @@ pub(super) fn list(buckets: &[BucketProperties], output: Output) -> anyhow::Resu
 fn cells(bucket: &BucketProperties) -> [String; HEADINGS.len()] {
     [
         bucket.name.clone(),
-        bucket.kind.name().to_owned(),
+        BucketKind::of(bucket).to_string(),
         bucket.n.to_string(),
-        bucket.r.to_string(),
+        default_r(bucket).to_string(),
         bucket.w.to_string(),
         durability_name(bucket.durability).to_owned(),
         bucket.siblings.to_string(),
@@ -92,14 +93,23 @@ fn cells(bucket: &BucketProperties) -> [String; HEADINGS.len()] {
 fn to_json(bucket: &BucketProperties) -> Value {
     json!({
         "name": bucket.name,
-        "kind": bucket.kind.name(),
+        "kind": BucketKind::of(bucket).to_string(),
         "n": bucket.n,
         "siblings": bucket.siblings.to_string(),
-        "r": bucket.r,
+        "r": default_r(bucket),
         "w": bucket.w,
         "durability": durability_name(bucket.durability),
         "sloppy": bucket.sloppy,
     })
+}
+
+/// Returns the r of its reads. Those of a strong bucket need the same majority as its writes.
+pub(super) fn default_r(bucket: &BucketProperties) -> u8 {
+    if bucket.is_strong() {
+        bucket.w
+    } else {
+        bucket.r
+    }
 }
 
 fn durability_name(durability: Durability) -> &'static str {

@@ -23,6 +23,7 @@ mod render;
 mod scan;
 mod session;
 mod set;
+mod strong;
 mod target;
 mod value;
 mod write;

@@ -77,11 +77,11 @@ pub struct WriteOptions {
     /// Id of the operation. If the outcome of a write is unknown, repeat it with the same id: it
     /// counts once.
     #[arg(long, value_name = "ID", conflicts_with = "idempotency_key")]
-    operation: Option<OperationId>,
+    pub(super) operation: Option<OperationId>,
     /// A name of your own for the operation, such as an order number. An operation that is repeated
     /// under its name counts once.
     #[arg(long, value_name = "TEXT")]
-    idempotency_key: Option<String>,
+    pub(super) idempotency_key: Option<String>,
     /// Print the context for the next write, as a note on stderr.
     #[arg(long)]
     pub(super) show_context: bool,
@@ -134,6 +134,18 @@ pub(crate) enum DurabilityName {
 }
 
 impl ReadOptions {
+    /// Returns the options that mean nothing for a strong key, and whether each is given.
+    pub(super) fn weak_options(&self) -> [(&'static str, bool); 6] {
+        [
+            ("-r", self.r.is_some()),
+            ("--pr", self.pr.is_some()),
+            ("--local", self.local),
+            ("--monotonic", self.monotonic),
+            ("--node", self.node.is_some()),
+            ("--show-context", self.show_context),
+        ]
+    }
+
     /// Applies the options to a read.
     pub(super) fn apply<T>(
         &self,
@@ -163,6 +175,22 @@ impl ReadOptions {
 }
 
 impl WriteOptions {
+    /// Returns the options that mean nothing for a strong key, and whether each is given.
+    pub(super) fn weak_options(&self) -> [(&'static str, bool); 10] {
+        [
+            ("-w", self.w.is_some()),
+            ("--pw", self.pw.is_some()),
+            ("--sloppy", self.sloppy.is_some()),
+            ("--durability", self.durability.is_some()),
+            ("--context", self.context.is_some()),
+            ("--if-current", self.if_current),
+            ("--ttl", self.ttl.is_some()),
+            ("--no-ttl", self.no_ttl),
+            ("--return-value", self.return_value),
+            ("--show-context", self.show_context),
+        ]
+    }
+
     /// Applies the options to a write.
     pub(super) fn apply<M>(
         &self,

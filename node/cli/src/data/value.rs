@@ -9,7 +9,7 @@ use super::options::{ReadOptions, WriteOptions};
 use super::read::exit_of;
 use super::render::{lines, state_json};
 use super::target::TargetArgs;
-use super::{CommandEnv, kind_of, read, write};
+use super::{CommandEnv, kind_of, read, strong, write};
 use crate::exit::Exit;
 use crate::terminal::Content;
 use crate::text::{bytes_json, escape, read_value};
@@ -21,7 +21,8 @@ use starling::{Error, FieldState, Found, Key};
 pub enum ValueCommand {
     /// Read a key or field of any kind.
     ///
-    /// Prints the siblings of a value one per line.
+    /// Prints the siblings of a value one per line. The version of a strong key is a note on
+    /// stderr.
     Get {
         #[command(flatten)]
         target: TargetArgs,
@@ -34,6 +35,12 @@ pub enum ValueCommand {
         target: TargetArgs,
         /// The value itself, @FILE, or - for standard input.
         value: String,
+        /// For a strong key: write only if its value has this version.
+        #[arg(long, value_name = "VERSION", conflicts_with = "if_absent")]
+        if_version: Option<u64>,
+        /// For a strong key: write only if it has no value.
+        #[arg(long)]
+        if_absent: bool,
         #[command(flatten)]
         options: WriteOptions,
     },
@@ -43,6 +50,9 @@ pub enum ValueCommand {
     Delete {
         #[command(flatten)]
         target: TargetArgs,
+        /// For a strong key: delete only if its value has this version.
+        #[arg(long, value_name = "VERSION")]
+        if_version: Option<u64>,
         #[command(flatten)]
         options: WriteOptions,
     },
@@ -62,16 +72,52 @@ pub enum ValueCommand {
 impl ValueCommand {
     pub(super) async fn run(self, env: &CommandEnv) -> anyhow::Result<Exit> {
         match self {
+            Self::Get { target, options } if strong::is_meant(env, &target).await => {
+                strong::get(env, &target, &options).await
+            }
+            Self::Put {
+                target,
+                value,
+                if_version,
+                if_absent,
+                options,
+            } if if_version.is_some() || if_absent || strong::is_meant(env, &target).await => {
+                let (bucket, key, value) = (
+                    env.client.strong(&target.key.bucket),
+                    target.key.key(),
+                    read_value(&value)?,
+                );
+                let put = if if_absent {
+                    bucket.create(key, value)
+                } else {
+                    bucket.put(key, value)
+                };
+                strong::write(env, &target, &options, if_version, put).await
+            }
+            Self::Delete {
+                target,
+                if_version,
+                options,
+            } if if_version.is_some() || strong::is_meant(env, &target).await => {
+                let delete = env
+                    .client
+                    .strong(&target.key.bucket)
+                    .delete(target.key.key());
+                strong::write(env, &target, &options, if_version, delete).await
+            }
             Self::Get { target, options } => read::run_any(env, &target, &options).await,
             Self::Put {
                 target,
                 value,
                 options,
+                ..
             } => {
                 let put = target.handle(env).put(read_value(&value)?);
                 write::run(env, &target, &options, put).await
             }
-            Self::Delete { target, options } => {
+            Self::Delete {
+                target, options, ..
+            } => {
                 let delete = target.handle(env).delete();
                 write::run(env, &target, &options, delete).await
             }

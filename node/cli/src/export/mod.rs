@@ -30,7 +30,7 @@ pub(crate) use record::{ExportRecord, parse_time};
 use scan::{Export, ExportSummary};
 pub(crate) use sink::progress_path;
 use sink::{Existing, Sink};
-use starling::{Client, ErrorKind};
+use starling::{BucketProperties, Client, ErrorKind};
 use table::TableFormat;
 pub(crate) use table::{COLUMNS, ESCAPED, unescape};
 
@@ -128,6 +128,9 @@ pub async fn run(client: &Client, options: ExportOptions, output: Output) -> any
         None if table.is_some() => (Sink::stdout(output, Content::Lines), None),
         None => (Sink::stdout(output, Content::Json), None),
     };
+    if map.bucket(name).is_some_and(BucketProperties::is_strong) {
+        output.note("note: versions and leases are left out; import it with --kind strong");
+    }
     let export = Export {
         bucket: client.bucket(name),
         kind,

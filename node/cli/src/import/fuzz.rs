@@ -87,6 +87,7 @@ fn plan(kind: u8, value: u8) -> ImportPlan {
         durability: None,
         ttl: None,
         has_default_ttl: false,
+        is_strong: false,
     }
 }
 

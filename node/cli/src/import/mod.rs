@@ -33,7 +33,8 @@ use std::time::Duration;
 use anyhow::bail;
 use clap::Args;
 
-use super::data::{DurabilityName, kind_parser};
+use super::bucket::BucketKind;
+use super::data::DurabilityName;
 use super::exit::{Exit, UsageError};
 use super::export::progress_path;
 use super::output::Output;
@@ -53,8 +54,8 @@ pub struct ImportOptions {
     #[arg(long)]
     bucket: String,
     /// Create the bucket with this kind if it does not exist.
-    #[arg(long, value_parser = kind_parser())]
-    kind: Option<Kind>,
+    #[arg(long, value_parser = BucketKind::parser())]
+    kind: Option<BucketKind>,
     /// Format of the file; inferred from its extension if omitted.
     #[arg(long, value_enum)]
     format: Option<Format>,
@@ -116,7 +117,7 @@ pub async fn run(client: &Client, options: ImportOptions, output: Output) -> any
         }
         (Some(kind), _) | (None, Some(kind)) => kind,
         (None, None) if options.is_exported() => match precheck::exported_kind(&source)? {
-            Some(kind) => kind,
+            Some(kind) => BucketKind::Of(kind),
             None => {
                 output.note("the export is empty, so no bucket was created");
                 return Ok(Exit::Done);
@@ -136,7 +137,7 @@ pub async fn run(client: &Client, options: ImportOptions, output: Output) -> any
     let progress_file = import.progress.clone();
     let prepared = import.prepare(client).await?;
     if existing.is_none() {
-        client.create_bucket(&bucket).kind(kind).await?;
+        kind.create(client, &bucket).await?;
     }
     let summary = prepared.run(client, max_errors, output).await?;
     let printed = print(&summary, output);
@@ -159,12 +160,12 @@ async fn has_default_ttl(client: &Client, bucket: &str) -> anyhow::Result<bool> 
 
 /// Returns the kind of the bucket, or `None` if it does not exist. A new bucket may not be known to
 /// all nodes yet. So this asks for a while, unless the bucket would be created anyway.
-async fn bucket_kind(client: &Client, options: &ImportOptions) -> Option<Kind> {
+async fn bucket_kind(client: &Client, options: &ImportOptions) -> Option<BucketKind> {
     for _ in 0..ATTEMPTS {
         // If no node answers, use what the client already knows.
         client.refresh().await.unwrap_or_default();
         if let Some(bucket) = client.topology().bucket(&options.bucket) {
-            return Some(bucket.kind);
+            return Some(BucketKind::of(bucket));
         }
         if options.kind.is_some() || options.is_exported() {
             return None;
@@ -189,7 +190,13 @@ impl ImportOptions {
         self.key_field.is_none() && self.key_template.is_none()
     }
 
-    fn into_import(self, source: SourceFile, kind: Kind) -> anyhow::Result<Import> {
+    fn into_import(self, source: SourceFile, kind: BucketKind) -> anyhow::Result<Import> {
+        let (is_strong, kind) = (kind == BucketKind::Strong, kind.of_keys());
+        if is_strong && (self.w.is_some() || self.durability.is_some() || self.ttl.is_some()) {
+            let why =
+                "-w, --durability and --ttl do not apply to strong keys; nothing was imported";
+            return Err(UsageError(why.to_owned()).into());
+        }
         let (key, value) = if self.is_exported() {
             if self.sort_field.is_some() || self.value_field.is_some() {
                 let why = "--key-field is missing; nothing was imported: name the field that holds \
@@ -226,6 +233,7 @@ impl ImportOptions {
                 durability: self.durability.map(Into::into),
                 ttl: self.ttl,
                 has_default_ttl: false,
+                is_strong,
             },
             concurrency: self.concurrency,
             progress: Some(progress),
@@ -302,7 +310,8 @@ fn print(summary: &ImportSummary, output: Output) -> anyhow::Result<()> {
     if !summary.is_complete || summary.errors > 0 {
         output.note(
             "the import is incomplete; the records written so far are kept. Run the same command \
-             again to import the rest, including the records with errors",
+             again to import the rest, including the records with errors. A strong key with \
+             another value needs --replace",
         );
     }
     Ok(())

@@ -37,6 +37,8 @@ pub struct ImportPlan {
     pub ttl: Option<Duration>,
     /// Whether the bucket has a default time to live, which must not apply.
     pub has_default_ttl: bool,
+    /// Whether the bucket holds strong keys.
+    pub is_strong: bool,
 }
 
 /// How the key of a record is made: a sequence of texts and fields, and a field for the sort key.
@@ -160,7 +162,13 @@ impl ImportPlan {
     pub(super) fn convert(&self, record: &Record) -> Result<ExportRecord, String> {
         let key = self.key.key(record);
         let value: &str = match &self.value {
-            ValueSpec::Exported => return convert_exported(record, self.kind),
+            ValueSpec::Exported => {
+                let record = convert_exported(record, self.kind)?;
+                if self.is_strong && (record.is_sibling || record.expires_ms.is_some()) {
+                    return Err("a strong key can neither expire nor have siblings".to_owned());
+                }
+                return Ok(record);
+            }
             ValueSpec::Record => &record.text(),
             ValueSpec::Field(name) => record.field(name)?,
             ValueSpec::One => "1",
@@ -294,6 +302,7 @@ mod tests {
             durability: None,
             ttl: None,
             has_default_ttl: false,
+            is_strong: false,
         }
     }
 

@@ -243,6 +243,7 @@ impl ImportRun<'_> {
         }
         let write = RecordWrite {
             bucket: self.client.bucket(&self.import.plan.bucket),
+            strong: self.client.strong(&self.import.plan.bucket),
             plan: self.import.plan.clone(),
             record,
             operation: OperationId {

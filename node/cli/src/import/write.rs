@@ -8,12 +8,14 @@ use super::plan::ImportPlan;
 use crate::clock::{Stopwatch, wall};
 use crate::export::ExportRecord;
 use starling::wire::{Edit, Mutation, Outcome};
-use starling::{Bucket, Error, ErrorKind, Kind, OperationId};
+use starling::{Bucket, Error, ErrorKind, Kind, OperationId, StrongBucket};
 
 /// The write of one record.
 #[derive(Debug)]
 pub(super) struct RecordWrite {
     pub(super) bucket: Bucket,
+    /// The same bucket, for a plan that says it is strong.
+    pub(super) strong: StrongBucket,
     pub(super) plan: ImportPlan,
     pub(super) record: ExportRecord,
     pub(super) operation: OperationId,
@@ -79,6 +81,27 @@ impl RecordWrite {
             record,
             ..
         } = self;
+        if plan.is_strong
+            && let [edit] = &record.edits[..]
+            && let Mutation::Put(value) = &edit.mutation
+        {
+            let (strong, key) = (&self.strong, &record.key);
+            let write = if plan.replaces {
+                strong.put(key, value)
+            } else {
+                strong.create(key, value)
+            };
+            return match write.operation_id(self.operation).tried_before(age).await {
+                Err(error) if error.kind() == ErrorKind::NotCurrent => {
+                    let is_equal = strong
+                        .get(key)
+                        .await?
+                        .is_some_and(|it| it.value == value[..]);
+                    is_equal.then_some(true).ok_or(error)
+                }
+                written => Ok(written?.is_repeated()),
+            };
+        }
         if !*has_position {
             for edit in &mut record.edits {
                 set_position(bucket, record.key.clone(), edit).await?;

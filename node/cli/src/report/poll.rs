@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use tokio::task::JoinSet;
 
-use protocol::health::{BucketGroup, Impairment, MemberReport, MemberReports, Problem};
+use protocol::health::{BucketGroup, Impairment, MemberReport, MemberReports, Problem, codes};
 use ring::{NodeId, PartitionId, ReplicaCount, RingState, VnodeId};
 use starling::wire::{MemberStatus, NodeStatus, Reason, RingReport, RingRequest, VnodeStatus};
 use starling::{Client, Error, ErrorKind, Status};
@@ -133,7 +133,7 @@ async fn ask(client: Client, node: u64) -> (u64, Result<MemberReport, Error>) {
         return (node, report);
     };
     let has_problem = |own: &MemberStatus| own.catching_up > 0 || own.vnodes_quarantined > 0;
-    if report.own().is_some_and(has_problem) {
+    if report.own().is_some_and(has_problem) || report.has(&[codes::RECOVERS_VOTES]) {
         let vnodes = client.vnodes().on_node(NodeId(node)).timeout(TIMEOUT).await;
         report.impaired = vnodes.ok().map(|vnodes| impaired(&vnodes));
     }
@@ -175,7 +175,13 @@ fn impaired(vnodes: &[VnodeStatus]) -> BTreeMap<VnodeId, Impairment> {
             partition: PartitionId(vnode.ring_partition),
         };
         if vnode.damage.is_empty() {
-            vnode.catching_up.then_some((id, Impairment::CatchingUp))
+            let recovering = vnode
+                .recovers_votes
+                .then_some((id, Impairment::RecoversVotes));
+            vnode
+                .catching_up
+                .then_some((id, Impairment::CatchingUp))
+                .or(recovering)
         } else {
             Some((id, Impairment::Damaged))
         }

@@ -110,6 +110,17 @@ pub enum RingCommand {
         #[arg(long, value_name = "DURATION", value_parser = starling::parse_duration)]
         wait: Option<Duration>,
     },
+    /// Let strong keys continue where most of their owners have lost their data.
+    ///
+    /// Such a partition refuses requests, because acknowledged writes may be missing. After this
+    /// command it continues with what its owners still have: keys can have older values, and a
+    /// lease can have two holders for one time to live. Versions and fencing tokens still grow.
+    /// The consent lasts for an hour.
+    AcceptLoss {
+        /// Confirm that acknowledged writes may be lost.
+        #[arg(long, required = true)]
+        accept_data_loss: bool,
+    },
     /// Pause a change after the current step.
     Pause,
     /// Resume a paused change.
@@ -146,6 +157,7 @@ impl RingCommand {
             Self::Transfers { wait } => return transfers::show(client, wait, output).await,
             Self::Plan | Self::History => RingRequest::Show,
             Self::Revert => RingRequest::Revert,
+            Self::AcceptLoss { .. } => RingRequest::AcceptLoss,
             Self::Pause => transfers(Some(true), None),
             Self::Resume => transfers(Some(false), None),
             Self::Limit { ref rate } => transfers(None, Some(parse_rate(rate)?)),
@@ -170,6 +182,14 @@ impl RingCommand {
         let view = change.send(request).await?;
         match self {
             Self::History => plan::history(view, output),
+            Self::AcceptLoss { .. } => {
+                output.note(
+                    "for an hour, strong keys whose owners have lost data continue with what is \
+                     left, \
+                     once all owners are up and have caught up; `starling status` shows which wait",
+                );
+                Ok(Exit::Done)
+            }
             Self::Plan | Self::Revert => plan::show(view, output),
             _ => transfers::print(view, output).map(|()| Exit::Done),
         }
@@ -222,6 +242,7 @@ impl RingCommand {
             | Self::Apply { .. }
             | Self::Revert
             | Self::History
+            | Self::AcceptLoss { .. }
             | Self::Transfers { .. }
             | Self::Pause
             | Self::Resume

@@ -8,8 +8,9 @@ use smallvec::SmallVec;
 use super::AccessRules;
 use ring::Roles;
 use wire::{
-    ANONYMOUS, AccessRequest, BucketChange, KeyId, Quota, Request, Right, RingRequest, Role,
-    SessionWork, WriteRequest, validate_bucket_name,
+    ANONYMOUS, AccessRequest, BucketChange, KeyId, Precondition, Quota, Request, Right,
+    RingRequest, Role, SessionWork, StrongAction, StrongRequest, WriteRequest,
+    validate_bucket_name,
 };
 
 /// Who has sent a request, by the certificate of its connection.
@@ -194,7 +195,7 @@ fn demand(request: &Request) -> (&'static str, Need<'_>) {
         Request::Unreachable => ("unreachable", Need::Routing),
         Request::Read(read) => ("read", reads(&read.bucket)),
         Request::Scan(scan) => ("scan", reads(&scan.bucket)),
-        Request::Keys(keys) => ("keys", reads(&keys.bucket)),
+        Request::Keys(keys) | Request::Leases(keys) => ("keys", reads(&keys.bucket)),
         Request::Sample(sample) => ("sample", reads(&sample.bucket)),
         Request::Inspect(inspect) => ("inspect", reads(&inspect.bucket)),
         Request::Contents(contents) => ("contents", reads(&contents.bucket)),
@@ -205,6 +206,8 @@ fn demand(request: &Request) -> (&'static str, Need<'_>) {
             SessionWork::Write(write) => ("write", need_of_write(write)),
         },
         Request::CreateBucket(new) => ("create_bucket", manages(&new.name)),
+        Request::CreateStrongBucket { name, .. } => ("create_bucket", manages(name)),
+        Request::Strong(strong) => (strong.action.name(), need_of_strong(strong)),
         Request::ShowBucket { name } => ("show_bucket", Need::AnyRight(name)),
         Request::ChangeBucket { name, change } => match change {
             BucketChange::Set(_) => ("set_bucket", manages(name)),
@@ -219,6 +222,7 @@ fn demand(request: &Request) -> (&'static str, Need<'_>) {
         Request::Ring(request) => match request {
             RingRequest::Show => ("show_ring", monitors),
             RingRequest::Stage(_) => ("stage_roles", Need::Admin),
+            RingRequest::AcceptLoss => ("accept_loss", Need::Admin),
             RingRequest::Revert => ("revert_plan", Need::Admin),
             RingRequest::Apply | RingRequest::ApplyAccepting(_) => ("apply_plan", Need::Admin),
             RingRequest::Transfers { .. } => ("set_transfers", Need::Admin),
@@ -242,6 +246,21 @@ fn need_of_write(write: &WriteRequest) -> Need<'_> {
         &[Right::Write]
     };
     Need::Rights(rights, &write.bucket)
+}
+
+fn need_of_strong(strong: &StrongRequest) -> Need<'_> {
+    // The answer to a condition tells the version, and that about a lease tells its holder.
+    let rights: &[Right] = match strong.action {
+        ref action if action.is_read() => &[Right::Read],
+        StrongAction::Write {
+            condition: Precondition::None,
+            ..
+        } => &[Right::Write],
+        StrongAction::Get | StrongAction::Write { .. } | StrongAction::Lease(_) => {
+            &[Right::Read, Right::Write]
+        }
+    };
+    Need::Rights(rights, &strong.bucket)
 }
 
 /// Returns the name of a bucket if it is safe in a message, a log and a command.

@@ -3,11 +3,13 @@
 
 use serde_bytes::ByteBuf;
 
+use super::failure::Work;
 use super::fields::FieldPage;
 use super::kinds::StateQuery;
 use super::token::Scope;
 use crate::cluster::{BucketProperties, BucketRecord};
 use crate::coordinator::ClientOperation;
+use crate::keys::StrongRow;
 use ring::{BucketId, NodeId, PartitionId, Token, VnodeId};
 use wire::{AccessChange, BucketChange, Response, RingRequest};
 
@@ -100,7 +102,7 @@ pub(super) enum Answer {
     /// The keys of one partition key.
     Scan(ScanPage),
     /// The keys of a bucket.
-    Keys { now_ms: u64, bucket: BucketId },
+    Keys(Listing),
     /// The number of a bucket's keys in a part of the ring.
     Sample(SampleQuery),
     /// The result of a write.
@@ -113,6 +115,19 @@ pub(super) enum Answer {
     Inspect(Box<InspectedKey>),
     /// The changes that would create the key elsewhere.
     Contents(StateQuery),
+    /// The result of an operation on a strong key or a lease.
+    Strong(Work),
+    /// The change that would create a strong key elsewhere.
+    StrongContents,
+}
+
+/// What a listing shows.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Listing {
+    pub(super) bucket: BucketId,
+    pub(super) now_ms: u64,
+    /// The rows of a strong bucket that are meant.
+    pub(super) rows: Option<StrongRow>,
 }
 
 /// A page of a scan over sort keys.

@@ -71,6 +71,7 @@ impl ClientApi {
             | Response::Bucket(_)
             | Response::BucketDetails(_)
             | Response::Sample(_)
+            | Response::Strong(_)
             | Response::Status(_)
             | Response::MemberInfo(_)
             | Response::Inspection(_)

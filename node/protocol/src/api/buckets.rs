@@ -13,8 +13,6 @@ use wire::{
 
 impl ClientApi {
     pub(super) fn accept_bucket(&self, create: CreateBucket) -> Result<Accepted, Failure> {
-        let (cluster, name) = (self.serving()?, create.name);
-        wire::validate_bucket_name(&name).map_err(|error| failure::bad_request(&error))?;
         let n = ReplicaCount::new(create.n).map_err(|error| failure::bad_request(&error))?;
         let properties = BucketProperties {
             siblings: create.siblings,
@@ -23,6 +21,21 @@ impl ClientApi {
         };
         let properties = properties.with(&create.settings);
         let properties = properties.map_err(|error| failure::of_bucket(&error))?;
+        self.accept_creation(create.name, properties)
+    }
+
+    pub(super) fn accept_strong_bucket(&self, name: String, n: u8) -> Result<Accepted, Failure> {
+        let n = ReplicaCount::new(n).map_err(|error| failure::bad_request(&error))?;
+        self.accept_creation(name, BucketProperties::strong(n))
+    }
+
+    fn accept_creation(
+        &self,
+        name: String,
+        properties: BucketProperties,
+    ) -> Result<Accepted, Failure> {
+        let cluster = self.serving()?;
+        wire::validate_bucket_name(&name).map_err(|error| failure::bad_request(&error))?;
         match cluster.buckets.of_name(&name) {
             Some(known) => check_equal(known, properties)?,
             None => self.check_siblings(properties.kind, properties.siblings)?,

@@ -17,7 +17,7 @@ use crdt::dots::DotSet;
 use ring::{
     Layout, LayoutId, MemberMap, MemberState, NodeId, ReplicaCount, Ring, RingState, Roles, VnodeId,
 };
-use wire::{Bucket, Failure, MemberAddress, Topology};
+use wire::{Bucket, Durability, Failure, MemberAddress, Topology};
 
 /// Checks the requests of clients to one node, and makes the responses.
 #[derive(Debug)]
@@ -211,9 +211,17 @@ pub(crate) fn describe_bucket(record: &BucketRecord, layout: &Layout) -> Bucket 
         kind: record.kind,
         n: record.n.into(),
         siblings: record.siblings,
-        r: defaults.r.unwrap_or(majority),
+        r: if record.is_strong() {
+            0
+        } else {
+            defaults.r.unwrap_or(majority)
+        },
         w: defaults.w.unwrap_or(majority),
-        durability: defaults.durability(),
+        durability: if record.is_strong() {
+            Durability::Synced
+        } else {
+            defaults.durability()
+        },
         sloppy: record.sloppy,
     }
 }

@@ -38,6 +38,9 @@ impl ClientApi {
         contents: &ContentsRequest,
     ) -> Result<Accepted, Failure> {
         let location = self.locate(&contents.bucket, &contents.key)?;
+        if location.bucket.is_strong() && contents.kind == Kind::Value {
+            return self.accept_strong_contents(now, contents);
+        }
         location.check_kind(&[], contents.kind)?;
         let (from, to) = (location.prefix.as_bytes().to_vec(), location.prefix.end());
         let cursor = contents.cursor.as_ref().map(|cursor| cursor.to_vec());

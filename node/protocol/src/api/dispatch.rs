@@ -7,8 +7,10 @@ use super::failure;
 use super::keys::keys;
 use super::sample::sample;
 use super::session::in_session;
+use super::strong;
 use crate::access::{Decision, Requester, Verdict};
 use crate::coordinator::OperationResult;
+use crate::keys::StrongRow;
 use crate::time::Moment;
 use ring::NodeId;
 use wire::{Failure, Request, Response, Right};
@@ -58,7 +60,10 @@ impl ClientApi {
         match request {
             Request::Read(read) => self.accept_read(now, &read),
             Request::Scan(scan) => self.accept_scan(now, &scan),
-            Request::Keys(keys) => self.accept_keys(now, &keys),
+            Request::Keys(keys) => self.accept_keys(now, &keys, StrongRow::Value),
+            Request::Leases(keys) => self.accept_keys(now, &keys, StrongRow::Lease),
+            Request::Strong(strong) => self.accept_strong(now, strong),
+            Request::CreateStrongBucket { name, n } => self.accept_strong_bucket(name, n),
             Request::Write(write) => self.accept_write(now, write),
             Request::Inspect(inspect) => self.accept_inspect(now, &inspect),
             Request::Contents(contents) => self.accept_contents(now, &contents),
@@ -93,9 +98,9 @@ impl ClientApi {
             }
             (Answer::Fields(page), OperationResult::Read(done)) => self.fields_response(page, done),
             (Answer::Scan(page), OperationResult::Read(done)) => self.scan_response(page, done),
-            (Answer::Keys { now_ms, bucket }, OperationResult::Read(done)) => self
+            (Answer::Keys(listing), OperationResult::Read(done)) => self
                 .cluster()
-                .and_then(|cluster| keys(cluster, *bucket, *now_ms, done)),
+                .and_then(|cluster| keys(cluster, *listing, done)),
             (Answer::Sample(query), OperationResult::Read(done)) => sample(*query, done),
             (Answer::Contents(query), OperationResult::Read(done)) => contents(*query, done),
             (Answer::Write { query, scopes }, OperationResult::Written(done)) => {
@@ -104,17 +109,11 @@ impl ClientApi {
             (Answer::Inspect(key), OperationResult::Inspected(replies)) => {
                 self.inspect_response(key, &replies)
             }
-            (
-                Answer::Read { .. }
-                | Answer::Fields(_)
-                | Answer::Scan(_)
-                | Answer::Keys { .. }
-                | Answer::Sample(_)
-                | Answer::Write { .. }
-                | Answer::Inspect(_)
-                | Answer::Contents(_),
-                _,
-            ) => Err(failure::unshowable(
+            (Answer::Strong(work), OperationResult::Strong(done)) => done
+                .map(Response::Strong)
+                .map_err(|error| failure::of_operation(error, *work)),
+            (Answer::StrongContents, OperationResult::Strong(done)) => strong::contents(done),
+            _ => Err(failure::unshowable(
                 "the node mixed up two requests, which is a bug",
             )),
         };

@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use serde_bytes::ByteBuf;
 
-use super::accepted::{Accepted, Answer};
+use super::accepted::{Accepted, Answer, Listing};
 use super::client_api::{ClientApi, ClusterView};
 use super::cursor::is_plain;
 use super::failure::{self, Work};
 use super::location::{deadline, quorum};
 use crate::cluster::{BucketRecord, Feature};
 use crate::coordinator::{ClientOperation, OperationError, ReadDone, ReadOperation};
-use crate::keys::{KeyPrefix, data_range, successor};
+use crate::keys::{KeyPrefix, StrongRow, data_range, successor};
 use crate::messages::{Range, Selection};
 use crate::time::Moment;
 use crdt::Row;
@@ -19,7 +19,12 @@ use ring::{BucketId, PartitionId, VnodeId};
 use wire::{Failure, Key, KeysRequest, KeysResponse, Response};
 
 impl ClientApi {
-    pub(super) fn accept_keys(&self, now: Moment, keys: &KeysRequest) -> Result<Accepted, Failure> {
+    pub(super) fn accept_keys(
+        &self,
+        now: Moment,
+        keys: &KeysRequest,
+        rows: StrongRow,
+    ) -> Result<Accepted, Failure> {
         let cluster = self.serving()?;
         let bucket = cluster.bucket(&keys.bucket)?;
         let vnode = self.own_vnode(bucket, keys.ring_partition)?;
@@ -35,13 +40,22 @@ impl ClientApi {
                 limit: None,
             },
         };
+        if bucket.is_strong() && keys.r.is_some() {
+            return Err(failure::strong_without_r());
+        } else if !bucket.is_strong() && rows == StrongRow::Lease {
+            return Err(failure::not_strong(bucket));
+        }
         let r = quorum(cluster, bucket, "r", keys.r.or(bucket.life.defaults.r))?;
         let deadline = deadline(now, keys.timeout_ms)?;
         let operation = ReadOperation::new(vnode, selection, r, deadline);
-        let (now_ms, bucket) = (now.wall_ms, bucket.storage_id());
+        let listing = Listing {
+            bucket: bucket.storage_id(),
+            now_ms: now.wall_ms,
+            rows: bucket.is_strong().then_some(rows),
+        };
         Ok(Accepted::operation(
             ClientOperation::Read(operation),
-            Answer::Keys { now_ms, bucket },
+            Answer::Keys(listing),
         ))
     }
 
@@ -74,16 +88,23 @@ fn position(cluster: &ClusterView, bucket: BucketId, cursor: &[u8]) -> Result<Ve
     })
 }
 
-/// Returns the keys that a listing has found.
+/// Returns the keys that a listing has found. Those of a strong bucket are candidates, tombstones
+/// too: only votes tell which proposal counts, so the client confirms each key.
 pub(super) fn keys(
     cluster: &ClusterView,
-    bucket: BucketId,
-    now_ms: u64,
+    Listing {
+        bucket,
+        now_ms,
+        rows,
+    }: Listing,
     done: Result<ReadDone, OperationError>,
 ) -> Result<Response, Failure> {
     let done = done.map_err(|error| failure::of_operation(error, Work::Read))?;
     let is_visible = |row: &Row| row.versions().values().any(|v| !v.is_expired(now_ms));
-    let rows = done.rows.iter().filter(|(_, row)| is_visible(row));
+    let rows = done
+        .rows
+        .iter()
+        .filter(|(key, row)| key.strong() == rows && is_visible(row));
     let prefixes: BTreeSet<KeyPrefix> = rows.map(|(key, _)| key.prefix()).collect();
     let keys = prefixes.iter().map(|prefix| {
         let (partition, sort) = prefix.keys();

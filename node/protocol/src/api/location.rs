@@ -106,6 +106,9 @@ impl KeyLocation<'_> {
 
     /// Checks that the bucket holds this kind at the path.
     pub(super) fn check_kind(&self, path: &[ByteBuf], kind: Kind) -> Result<(), Failure> {
+        if self.bucket.is_strong() {
+            return Err(failure::only_strong(&self.bucket.name));
+        }
         let of_bucket = self.bucket.kind;
         if path.is_empty() && kind != of_bucket {
             return Err(failure::wrong_kind(&self.bucket.name, of_bucket, kind));

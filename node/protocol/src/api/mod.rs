@@ -34,6 +34,7 @@ mod scan;
 mod selection;
 mod session;
 mod status;
+mod strong;
 #[cfg(test)]
 mod tests;
 mod token;

@@ -43,7 +43,18 @@ impl RequestSummary {
                 SessionWork::Scan(scan) => Self::of_scan(scan),
                 SessionWork::Write(write) => Self::of_write(write),
             }),
-            Request::Keys(keys) => Some(Self::new("keys", &keys.bucket, b"", b"")),
+            // A waiter for a lease is slow on purpose.
+            Request::Strong(strong) => strong.action.wait().is_zero().then(|| {
+                Self::new(
+                    strong.action.name(),
+                    &strong.bucket,
+                    &strong.key.partition,
+                    &strong.key.sort,
+                )
+            }),
+            Request::Keys(keys) | Request::Leases(keys) => {
+                Some(Self::new("keys", &keys.bucket, b"", b""))
+            }
             Request::Sample(sample) => Some(Self::new("sample", &sample.bucket, b"", b"")),
             Request::Inspect(inspect) => {
                 let key = &inspect.key;
@@ -60,6 +71,7 @@ impl RequestSummary {
             }
             Request::Topology
             | Request::CreateBucket(_)
+            | Request::CreateStrongBucket { .. }
             | Request::ShowBucket { .. }
             | Request::ChangeBucket { .. }
             | Request::Status
@@ -137,6 +149,7 @@ pub fn describe_change(request: &Request) -> String {
             let settings = describe_settings(&new.settings);
             format!("{} kind={} n={}{settings}", new.name, new.kind, new.n)
         }
+        Request::CreateStrongBucket { name, n } => format!("{name} kind=strong n={n}"),
         Request::ChangeBucket { name, change } => match change {
             BucketChange::Set(settings) => format!("{name}{}", describe_settings(settings)),
             BucketChange::Empty(_) | BucketChange::Drop(_) => name.clone(),

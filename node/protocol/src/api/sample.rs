@@ -15,6 +15,7 @@ use super::location::deadline;
 use crate::coordinator::{ClientOperation, OperationError, ReadDone, ReadOperation};
 use crate::keys::{data_range, token_of};
 use crate::messages::{Range, Selection};
+use crate::proposals::Top;
 use crate::time::Moment;
 use crdt::kinds::Leaf;
 use crdt::kinds::counter::Share;
@@ -58,7 +59,11 @@ pub(super) fn sample(
     let done = done.map_err(|error| failure::of_operation(error, Work::Read))?;
     let own = done.rows.iter().filter(|(key, row)| {
         let is_reset = || Share::of(row).is_ok_and(|share| share.is_reset());
-        key.bucket() == Some(query.bucket) && !(key.leaf() == Leaf::Share && is_reset())
+        let has_value =
+            || Top::of(row).is_ok_and(|top| top.is_some_and(|top| top.proposal.value().is_some()));
+        (key.strong().is_none() || has_value())
+            && key.bucket() == Some(query.bucket)
+            && !(key.leaf() == Leaf::Share && is_reset())
     });
     let (mut keys, mut bytes) = (BTreeSet::new(), 0);
     for (key, row) in visible_rows(query.now_ms, own) {

@@ -65,6 +65,8 @@ impl ClientApi {
                     (read.vnode, &mut read.session)
                 }
                 ClientOperation::Write(write) => (write.vnode, &mut write.session),
+                // It is linearizable, so it needs no session.
+                ClientOperation::Strong(_) => return Ok(accepted),
             };
             *session = Some(self.events_of(vnode, &opened)?);
             format.session = Some(SessionSeal { vnode, until_ms });
@@ -79,6 +81,7 @@ impl ClientApi {
             OperationResult::Written(Ok(done)) => &done.seen,
             OperationResult::Read(Err(_))
             | OperationResult::Written(Err(_))
+            | OperationResult::Strong(_)
             | OperationResult::Inspected(_) => return None,
         };
         let tokens = &self.cluster().ok()?.tokens;

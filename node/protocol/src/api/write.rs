@@ -429,7 +429,7 @@ fn without_neighbours(edit: &Edit) -> Cow<'_, Edit> {
     })
 }
 
-fn op_id(
+pub(super) fn op_id(
     OperationId {
         client: (high, low),
         sequence,

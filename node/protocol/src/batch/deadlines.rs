@@ -8,7 +8,7 @@
 //! have them in the end; to pull a copy that was thrown away costs more than to store it.
 
 use crate::batch::{Held, Input, Output, WriteError};
-use crate::messages::{PeerReply, PeerRequest, Refusal};
+use crate::messages::{PeerReply, PeerRequest, Refusal, StrongCall, StrongError, StrongFailure};
 use crate::mutants::mutant;
 use crate::time::Time;
 
@@ -18,7 +18,9 @@ impl Input {
     pub fn is_overdue(&self, now: Time) -> bool {
         match self {
             // Nothing of it has happened: its client retries it, or has given it up.
-            Self::Write { until, .. } | Self::Read { until, .. } => has_passed(*until, now),
+            Self::Write { until, .. } | Self::Read { until, .. } | Self::Strong { until, .. } => {
+                has_passed(*until, now)
+            }
             Self::Request { request, until, .. } => {
                 serves_only_its_sender(request) && has_passed(*until, now)
             }
@@ -33,6 +35,7 @@ impl Input {
             | Self::TransferLimit(_)
             | Self::Dropped(_)
             | Self::GateOpened
+            | Self::StrongScope(_)
             | Self::Topology { .. } => false,
         }
     }
@@ -54,6 +57,10 @@ impl Input {
                 result: Err(WriteError::Refused(refusal)),
             }),
             Self::Read { .. } => self.read_output(Err(refusal)),
+            Self::Strong { ticket, .. } => Some(Output::Decided {
+                ticket,
+                result: Err(StrongFailure::unapplied(StrongError::Refused(refusal))),
+            }),
             Self::Hold { ticket, from, .. } => Some(Output::Held {
                 ticket,
                 held: Held::refused(from),
@@ -73,6 +80,7 @@ impl Input {
             | Self::TransferLimit(_)
             | Self::Dropped(_)
             | Self::GateOpened
+            | Self::StrongScope(_)
             | Self::Topology { .. } => None,
         }
     }
@@ -93,6 +101,9 @@ fn serves_only_its_sender(request: &PeerRequest) -> bool {
         | PeerRequest::PullKey(_)
         | PeerRequest::Sync(_)
         | PeerRequest::Examine(_) => true,
+        PeerRequest::Strong(_, call) => {
+            !matches!(&**call, StrongCall::Vote(vote) if vote.delta.is_some())
+        }
         PeerRequest::Replicate(_)
         | PeerRequest::Again(_)
         | PeerRequest::Absorb(_)

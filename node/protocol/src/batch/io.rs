@@ -5,14 +5,17 @@ use std::sync::Arc;
 
 use crate::archives::Archives;
 use crate::keys::{DroppedBuckets, KeyPrefix};
-use crate::messages::{PeerReply, PeerRequest, ReadRows, Refusal, RowsRead};
+use crate::messages::{
+    PeerReply, PeerRequest, ReadRows, Refusal, RowsRead, StrongCommand, StrongFailure,
+};
+use crate::proposals::AcceptedLoss;
 use crate::storage::{ReadAhead, WriteBatch};
 use crate::time::Time;
 use crate::vnode::{Command, Rejected, Written};
 use crdt::dots::DotSet;
 use ring::change::Phase;
 use ring::{NodeId, ReplicaCount, Ring, VnodeId};
-use wire::Durability;
+use wire::{Durability, StrongResponse};
 
 /// What has happened.
 #[derive(Debug, Clone)]
@@ -52,6 +55,17 @@ pub enum Input {
         /// The peer to pull missing events from; `None` to pull nothing.
         from: Option<NodeId>,
     },
+    /// A client's operation on a strong key. Answered by [`Output::Decided`].
+    Strong {
+        /// The coordinator's name for it.
+        ticket: u64,
+        /// What to do.
+        command: Box<StrongCommand>,
+        /// The deadline.
+        until: Time,
+    },
+    /// Which vnodes have strong keys has changed, or an operator has accepted a loss.
+    StrongScope(StrongScope),
     /// A peer's request. Answered by [`Output::Answer`].
     Request {
         /// The peer.
@@ -109,6 +123,15 @@ pub enum Input {
     },
 }
 
+/// What the agreed state says about strong keys.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct StrongScope {
+    /// Every number of replicas that a strong bucket has or had.
+    pub counts: Vec<ReplicaCount>,
+    /// When operators have accepted that acknowledged writes are lost.
+    pub loss: AcceptedLoss,
+}
+
 impl Input {
     /// Does a client wait for it, directly or through another node?
     pub(crate) fn serves_client(&self) -> bool {
@@ -116,8 +139,11 @@ impl Input {
             self,
             Self::Write { .. }
                 | Self::Read { .. }
+                | Self::Strong { .. }
                 | Self::Request {
-                    request: PeerRequest::Replicate(_) | PeerRequest::Read(_),
+                    request: PeerRequest::Replicate(_)
+                        | PeerRequest::Read(_)
+                        | PeerRequest::Strong(..),
                     ..
                 }
         )
@@ -128,7 +154,12 @@ impl Input {
     pub(crate) fn is_setting(&self) -> bool {
         matches!(
             self,
-            Self::Phase(_) | Self::TransferLimit(_) | Self::Dropped(_) | Self::GateOpened
+            Self::Phase(_)
+                | Self::TransferLimit(_)
+                | Self::Dropped(_)
+                | Self::GateOpened
+                | Self::StrongScope(_)
+                | Self::Topology { .. }
         )
     }
 
@@ -190,6 +221,13 @@ pub enum Output {
         ticket: u64,
         /// The result.
         held: Held,
+    },
+    /// The answer to [`Input::Strong`].
+    Decided {
+        /// The ticket of the operation.
+        ticket: u64,
+        /// The result.
+        result: Result<StrongResponse, StrongFailure>,
     },
     /// The answer to [`Input::Request`].
     Answer {

@@ -9,7 +9,7 @@ mod read_ahead;
 use crate::mutants::mutant;
 use crate::storage::{ReadAhead, Source, Stage};
 use crate::time::Moment;
-pub use io::{Commit, Held, Input, Output, WriteError};
+pub use io::{Commit, Held, Input, Output, StrongScope, WriteError};
 pub(crate) use pending::Pending;
 use ring::VnodeId;
 use wire::Durability;

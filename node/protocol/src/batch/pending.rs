@@ -1,11 +1,11 @@
 //! Who waits for the current batch, and what they are told if it fails.
 
 use crate::batch::{Held, Input, Output, WriteError};
-use crate::messages::{PeerReply, Refusal};
+use crate::messages::{PeerReply, Refusal, StrongError, StrongFailure};
 use ring::NodeId;
 
 /// A request that is answered when the current batch is written.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Pending {
     /// A client's write, by its ticket.
     Write(u64),
@@ -13,6 +13,8 @@ pub(crate) enum Pending {
     Read(u64),
     /// An [`Input::Hold`], by its ticket, and the peer to pull from.
     Hold(u64, Option<NodeId>),
+    /// A client's operation on a strong key, by its ticket.
+    Strong(u64),
     /// A peer's request, by its call.
     Request(NodeId, u64),
 }
@@ -25,7 +27,9 @@ impl Pending {
             Input::Read { ticket, .. } => Some(Self::Read(*ticket)),
             Input::Hold { ticket, from, .. } => Some(Self::Hold(*ticket, *from)),
             Input::Request { from, call, .. } => Some(Self::Request(*from, *call)),
+            Input::Strong { ticket, .. } => Some(Self::Strong(*ticket)),
             Input::Reply { .. }
+            | Input::StrongScope(_)
             | Input::Repair { .. }
             | Input::Scrub
             | Input::Unreadable(_)
@@ -53,6 +57,10 @@ impl Pending {
             Self::Hold(ticket, from) => Output::Held {
                 ticket,
                 held: Held::refused(from),
+            },
+            Self::Strong(ticket) => Output::Decided {
+                ticket,
+                result: Err(StrongFailure::uncertain(StrongError::Refused(refusal))),
             },
             Self::Request(to, call) => Output::Answer {
                 to,

@@ -2,7 +2,7 @@
 
 use crate::batch::Input;
 use crate::keys::{data_range, successor};
-use crate::messages::{Cursor, PeerRequest, Sync};
+use crate::messages::{Cursor, PeerRequest, StrongCall, Sync};
 use crate::storage::{Keys, Overwrites, ReadAhead, Table};
 use crdt::kinds::Leaf;
 use ring::QBits;
@@ -27,6 +27,20 @@ impl Input {
         {
             for change in &replicate.changes {
                 visit(change.event.row.as_bytes(), &|dot| change.overwrites(dot));
+            }
+        } else if let Self::Strong { command, .. } = self {
+            visit(command.row().as_bytes(), &|_| false);
+        } else if let Self::Request {
+            request: PeerRequest::Strong(_, call),
+            ..
+        } = self
+        {
+            match &**call {
+                StrongCall::Forward { command, .. } => visit(command.row().as_bytes(), &|_| false),
+                StrongCall::Vote(vote) if vote.delta.is_some() => {
+                    visit(vote.row.as_bytes(), &|_| false);
+                }
+                StrongCall::Vote(_) | StrongCall::Survey(_) => {}
             }
         }
     }

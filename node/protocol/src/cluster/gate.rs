@@ -33,6 +33,8 @@ pub enum Feature {
     BucketChanges,
     /// Archives of old actors, summaries of event logs, and the cap on those logs.
     BoundedGrowth,
+    /// Strong keys and leases.
+    StrongKeys,
 }
 
 impl Gate {
@@ -48,7 +50,10 @@ impl Gate {
     #[must_use]
     pub fn has(self, feature: Feature) -> bool {
         let since = match feature {
-            Feature::Access | Feature::BucketChanges | Feature::BoundedGrowth => 3,
+            Feature::Access
+            | Feature::BucketChanges
+            | Feature::BoundedGrowth
+            | Feature::StrongKeys => 3,
         };
         self.format >= since
     }

@@ -138,7 +138,7 @@ impl Survey<'_> {
             let is_intact = |node: &NodeId| {
                 self.conditions
                     .get(node)
-                    .is_some_and(|it| it.is_intact(vnode))
+                    .is_some_and(|it| it.counts_for(group, vnode))
             };
             let (intact, others): (Vec<NodeId>, Vec<NodeId>) = present.partition(is_intact);
             // Single writes may ask for a majority although the default is higher.
@@ -258,11 +258,17 @@ impl fmt::Display for Harm {
                 buckets,
                 before,
                 after,
-            } if majority(*after) == majority(*before) => write!(
-                f,
-                "It would leave {after} of {before} copies of every key of {buckets}, too few for \
-                 the default r or w, which `starling bucket set` lowers"
-            ),
+            } if majority(*after) == majority(*before)
+                || buckets
+                    .w
+                    .is_some_and(|w| usize::from(w) > majority(*before)) =>
+            {
+                write!(
+                    f,
+                    "It would leave {after} of {before} copies of every key of {buckets}, too few \
+                     for the default r or w, which `starling bucket set` lowers"
+                )
+            }
             Self::FewerCopies {
                 buckets,
                 before,

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::proposals::AcceptedLoss;
 use ring::{NodeId, NodeRole, NodeState, RoleStamp, Roles};
 use wire::Role;
 
@@ -23,6 +24,8 @@ pub struct RingPlan {
     /// The last applied plans, newest first.
     applied: Vec<AppliedPlan>,
     transfers: TransferSettings,
+    #[serde(default, skip_serializing_if = "AcceptedLoss::is_never")]
+    loss: AcceptedLoss,
 }
 
 /// What was staged last for a node.
@@ -83,7 +86,19 @@ impl RingPlan {
         self.applied.extend_from_slice(&other.applied);
         self.sort_applied();
         self.transfers = self.transfers.max(other.transfers);
+        self.loss = self.loss.max(other.loss);
         *self != before
+    }
+
+    /// Returns when operators have accepted that writes to strong keys are lost.
+    #[must_use]
+    pub fn accepted_loss(&self) -> AcceptedLoss {
+        self.loss
+    }
+
+    /// Lets the partitions continue in which most owners have lost their votes.
+    pub fn accept_loss(&mut self, wall_ms: u64) {
+        self.loss = self.loss.renewed(wall_ms);
     }
 
     /// Returns whether nobody has planned anything yet.

@@ -127,6 +127,9 @@ pub fn apply(
     check_owners(ring.roles(), &staged)?;
     let harms = survey.harms_of_plan(ring.roles(), &staged);
     let loses_data = harms.iter().any(Harm::is_loss);
+    let loses_votes = harms
+        .iter()
+        .any(|it| matches!(it, Harm::Loss { buckets, .. } if buckets.is_strong));
     if let Some(refused) = harms.beyond(accepted) {
         return Err(RingError::Harmful(refused));
     }
@@ -141,6 +144,9 @@ pub fn apply(
         (node, role)
     });
     ring.set_roles(&wanted.collect());
+    if loses_votes {
+        plan.accept_loss(asked.wall_ms);
+    }
     plan.record_applied(asked.wall_ms, asked.here, asked.operator.cloned(), &staged);
     Ok(())
 }

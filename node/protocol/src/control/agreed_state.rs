@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::persistence::Promise;
 use super::{Call, Control, Effect, Update};
 use crate::cluster::{Changed, ClusterReply, ClusterRequest, Event, Feature};
-use crate::replica::Input;
+use crate::replica::{Input, StrongScope};
 use crate::time::Moment;
 use ring::NodeId;
 
@@ -100,6 +100,7 @@ impl Control {
         self.publish_roles(now.time);
         self.publish_transfer_limit();
         self.publish_gate();
+        self.publish_strong_scope();
         self.follow_ring(now);
         self.ring.hurry(now.time);
         if changed.buckets {
@@ -115,6 +116,19 @@ impl Control {
             .is_some_and(|state| state.gate.has(Feature::BoundedGrowth));
         if is_open && !std::mem::replace(&mut self.is_gate_published, true) {
             self.emit(Effect::Submit(Input::GateOpened));
+        }
+    }
+
+    /// Tells the replica which vnodes have strong keys, if that has changed. It has to know that
+    /// before it reports vnodes as filled.
+    pub(super) fn publish_strong_scope(&mut self) {
+        let scope = self.state().map(|state| StrongScope {
+            counts: state.buckets.strong_counts(),
+            loss: state.plan.accepted_loss(),
+        });
+        if let Some(scope) = scope.filter(|scope| *scope != self.strong_scope) {
+            self.strong_scope.clone_from(&scope);
+            self.emit(Effect::Submit(Input::StrongScope(scope)));
         }
     }
 

@@ -27,6 +27,16 @@ pub(super) enum BucketTask {
     Change(BucketChange),
 }
 
+impl BucketTask {
+    /// Returns what the gate has to allow, unless earlier releases can do the task too.
+    fn feature(&self) -> Feature {
+        match self {
+            Self::Create(properties) if properties.is_strong => Feature::StrongKeys,
+            Self::Create(_) | Self::Change(_) => Feature::BucketChanges,
+        }
+    }
+}
+
 impl Control {
     /// Begins a client's task.
     pub(super) fn begin_bucket_task(
@@ -37,11 +47,14 @@ impl Control {
         task: BucketTask,
     ) {
         let is_gate_open = match self.changeable_gate() {
-            Ok(gate) => gate.has(Feature::BucketChanges),
+            Ok(gate) => gate.has(task.feature()),
             Err(failure) => return self.fail(ticket, failure),
         };
         match task {
             _ if is_gate_open => self.consult(now, ticket, name, task, self.owners()),
+            BucketTask::Create(properties) if properties.is_strong => {
+                self.fail(ticket, failure::gate_closed("cannot have strong buckets"));
+            }
             BucketTask::Create(properties) if properties.defaults == Defaults::default() => {
                 self.create_bucket(now, ticket, &name, properties);
             }
@@ -68,22 +81,27 @@ impl Control {
             _ if *consulted.members() != self.owners() => {
                 self.fail(ticket, failure::owners_changed());
             }
-            // A new bucket harms nobody, so it may spread even if its creation fails.
-            BucketTask::Create(properties) => self.create_bucket(now, ticket, name, *properties),
-            BucketTask::Change(_) if !may_change(consulted) => {
+            // A new bucket harms nobody, so it may spread even if its creation fails. A strong one
+            // would displace a rival.
+            BucketTask::Create(properties) if !properties.is_strong || may_change(consulted) => {
+                self.create_bucket(now, ticket, name, *properties);
+            }
+            BucketTask::Change(change) if may_change(consulted) => {
+                match self.exchange.change_bucket(now, name, change) {
+                    Ok(is_new) => {
+                        let name = name.to_owned();
+                        self.spread(now, ticket, Change::Bucket { name, is_new }, self.owners());
+                    }
+                    Err(error) => self.fail(ticket, failure::of_bucket(&error)),
+                }
+            }
+            BucketTask::Create(_) | BucketTask::Change(_) => {
                 let (count, required) = (consulted.count(), consulted.required());
                 self.fail(
                     ticket,
                     failure::no_majority_for_bucket(name, count, required),
                 );
             }
-            BucketTask::Change(change) => match self.exchange.change_bucket(now, name, change) {
-                Ok(is_new) => {
-                    let name = name.to_owned();
-                    self.spread(now, ticket, Change::Bucket { name, is_new }, self.owners());
-                }
-                Err(error) => self.fail(ticket, failure::of_bucket(&error)),
-            },
         }
     }
 

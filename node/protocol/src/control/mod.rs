@@ -51,6 +51,7 @@ use std::collections::{BTreeMap, VecDeque};
 use thiserror::Error;
 
 use crate::cluster::{ClusterState, Exchange, ExchangeConfig, Hello, InitMember, StateError};
+use crate::replica::StrongScope;
 use crate::time::{Moment, Time};
 use crdt::Hlc;
 use members::Peers;
@@ -83,6 +84,8 @@ pub struct Control {
     serving: Serving,
     /// The replica knows that the gate is open.
     is_gate_published: bool,
+    /// What the replica was told about strong keys.
+    strong_scope: StrongScope,
     effects: VecDeque<Effect>,
 }
 
@@ -137,6 +140,7 @@ impl Control {
             surveys: Surveys::default(),
             serving: Serving::default(),
             is_gate_published: false,
+            strong_scope: StrongScope::default(),
             effects: VecDeque::new(),
         };
         if control.state().is_some() {
@@ -144,6 +148,7 @@ impl Control {
             control.publish_transfer_limit();
             control.publish_stored_drops();
             control.publish_gate();
+            control.publish_strong_scope();
             control.follow_ring(now);
         } else {
             tracing::info!("this node has not joined a cluster yet; `starling init` creates one");

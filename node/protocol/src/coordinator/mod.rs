@@ -26,6 +26,7 @@ mod read_repair;
 mod routes;
 mod session;
 mod stand_ins;
+mod strong;
 mod tally;
 #[cfg(test)]
 mod tests;
@@ -36,7 +37,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use rustc_hash::FxHashMap;
 
 use crate::batch::Output;
-use crate::messages::{PeerReply, RowsRead};
+use crate::messages::{PeerReply, RowsRead, StrongError, StrongFailure};
+use crate::quorum::Quorum;
 use crate::time::{Moment, Time};
 use admission::Admission;
 use clocks_first::ClocksFirst;
@@ -49,6 +51,7 @@ use ring::latency::LatencyTracker;
 use ring::{NodeId, Ring};
 use routes::Routes;
 use session::MissingEvents;
+use strong::StrongOperations;
 use write::Write;
 
 pub use crate::quorum::{LiveOwners, majority};
@@ -56,11 +59,12 @@ pub use config::CoordinatorConfig;
 pub use join::context_of_reader;
 pub use operation::{
     ClientOperation, OperationError, OperationResult, OwnerReplies, ReadDone, ReadOperation,
-    WriteDone, WriteOperation,
+    StrongOperation, WriteDone, WriteOperation,
 };
 pub use outbox::Effect;
 pub(crate) use reachability::MOST_STAND_INS;
 pub use reachability::PeerHealth;
+pub use strong::MAX_STRONG_OPERATIONS;
 pub use tally::Tally;
 
 /// Coordinates the operations that clients send to one node.
@@ -78,6 +82,9 @@ pub struct Coordinator {
     /// The next timeout of each operation, and the same in the order of time.
     timeout_of: FxHashMap<u64, Time>,
     timeouts: BTreeSet<(Time, u64)>,
+    /// They count their votes by the replica's ring, so a change of the ring does not wait for
+    /// them.
+    strong: StrongOperations,
     outbox: Outbox,
 }
 
@@ -97,6 +104,7 @@ impl Coordinator {
             in_flight: BTreeMap::new(),
             timeout_of: FxHashMap::default(),
             timeouts: BTreeSet::new(),
+            strong: StrongOperations::default(),
             outbox: Outbox::new(node, pace),
         }
     }
@@ -155,7 +163,11 @@ impl Coordinator {
         now: Moment,
         operation: &ClientOperation,
     ) -> Result<LiveOwners, OperationError> {
-        let is_write = matches!(operation, ClientOperation::Write(_));
+        let is_write = match operation {
+            ClientOperation::Write(_) => true,
+            ClientOperation::Strong(strong) => strong.command.size() > 0,
+            ClientOperation::Read(_) | ClientOperation::Inspect(_) => false,
+        };
         let in_flight = self.in_flight.len();
         let is_admitted =
             self.admission
@@ -179,13 +191,16 @@ impl Coordinator {
         let (here, vnode, out) = (self.node, operation.vnode(), &mut self.outbox);
         let rank = |node| out.pace.rank(now.time.since_start(), node);
         let asked: Vec<NodeId> = match &operation {
-            ClientOperation::Write(_) => owners.all(),
+            ClientOperation::Write(_) | ClientOperation::Strong(_) => owners.all(),
             ClientOperation::Read(_) | ClientOperation::Inspect(_) => {
                 owners.read().iter().collect()
             }
         };
         let reachable = self.peers.sort_owners(here, vnode, asked.into_iter(), rank);
         let in_flight = match operation {
+            ClientOperation::Strong(operation) => {
+                return self.begin_strong(ticket, operation, &owners, &reachable);
+            }
             ClientOperation::Read(operation) if operation.asks_clocks_first() => {
                 let read = Box::new(self.read(now.time, operation.clone(), reachable, owners));
                 let (until, out) = (now.time.after(self.config.ask_next_after), &mut self.outbox);
@@ -217,6 +232,24 @@ impl Coordinator {
         };
         self.in_flight.insert(ticket, in_flight);
         self.advance(now, ticket);
+    }
+
+    /// Refuses an operation on a strong key at once if no majority can be reached, so that its
+    /// client knows that nothing was proposed.
+    fn begin_strong(
+        &mut self,
+        ticket: u64,
+        operation: StrongOperation,
+        owners: &LiveOwners,
+        reachable: &[NodeId],
+    ) {
+        let majority = owners.majority();
+        if owners.count(Quorum::Write(majority), |node| reachable.contains(&node)) >= majority {
+            return self.strong.begin(ticket, operation, &mut self.outbox);
+        }
+        let error = OperationError::Strong(StrongFailure::unapplied(StrongError::NoMajority));
+        self.outbox
+            .finish(ticket, OperationResult::Strong(Err(error)));
     }
 
     /// Returns a new read of the reachable owners, which are given best first.
@@ -266,6 +299,9 @@ impl Coordinator {
                     operation.handle_held(now.time, held, out);
                 });
             }
+            Output::Decided { ticket, result } => {
+                self.strong.finish(ticket, result, &mut self.outbox);
+            }
             Output::Behind { peer, vnodes } => self.peers.set_lagging(peer, vnodes),
             Output::Archives { vnode, archives } => self.outbox.set_archive(vnode, archives.used()),
             // Messages between replicas, which the event loop sends itself.
@@ -295,7 +331,8 @@ impl Coordinator {
                 PeerReply::Differences(_)
                 | PeerReply::Pulled(_)
                 | PeerReply::Page(_)
-                | PeerReply::Examined(_),
+                | PeerReply::Examined(_)
+                | PeerReply::Strong(_),
             )
             | None => OperationError::UNREACHABLE,
         };
@@ -323,6 +360,7 @@ impl Coordinator {
 
     /// Handles the time that [`Coordinator::poll_timeout`] named.
     pub fn handle_timeout(&mut self, now: Moment) {
+        self.strong.handle_timeout(now.time, &mut self.outbox);
         while let Some(&(time, ticket)) = self.timeouts.first() {
             if time > now.time {
                 return;
@@ -343,7 +381,8 @@ impl Coordinator {
     /// Returns when to call [`Coordinator::handle_timeout`].
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Time> {
-        self.timeouts.first().map(|&(time, _)| time)
+        let first = self.timeouts.first().map(|&(time, _)| time);
+        first.into_iter().chain(self.strong.poll_timeout()).min()
     }
 
     /// Tells an operation what has happened, and sends what it wants now.

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use serde_bytes::ByteBuf;
 
 use crate::keys::{KeyPrefix, RowKey};
-use crate::messages::{ReadRows, Refusal, RowsRead, Selection};
+use crate::messages::{ReadRows, Refusal, RowsRead, Selection, StrongCommand, StrongFailure};
 use crate::time::Time;
 use crate::vnode::{Command, Rejected};
 use crdt::dots::DotSet;
 use crdt::{Context, Row};
 use ring::{NodeId, VnodeId};
-use wire::Durability;
+use wire::{Durability, StrongResponse};
 
 /// A client's request for data, which the server has checked.
 #[derive(Debug, Clone)]
@@ -22,6 +22,17 @@ pub enum ClientOperation {
     Write(WriteOperation),
     /// Shows the rows that every owner stores.
     Inspect(ReadOperation),
+    /// Works on a strong key or a lease.
+    Strong(StrongOperation),
+}
+
+/// An operation on a strong key or a lease.
+#[derive(Debug, Clone)]
+pub struct StrongOperation {
+    /// What to do.
+    pub command: Box<StrongCommand>,
+    /// The time until which the client waits.
+    pub deadline: Time,
 }
 
 impl ClientOperation {
@@ -30,6 +41,7 @@ impl ClientOperation {
         match self {
             Self::Read(read) | Self::Inspect(read) => read.vnode,
             Self::Write(write) => write.vnode,
+            Self::Strong(strong) => strong.command.vnode,
         }
     }
 
@@ -39,6 +51,7 @@ impl ClientOperation {
         match self {
             Self::Read(read) | Self::Inspect(read) => read.deadline,
             Self::Write(write) => write.deadline,
+            Self::Strong(strong) => strong.deadline,
         }
     }
 
@@ -53,6 +66,7 @@ impl ClientOperation {
         match self {
             Self::Read(_) => OperationResult::Read(Err(error)),
             Self::Write(_) => OperationResult::Written(Err(error)),
+            Self::Strong(_) => OperationResult::Strong(Err(error)),
             Self::Inspect(_) => OperationResult::Inspected(vec![(node, Err(error))]),
         }
     }
@@ -154,6 +168,8 @@ pub enum OperationResult {
     Written(Result<WriteDone, OperationError>),
     /// The result of an inspection.
     Inspected(OwnerReplies),
+    /// The result of an operation on a strong key or a lease.
+    Strong(Result<StrongResponse, OperationError>),
 }
 
 impl OperationResult {
@@ -162,6 +178,7 @@ impl OperationResult {
         match self {
             Self::Read(done) => done.is_ok(),
             Self::Written(done) => done.is_ok(),
+            Self::Strong(done) => done.is_ok(),
             Self::Inspected(_) => true,
         }
     }
@@ -231,6 +248,8 @@ pub enum OperationError {
         /// The number of nodes that the write needs.
         required: u8,
     },
+    /// An operation on a strong key has no answer.
+    Strong(StrongFailure),
     /// The vnode rejected the write. Nothing was done.
     Rejected(Rejected),
     /// A replica refused the request. Nothing was done, with one exception: if the store failed

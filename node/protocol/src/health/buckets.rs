@@ -13,6 +13,8 @@ pub struct BucketGroup {
     pub n: ReplicaCount,
     /// Whether stand-ins count for their writes by default.
     pub is_sloppy: bool,
+    /// Whether they hold strong keys.
+    pub is_strong: bool,
     /// Their default r. `None` for a majority of the owners.
     pub r: Option<u8>,
     /// Their default w. `None` for a majority of the owners.
@@ -38,15 +40,18 @@ impl BucketGroup {
         for bucket in buckets {
             if let Ok(n) = ReplicaCount::new(bucket.n) {
                 let is_sloppy = bucket.sloppy && bucket.kind != Kind::BoundedCounter;
-                let group = names.entry((n, is_sloppy, bucket.r, bucket.w)).or_default();
+                let group = names
+                    .entry((n, is_sloppy, bucket.r, bucket.w, bucket.is_strong()))
+                    .or_default();
                 group.push(bucket.name.clone());
             }
         }
-        let group = |((n, is_sloppy, r, w), names)| Self {
+        let group = |((n, is_sloppy, r, w, is_strong), names): ((_, _, _, _, bool), _)| Self {
             n,
             is_sloppy,
-            r: Some(r),
-            w: Some(w),
+            is_strong,
+            r: (!is_strong).then_some(r),
+            w: (!is_strong).then_some(w),
             names,
         };
         names.into_iter().map(group).collect()
@@ -58,6 +63,7 @@ impl BucketGroup {
         Self {
             n,
             is_sloppy: false,
+            is_strong: false,
             r: None,
             w: None,
             names: Vec::new(),

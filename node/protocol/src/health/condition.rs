@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::buckets::BucketGroup;
 use ring::{NodeId, VnodeId};
 
 /// The conditions of the nodes that have answered.
@@ -31,6 +32,8 @@ pub enum Impairment {
     CatchingUp,
     /// It is out of use.
     Damaged,
+    /// It does not vote on strong keys. Other buckets are not affected.
+    RecoversVotes,
 }
 
 impl Condition {
@@ -48,7 +51,25 @@ impl Condition {
     #[must_use]
     pub fn is_intact(&self, vnode: VnodeId) -> bool {
         let impaired = self.impaired.as_ref();
-        impaired.is_some_and(|impaired| !impaired.contains_key(&vnode))
+        impaired.is_some_and(|all| {
+            all.get(&vnode)
+                .is_none_or(|&it| it == Impairment::RecoversVotes)
+        })
+    }
+
+    /// Returns whether a vnode holds all that it has acknowledged of some buckets.
+    #[must_use]
+    pub fn counts_for(&self, group: &BucketGroup, vnode: VnodeId) -> bool {
+        let is_sound = || {
+            self.impaired
+                .as_ref()
+                .is_some_and(|all| !all.contains_key(&vnode))
+        };
+        if group.is_strong {
+            is_sound()
+        } else {
+            self.is_intact(vnode)
+        }
     }
 
     /// Returns whether a vnode acknowledges writes.

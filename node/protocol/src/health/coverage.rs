@@ -140,11 +140,18 @@ impl Quorums {
         vnode: VnodeId,
         group: &BucketGroup,
     ) -> PartitionState {
-        let counts = |node| reach.nodes.contains(&node) && self.condition(node).is_intact(vnode);
+        let counts =
+            |node| reach.nodes.contains(&node) && self.condition(node).counts_for(group, vnode);
         let r = group.r.unwrap_or_else(|| owners.majority());
+        // The read of a strong key needs the votes of every live layout.
+        let quorum = if group.is_strong {
+            Quorum::Write(r)
+        } else {
+            Quorum::Read(r)
+        };
         if owners.read().iter().all(counts) && !lacks_owners(r, owners, vnode) {
             PartitionState::Complete
-        } else if owners.count(Quorum::Read(r), counts) >= r {
+        } else if owners.count(quorum, counts) >= r {
             PartitionState::BelowN
         } else {
             PartitionState::BelowQuorum

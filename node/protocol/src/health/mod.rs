@@ -166,7 +166,9 @@ fn has_troubled_member(ring: &RingState, groups: &[BucketGroup], reports: &Membe
         // A node lacks writes while it receives vnodes, and nobody reads those yet.
         let is_receiving = report.only_receives(ring);
         let is_harmful = |reason: &Reason| {
-            is_urgent(reason) && !(is_receiving && reason.code == codes::CATCHING_UP)
+            let is_of_new_vnodes =
+                [codes::CATCHING_UP, codes::RECOVERS_VOTES].contains(&&*reason.code);
+            is_urgent(reason) && !(is_receiving && is_of_new_vnodes)
         };
         let lags = !is_receiving && overdue(reports, node.0) > 0;
         (lags || report.reasons.iter().any(is_harmful)) && holds_data(node)

@@ -46,6 +46,10 @@ pub enum Problem {
     },
     /// This number of vnodes is damaged and not used.
     Damaged(u64),
+    /// This number of vnodes does not vote on strong keys yet.
+    RecoversVotes(u64),
+    /// In this number of vnodes, too few owners remember their votes.
+    LacksVoters(u64),
     /// The event log is on its way to the cap, or has reached it.
     LongEventLog {
         /// The name of the owner that lacks the most events.
@@ -84,6 +88,7 @@ impl Problem {
             Self::NoVnodes => codes::NO_VNODES,
             Self::CatchingUp { .. } => codes::CATCHING_UP,
             Self::Damaged(_) => codes::DAMAGED,
+            Self::RecoversVotes(_) | Self::LacksVoters(_) => codes::RECOVERS_VOTES,
             Self::LongEventLog { .. } => codes::LONG_EVENT_LOG,
             Self::RenewalRefused(_) | Self::CertificateEnds { .. } => codes::CERTIFICATE_ENDS,
         }
@@ -134,6 +139,14 @@ impl Problem {
                 percent,
                 cut_vnodes,
             } => long_event_log(owner, *percent, *cut_vnodes),
+            Self::RecoversVotes(vnodes) => format!(
+                "{vnodes} vnodes do not vote on strong keys until they have heard all other \
+                 owners; other buckets are not affected"
+            ),
+            Self::LacksVoters(vnodes) => format!(
+                "{vnodes} vnodes refuse strong keys, because most of their owners have lost data \
+                 or were restored: acknowledged writes may be missing"
+            ),
             Self::Damaged(vnodes) => format!(
                 "{vnodes} vnodes are damaged and out of use; each is refilled from the other \
                  owners once they have everything that it held"
@@ -172,7 +185,12 @@ impl Problem {
                 "fix the files before you restart the node; it tries to load them every second"
             }
             Self::LongEventLog { .. } => {
-                "bring that node back, or remove it with `starling ring remove NODE`"
+                "if that node is down, bring it back or remove it with `starling ring remove`; \
+                 otherwise wait"
+            }
+            Self::RecoversVotes(_) => "if an owner is down, start or remove it; otherwise wait",
+            Self::LacksVoters(_) => {
+                "put the lost disks back, or see `starling ring accept-loss --help`"
             }
             Self::Damaged(_) => "see its log for what is damaged, and check its disk",
         }
@@ -195,6 +213,8 @@ impl Problem {
             | Self::AwaitingLayout
             | Self::CatchingUp { .. }
             | Self::Damaged(_)
+            | Self::RecoversVotes(_)
+            | Self::LacksVoters(_)
             | Self::LongEventLog { .. }
             | Self::RenewalRefused(_)
             | Self::CertificateEnds { .. } => false,

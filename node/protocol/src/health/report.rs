@@ -25,6 +25,8 @@ pub mod codes {
     pub const NO_VNODES: &str = "no_vnodes";
     /// Some vnodes do not count for reads yet.
     pub const CATCHING_UP: &str = "catching_up";
+    /// Some vnodes do not vote on strong keys yet.
+    pub const RECOVERS_VOTES: &str = "recovers_votes";
     /// Some vnodes are out of use.
     pub const DAMAGED: &str = "damaged";
     /// A certificate expires soon. That does no harm yet.
@@ -120,7 +122,7 @@ impl MemberReport {
         let (node, reads) = (NodeId(self.status.node), self.reads(ring));
         let is_new = |(vnode, impairment): (&VnodeId, &Impairment)| {
             let owners = reads.owners(vnode.n, vnode.partition);
-            *impairment == Impairment::CatchingUp && owners.is_none_or(|it| !it.contains(node))
+            *impairment != Impairment::Damaged && owners.is_none_or(|it| !it.contains(node))
         };
         let impaired = self.impaired.as_ref();
         impaired.is_some_and(|impaired| !impaired.is_empty() && impaired.iter().all(is_new))

@@ -13,6 +13,7 @@
 //!            "damaged" | n u8 | partition u32        "borrowed" | n u8 | partition u32
 //!            "syncing" | n u8 | partition u32        "settling" | n u8 | partition u32
 //!            "summary" | n u8 | partition u32        "twice" | key of a record
+//!            "voter" | n u8 | partition u32          "vacant" | row key of a strong key (`marks`)
 //! ```
 //!
 //! The path leads to a field of a map ([`map`]), and is empty outside of maps. Numbers are big
@@ -39,7 +40,7 @@ pub use tables::{
     cleared_range, damaged_key, dot_of_event_key, dots_of_event_keys, duplicate_key,
     duplicate_range, event_key, full_sync_key, missing_causes_key, record_key,
     record_of_duplicate_key, row_of_cleared_key, settling_key, successor, summary_key, vnode_end,
-    vnode_of_checkpoint, vnode_prefix,
+    vnode_of_checkpoint, vnode_prefix, voter_key, voter_range,
 };
 
 /// The common beginning of the keys of all rows of one key.
@@ -81,6 +82,12 @@ impl KeyPrefix {
     #[must_use]
     pub fn row(&self, leaf: Leaf, part: &[u8]) -> RowKey {
         self.row_at(&Path::root(), leaf, part)
+    }
+
+    /// The key of a row of a strong bucket.
+    #[must_use]
+    pub fn strong_row(&self, row: StrongRow) -> RowKey {
+        self.row(Leaf::Value, &[row as u8])
     }
 
     /// The key of a row in a field of a map.
@@ -191,6 +198,19 @@ impl KeyPrefix {
     }
 }
 
+/// The rows of strong keys ([`crate::proposals`]). They are values with a part, which those of
+/// other buckets lack.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[repr(u8)]
+pub enum StrongRow {
+    /// The proposals for the value of a key.
+    Value = b'v',
+    /// The proposals for a lease.
+    Lease = b'l',
+    /// The claims of a vnode.
+    Term = b't',
+}
+
 /// The key of one row.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RowKey {
@@ -281,6 +301,14 @@ impl RowKey {
         self.bytes.get(self.leaf + 1..).unwrap_or_default()
     }
 
+    /// Which row of strong keys this is, if it is one.
+    #[must_use]
+    pub fn strong(&self) -> Option<StrongRow> {
+        let &[part] = self.part() else { return None };
+        let mut all = [StrongRow::Value, StrongRow::Lease, StrongRow::Term].into_iter();
+        all.find(|&row| row as u8 == part && self.leaf() == Leaf::Value)
+    }
+
     /// The actor whose share of a counter the row holds, if it holds one.
     #[must_use]
     pub fn actor(&self) -> Option<Actor> {
@@ -361,6 +389,12 @@ pub(crate) fn archive_range(vnode: VnodeId, bits: QBits) -> Bounds {
     let (from, _) = data_range(vnode, bits);
     let to = [&from[..], &(RESERVED_BUCKET.0 + 1).to_be_bytes()].concat();
     (from, to)
+}
+
+/// The key of a vnode's term row. It lies at the end of the vnode, apart from the archives.
+pub(crate) fn term_prefix(vnode: VnodeId, bits: QBits) -> KeyPrefix {
+    let (_, last) = vnode.partition.range(bits);
+    KeyPrefix::new(vnode.n.into(), last, RESERVED_BUCKET, b"term", &[])
 }
 
 /// Returns the token of a row key, or of the beginning of one.

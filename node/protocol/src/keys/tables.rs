@@ -113,6 +113,18 @@ pub fn summary_key(vnode: VnodeId) -> Vec<u8> {
     [&b"summary"[..], &vnode_prefix(vnode)].concat()
 }
 
+/// The key of the mark that a vnode votes on strong keys.
+#[must_use]
+pub fn voter_key(vnode: VnodeId) -> Vec<u8> {
+    [&b"voter"[..], &vnode_prefix(vnode)].concat()
+}
+
+/// The range of these marks of all vnodes.
+#[must_use]
+pub fn voter_range() -> Bounds {
+    (b"voter".to_vec(), b"votes".to_vec())
+}
+
 /// The key of the mark that an operation was applied more than once.
 #[must_use]
 pub fn duplicate_key(vnode: VnodeId, op: OpId) -> Vec<u8> {

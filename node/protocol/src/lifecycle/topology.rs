@@ -1,5 +1,6 @@
 //! Which vnodes this node owns, and who else owns them.
 
+use crate::batch::StrongScope;
 use crate::shards::Shard;
 use ring::change::Phase;
 use ring::{NodeId, QBits, Ring, VnodeId};
@@ -15,6 +16,7 @@ pub(crate) struct Topology {
     phase: Phase,
     /// All nodes have filled their new vnodes in the present change of the ring.
     are_filled: bool,
+    pub(crate) strong: StrongScope,
 }
 
 impl Topology {
@@ -26,6 +28,7 @@ impl Topology {
             ring: None,
             phase: Phase::Idle,
             are_filled: false,
+            strong: StrongScope::default(),
         }
     }
 
@@ -42,6 +45,16 @@ impl Topology {
     /// Returns into how many partitions the ring is cut.
     pub(crate) fn bits(&self) -> QBits {
         self.bits
+    }
+
+    /// Returns the ring, once this node has been told.
+    pub(crate) fn ring(&self) -> Option<&Ring> {
+        self.ring.as_ref()
+    }
+
+    /// May a vnode have strong keys?
+    pub(crate) fn is_strong(&self, id: VnodeId) -> bool {
+        self.strong.counts.contains(&id.n)
     }
 
     /// Has this node been told who owns what?

@@ -52,6 +52,8 @@ pub(crate) struct Vnodes {
     pub(super) damage: Option<(VnodeId, String)>,
     /// The last read error, until it is logged.
     read_error: Option<String>,
+    /// The vnodes with strong keys that have started since this was last emptied.
+    pub(crate) started: Vec<VnodeId>,
 }
 
 impl Vnodes {
@@ -74,6 +76,7 @@ impl Vnodes {
             quarantines: 0,
             damage: None,
             read_error: None,
+            started: Vec::new(),
         }
     }
 
@@ -375,6 +378,8 @@ impl Vnodes {
         vnode.set_heir(self.topology.heir(id));
         vnode.set_dropped(&self.dropped);
         vnode.set_filling(self.topology.is_filling(id));
+        self.started
+            .extend(self.topology.is_strong(id).then_some(id));
         Ok(vnode)
     }
 
@@ -397,6 +402,11 @@ impl Vnodes {
         self.read_error = Some(reason.clone());
         self.slots.set_unreadable(id, reason, before);
         self.suspect(id);
+    }
+
+    /// Does a vnode with strong keys not vote yet?
+    pub(crate) fn recovers_votes(&self, vnode: &Vnode) -> bool {
+        self.topology.is_strong(vnode.id()) && !vnode.is_voter()
     }
 
     /// Returns the other nodes that own a vnode.

@@ -4,3 +4,4 @@
 pub mod fields;
 pub mod in_maps;
 pub mod samples;
+pub(crate) mod vacant;

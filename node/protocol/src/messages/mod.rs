@@ -14,11 +14,13 @@
 //! | [`PullKey`] | [`PeerReply::Pulled`] | the same for all missing dots of one key |
 //! | [`Sync`] | [`PeerReply::Page`] | full sync, when events are trimmed: a page of the vnode |
 //! | [`Examine`] | [`PeerReply::Examined`] | scrub: digests of ranges of rows |
+//! | [`StrongCall`] | [`PeerReply::Strong`] | strong keys: surveys, votes, forwarded commands |
 
 pub mod codec;
 mod encoded;
 mod reading;
 mod shortened;
+mod strong;
 
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -32,6 +34,9 @@ use wire::Durability;
 
 pub use reading::{Range, ReadRows, RowsRead, Selection};
 pub(crate) use shortened::{ExpandsArchives, name_in};
+pub use strong::{
+    Standing, StrongCall, StrongCommand, StrongError, StrongFailure, StrongReply, Vote,
+};
 
 /// A request from one replica to another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,6 +71,8 @@ pub enum PeerRequest {
     Sync(Sync),
     /// Asks for digests of ranges of rows.
     Examine(Examine),
+    /// Concerns the strong keys of a vnode.
+    Strong(VnodeId, Box<StrongCall>),
 }
 
 /// The reply to a [`PeerRequest`].
@@ -85,6 +92,8 @@ pub enum PeerReply {
     Examined(Examined),
     /// The request was refused.
     Refused(Refusal),
+    /// Answers [`PeerRequest::Strong`].
+    Strong(StrongReply),
 }
 
 /// Why a peer refused a request.

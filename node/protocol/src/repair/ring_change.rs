@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use crate::batch::{Batch, Output};
 use crate::lifecycle::Vnodes;
+use crate::mutants::mutant;
 use crate::replication::Peers;
 use crate::time::Time;
 use crdt::Clock;
@@ -169,7 +170,11 @@ impl RingWork {
             let Some(vnode) = vnode else {
                 return Some(Vec::new());
             };
-            vnode.fills_from()?;
+            if vnode.fills_from().is_none() {
+                mutant!(FilledWithoutVoting => return None);
+                // Once the old owners have left, too few voters would be there to recover from.
+                return vnodes.recovers_votes(vnode).then(Vec::new);
+            }
             // While it has something to pull, a second comparison would not speed it up.
             let pulling = vnode.filling().filter(|_| vnode.may_pull());
             let is_asked = |owner: &NodeId| pulling.is_some_and(|it| it.has_asked(*owner));

@@ -6,6 +6,7 @@ use crate::repair::scrub::Scrubber;
 use crate::replica::Replica;
 use crate::replication::Replication;
 use crate::rights_queue::RightsHandler;
+use crate::strong::StrongHandler;
 
 impl Replica {
     pub(super) fn replication(&mut self) -> Replication<'_> {
@@ -44,6 +45,17 @@ impl Replica {
             scrub: &mut self.scrub,
             config: &self.config,
             pace: &self.pace,
+            vnodes: &mut self.vnodes,
+            peers: &mut self.peers,
+        }
+    }
+
+    pub(super) fn strong(&mut self) -> StrongHandler<'_> {
+        StrongHandler {
+            keys: &mut self.strong,
+            pending: &mut self.pending,
+            config: &self.config,
+            hlc: &mut self.hlc,
             vnodes: &mut self.vnodes,
             peers: &mut self.peers,
         }

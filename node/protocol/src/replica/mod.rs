@@ -31,6 +31,7 @@ use crate::repair::scrub::Scrub;
 use crate::replication::{Pace, Peers, Stamps};
 use crate::rights_queue::{RightsQueue, Spend};
 use crate::storage::{Source, SourceError};
+use crate::strong::StrongKeys;
 use crate::time::{Moment, Time};
 use crate::vnode::Vnode;
 use housekeeping::Housekeeping;
@@ -38,7 +39,7 @@ use ring::{NodeId, ReplicaCount, Ring, VnodeId};
 use timers::Syncs;
 use wire::Durability;
 
-pub use crate::batch::{Commit, Held, Input, Output, WriteError};
+pub use crate::batch::{Commit, Held, Input, Output, StrongScope, WriteError};
 pub use crate::lifecycle::{Quarantine, Unreadable};
 pub use crate::owners::Lag;
 pub use crate::repair::scrub::ScrubCounts;
@@ -61,6 +62,7 @@ pub struct Replica {
     hints: Hints,
     /// Requests that wait for rights of bounded counters.
     rights_queue: RightsQueue,
+    strong: StrongKeys,
     /// Requests that wait for the current batch.
     pending: Vec<Pending>,
     housekeeping: Housekeeping,
@@ -96,6 +98,7 @@ impl Replica {
             pulls: Pulls::new(random),
             scrub: Scrub::default(),
             rights_queue: RightsQueue::default(),
+            strong: StrongKeys::default(),
             ring_work: RingWork::default(),
             pace: Pace::default(),
             pending: Vec::new(),
@@ -131,6 +134,7 @@ impl Replica {
             return Err(error);
         }
         self.vnodes.publish_archives(&mut batch);
+        batch.sync |= self.strong.awaits_sync() && self.syncs.may_begin();
         let now = batch.now.time;
         let commit = batch.finish();
         self.syncs.handle_changes(&commit.changes);
@@ -146,6 +150,7 @@ impl Replica {
         if barrier == Durability::Synced {
             self.syncs.handle_synced(now);
             self.visit_unsynced(Vnode::handle_synced);
+            self.strong.handle_sync();
             self.ring_work.begin_sync();
             self.ring_work.end_sync(true);
         } else if self.syncs.handle_written() {
@@ -159,6 +164,7 @@ impl Replica {
     pub fn handle_sync(&mut self, is_done: bool) {
         self.syncs.end(is_done);
         self.ring_work.end_sync(is_done);
+        self.strong.handle_sync();
         if is_done {
             self.visit_unsynced(Vnode::end_disk_sync);
         }
@@ -179,6 +185,7 @@ impl Replica {
         self.syncs.handle_failure();
         let mut pending = std::mem::take(&mut self.pending);
         self.rights_queue.give_up(&mut pending);
+        self.strong.give_up(&mut pending);
         let pending = pending.into_iter();
         pending.map(|waiting| waiting.refused(refusal)).collect()
     }
@@ -199,7 +206,8 @@ impl Replica {
             }
         }
         handled?;
-        self.rights().retry(batch)
+        self.rights().retry(batch)?;
+        self.strong().drive(batch)
     }
 
     fn handle(&mut self, input: Input, batch: &mut Batch<'_>) -> Result<(), SourceError> {
@@ -245,10 +253,31 @@ impl Replica {
             } => {
                 self.replication().repair(from, vnode, prefix, batch);
             }
+            Input::Strong {
+                ticket,
+                command,
+                until,
+            } => self.strong().handle_command(ticket, *command, until, batch),
             Input::Scrub => self.scrubber().request_all(batch.now.time),
             Input::Unreadable(id) => self.vnodes.suspect(id),
             Input::Served(at) => self.pace.handle_client(at),
             Input::Tick => self.handle_tick(batch)?,
+            Input::Phase(_)
+            | Input::TransferLimit(_)
+            | Input::Dropped(_)
+            | Input::GateOpened
+            | Input::StrongScope(_)
+            | Input::Topology { .. } => self.handle_setting(input, batch),
+        }
+        Ok(())
+    }
+
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "`handle` takes all other inputs"
+    )]
+    fn handle_setting(&mut self, input: Input, batch: &mut Batch<'_>) {
+        match input {
             Input::Phase(phase) => {
                 let (vnodes, peers) = (&mut self.vnodes, &mut self.peers);
                 self.ring_work.begin(phase, vnodes, peers, batch);
@@ -260,8 +289,12 @@ impl Replica {
                 self.vnodes.wake_all();
             }
             Input::Topology { ring, counts } => self.handle_topology(*ring, &counts, batch),
+            Input::StrongScope(scope) => {
+                self.vnodes.topology.strong = scope;
+                self.strong().handle_topology(batch);
+            }
+            _ => {}
         }
-        Ok(())
     }
 
     /// Stores a client's write and answers it, unless it has to wait for rights.
@@ -319,6 +352,7 @@ impl Replica {
         }
         self.peers.set(&peers, batch.now.time);
         self.hlc.expect_peers(&peers);
+        self.strong().handle_topology(batch);
         if self.hints.are_loaded() {
             let topology = &self.vnodes.topology;
             self.hints.set_owners(|id| topology.all_owners(id));

@@ -1,7 +1,7 @@
 //! The ends of calls to peers: each answer, or its absence, goes to the part that made the call.
 
 use crate::batch::Batch;
-use crate::messages::{PeerReply, Refusal};
+use crate::messages::PeerReply;
 use crate::replica::Replica;
 use crate::replication::{Call, Purpose, Unanswered};
 use crate::storage::SourceError;
@@ -29,6 +29,10 @@ impl Replica {
                 .handle_missing_events(&waiting, reply, batch);
         } else if let Purpose::Scrub(id) = call.purpose {
             return self.scrubber().handle_compared(id, from, reply, batch);
+        } else if let Purpose::Strong(id, errand) = call.purpose {
+            return self
+                .strong()
+                .handle_reply(id, errand, (from, tag), reply, batch);
         }
         self.handle_reply_of_vnode(from, &call, reply, batch)
     }
@@ -68,34 +72,10 @@ impl Replica {
                 self.rights()
                     .handle_synced_there(from, *id, reply.as_ref(), batch);
             }
-            (
-                Purpose::Compare | Purpose::Pull(_) | Purpose::PullKey(..) | Purpose::Page(_),
-                Some(
-                    PeerReply::Acked
-                    | PeerReply::Rows(_)
-                    | PeerReply::Differences(_)
-                    | PeerReply::Pulled(_)
-                    | PeerReply::Page(_)
-                    | PeerReply::Examined(_)
-                    | PeerReply::Refused(
-                        Refusal::NotOwner
-                        | Refusal::Starting
-                        | Refusal::DiskFull
-                        | Refusal::Storage
-                        | Refusal::Malformed
-                        | Refusal::Overloaded
-                        | Refusal::TooLarge
-                        | Refusal::Behind
-                        | Refusal::Quarantined
-                        | Refusal::HintsFull
-                        | Refusal::Dropped
-                        | Refusal::UnknownArchive,
-                    ),
-                )
-                | None,
-            )
+            (Purpose::Compare | Purpose::Pull(_) | Purpose::PullKey(..) | Purpose::Page(_), _)
             | (Purpose::Spread, None)
-            | (Purpose::Again(_) | Purpose::Hint(_) | Purpose::Scrub(_), _) => {
+            | (Purpose::Again(_) | Purpose::Hint(_) | Purpose::Scrub(_) | Purpose::Strong(..), _) =>
+            {
                 self.handle_failed_call(call, unanswered, batch.now.time);
             }
         }
@@ -122,7 +102,8 @@ impl Replica {
             | Purpose::Spread
             | Purpose::Again(_)
             | Purpose::Grant(..)
-            | Purpose::Sync(_) => {}
+            | Purpose::Sync(_)
+            | Purpose::Strong(..) => {}
         }
     }
 }

@@ -36,6 +36,18 @@ impl Replica {
         self.vnodes.awake()
     }
 
+    /// Returns whether a vnode has strong keys, and does not vote on them yet.
+    #[must_use]
+    pub fn recovers_votes(&self, vnode: &Vnode) -> bool {
+        self.vnodes.recovers_votes(vnode)
+    }
+
+    /// Returns how often this node has become the proposer of a partition since it started.
+    #[must_use]
+    pub fn takeovers(&self) -> u64 {
+        self.strong.takeovers()
+    }
+
     /// Returns how many vnodes this node owns, in use or not.
     #[must_use]
     pub fn owned(&self) -> usize {

@@ -41,6 +41,11 @@ impl Replica {
                 self.rights().handle_grant(from, call, grant, batch)?;
                 return Ok(None);
             }
+            PeerRequest::Strong(id, request) => {
+                return self
+                    .strong()
+                    .handle_request(from, call, id, *request, batch);
+            }
             PeerRequest::Replicate(replicate) => {
                 self.replication().replicate(from, &replicate, batch)?
             }

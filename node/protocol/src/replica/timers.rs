@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::batch::Batch;
 use crate::replica::Replica;
-use crate::replication::Unanswered;
+use crate::replication::{Purpose, Unanswered};
 use crate::storage::{SourceError, WriteBatch};
 use crate::time::Time;
 
@@ -64,11 +64,14 @@ impl Syncs {
         self.background = Background::None;
     }
 
+    pub(super) fn may_begin(&self) -> bool {
+        self.background == Background::None
+    }
+
     /// Returns when to begin the next sync; `None` if there is nothing to sync, and nobody needs to
     /// know that.
     fn next(&self, every: Duration, is_awaited: bool) -> Option<Time> {
-        let may_begin = self.background == Background::None;
-        (may_begin && (self.is_needed || is_awaited)).then(|| self.last.after(every))
+        (self.may_begin() && (self.is_needed || is_awaited)).then(|| self.last.after(every))
     }
 }
 
@@ -85,6 +88,7 @@ impl Replica {
             self.hints.poll_timeout(),
             self.housekeeping.poll_timeout(),
             self.rights_queue.poll_timeout(),
+            self.strong.poll_timeout(),
             self.scrub.poll_timeout(&self.config, &self.peers),
             self.ring_work.poll_timeout(),
             self.pace.poll_timeout(),
@@ -99,6 +103,10 @@ impl Replica {
         for (tag, call) in self.peers.end_overdue_calls(now) {
             self.rights_queue.end_call(tag, call.peer, None);
             self.handle_failed_call(&call, Unanswered::Late, now);
+            if let Purpose::Strong(id, errand) = call.purpose {
+                self.strong()
+                    .handle_reply(id, errand, (call.peer, tag), None, batch)?;
+            }
         }
         self.anti_entropy().compare(batch);
         self.anti_entropy().pull(batch);

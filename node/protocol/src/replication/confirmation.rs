@@ -163,23 +163,17 @@ impl Replication<'_> {
         batch: &mut Batch<'_>,
     ) -> Result<(), SourceError> {
         let has_answered = matches!(reply, Some(PeerReply::Pulled(_)));
-        let vnode = self.vnodes.get(&waiting.vnode);
-        let accepts = |pulled: &Pulled| {
-            vnode.is_some_and(|vnode| {
-                vnode.actor().nonce == pulled.incarnation
-                    && !vnode.is_bundle_outdated(waiting.from, &pulled.bundle)
-                    && !vnode.sends_too_early(waiting.from, &pulled.bundle)
-            })
-        };
         if let Some(PeerReply::Pulled(pulled)) = reply
-            && accepts(&pulled)
-            && self.config.takes_growth()
+            && let Err(refusal) = self.absorb_pulled(
+                waiting.from,
+                waiting.vnode,
+                &pulled,
+                waiting.durability,
+                batch,
+            )?
         {
-            let (id, durability) = (waiting.vnode, waiting.durability);
-            if let Err(refusal) = self.absorb_bundle(id, &pulled.bundle, durability, batch)? {
-                waiting.send(PeerReply::Refused(refusal), has_answered, batch);
-                return Ok(());
-            }
+            waiting.send(PeerReply::Refused(refusal), has_answered, batch);
+            return Ok(());
         }
         let reply = self.confirm_held(waiting.answer_to, waiting.vnode, &waiting.dots, batch);
         if reply == PeerReply::Acked {
@@ -187,6 +181,27 @@ impl Replication<'_> {
         }
         waiting.send(reply, has_answered, batch);
         Ok(())
+    }
+
+    /// Stores the answer to a pull that a request waits for, unless it is outdated or has no room.
+    pub(crate) fn absorb_pulled(
+        &mut self,
+        from: NodeId,
+        id: VnodeId,
+        pulled: &Pulled,
+        durability: Durability,
+        batch: &mut Batch<'_>,
+    ) -> Result<Result<(), Refusal>, SourceError> {
+        let accepts = |vnode: &Vnode| {
+            vnode.actor().nonce == pulled.incarnation
+                && !vnode.is_bundle_outdated(from, &pulled.bundle)
+                && !vnode.sends_too_early(from, &pulled.bundle)
+        };
+        if self.vnodes.get(&id).is_some_and(accepts) && self.config.takes_growth() {
+            self.absorb_bundle(id, &pulled.bundle, durability, batch)
+        } else {
+            Ok(Ok(()))
+        }
     }
 
     /// Acknowledges events if a vnode has seen all of them, unless a peer repeats a write to a

@@ -1,5 +1,6 @@
 //! The other owners of this node's vnodes, the calls to them, and what each call is for.
 
+use std::collections::btree_map::OccupiedEntry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -90,16 +91,21 @@ impl Peers {
 
     /// Ends the calls whose deadline has passed, and returns them with their tags.
     pub(crate) fn end_overdue_calls(&mut self, now: Time) -> Vec<(u64, Call)> {
-        self.calls
-            .extract_if(.., |_, call| call.deadline <= now)
-            .collect()
+        // All calls have the same timeout, so their tags are in the order of their deadlines.
+        let next = || {
+            let first = self.calls.first_entry();
+            first
+                .filter(|call| call.get().deadline <= now)
+                .map(OccupiedEntry::remove_entry)
+        };
+        std::iter::from_fn(next).collect()
     }
 
     /// Returns when the next comparison or deadline is due.
     pub(crate) fn poll_timeout(&self) -> Option<Time> {
         let compares = self.states.values().map(|peer| peer.next_compare);
         compares
-            .chain(self.calls.values().map(|call| call.deadline))
+            .chain(self.calls.values().next().map(|call| call.deadline))
             .min()
     }
 
@@ -270,6 +276,21 @@ pub(crate) enum Purpose {
     Scrub(ComparisonId),
     /// To deliver hints.
     Hint(HintCall),
+    /// To get on with the strong keys of a vnode.
+    Strong(VnodeId, Errand),
+}
+
+/// What a call about strong keys is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Errand {
+    /// To forward the job with this number, or to get votes for it.
+    Job(u64),
+    /// To become the proposer.
+    Takeover,
+    /// To become a voter, or to purge tombstones.
+    Chore,
+    /// To pull what another owner has seen.
+    Pull,
 }
 
 /// What a call about hints is for.
@@ -301,7 +322,8 @@ impl Purpose {
             | Self::Sync(_)
             | Self::Again(_)
             | Self::Scrub(_)
-            | Self::Hint(_) => false,
+            | Self::Hint(_)
+            | Self::Strong(..) => false,
         }
     }
 }
@@ -318,7 +340,8 @@ impl Call {
             | Purpose::Sync(_)
             | Purpose::Again(_)
             | Purpose::Scrub(_)
-            | Purpose::Hint(_) => None,
+            | Purpose::Hint(_)
+            | Purpose::Strong(..) => None,
         }
     }
 }

@@ -6,6 +6,7 @@
 //!   format 6: the same | varint taken back | each: dot
 //!   | set of the dots of items | each: u64 hash of its row
 //!   | set of the dots that were written over others | each: set of dots, not empty
+//!   format 7: format 2 | varint decisions | each: u64 ballot, u8 applied, varint version
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,6 +16,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::event::{Application, Effect, Event, decode_covers};
 use crate::keys::RowKey;
 use crate::mutants::mutant;
+use crate::proposals::Decision;
 use crdt::codec::{DecodeError, Decoder, Encoder};
 use crdt::dots::DotSet;
 use crdt::kinds::rules::RowLayout;
@@ -40,6 +42,8 @@ pub(crate) struct Record {
     /// The versions of other operations that each application overwrote unseen
     /// ([`Event::covers`]).
     covers: BTreeMap<Dot, DotSet>,
+    /// What each proposal of a strong write has decided, in the order of their ballots.
+    pub(crate) decisions: Vec<Decision>,
 }
 
 /// One increment of an operation.
@@ -66,6 +70,7 @@ impl Record {
             taken_back: BTreeSet::new(),
             items: BTreeMap::new(),
             covers: BTreeMap::new(),
+            decisions: Vec::new(),
         })
     }
 
@@ -87,6 +92,7 @@ impl Record {
                 }
             }
             Effect::Removal => {}
+            Effect::Proposed(decision) => self.insert_decision(decision),
             Effect::Increment(amount) => self.insert(Increment {
                 place: event.dot.counter - event.first,
                 row: event.row.clone(),
@@ -105,6 +111,18 @@ impl Record {
         }
     }
 
+    fn insert_decision(&mut self, decision: Decision) {
+        let known = &self.decisions;
+        if let Err(at) = known.binary_search_by_key(&decision.ballot, |known| known.ballot) {
+            self.decisions.insert(at, decision);
+        }
+    }
+
+    /// Was the operation applied more than once? Of several proposals, at most one counts.
+    pub(super) fn has_duplicates(&self) -> bool {
+        self.applied.has_duplicates() && self.decisions.is_empty()
+    }
+
     /// Joins what another replica knows of the same operation.
     pub(crate) fn join(&mut self, other: Self) {
         self.applied.join(&other.applied);
@@ -113,6 +131,9 @@ impl Record {
         self.taken_back.extend(other.taken_back);
         self.items.extend(other.items);
         self.covers.extend(other.covers);
+        for decision in other.decisions {
+            self.insert_decision(decision);
+        }
     }
 
     /// Returns the versions of other operations that the application with this dot overwrote,
@@ -143,7 +164,12 @@ impl Record {
 
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut encoder = Encoder::with_capacity(128);
-        encoder.u8(if self.has_more() { FORMAT_MORE } else { FORMAT });
+        let format = match (self.decisions.is_empty(), self.has_more()) {
+            (false, _) => FORMAT_STRONG,
+            (true, true) => FORMAT_MORE,
+            (true, false) => FORMAT,
+        };
+        encoder.u8(format);
         encoder.varint(u64::from(self.digest));
         encoder.u64(self.hlc.to_bits());
         self.applied.encode(&mut encoder);
@@ -153,7 +179,10 @@ impl Record {
             encoder.bytes(increment.row.as_bytes());
             encoder.signed(i128::from(increment.amount));
         }
-        if self.has_more() {
+        if format == FORMAT_STRONG {
+            encoder.varint(self.decisions.len() as u64);
+            self.decisions.iter().for_each(|it| it.encode(&mut encoder));
+        } else if format == FORMAT_MORE {
             encoder.varint(self.taken_back.len() as u64);
             self.taken_back
                 .iter()
@@ -175,7 +204,7 @@ impl Record {
         let mut decoder = Decoder::new(bytes);
         let format = decoder.u8("record's format")?;
         match format {
-            FORMAT | FORMAT_MORE => {}
+            FORMAT | FORMAT_MORE | FORMAT_STRONG => {}
             found => {
                 return Err(DecodeError::UnknownFormat {
                     field: "record",
@@ -193,6 +222,7 @@ impl Record {
             taken_back: BTreeSet::new(),
             items: BTreeMap::new(),
             covers: BTreeMap::new(),
+            decisions: Vec::new(),
         };
         for _ in 0..decoder.count("record's increments")? {
             let place = decoder.varint("record's place")?;
@@ -212,6 +242,8 @@ impl Record {
         }
         if format == FORMAT_MORE {
             record.decode_more(&mut decoder)?;
+        } else if format == FORMAT_STRONG {
+            record.decisions = decode_decisions(&mut decoder)?;
         }
         decoder.finish()?;
         Ok(record)
@@ -245,11 +277,21 @@ pub fn reencode_record(bytes: &[u8]) -> Result<Vec<u8>, DecodeError> {
 /// Returns the span of the application that an event belongs to, or takes back.
 fn span_of(event: &Event, effect: Effect) -> (Dot, u64) {
     match effect {
-        Effect::Carried | Effect::Increment(_) | Effect::Removal => {
+        Effect::Carried | Effect::Increment(_) | Effect::Removal | Effect::Proposed(_) => {
             (Dot::new(event.dot.actor, event.first), event.last)
         }
         Effect::TakenBack(Application { dot, first, last }) => (Dot::new(dot.actor, first), last),
     }
+}
+
+fn decode_decisions(decoder: &mut Decoder<'_>) -> Result<Vec<Decision>, DecodeError> {
+    let field = "record's decisions";
+    let decisions = (0..decoder.count(field)?).map(|_| Decision::decode(decoder));
+    let decisions: Vec<Decision> = decisions.collect::<Result<_, _>>()?;
+    let is_canonical = !decisions.is_empty() && decisions.is_sorted_by(|a, b| a.ballot < b.ballot);
+    is_canonical
+        .then_some(decisions)
+        .ok_or(DecodeError::Invalid { field })
 }
 
 fn decode_taken_back(decoder: &mut Decoder<'_>) -> Result<BTreeSet<Dot>, DecodeError> {
@@ -280,11 +322,14 @@ fn hash_of_item(row: &RowKey) -> Option<u64> {
 const FORMAT: u8 = 2;
 /// The format of records with parts that few records have.
 const FORMAT_MORE: u8 = 6;
+/// The format of the records of strong writes.
+const FORMAT_STRONG: u8 = 7;
 
 #[cfg(test)]
 mod tests {
     use super::{Increment, Record};
     use crate::keys::KeyPrefix;
+    use crate::proposals::{Ballot, Decision};
     use crdt::dots::DotSet;
     use crdt::kinds::Leaf;
     use crdt::kinds::map::Path;
@@ -315,6 +360,7 @@ mod tests {
             taken_back: taken_back.iter().map(|&counter| dot(counter)).collect(),
             items: items.iter().map(|&at| (dot(at), u64::MAX - at)).collect(),
             covers: covers.iter().map(|&at| (dot(at), dots(&[1, 3]))).collect(),
+            decisions: Vec::new(),
         }
     }
 
@@ -332,6 +378,21 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn several_proposals_of_a_strong_write_are_no_duplicates() {
+        let mut record = record(&[], &[], &[]);
+        record.applied.insert(dot(15), 19);
+        for ballot in [Ballot(8), Ballot(3), Ballot(8)] {
+            record.insert_decision(Decision {
+                ballot,
+                is_applied: true,
+                version: 1,
+            });
+        }
+        assert!(record.decisions.len() == 2 && !record.has_duplicates());
+        assert_eq!(Record::decode(&record.encode()), Ok(record));
     }
 
     #[test]

@@ -263,7 +263,7 @@ impl Records {
 
     /// Notes an operation if it was applied more than once. Returns whether it was.
     fn note_duplicates(&mut self, id: OpId, record: &Record) -> bool {
-        let has_duplicates = record.applied.has_duplicates();
+        let has_duplicates = record.has_duplicates();
         if has_duplicates {
             self.duplicates.insert(id, &record.applied);
         }

@@ -81,6 +81,7 @@ impl Dispatcher {
             | Input::Tick
             | Input::Dropped(_)
             | Input::GateOpened
+            | Input::StrongScope(_)
             | Input::Topology { .. } => {
                 self.submit_to_all(&input, submit);
             }
@@ -96,6 +97,7 @@ impl Dispatcher {
             | Input::Hold { vnode, .. }
             | Input::Repair { vnode, .. }
             | Input::Unreadable(vnode) => submit(of(vnode), input),
+            Input::Strong { ref command, .. } => submit(of(command.vnode), input),
             Input::Read { ref read, .. } => submit(of(read.vnode), input),
             Input::Request { ref request, .. } => submit(vnode_of(request).map_or(0, of), input),
         }
@@ -131,6 +133,7 @@ impl Dispatcher {
             Output::Written { .. }
             | Output::RowsRead { .. }
             | Output::Held { .. }
+            | Output::Decided { .. }
             | Output::Archives { .. } => Some(output),
         }
     }
@@ -187,7 +190,7 @@ fn vnode_of(request: &PeerRequest) -> Option<VnodeId> {
         PeerRequest::Grant(grant) => grant.vnode,
         PeerRequest::Absorb(absorb) => absorb.vnode,
         PeerRequest::Read(read) => read.vnode,
-        PeerRequest::Repair { vnode, .. } => *vnode,
+        PeerRequest::Repair { vnode, .. } | PeerRequest::Strong(vnode, _) => *vnode,
         PeerRequest::Pull(pull) => pull.vnode,
         PeerRequest::PullKey(pull) => pull.vnode,
         PeerRequest::Sync(sync) => sync.vnode,

@@ -10,7 +10,7 @@ use super::{
     encode_row, is_in,
 };
 use crate::keys::{RowKey, successor};
-use crate::marks::{fields, in_maps, samples};
+use crate::marks::{fields, in_maps, samples, vacant};
 use crdt::Row;
 
 /// A write batch in the making. Reads see its changes, then the store.
@@ -175,7 +175,7 @@ impl<'a> Stage<'a> {
     }
 
     /// Stores a row, or removes it if it is empty, and keeps the marks in step that stand for it in
-    /// samples and among the counters that a clear resets.
+    /// samples, among the counters that a clear resets, and for the purge of strong keys.
     pub fn put_row(&mut self, key: &RowKey, row: &Row) {
         if let Some(mark) = samples::mark_key(key) {
             self.set_mark(mark, !row.versions().is_empty());
@@ -185,6 +185,9 @@ impl<'a> Stage<'a> {
         }
         if let Some(mark) = in_maps::mark_key(key) {
             self.set_mark(mark, in_maps::is_marked(row));
+        }
+        if let Some((mark, is_set)) = vacant::change_of(key, row) {
+            self.set_mark(mark, is_set);
         }
         if row.is_empty() {
             self.changes.delete(Table::Data, key.as_bytes());

@@ -36,6 +36,7 @@ mod read;
 mod receive;
 mod recover;
 mod rows;
+mod strong;
 mod summary;
 mod trim;
 mod write;
@@ -49,6 +50,7 @@ use crate::counters::rights::BoundedCounters;
 use crate::messages::{Page, Pull, PullKey, Pulled, Sync};
 use crate::owners::{Clocks, Filling};
 pub use crate::owners::{Owners, PeerView, mark_all_catching_up};
+use crate::proposals::Voting;
 use crate::retries::Records;
 use crate::storage::{SourceError, Stage};
 use crate::transfer::{FullSync, MissingCauses};
@@ -65,6 +67,7 @@ pub(crate) use recover::Remains;
 pub use recover::VnodeSetup;
 use ring::VnodeId;
 use rows::Rows;
+pub use strong::forget_votes;
 use summary::Summarised;
 pub use trim::Trimmed;
 
@@ -91,6 +94,10 @@ pub struct Vnode {
     records: Records,
     /// Who may spend from bounded counters, and when.
     counters: BoundedCounters,
+    /// Whether it votes on strong keys, as far as that was looked up.
+    voting: Voting,
+    /// It has heard all other owners, and too few of them remember their votes.
+    lacks_voters: bool,
 }
 
 impl Vnode {

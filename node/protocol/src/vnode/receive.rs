@@ -1,8 +1,9 @@
 //! Receiving the deltas that other owners send when they coordinate a write.
 
 use crate::event::Event;
-use crate::keys::KeyPrefix;
+use crate::keys::{KeyPrefix, StrongRow};
 use crate::messages::Change;
+use crate::mutants::mutant;
 use crate::storage::{Source, SourceError, Stage};
 use crate::vnode::Vnode;
 use crdt::Hlc;
@@ -57,7 +58,8 @@ impl Vnode {
     ///
     /// The row of a counter is a running total. Stored without the events of all its increments, it
     /// would count increments that have no record here. If those events were lost with a disk,
-    /// their retries would count once more.
+    /// their retries would count once more. The same holds for a proposal of a strong key, which
+    /// stands for all writes that it builds on.
     #[must_use]
     pub fn lacks_increments(&self, changes: &[Change]) -> Option<KeyPrefix> {
         let mut sent = DotSet::default();
@@ -68,7 +70,11 @@ impl Vnode {
             let unseen = delta.context().dots().difference(self.clock.dots());
             !self.clock.contains(event.dot) && !sent.covers(&unseen)
         };
-        let is_total = |change: &&Change| change.event.row.leaf().is_total();
+        let is_total = |change: &&Change| {
+            mutant!(ProposalStoredAfterGap => return change.event.row.leaf().is_total());
+            change.event.row.leaf().is_total()
+                || change.event.row.strong() == Some(StrongRow::Value)
+        };
         let lacking = changes.iter().filter(is_total).find(lacks_previous);
         lacking.map(|change| change.event.row.prefix())
     }

@@ -8,6 +8,7 @@ use crate::event::Event;
 use crate::keys::{catch_up_key, dot_of_event_key, event_key, successor, vnode_end, vnode_prefix};
 use crate::mutants::mutant;
 use crate::owners::{CatchUp, Owners};
+use crate::proposals::Voting;
 use crate::retries::Records;
 use crate::storage::{Source, SourceError, Table};
 use crate::transfer::{FullSync, MissingCauses};
@@ -81,6 +82,8 @@ impl Vnode {
             missing_causes: MissingCauses::recover(id, source)?,
             records,
             counters,
+            voting: Voting::Unknown,
+            lacks_voters: false,
         };
         vnode.use_archive(archive);
         Ok(vnode)

@@ -26,8 +26,8 @@ use std::fmt;
 use std::io;
 use std::sync::atomic::{AtomicU16, AtomicUsize, Ordering};
 use std::sync::mpsc::{self, Sender};
-use std::sync::{Arc, Mutex};
-use std::thread::{self, JoinHandle};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::thread::{self, JoinHandle, Thread};
 
 use crate::clock::Clock;
 use crate::http::{Metrics, SharedStatistics};
@@ -98,6 +98,8 @@ struct Shared {
     waiting: AtomicUsize,
     /// See [`Committer::pressure`].
     pressure: AtomicU16,
+    /// The committer thread, for the syncer to wake.
+    thread: OnceLock<Thread>,
 }
 
 impl Committer {
@@ -111,12 +113,15 @@ impl Committer {
     ) -> io::Result<Self> {
         let (sender, inputs) = mpsc::channel();
         let shared = Arc::new(Shared::default());
-        let syncer = Syncer::start(parts.store.clone())?;
+        let woken = Arc::clone(&shared);
+        let wake = move || woken.thread.get().into_iter().for_each(Thread::unpark);
+        let syncer = Syncer::start(parts.store.clone(), wake)?;
         let worker = Worker::new(parts, inputs, Arc::clone(&shared), syncer);
         let worker = Arc::new(Mutex::new(worker));
         let locked = Arc::clone(&worker);
         let thread = thread::Builder::new().name("committer".to_owned());
         let thread = thread.spawn(move || run(&locked, outputs))?;
+        shared.thread.get_or_init(|| thread.thread().clone());
         Ok(Self {
             sender,
             shared,

@@ -61,6 +61,8 @@ impl EventLoop {
     }
 
     fn condition(&self, statistics: &Statistics) -> Condition {
+        let recovering = statistics.each.iter().filter(|it| it.recovers_votes);
+        let recovering = recovering.map(|vnode| (vnode.id, Impairment::RecoversVotes));
         let catching_up = statistics.each.iter().filter(|it| it.is_catching_up);
         let catching_up = catching_up.map(|vnode| (vnode.id, Impairment::CatchingUp));
         let damaged = statistics.quarantined.keys();
@@ -70,7 +72,7 @@ impl EventLoop {
         Condition {
             takes_writes: statistics.room.takes_growth() && statistics.failure.is_none(),
             keeps_hints: !statistics.hints.is_empty(),
-            impaired: is_known.then(|| catching_up.chain(damaged).collect()),
+            impaired: is_known.then(|| recovering.chain(catching_up).chain(damaged).collect()),
             ..self.control.condition()
         }
     }
@@ -147,6 +149,7 @@ impl EventLoop {
             let agreed = vnode.agreed.map(|at| now.since(at).as_millis());
             VnodeStatus {
                 catching_up: vnode.is_catching_up,
+                recovers_votes: vnode.recovers_votes,
                 others: vnode.others,
                 agreed_ms_ago: agreed.map(|ago| u64::try_from(ago).unwrap_or(u64::MAX)),
                 ..status_of(vnode.id)

@@ -68,6 +68,9 @@ impl Statistics {
         self.each.sort_unstable_by_key(|vnode| vnode.id);
         self.vnodes += other.vnodes;
         self.catching_up += other.catching_up;
+        self.recovering_votes += other.recovering_votes;
+        self.lacking_voters += other.lacking_voters;
+        self.takeovers += other.takeovers;
         self.quarantined.extend(other.quarantined.clone());
         self.records += other.records;
         self.events += other.events;

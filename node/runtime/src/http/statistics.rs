@@ -25,6 +25,12 @@ pub(crate) struct Statistics {
     /// The vnodes that are not used because they are damaged or cannot be read, each with a
     /// message.
     pub(crate) quarantined: BTreeMap<VnodeId, String>,
+    /// The number of vnodes that do not vote on strong keys yet.
+    pub(crate) recovering_votes: u64,
+    /// Those among them that wait for an operator to accept a loss.
+    pub(crate) lacking_voters: u64,
+    /// How often this node has become the proposer of a partition.
+    pub(crate) takeovers: u64,
     /// The number of operation records.
     pub(crate) records: u64,
     /// The size of all clocks together.
@@ -80,6 +86,8 @@ pub(crate) struct VnodeStatistics {
     pub(crate) others: u8,
     /// It is catching up and does not count for reads.
     pub(crate) is_catching_up: bool,
+    /// It does not vote on strong keys yet.
+    pub(crate) recovers_votes: bool,
     /// When the last scrub pass began that found it equal to all other owners. `None` if there was
     /// none since the start.
     pub(crate) agreed: Option<Time>,
@@ -104,6 +112,7 @@ impl Statistics {
                 id: vnode.id(),
                 others: u8::try_from(vnode.peers().count()).unwrap_or(u8::MAX),
                 is_catching_up: vnode.is_catching_up(),
+                recovers_votes: replica.recovers_votes(vnode),
                 agreed: replica.agreed(vnode.id()),
             })
             .collect();
@@ -113,6 +122,9 @@ impl Statistics {
         Self {
             vnodes: count(each.len()),
             catching_up: count(each.iter().filter(|vnode| vnode.is_catching_up).count()),
+            lacking_voters: count(replica.vnodes().filter(|it| it.lacks_voters()).count()),
+            recovering_votes: count(each.iter().filter(|vnode| vnode.recovers_votes).count()),
+            takeovers: replica.takeovers(),
             each,
             quarantined: replica
                 .quarantined()

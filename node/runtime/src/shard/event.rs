@@ -92,7 +92,8 @@ impl Outlets {
         match output {
             Output::Written { ticket, .. }
             | Output::RowsRead { ticket, .. }
-            | Output::Held { ticket, .. } => of(*ticket),
+            | Output::Held { ticket, .. }
+            | Output::Decided { ticket, .. } => of(*ticket),
             Output::Answer { call, .. } => of(*call),
             Output::Call { .. } => Some(shard),
             Output::PhaseDone(_) => Some(0),

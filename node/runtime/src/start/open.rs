@@ -16,7 +16,7 @@ use crate::config::{Config, EngineKind};
 use protocol::cluster::Hello;
 use protocol::control::StoredState;
 use protocol::replica::Past;
-use protocol::vnode::mark_all_catching_up;
+use protocol::vnode::{forget_votes, mark_all_catching_up};
 use ring::NodeId;
 use store::{DataDirectory, Engine, LastShutdown, MemoryEngine, StoreError};
 use transport::{Endpoint, EndpointConfig};
@@ -61,6 +61,10 @@ impl Opened {
         let stored = cluster_file::read(directory.path(), here.cluster)
             .map_err(|reason| StartError::cluster_state(directory.path(), &reason))?;
         let seed = random()?;
+        if last == LastShutdown::Restored {
+            let marks = forget_votes(&*engine).map_err(StartError::Read)?;
+            engine.write(&marks).map_err(StartError::Store)?;
+        }
         if last.may_have_lost_wal() {
             mark_catching_up(&*engine)?;
         }
@@ -130,7 +134,7 @@ fn open_rocksdb(
     let engine = open(match last {
         LastShutdown::Fresh | LastShutdown::Clean => LogRecovery::Whole,
         LastShutdown::ProcessCrash => LogRecovery::Interrupted,
-        LastShutdown::MachineCrash => LogRecovery::Beginning,
+        LastShutdown::MachineCrash | LastShutdown::Restored => LogRecovery::Beginning,
     });
     let engine = engine.map_err(|error| failed(directory, error))?;
     // After a full disk the log ends with an incomplete record.

@@ -67,6 +67,7 @@ pub(super) async fn import(
             durability: None,
             ttl: None,
             has_default_ttl: false,
+            is_strong: false,
         };
         import_into(client, &file, plan, steps).await?;
     }

@@ -69,13 +69,14 @@ pub(super) struct BootRecord {
 
 /// How the last process ended, as seen from a process with the page cache `now`.
 ///
-/// A record that is missing or damaged counts as a crash of the machine: that errs on the safe
-/// side, and costs one round of catching up.
+/// A record that is damaged counts as a crash of the machine: that errs on the safe side, and costs
+/// one round of catching up. An operator deletes the record in a backup.
 pub(super) fn last_shutdown(
     directory: &Path,
     now: &BootId,
 ) -> Result<LastShutdown, DirectoryError> {
     let text = match read_text(&directory.join(NAME)) {
+        Ok(None) => return Ok(LastShutdown::Restored),
         Ok(text) => text,
         Err(DirectoryError::Damaged { .. }) => None,
         Err(error) => return Err(error),

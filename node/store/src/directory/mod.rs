@@ -53,13 +53,15 @@ pub enum LastShutdown {
     ProcessCrash,
     /// The machine may have crashed too: only synced data is certain to be there.
     MachineCrash,
+    /// Nothing says how: the directory is a backup, so even synced data may be missing.
+    Restored,
 }
 
 impl LastShutdown {
     /// Whether writes acknowledged at `wal` may be lost, so that every vnode has to catch up.
     #[must_use]
     pub const fn may_have_lost_wal(self) -> bool {
-        matches!(self, Self::MachineCrash)
+        matches!(self, Self::MachineCrash | Self::Restored)
     }
 }
 

@@ -129,7 +129,7 @@ fn kernels_without_a_boot_id_count_as_machine_crashes() {
 }
 
 #[test]
-fn missing_or_damaged_boot_records_count_as_machine_crashes() {
+fn a_damaged_boot_record_means_a_machine_crash_and_a_missing_one_a_backup() {
     let parent = directory();
     drop(open(parent.path(), "kernel"));
     for damage in ["", "boot = 1", "clean = true", "\u{fffd}"] {
@@ -141,7 +141,7 @@ fn missing_or_damaged_boot_records_count_as_machine_crashes() {
         );
     }
     fs::remove_file(parent.path().join("boot.toml")).expect("the record");
-    assert_eq!(open(parent.path(), "kernel").1, LastShutdown::MachineCrash);
+    assert_eq!(open(parent.path(), "kernel").1, LastShutdown::Restored);
 }
 
 #[test]

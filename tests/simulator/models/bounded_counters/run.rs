@@ -291,6 +291,7 @@ impl CounterRun {
                 Output::Written { ticket, result } => self.written(node, ticket, result),
                 Output::RowsRead { .. }
                 | Output::Held { .. }
+                | Output::Decided { .. }
                 | Output::Behind { .. }
                 | Output::Archives { .. }
                 | Output::PhaseDone(_) => {}

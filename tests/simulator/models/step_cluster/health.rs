@@ -66,6 +66,7 @@ impl Run {
         let group = |n: u8| BucketGroup {
             n: ReplicaCount::new(n).expect("a valid n"),
             is_sloppy: random.u8(..4) == 0,
+            is_strong: false,
             r: None,
             w: None,
             names: vec![format!("b{n}")],

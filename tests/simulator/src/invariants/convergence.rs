@@ -23,7 +23,8 @@ use crdt::kinds::Leaf;
 use crdt::kinds::counter::Share;
 use crdt::{Context, Row};
 use protocol::event::Event;
-use protocol::keys::{RowKey, data_range, vnode_end, vnode_prefix};
+use protocol::keys::{RowKey, StrongRow, data_range, vnode_end, vnode_prefix};
+use protocol::proposals::has_value;
 use protocol::storage::{Table, decode_row};
 use protocol::vnode::Vnode;
 use ring::VnodeId;
@@ -142,6 +143,20 @@ pub(crate) fn no_expired_versions(resting: &RestingNode<'_>, id: VnodeId) -> Res
             return Err(format!(
                 "node {node} still stores an expired version in {key}"
             ));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that deleted strong keys and abandoned leases have left no row.
+pub(crate) fn no_tombstones(resting: &RestingNode<'_>) -> Result<(), String> {
+    for (key, stored) in entries(resting, Table::Data, &(vec![0], vec![u8::MAX]))? {
+        let row = decode_row(&key, &stored).map_err(|error| error.to_string())?;
+        let key = RowKey::decode(&key).map_err(|error| error.to_string())?;
+        let is_vacant = !row.versions().values().any(|it| has_value(&it.body));
+        let is_key = key.strong().is_some_and(|it| it != StrongRow::Term);
+        if is_key && is_vacant && !row.versions().is_empty() {
+            return Err(format!("node {} still stores {key}", resting.node));
         }
     }
     Ok(())

@@ -21,6 +21,8 @@
 //! | `sessions` | a session reads its own writes and never an older state | every read |
 //! | `spans` | an atomic batch arrives as a whole | every commit |
 //! | `trimming` | every owner still has what was trimmed, after any crash | every start |
+//!
+//! Strong keys and leases are checked by [`history`](crate::history).
 
 mod agreed_state;
 mod aliases;

@@ -6,9 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::bits;
 use super::node::SimProcess;
 use super::operators::Command;
+use super::plan::Plan;
 use super::queue::{Instant, MS};
 use super::simulation::{CLUSTER, SimEvent, Simulation, Step};
 use super::state_file::StateWriter;
+use super::strong_clients::BUCKET;
 use protocol::api::{ClientApi, NodeReport, ResponseFormat};
 use protocol::cluster::{
     BucketProperties, BucketStamp, ClusterReply, ClusterRequest, ClusterState, Gate, Hello,
@@ -439,7 +441,7 @@ impl Simulation {
 }
 
 /// Returns the state of a cluster that was created with these owners, with a bucket of each kind.
-pub(crate) fn first_state(owners: &[NodeId], kinds: &[Kind]) -> ClusterState {
+pub(crate) fn first_state(owners: &[NodeId], run: &Plan) -> ClusterState {
     let n = ReplicaCount::DEFAULT;
     let plan = InitPlan {
         cluster: CLUSTER,
@@ -454,8 +456,14 @@ pub(crate) fn first_state(owners: &[NodeId], kinds: &[Kind]) -> ClusterState {
         wall_ms: 0,
         node: owners[0],
     };
-    for &kind in kinds {
-        let (name, properties) = (bucket_of(kind), BucketProperties::new(kind, n));
+    let strong = run
+        .has_strong_keys
+        .then(|| (BUCKET.to_owned(), BucketProperties::strong(n)));
+    let others = run
+        .kinds
+        .iter()
+        .map(|&kind| (bucket_of(kind), BucketProperties::new(kind, n)));
+    for (name, properties) in others.chain(strong) {
         let created = state.buckets.create(&name, properties, stamp);
         created.expect("a valid bucket");
     }

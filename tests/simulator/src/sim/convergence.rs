@@ -3,7 +3,9 @@
 use super::queue::{Instant, SECOND};
 use super::simulation::{InvariantViolation, Simulation};
 use super::trace::Trace;
-use crate::invariants::convergence::{is_converged, is_settled, no_expired_versions};
+use crate::invariants::convergence::{
+    is_converged, is_settled, no_expired_versions, no_tombstones,
+};
 use crate::invariants::{Observation, RestingNode};
 use protocol::repair::hints::Hints;
 use store::Engine;
@@ -31,7 +33,7 @@ impl Simulation {
         let healed_at = self.queue.now();
         let mut last = String::new();
         let (mut state, mut unchanged) = (0, 0);
-        let mut timeout = if self.plan.expires {
+        let mut timeout = if self.plan.expires || self.plan.purges {
             TIMEOUT + LAST_EXPIRY
         } else {
             TIMEOUT
@@ -124,6 +126,9 @@ impl Simulation {
                 }
             }
         }
+        if self.plan.purges {
+            resting.iter().try_for_each(no_tombstones)?;
+        }
         if self.ledger.has_loss {
             return Ok(());
         }
@@ -162,7 +167,7 @@ impl Simulation {
 /// How long replicas may take to become equal after the last fault.
 const TIMEOUT: Instant = 60 * SECOND;
 /// Additional time until the last version has expired and is removed: 20 s to live, 60 s of grace,
-/// and the duration of a scan.
+/// and the duration of a scan. The purge of an abandoned lease takes no longer.
 const LAST_EXPIRY: Instant = 100 * SECOND;
 /// How many seconds the state must stay unchanged. This is longer than it takes to sync an event,
 /// to report it to the other owners, and to trim it.

@@ -27,7 +27,7 @@ impl Simulation {
         }
         let id = vnodes[self.random.usize(..vnodes.len())];
         let rows = self.rows_of(node, id);
-        if rows.is_empty() || !self.do_others_cover(node, id) {
+        if rows.is_empty() || !self.do_others_cover(node, id) || !self.may_lose_votes(node) {
             return;
         }
         let (key, mut stored) = rows[self.random.usize(..rows.len())].clone();

@@ -40,6 +40,7 @@
 //! | `control`, `state_file` | full stack: the control machine, its messages and its file |
 //! | `api`, `operators` | full stack: the requests of clients and of operators |
 //! | `drops` | full stack: a bucket that is filled, emptied and dropped |
+//! | `strong_clients`, `voters` | full stack: strong keys and leases, and their faults |
 //! | `owners` | who is bound by which promises while the ring changes |
 //! | `ledger`, `record` | the record of everything that happened |
 //! | `convergence` | heals all faults and waits until nothing changes |
@@ -76,9 +77,11 @@ mod seed_runner;
 pub(crate) mod sessions;
 mod simulation;
 mod state_file;
+mod strong_clients;
 mod summaries;
 mod trace;
 mod trims;
+mod voters;
 mod wire;
 
 use std::fmt;
@@ -140,7 +143,9 @@ impl fmt::Display for RunFailure {
             at % 1_000_000
         )?;
         writeln!(f, "  plan: {plan}")?;
-        let variable = if plan.is_long_lived {
+        let variable = if plan.has_strong_keys {
+            "STARLING_STRONG_SEED"
+        } else if plan.is_long_lived {
             "STARLING_LIFE_SEED"
         } else if plan.over_wire {
             "STARLING_WIRE_SEED"
@@ -193,6 +198,14 @@ pub fn run_changing(seed: u64, verbose: bool) -> RunResult {
 /// If an invariant is violated.
 pub fn run_long_lived(seed: u64, verbose: bool) -> RunResult {
     Simulation::new(Plan::long_lived(seed), None, verbose).run()
+}
+
+/// Runs one seed with strong keys and leases. Records a log if `verbose` is set.
+///
+/// # Errors
+/// If an invariant is violated.
+pub fn run_with_strong_keys(seed: u64, verbose: bool) -> RunResult {
+    Simulation::new(Plan::with_strong_keys(seed), None, verbose).run()
 }
 
 /// Runs a plan over real connections. Records a log if `verbose` is set.

@@ -8,7 +8,7 @@ use super::plan::FaultKind;
 use super::queue::{Instant, MS, SECOND};
 use super::simulation::{SimEvent, Simulation, Step};
 use protocol::replica::Past;
-use protocol::vnode::mark_all_catching_up;
+use protocol::vnode::{forget_votes, mark_all_catching_up};
 use store::{Engine, Fault, MemoryEngine};
 use wire::Durability;
 
@@ -32,6 +32,7 @@ impl Simulation {
             // The only intact copy of data that is damaged elsewhere may be on this disk.
             FaultKind::Wipe | FaultKind::Restore if self.is_any_row_damaged() => {}
             FaultKind::Wipe if self.has_only_state_file(node) => {}
+            FaultKind::Wipe | FaultKind::Restore if !self.may_lose_votes(node) => {}
             FaultKind::Wipe => self.replace_disk(node, None),
             FaultKind::Restore => {
                 let backups = self.nodes[node].backups.len();
@@ -180,6 +181,18 @@ impl Simulation {
             }
             Some(Err(_)) => return,
         };
+        if self.plan.has_strong_keys {
+            engine
+                .write(&forget_votes(&engine).expect("a new disk has no faults"))
+                .expect("a new disk has no faults");
+            engine
+                .barrier(Durability::Synced)
+                .expect("a new disk has no faults");
+        }
+        if self.plan.purges {
+            // A backup from before a loss may have a proposal that no purge has heard of.
+            self.nodes[node].backups.clear();
+        }
         self.ledger.has_loss = true;
         self.ledger.new_disks.insert(node);
         self.ledger.has_unknown_loss |= !has_lost_data;

@@ -129,6 +129,9 @@ impl Simulation {
 
     /// An operator wants to get rid of a node. It may be down for good, cut off, or running.
     fn decide_removal(&mut self, node: usize) {
+        if !self.may_lose_votes(node) {
+            return;
+        }
         self.removing = Some(node);
         match self.random.u32(..5) {
             0 | 1 => {
@@ -159,7 +162,7 @@ impl Simulation {
         let is_handing_over = is_retiring && !self.is_removed(node);
         if !roles.is_removed(id) && !is_handing_over {
             let accepted = AcceptedHarm {
-                data_loss: true,
+                data_loss: !self.plan.has_strong_keys,
                 fewer_copies: true,
             };
             self.stage(by, RoleChange::Remove { node: id.0 }, accepted);

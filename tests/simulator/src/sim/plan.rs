@@ -24,6 +24,10 @@ pub struct Plan {
     pub(crate) changes_ring: bool,
     /// Whether the limits are so low that a run reaches what a cluster does in years.
     pub(crate) is_long_lived: bool,
+    /// Whether there is a strong bucket, with clients of its own.
+    pub(crate) has_strong_keys: bool,
+    /// Whether the retry window is so short that tombstones of strong keys are purged.
+    pub(crate) purges: bool,
     /// The number of clients.
     pub(crate) clients: usize,
     /// The duration of faults and client load.
@@ -148,6 +152,8 @@ impl Plan {
             full_stack: false,
             changes_ring: false,
             is_long_lived: false,
+            has_strong_keys: false,
+            purges: false,
             clients: random.usize(2..=4),
             fault_phase: random.u64(15..=40) * SECOND,
             think: random.u64(60..=250) * MS,
@@ -163,11 +169,7 @@ impl Plan {
             monotonic: Rng::with_seed(seed ^ MONOTONIC_SALT).f64() < 0.4,
             clears_at_once,
             slow_disk: if slow { random.u64(1..=40) * MS } else { MS },
-            delay: if quick {
-                2 * MS
-            } else {
-                random.u64(2..=300) * MS
-            },
+            delay: if quick { 2 } else { random.u64(2..=300) } * MS,
             call_timeout: random.u64(500..=3_000) * MS,
             loss: if loses { random.u64(5..=250) } else { 0 },
             duplicates: if duplicates { random.u64(5..=150) } else { 0 },
@@ -245,6 +247,29 @@ impl Plan {
         plan
     }
 
+    /// Returns the plan of a seed for a run with strong keys and leases. The ring changes in three
+    /// of four runs, and half of all have a long life.
+    #[must_use]
+    pub fn with_strong_keys(seed: u64) -> Self {
+        let mut plan = match seed % 4 {
+            0 => Self::with_full_stack(seed),
+            1 => Self::changing(seed),
+            _ => Self::long_lived(seed),
+        };
+        (plan.has_strong_keys, plan.restores_known) = (true, true);
+        // A purge could remove the lost row before a scrub has restored it.
+        plan.scrubs = false;
+        // A vnode that waits for a dead node would keep operators from removing that without loss.
+        plan.waits_for_all &= !plan.changes_ring;
+        if seed.is_multiple_of(5) {
+            // Other clients would retry beyond the window, and wall clocks would jump beyond it.
+            (plan.purges, plan.clients, plan.fault_phase) = (true, 0, 100 * SECOND);
+            plan.faults
+                .retain(|(fault, _)| *fault != FaultKind::WallStep);
+        }
+        plan
+    }
+
     /// Returns the faults of the links for a [`Wire`](super::Wire).
     #[must_use]
     pub fn links(&self) -> LinkFaults {
@@ -257,12 +282,14 @@ impl Plan {
     }
 
     /// Returns the description of each option, and whether it is enabled.
-    fn switches(&self) -> [(bool, &'static str); 18] {
+    fn switches(&self) -> [(bool, &'static str); 20] {
         [
             (self.over_wire, "over real connections"),
             (self.full_stack, "the full stack"),
             (self.changes_ring, "a changing ring"),
             (self.is_long_lived, "a long life"),
+            (self.has_strong_keys, "strong keys"),
+            (self.purges, "purges"),
             (self.batches, "batches"),
             (self.expires, "times to live"),
             (self.sloppy_writes, "sloppy writes"),

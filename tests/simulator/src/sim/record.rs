@@ -12,8 +12,8 @@ use crate::invariants::Observation;
 use crdt::kinds::{Leaf, cleared};
 use crdt::{Context, Dot};
 use protocol::event::{Effect, Event};
-use protocol::keys::{RowKey, dot_of_event_key};
-use protocol::messages::{Change, Kept, PeerReply, PeerRequest};
+use protocol::keys::{RowKey, StrongRow, dot_of_event_key};
+use protocol::messages::{Change, Kept, PeerReply, PeerRequest, StrongCall, Vote};
 use protocol::repair::hints::kept_dot;
 use protocol::replica::Output;
 use protocol::storage::{Table, WriteBatch};
@@ -50,6 +50,10 @@ impl Simulation {
                         .iter()
                         .for_each(|change| self.record_internal_event(change));
                 }
+                Output::Call {
+                    request: PeerRequest::Strong(_, call),
+                    ..
+                } => self.record_proposal(call),
                 _ => {}
             }
         }
@@ -79,6 +83,19 @@ impl Simulation {
             }
         }
         Ok((events, rows))
+    }
+
+    /// Records the claim or the proposal for which a node asks for votes.
+    fn record_proposal(&mut self, call: &StrongCall) {
+        if let StrongCall::Vote(Vote {
+            delta: Some(delta), ..
+        }) = call
+        {
+            delta
+                .changes
+                .iter()
+                .for_each(|change| self.record_internal_event(change));
+        }
     }
 
     /// Records the events of a client's write.
@@ -179,13 +196,18 @@ impl Simulation {
     }
 
     /// Records an event that no client asked for. A vnode cancelled a duplicate increment, removed
-    /// a share that had been reset, removed an alias or wrote an archive; or an operator wrote.
+    /// a share that had been reset, removed an alias or wrote an archive; or an operator or a
+    /// proposer wrote.
     fn record_internal_event(&mut self, change: &Change) {
         if self.ledger.entry(change.event.dot).is_none() {
             let is_share = change.event.row.leaf() == Leaf::Share;
-            let is_operators = change.event.operation.is_some();
+            let strong = change.event.row.strong();
+            let is_operators = change.event.operation.is_some() && strong.is_none();
             let is_removal = change.delta.versions().is_empty();
             self.coverage.count(match (is_share, is_removal) {
+                _ if strong == Some(StrongRow::Term) => "a term was claimed",
+                (_, true) if strong.is_some() => "a tombstone was purged",
+                _ if strong.is_some() => "a proposal was made",
                 (true, true) => "a reset counter share was removed",
                 (true, false) => "a duplicate increment was cancelled",
                 (false, true) => "an alias was removed",

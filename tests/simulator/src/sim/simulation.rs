@@ -15,6 +15,7 @@ use super::node::{SimNode, wall_ms};
 use super::owners::NodeRing;
 use super::plan::{FaultKind, Plan};
 use super::queue::{Instant, MS, Queue, SECOND};
+use super::strong_clients::{StrongClients, StrongEvent};
 use super::trace::Trace;
 use super::wire::Wire;
 use super::{N, Report, RunFailure, RunResult, bits};
@@ -24,6 +25,7 @@ use protocol::control::StoredState;
 use protocol::coordinator::CoordinatorConfig;
 use protocol::keys::KeyPrefix;
 use protocol::replica::ReplicaConfig;
+use protocol::retries::RetryWindow;
 use ring::change::Progress;
 use ring::{BucketId, ClusterId, NodeId, ReplicaCount, Ring, VnodeId};
 use wire::{AcceptedHarm, Key, Kind};
@@ -41,7 +43,10 @@ pub(crate) struct Simulation {
     pub(crate) rings: Vec<NodeRing>,
     /// The node that operators have decided to remove. A run has at most one.
     pub(crate) removing: Option<usize>,
+    /// The nodes that may not have all their votes.
+    pub(crate) recovering: BTreeSet<usize>,
     pub(crate) clients: Vec<Client>,
+    pub(crate) strong: StrongClients,
     /// The number of active cuts of each link.
     pub(crate) cuts: BTreeMap<(usize, usize), u32>,
     /// When each node was last told whether it reaches a peer.
@@ -95,6 +100,8 @@ pub(crate) enum SimEvent {
     RetryStarts { client: usize, attempt: u64 },
     /// A client stops waiting for an answer.
     ClientTimesOut { client: usize, attempt: u64 },
+    /// Something happens to a client of strong keys.
+    Strong { client: usize, event: StrongEvent },
     /// The nemesis injects a fault. Ignored after all faults are healed.
     FaultStarts { fault: FaultKind, mean: Instant },
     /// A node's disk is backed up.
@@ -152,6 +159,8 @@ impl Simulation {
             queue: Queue::new(),
             rings: rings.map(|_| NodeRing::new(&ring)).collect(),
             removing: None,
+            recovering: (0..plan.nodes).collect(),
+            strong: StrongClients::default(),
             nodes: ids.into_iter().map(SimNode::new).collect(),
             clients: (0..plan.clients).map(Client::new).collect(),
             cuts: BTreeMap::new(),
@@ -174,23 +183,27 @@ impl Simulation {
         if simulation.plan.full_stack {
             simulation.create_cluster();
         }
-        for node in 0..simulation.nodes.len() {
-            simulation.start(node, false);
-            simulation.queue.at(SECOND, SimEvent::BackupStarts { node });
-        }
-        for client in 0..simulation.clients.len() {
-            let soon = simulation.random.u64(500 * MS..=SECOND);
-            simulation
-                .queue
-                .at(soon, SimEvent::OperationStarts { client });
-        }
-        for (fault, mean) in simulation.plan.faults.clone() {
-            let first = SECOND + simulation.random.u64(0..=mean);
-            simulation
-                .queue
-                .at(first, SimEvent::FaultStarts { fault, mean });
-        }
+        simulation.start_all();
         simulation
+    }
+
+    /// Starts the nodes, the clients and the nemesis.
+    fn start_all(&mut self) {
+        for node in 0..self.nodes.len() {
+            self.start(node, false);
+            self.queue.at(SECOND, SimEvent::BackupStarts { node });
+        }
+        for client in 0..self.clients.len() {
+            let soon = self.random.u64(500 * MS..=SECOND);
+            self.queue.at(soon, SimEvent::OperationStarts { client });
+        }
+        if self.plan.has_strong_keys {
+            self.start_strong_clients();
+        }
+        for (fault, mean) in self.plan.faults.clone() {
+            let first = SECOND + self.random.u64(0..=mean);
+            self.queue.at(first, SimEvent::FaultStarts { fault, mean });
+        }
     }
 
     /// Puts the first state on the disks of the nodes that have a role. The others join later.
@@ -198,7 +211,7 @@ impl Simulation {
         let layout = self.ring.layout();
         let owners: Vec<NodeId> = layout.roles().iter().map(|(id, _)| id).collect();
         let stored = StoredState {
-            state: first_state(&owners, &self.plan.kinds),
+            state: first_state(&owners, &self.plan),
             progress: Progress::done(layout.id()),
         };
         for node in &mut self.nodes[..owners.len()] {
@@ -240,6 +253,9 @@ impl Simulation {
     fn run_phases(&mut self) -> Result<(), InvariantViolation> {
         self.run_until(self.plan.fault_phase)?;
         self.heal();
+        if self.plan.has_strong_keys {
+            self.check_strong_keys()?;
+        }
         self.wait_for_convergence()
     }
 
@@ -291,6 +307,7 @@ impl Simulation {
             SimEvent::OperationStarts { client } => self.start_operation(client),
             SimEvent::RetryStarts { client, attempt } => self.retry(client, attempt),
             SimEvent::ClientTimesOut { client, attempt } => self.time_out_attempt(client, attempt),
+            SimEvent::Strong { client, event } => self.handle_strong(client, event),
             SimEvent::FaultStarts { fault, mean } => self.inject_fault(fault, mean),
             SimEvent::BackupStarts { node } => self.back_up(node),
         }
@@ -375,6 +392,9 @@ impl Simulation {
             config.limits.event_log_bytes = 2_000;
             config.limits.events_per_summary = 4;
             config.limits.actors_per_archive = 2;
+        }
+        if self.plan.purges {
+            config.limits.retry_window = RetryWindow::of_milliseconds(15_000);
         }
         if self.plan.waits_for_all {
             config.patience = Duration::from_secs(1_000_000);

@@ -65,6 +65,7 @@ impl fmt::Display for RequestSummary<'_> {
                     sync.from != Cursor::Rows
                 )
             }
+            PeerRequest::Strong(vnode, call) => write!(f, "{:?}: {call:?}", vnode.partition),
             PeerRequest::Examine(examine) => {
                 let ranges = examine.bounds.len().saturating_sub(1);
                 write!(
@@ -107,6 +108,7 @@ impl fmt::Display for ReplySummary<'_> {
                 write!(f, "a page of {rows} rows, last: {}", page.next.is_none())
             }
             PeerReply::Examined(examined) => write!(f, "content: {:x?}", examined.digests),
+            PeerReply::Strong(reply) => write!(f, "{reply:?}"),
             PeerReply::Refused(refusal) => write!(f, "refused: {refusal:?}"),
         }
     }

@@ -26,6 +26,8 @@ impl StepCluster {
                     }
                 }
                 match output {
+                    output if self.strong.delays(at, &output) => self.strong.delay(output),
+                    Output::Decided { ticket, result } => self.strong.decide(ticket, result),
                     Output::Call {
                         to,
                         tag,
@@ -33,14 +35,7 @@ impl StepCluster {
                         until,
                     } if self.reaches(at, to) && !self.unresponsive.contains(&to) => {
                         self.bytes += encoded(&request);
-                        // The call id carries the id of the node that waits for the answer.
-                        let request = Input::Request {
-                            from: at,
-                            call: tag << 8 | at.0,
-                            request,
-                            until,
-                        };
-                        waiting.push_back((to, request));
+                        waiting.push_back((to, self.arrival(at, to, tag, request, until)));
                     }
                     Output::Call { to, .. } if self.unresponsive.contains(&to) => {}
                     Output::Call { to, tag, .. } => {
@@ -63,10 +58,32 @@ impl StepCluster {
         mine
     }
 
+    /// Returns a call as the input of the node that it goes to.
+    pub(super) fn arrival(
+        &self,
+        from: NodeId,
+        to: NodeId,
+        tag: u64,
+        request: PeerRequest,
+        until: Time,
+    ) -> Input {
+        let left = until.since(self.local_time(from).time);
+        Input::Request {
+            from,
+            // The call id carries the id of the node that waits for the answer.
+            call: tag << 8 | from.0,
+            request,
+            until: self.local_time(to).time.after(left),
+        }
+    }
+
     fn commit(&mut self, at: NodeId, input: Input) -> Vec<Output> {
         let now = self.local_time(at);
         let StepNode {
-            engine, replica, ..
+            engine,
+            replica,
+            is_disk_stuck,
+            ..
         } = self.node_mut(at);
         let Ok(commit) = replica.handle_batch(now, vec![input], &*engine) else {
             let outputs = replica.handle_failure(Refusal::Storage, &*engine);
@@ -78,7 +95,7 @@ impl StepCluster {
             .barrier(commit.barrier)
             .expect("no fault is injected");
         replica.handle_committed(now.time, commit.barrier);
-        if commit.sync {
+        if commit.sync && !*is_disk_stuck {
             engine
                 .barrier(Durability::Synced)
                 .expect("no fault is injected");

@@ -10,11 +10,13 @@
 //! | `operations` | reads and writes |
 //! | `reports` | what the nodes report for the health of the cluster |
 //! | `contents` | stored rows, and damage to them |
+//! | `strong` | strong keys, and the faults that only they notice |
 
 mod contents;
 mod messages;
 mod operations;
 mod reports;
+mod strong;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -60,6 +62,7 @@ pub struct StepCluster {
     bytes: usize,
     /// Takes the place of the next reply of its variant.
     forged_reply: Option<PeerReply>,
+    strong: strong::Strong,
 }
 
 /// A node: its disk and the machines that run on it.
@@ -70,6 +73,10 @@ struct StepNode {
     coordinator: Coordinator,
     starts: u64,
     room: Room,
+    /// No sync in the background ends.
+    is_disk_stuck: bool,
+    /// How far its steady clock is ahead of the true time.
+    uptime: Duration,
 }
 
 impl StepCluster {
@@ -125,6 +132,7 @@ impl StepCluster {
             failures: 0,
             bytes: 0,
             forged_reply: None,
+            strong: strong::Strong::default(),
         };
         for id in (1..=nodes).map(NodeId) {
             let engine = MemoryEngine::new();
@@ -135,6 +143,8 @@ impl StepCluster {
                 coordinator: Coordinator::new(id, CoordinatorConfig::default()),
                 starts: 1,
                 room: Room::Ample,
+                is_disk_stuck: false,
+                uptime: Duration::ZERO,
             };
             cluster.nodes.insert(id, node);
             cluster.set_topology(id);
@@ -210,7 +220,12 @@ impl StepCluster {
     }
 
     fn set_topology(&mut self, node: NodeId) {
-        let ring = self.ring.clone();
+        self.handle(node, Input::StrongScope(self.strong.scope.clone()));
+        self.set_ring_of(node, self.ring.clone());
+    }
+
+    /// Gives one node another ring, until it restarts.
+    pub fn set_ring_of(&mut self, node: NodeId, ring: Ring) {
         let topology = Input::Topology {
             ring: Box::new(ring.clone()),
             counts: self.counts.clone(),
@@ -222,21 +237,22 @@ impl StepCluster {
     /// Kills a node and starts it again.
     pub fn restart(&mut self, id: NodeId) {
         let past = self.node_mut(id).replica.past();
-        self.start(id, past);
+        self.start(id, false, past);
     }
 
     /// Kills a node and starts it again with an empty disk.
     pub fn replace_disk(&mut self, id: NodeId) {
         self.node_mut(id).engine = MemoryEngine::new();
-        self.start(id, Past::default());
+        self.start(id, false, Past::default());
     }
 
-    fn start(&mut self, id: NodeId, past: Past) {
+    fn start(&mut self, id: NodeId, may_lack_writes: bool, past: Past) {
         let config = self.config.clone();
         let node = self.node_mut(id);
         node.engine.crash_process();
         node.starts += 1;
-        node.replica = Replica::new(id, config, false, 100 * node.starts + id.0, past);
+        node.is_disk_stuck = false;
+        node.replica = Replica::new(id, config, may_lack_writes, 100 * node.starts + id.0, past);
         node.replica.set_room(node.room);
         self.set_topology(id);
     }
@@ -328,6 +344,7 @@ impl StepCluster {
         let mut now = self.now();
         let ahead = self.clock_offsets.get(&node).copied().unwrap_or(0);
         now.wall_ms = now.wall_ms.saturating_add_signed(ahead);
+        now.time = now.time.after(self.nodes[&node].uptime);
         now
     }
 

@@ -2,6 +2,7 @@
 
 mod access;
 mod operations;
+mod strong;
 
 use std::fmt::Display;
 
@@ -14,6 +15,7 @@ pub(crate) use access::{
 };
 pub(super) use operations::{Work, of_operation, session_behind, unknown_archive};
 use ring::NodeId;
+pub(super) use strong::{not_strong, only_strong, strong_without_r};
 use wire::{Failure, FailureKind, Kind, LimitError, Mutation, Outcome, SessionDone, WireError};
 
 /// A bucket cannot be used, or was not created or changed.

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use super::strong::of_strong;
 use super::{
     OVERLOAD_PASSES_MS, OWNER_IS_HEARD_MS, OWNERS_RETURN_MS, RECORDS_EXPIRE_MS, RIGHTS_MOVE_MS,
     busy, refused, starting,
@@ -44,6 +45,7 @@ pub(crate) fn of_operation(error: OperationError, work: Work) -> Failure {
             required,
             "or ask for fewer replicas",
         ),
+        OperationError::Strong(failure) => of_strong(failure, work),
         OperationError::Rejected(rejected) => of_rejected(rejected),
         OperationError::Refused(refusal) => of_refusal(refusal, work),
         OperationError::TooFewAnswers {
@@ -131,7 +133,7 @@ fn unreachable(reached: &dyn fmt::Display, required: u8, instead: &str) -> Failu
     )
 }
 
-fn of_rejected(rejected: Rejected) -> Failure {
+pub(super) fn of_rejected(rejected: Rejected) -> Failure {
     let too_large = |message: String| refused(FailureKind::TooLarge, message);
     match rejected {
         Rejected::TooManySiblings { limit } => too_large(format!(
@@ -264,7 +266,7 @@ fn rights_out_of_reach(asked: u64, value: u64, away: u64, waits_for: NodeId) -> 
     }
 }
 
-fn of_refusal(refusal: Refusal, work: Work) -> Failure {
+pub(super) fn of_refusal(refusal: Refusal, work: Work) -> Failure {
     // A batch that the store reported as failed may still be found in its log.
     let after_store_failure = match work {
         Work::Read => Outcome::NotApplied,

@@ -16,7 +16,6 @@ use crate::keys::RowKey;
 use crate::messages::{KeyedRow, RowsRead, Selection};
 use crate::time::Moment;
 use crdt::dots::DotSet;
-use crdt::kinds::Leaf;
 use crdt::{Actor, Dot, Row, Version};
 use ring::NodeId;
 use wire::{Failure, InspectRequest, Inspection, ReplicaState, Response, RowState, VersionState};
@@ -233,6 +232,7 @@ fn absent(node: NodeId, name: String, error: OperationError) -> ReplicaState {
         | OperationError::SessionBehind
         | OperationError::SessionLost
         | OperationError::Unknown
+        | OperationError::Strong(_)
         | OperationError::BelowQuorum { .. } => failure::of_operation(error, Work::Read).message,
     };
     ReplicaState {
@@ -251,16 +251,19 @@ fn show_row(keyed: &KeyedRow, space: &mut usize, cut: &mut bool) -> RowState {
     let names = key.path().names().to_vec().into_iter();
     RowState {
         path: names.map(|name| ByteBuf::from(Vec::from(name))).collect(),
-        leaf: key.leaf().name().to_owned(),
+        leaf: text::name(key).to_owned(),
         part: ByteBuf::from(text::part(key)),
-        versions: show_versions(key.leaf(), row, space, cut),
+        versions: show_versions(key, row, space, cut),
         context: dots_as_text(row.context().dots()).join(" "),
     }
 }
 
-fn show_versions(leaf: Leaf, row: &Row, space: &mut usize, cut: &mut bool) -> Vec<VersionState> {
+fn show_versions(key: &RowKey, row: &Row, space: &mut usize, cut: &mut bool) -> Vec<VersionState> {
     let shown = row.versions().iter().map(|(&dot, version)| {
-        let mut body = text::body(leaf, dot, version);
+        let mut body = match key.strong() {
+            Some(_) => text::proposal(version),
+            None => text::body(key.leaf(), dot, version),
+        };
         *cut |= body.len() > *space;
         body.truncate(*space);
         *space -= body.len();

@@ -29,7 +29,9 @@ fn put(api: &ClientApi, ttl_ms: Option<u64>) -> WriteOperation {
     let put = write("values", Mutation::Put(b"v".to_vec().into()));
     match accepted(api, &Request::Write(WriteRequest { ttl_ms, ..put })).0 {
         ClientOperation::Write(write) => write,
-        ClientOperation::Read(_) | ClientOperation::Inspect(_) => panic!("not a write"),
+        ClientOperation::Read(_) | ClientOperation::Inspect(_) | ClientOperation::Strong(_) => {
+            panic!("not a write")
+        }
     }
 }
 

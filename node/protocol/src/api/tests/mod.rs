@@ -191,14 +191,18 @@ fn actions(operation: &ClientOperation) -> Vec<&Action> {
 fn context_of(operation: &ClientOperation) -> &Context {
     match operation {
         ClientOperation::Write(operation) => &operation.command.targets[0].context,
-        ClientOperation::Read(_) | ClientOperation::Inspect(_) => panic!("{operation:?}"),
+        ClientOperation::Read(_) | ClientOperation::Inspect(_) | ClientOperation::Strong(_) => {
+            panic!("{operation:?}")
+        }
     }
 }
 
 fn command_of(operation: ClientOperation) -> Command {
     match operation {
         ClientOperation::Write(operation) => operation.command,
-        ClientOperation::Read(_) | ClientOperation::Inspect(_) => panic!("{operation:?}"),
+        ClientOperation::Read(_) | ClientOperation::Inspect(_) | ClientOperation::Strong(_) => {
+            panic!("{operation:?}")
+        }
     }
 }
 

@@ -62,6 +62,12 @@ impl fmt::Display for BucketError {
                 "the node has not joined a cluster; no bucket was created: run `starling init`",
             ),
             Self::Name(error) => error.fmt(f),
+            Self::Conflict { known } if known.is_strong() => write!(
+                f,
+                "bucket {} exists with kind strong and n = {}; nothing was done: choose another \
+                 name",
+                known.name, known.n
+            ),
             Self::Conflict { known } => write!(
                 f,
                 "bucket {} exists with kind {}, n = {}, siblings = {} and sloppy = {}{}; nothing \

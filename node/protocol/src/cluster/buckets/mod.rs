@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use crate::keys::{DroppedBuckets, RESERVED_BUCKET};
 pub use error::BucketError;
 pub use properties::{BucketProperties, Defaults};
+use record::StrongUse;
 pub use record::{BucketRecord, BucketStamp};
 use ring::{BucketId, ReplicaCount};
 use wire::{BucketChange, MAX_BUCKET_NAME, OperationId, validate_bucket_name};
@@ -72,6 +73,7 @@ impl Buckets {
                 record.life.generation = next_generation(dropped)?;
                 record.life.last_request = dropped.life.last_request;
                 record.life.earlier_counts = dropped.life.earlier_counts | 1 << u8::from(dropped.n);
+                record.life.strong = strong_after(dropped, &record)?;
             }
             None => self.check_new_name(&record)?,
         }
@@ -233,6 +235,17 @@ impl Buckets {
         counts.into_iter().collect()
     }
 
+    /// Every replica count that a strong bucket has or had, ascending. The vnodes keep voting after
+    /// a drop, so that a new bucket of that name continues their terms.
+    #[must_use]
+    pub fn strong_counts(&self) -> Vec<ReplicaCount> {
+        let counts = self
+            .records
+            .values()
+            .filter_map(|record| Some(record.life.strong?.n));
+        counts.collect::<BTreeSet<_>>().into_iter().collect()
+    }
+
     /// How many there are.
     #[must_use]
     pub fn len(&self) -> usize {
@@ -243,6 +256,31 @@ impl Buckets {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.iter().next().is_none()
+    }
+}
+
+/// Returns what a bucket remembers of strong keys when its name is used again.
+fn strong_after(
+    dropped: &BucketRecord,
+    new: &BucketRecord,
+) -> Result<Option<StrongUse>, BucketError> {
+    match (dropped.life.strong, new.life.strong) {
+        (Some(StrongUse { n, .. }), Some(strong)) if strong.n != n => {
+            Err(BucketError::Unsuitable {
+                reason: format!(
+                    "bucket {} was strong with n = {n}, and with another n its versions and \
+                     fencing tokens would begin again; nothing was created: keep n = {n}, or \
+                     choose another name",
+                    new.name
+                ),
+            })
+        }
+        (before, strong) => Ok(strong.or_else(|| {
+            before.map(|it| StrongUse {
+                is_current: false,
+                ..it
+            })
+        })),
     }
 }
 

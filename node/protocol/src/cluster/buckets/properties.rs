@@ -22,6 +22,8 @@ pub struct BucketProperties {
     pub sloppy: bool,
     /// Its other defaults.
     pub defaults: Defaults,
+    /// Whether it holds strong keys and leases.
+    pub is_strong: bool,
 }
 
 /// The defaults of a bucket that earlier releases do not have.
@@ -47,6 +49,26 @@ impl BucketProperties {
             siblings: Siblings::default(),
             sloppy: false,
             defaults: Defaults::default(),
+            is_strong: false,
+        }
+    }
+
+    /// The properties of a strong bucket.
+    #[must_use]
+    pub fn strong(n: ReplicaCount) -> Self {
+        Self {
+            siblings: Siblings::Latest,
+            is_strong: true,
+            ..Self::new(Kind::Value, n)
+        }
+    }
+
+    /// Returns the name of its kind, as operators write it.
+    pub(super) fn kind_name(self) -> &'static str {
+        if self.is_strong {
+            "strong"
+        } else {
+            self.kind.name()
         }
     }
 
@@ -55,6 +77,11 @@ impl BucketProperties {
     /// # Errors
     /// When a setting does not suit the kind or n.
     pub fn with(mut self, settings: &[BucketSetting]) -> Result<Self, BucketError> {
+        if self.is_strong && !settings.is_empty() {
+            let reason = "a strong bucket has no defaults: every request needs a majority of the \
+                          owners, and is synced; nothing was changed";
+            return Err(unsuitable(reason.to_owned()));
+        }
         for &setting in settings {
             match setting {
                 BucketSetting::R(r) => self.defaults.r = self.checked_quorum("r", r)?,

@@ -52,6 +52,18 @@ pub(crate) struct Life {
     pub(crate) defaults: Defaults,
     /// Bit n is set if an earlier generation had n replicas.
     pub(super) earlier_counts: u8,
+    /// `None` if no generation has held strong keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) strong: Option<StrongUse>,
+}
+
+/// A name that is or was that of a strong bucket.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct StrongUse {
+    /// Terms belong to vnodes. With another n, versions and fencing tokens would begin again.
+    pub(super) n: ReplicaCount,
+    /// Whether the present generation is strong.
+    pub(super) is_current: bool,
 }
 
 /// When and where a bucket was created. Of two records of one name, the smaller stamp wins.
@@ -77,6 +89,10 @@ impl BucketRecord {
             extension: ByteBuf::new(),
             life: Life {
                 defaults: properties.defaults,
+                strong: properties.is_strong.then_some(StrongUse {
+                    n: properties.n,
+                    is_current: true,
+                }),
                 ..Life::default()
             },
         }
@@ -90,6 +106,18 @@ impl BucketRecord {
         BucketId(self.id.0.wrapping_add(self.life.generation.into()))
     }
 
+    /// Returns whether it holds strong keys and leases.
+    #[must_use]
+    pub fn is_strong(&self) -> bool {
+        self.life.strong.is_some_and(|strong| strong.is_current)
+    }
+
+    /// Returns the name of its kind, as operators write it.
+    #[must_use]
+    pub fn kind_name(&self) -> &'static str {
+        self.properties().kind_name()
+    }
+
     /// Returns whether a node of an earlier release could read the record.
     #[must_use]
     pub fn is_plain(&self) -> bool {
@@ -101,14 +129,15 @@ impl BucketRecord {
     #[must_use]
     pub fn differences(&self, wanted: BucketProperties) -> Vec<String> {
         let BucketProperties {
-            kind,
             n,
             siblings,
             sloppy,
             defaults,
+            ..
         } = wanted;
+        let kind = wanted.kind_name();
         let fixed = [
-            (kind != self.kind).then(|| format!("kind {kind}")),
+            (kind != self.kind_name()).then(|| format!("kind {kind}")),
             (n != self.n).then(|| format!("n = {n}")),
         ];
         let changeable = [
@@ -130,6 +159,7 @@ impl BucketRecord {
             siblings: self.siblings,
             sloppy: self.sloppy,
             defaults: self.life.defaults,
+            is_strong: self.is_strong(),
         }
     }
 
@@ -168,7 +198,8 @@ impl BucketRecord {
             earlier_counts: 0,
             ..self.life
         };
-        let creation = (self.stamp, &self.name, self.kind, self.n);
+        // Only a majority creates a strong bucket, so a rival from the other side has to yield.
+        let creation = (!self.is_strong(), self.stamp, &self.name, self.kind, self.n);
         let rest = (self.siblings, self.sloppy, &self.extension, life);
         (
             Reverse(self.progress()),

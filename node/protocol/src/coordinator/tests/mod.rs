@@ -191,7 +191,9 @@ impl Harness {
                 Effect::Finished { result, .. } => match result {
                     OperationResult::Read(Ok(_)) => self.answered += 1,
                     OperationResult::Read(Err(failed)) => self.failed.push(failed),
-                    other @ (OperationResult::Written(_) | OperationResult::Inspected(_)) => {
+                    other @ (OperationResult::Written(_)
+                    | OperationResult::Inspected(_)
+                    | OperationResult::Strong(_)) => {
                         panic!("a read cannot end with {other:?}")
                     }
                 },

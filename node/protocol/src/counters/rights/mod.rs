@@ -157,7 +157,10 @@ impl BoundedCounters {
                 self.reserved.insert(event.row.clone(), event.dot, amount);
             }
             Some(Effect::TakenBack(application)) => self.release(&event.row, application.dot),
-            Some(Effect::Increment(_) | Effect::Carried | Effect::Removal) | None => {}
+            Some(
+                Effect::Increment(_) | Effect::Carried | Effect::Removal | Effect::Proposed(_),
+            )
+            | None => {}
         }
     }
 

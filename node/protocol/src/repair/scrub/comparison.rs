@@ -129,6 +129,7 @@ impl Question {
                     | PeerReply::Pulled(_)
                     | PeerReply::Page(_)
                     | PeerReply::Examined(_)
+                    | PeerReply::Strong(_)
                     | PeerReply::Refused(_),
                 )
                 | None,

@@ -33,7 +33,9 @@ pub(super) fn read(
     let until = source.pass(Table::Data, from, to, &mut budget, &mut |key, stored| {
         let mut row = decode_keyed(key, stored)?;
         clears.hide(&row.key, &mut row.row);
-        let latest = last.as_ref().filter(|(prefix, _)| row.key.is_of(prefix));
+        // A strong key and a lease of the same name are listed separately.
+        let is_same = |prefix| row.key.is_of(prefix) && row.key.strong().is_none();
+        let latest = last.as_ref().filter(|(prefix, _)| is_same(prefix));
         let latest = latest.map(|&(_, expiry)| expiry);
         if let Some(expiry) = expiry_of(&row)?.filter(|&expiry| Some(expiry) > latest)
             && row.key.bucket() == Some(bucket)

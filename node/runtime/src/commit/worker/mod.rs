@@ -138,7 +138,7 @@ impl Worker {
             self.parts.replica.poll_timeout(),
             self.disk.as_ref().and_then(Disk::next_check),
             self.watch.next_check(),
-            self.syncer.next_check(now),
+            self.syncer.next_check(),
         ];
         let timeouts = timeouts.into_iter().flatten();
         timeouts.fold(now.after(LONGEST_SLEEP), Time::min)

@@ -11,7 +11,7 @@
 use std::collections::VecDeque;
 
 use crate::commit::Queued;
-use protocol::messages::PeerRequest;
+use protocol::messages::{PeerReply, PeerRequest};
 use protocol::replica::Input;
 use wire::Durability;
 
@@ -80,6 +80,16 @@ fn is_quick(Queued { input, bytes }: &Queued) -> bool {
             request: PeerRequest::Replicate(replicate),
             ..
         } => replicate.durability,
+        // Votes wait for the syncer, not for a barrier.
+        Input::Strong { .. }
+        | Input::Request {
+            request: PeerRequest::Strong(..),
+            ..
+        }
+        | Input::Reply {
+            reply: Some(PeerReply::Strong(_)),
+            ..
+        } => Durability::Memory,
         _ => return false,
     };
     durability < Durability::Synced && *bytes <= FEW_BYTES
@@ -100,7 +110,8 @@ fn is_large(Queued { input, bytes }: &Queued) -> bool {
             | PeerRequest::Again(_)
             | PeerRequest::Keep(_)
             | PeerRequest::Read(_)
-            | PeerRequest::Grant(_) => false,
+            | PeerRequest::Grant(_)
+            | PeerRequest::Strong(..) => false,
         },
         Input::Reply { .. } => *bytes > FEW_BYTES,
         Input::Write { .. }
@@ -115,6 +126,8 @@ fn is_large(Queued { input, bytes }: &Queued) -> bool {
         | Input::TransferLimit(_)
         | Input::Dropped(_)
         | Input::GateOpened
+        | Input::Strong { .. }
+        | Input::StrongScope(_)
         | Input::Topology { .. } => false,
     }
 }

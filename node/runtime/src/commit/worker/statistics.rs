@@ -46,7 +46,7 @@ impl Worker {
         let every = if shown.vnodes == 0 && self.parts.replica.vnodes().next().is_some() {
             // The node is not ready until they are shown, and this thread may sleep for long now.
             Duration::ZERO
-        } else if shown.catching_up > 0 || shown.vnodes == 0 {
+        } else if shown.catching_up > 0 || shown.recovering_votes > 0 || shown.vnodes == 0 {
             SOON
         } else {
             PUBLISH_EVERY

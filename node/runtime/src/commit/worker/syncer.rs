@@ -2,7 +2,8 @@
 //!
 //! A disk takes some milliseconds for a sync, and a slow one a second. Writes with durability
 //! `wal`, which is the default, do not wait for that. Those with `synced` do, in the committer.
-//! Once a sync has failed, so does every later one, in either thread.
+//! Votes on strong keys wait for this thread, and hold up nothing else. Once a sync has failed, so
+//! does every later one, in either thread.
 
 use std::io;
 use std::sync::mpsc::{self, Receiver, Sender, TryRecvError};
@@ -24,11 +25,14 @@ pub(in crate::commit) struct Syncer {
 }
 
 impl Syncer {
-    /// Starts the thread.
+    /// Starts the thread, which calls `wake` after each sync.
     ///
     /// # Errors
     /// When the operating system has no thread left.
-    pub(in crate::commit) fn start(store: SharedStore) -> io::Result<Self> {
+    pub(in crate::commit) fn start(
+        store: SharedStore,
+        wake: impl Fn() + Send + 'static,
+    ) -> io::Result<Self> {
         let (requests, wanted) = mpsc::channel();
         let (ended, results) = mpsc::channel();
         let thread = thread::Builder::new().name("syncer".to_owned());
@@ -37,6 +41,7 @@ impl Syncer {
                 let result = store.borrow().barrier(Durability::Synced);
                 // The committer takes every result before it ends.
                 ended.send(result).ok();
+                wake();
             }
         })?;
         Ok(Self {
@@ -54,9 +59,9 @@ impl Syncer {
         self.requests.send(()).ok();
     }
 
-    /// Returns when to check whether the sync has ended.
-    pub(super) fn next_check(&self, now: Time) -> Option<Time> {
-        self.since.map(|_| now.after(CHECK_EVERY))
+    /// Returns when to wait for the sync, if it has not ended by then.
+    pub(super) fn next_check(&self) -> Option<Time> {
+        self.since.map(|since| since.after(PATIENCE))
     }
 
     /// Returns the result of a sync that has ended. One that takes very long is waited for, so that
@@ -97,7 +102,5 @@ fn failed() -> StoreError {
     }
 }
 
-/// How often to check whether a sync has ended.
-const CHECK_EVERY: Duration = Duration::from_millis(5);
 /// How long the committer keeps writing during one sync, before it waits for it.
 const PATIENCE: Duration = Duration::from_secs(2);

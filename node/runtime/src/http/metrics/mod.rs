@@ -9,6 +9,7 @@ mod hints;
 mod large_values;
 mod outcome;
 mod register;
+mod strong;
 mod vnodes;
 
 use std::sync::{Mutex, OnceLock, PoisonError};
@@ -34,6 +35,7 @@ pub(crate) use outcome::outcome;
 use protocol::replica::Lag;
 use register::set;
 use ring::{MemberState, NodeId};
+use strong::StrongMetrics;
 use vnodes::VnodeMetrics;
 use wire::{Response, Role};
 
@@ -64,6 +66,7 @@ pub struct Metrics {
     pub(crate) large_values: LargeValueMetrics,
     hints: HintMetrics,
     vnodes: VnodeMetrics,
+    strong: StrongMetrics,
     /// Gossip and membership.
     pub(crate) gossip: GossipMetrics,
     /// The batches that were aborted because the store failed.
@@ -116,6 +119,8 @@ pub(crate) enum RequestKind {
     Read,
     /// A write.
     Write,
+    /// A request about a lease. Those of waiters are slow on purpose.
+    Lease,
     /// An inspection of replicas.
     Inspect,
     /// A request about the ring, a status or a bucket.
@@ -154,6 +159,7 @@ impl Metrics {
             large_values: LargeValueMetrics::default(),
             hints: HintMetrics::default(),
             vnodes: VnodeMetrics::default(),
+            strong: StrongMetrics::default(),
             gossip: GossipMetrics::default(),
             pulled_but_equal: Counter::default(),
             trimmed: Counter::default(),
@@ -192,7 +198,13 @@ impl Metrics {
         };
         let (count, latency) = match (kind, response) {
             (_, Response::Failed(_))
-            | (RequestKind::Inspect | RequestKind::Cluster | RequestKind::Refused, _) => &look_up(),
+            | (
+                RequestKind::Lease
+                | RequestKind::Inspect
+                | RequestKind::Cluster
+                | RequestKind::Refused,
+                _,
+            ) => &look_up(),
             (RequestKind::Read, _) => self.frequent[0].get_or_init(look_up),
             (RequestKind::Write, _) => self.frequent[1].get_or_init(look_up),
         };
@@ -226,6 +238,7 @@ impl Metrics {
         self.disk.show(statistics);
         self.hints.show(statistics);
         self.vnodes.show(statistics);
+        self.strong.show(statistics);
     }
 
     /// Returns the text of `/metrics`.
@@ -273,6 +286,7 @@ impl RequestKind {
         match self {
             Self::Read => "read",
             Self::Write => "write",
+            Self::Lease => "lease",
             Self::Inspect => "inspect",
             Self::Cluster => "cluster",
             Self::Refused => "refused",

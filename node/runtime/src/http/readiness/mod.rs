@@ -112,11 +112,14 @@ impl Readiness {
                 vnodes: catching_up,
                 all,
             }),
+            of_votes(statistics),
         ];
         let problems: Vec<Problem> = problems.into_iter().flatten().collect();
         let unusable = catching_up.saturating_add(damaged);
         let is_tolerable = |problem: &Problem| match problem {
             Problem::DiskNearlyFull
+            | Problem::RecoversVotes(_)
+            | Problem::LacksVoters(_)
             | Problem::LongEventLog { .. }
             | Problem::RenewalRefused(_)
             | Problem::CertificateEnds { .. } => true,
@@ -152,6 +155,14 @@ impl Readiness {
                 self.problems.push(problem);
             }
         }
+    }
+}
+
+fn of_votes(statistics: &Statistics) -> Option<Problem> {
+    match (statistics.lacking_voters, statistics.recovering_votes) {
+        (0, 0) => None,
+        (0, recovering) => Some(Problem::RecoversVotes(recovering)),
+        (lacking, _) => Some(Problem::LacksVoters(lacking)),
     }
 }
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::read_memory::{Client, SMALL_RESPONSE};
 use super::slow_requests::RequestTrace;
-use super::{Account, PendingOperation, RequestHandler};
+use super::{Account, PendingOperation, RequestHandler, Traffic};
 use crate::http::RequestKind;
 use crate::net::ConnectedClient;
 use crate::shard::event::LoopEvent;
@@ -16,7 +16,7 @@ use protocol::coordinator::{ClientOperation, OperationError, OperationResult};
 use protocol::messages::Selection;
 use protocol::time::Moment;
 use transport::{Incoming, ReplyTo};
-use wire::{FailureKind, Response};
+use wire::{FailureKind, Response, StrongAction};
 
 impl RequestHandler {
     /// Handles a client's request. Returns it if it concerns the whole node.
@@ -177,17 +177,19 @@ impl RequestHandler {
     }
 
     fn count(&self, operation: &ClientOperation) -> RequestKind {
-        match operation {
-            ClientOperation::Read(_) => {
-                self.traffic.reads.fetch_add(1, Ordering::Relaxed);
-                RequestKind::Read
-            }
-            ClientOperation::Write(_) => {
-                self.traffic.writes.fetch_add(1, Ordering::Relaxed);
-                RequestKind::Write
-            }
-            ClientOperation::Inspect(_) => RequestKind::Inspect,
-        }
+        let (is_write, kind) = match operation {
+            ClientOperation::Read(_) => (false, RequestKind::Read),
+            ClientOperation::Write(_) => (true, RequestKind::Write),
+            ClientOperation::Strong(strong) => match &strong.command.action {
+                StrongAction::Get => (false, RequestKind::Read),
+                StrongAction::Write { .. } => (true, RequestKind::Write),
+                lease @ StrongAction::Lease(_) => (!lease.is_read(), RequestKind::Lease),
+            },
+            ClientOperation::Inspect(_) => return RequestKind::Inspect,
+        };
+        let Traffic { reads, writes } = &*self.traffic;
+        if is_write { writes } else { reads }.fetch_add(1, Ordering::Relaxed);
+        kind
     }
 }
 

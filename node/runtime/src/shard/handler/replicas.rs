@@ -21,7 +21,8 @@ impl RequestHandler {
     pub(crate) fn submit(&mut self, input: Input) {
         if let Input::Read { ticket, .. }
         | Input::Write { ticket, .. }
-        | Input::Hold { ticket, .. } = &input
+        | Input::Hold { ticket, .. }
+        | Input::Strong { ticket, .. } = &input
         {
             self.trace_begin(*ticket, None);
         }
@@ -29,6 +30,10 @@ impl RequestHandler {
             Input::Read { .. } => return self.begin_read(input),
             Input::Write { command, .. } => {
                 let bytes = size(command);
+                return self.queue_with_rows(Queued { input, bytes });
+            }
+            Input::Strong { command, .. } => {
+                let bytes = command.size() + Queued::SMALL;
                 return self.queue_with_rows(Queued { input, bytes });
             }
             Input::Repair { .. } => {
@@ -61,7 +66,8 @@ impl RequestHandler {
         match output {
             Output::Written { ticket, .. }
             | Output::RowsRead { ticket, .. }
-            | Output::Held { ticket, .. } => {
+            | Output::Held { ticket, .. }
+            | Output::Decided { ticket, .. } => {
                 self.trace_end(ticket, None);
                 self.coordinator.handle_output(self.clock.now(), output);
             }
@@ -223,6 +229,7 @@ impl RequestHandler {
                 | PeerReply::Rows(_)
                 | PeerReply::Differences(_)
                 | PeerReply::Examined(_)
+                | PeerReply::Strong(_)
                 | PeerReply::Refused(_),
             )
             | None => return,

@@ -1,0 +1,278 @@
+//! Strong keys: linearizable reads and writes, and leases.
+
+mod call;
+mod lease;
+mod listing;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde_bytes::ByteBuf;
+
+use super::{Bucket, IntoBytes, KeyTarget, Keys};
+use crate::clock::random_fraction;
+use crate::error::{Error, ErrorKind};
+use wire::{Key, LeaseAction, LeaseHolder, Precondition, StrongAction, StrongResponse};
+
+pub use call::StrongCall;
+pub use lease::{Lease, LeaseRequest};
+pub(super) use listing::confirmed;
+
+/// A bucket whose keys are linearizable: each read sees every write that was acknowledged before it
+/// began. In return, each request needs a majority of the key's owners, and writes are synced.
+///
+/// ```no_run
+/// # async fn run(client: starling::Client) -> Result<(), starling::Error> {
+/// client.create_bucket("names").strong().await?;
+/// let names = client.strong("names");
+/// let created = names.create("ada", "user-1").await?;
+/// names.compare_and_set("ada", created.version(), "user-2").await?;
+/// # Ok(())
+/// # }
+/// ```
+///
+/// A write whose condition does not hold fails as [`NotCurrent`](ErrorKind::NotCurrent). The r, w
+/// and durability of the client's [`Profile`](crate::Profile) do not apply.
+#[derive(Debug, Clone)]
+pub struct StrongBucket {
+    bucket: Bucket,
+}
+
+/// The value of a strong key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Versioned<T = Bytes> {
+    /// The value.
+    pub value: T,
+    /// Its version. The versions of a key only grow, also across deletes, but not in steps of one.
+    pub version: u64,
+}
+
+/// A write to a strong key that was applied.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct StrongWritten {
+    version: u64,
+    is_repeated: bool,
+}
+
+impl StrongWritten {
+    /// The version that the write gave the key; 0 after a delete.
+    pub fn version(self) -> u64 {
+        self.version
+    }
+
+    /// Whether an earlier attempt with the same operation id had applied it.
+    pub fn is_repeated(self) -> bool {
+        self.is_repeated
+    }
+}
+
+impl StrongBucket {
+    pub(crate) fn new(bucket: Bucket) -> Self {
+        Self { bucket }
+    }
+
+    pub(super) fn target(&self, key: impl Into<Key>) -> KeyTarget {
+        self.bucket.target(key)
+    }
+
+    /// Reads a key; `None` if it has no value.
+    pub fn get(&self, key: impl Into<Key>) -> StrongCall<Option<Versioned>> {
+        get(self.target(key), |_, value| Ok(value))
+    }
+
+    /// Writes a value, whatever the key holds.
+    pub fn put(&self, key: impl Into<Key>, value: impl IntoBytes) -> StrongCall<StrongWritten> {
+        write(self.target(key), Ok(Some(value.into_bytes())))
+    }
+
+    /// Writes a value if the key has none.
+    pub fn create(&self, key: impl Into<Key>, value: impl IntoBytes) -> StrongCall<StrongWritten> {
+        self.put(key, value).only_if(Precondition::Absent)
+    }
+
+    /// Writes a value if the present one has this version.
+    pub fn compare_and_set(
+        &self,
+        key: impl Into<Key>,
+        version: u64,
+        value: impl IntoBytes,
+    ) -> StrongCall<StrongWritten> {
+        self.put(key, value).if_version(version)
+    }
+
+    /// Deletes a key, whatever it holds, or only [one version](StrongCall::if_version).
+    pub fn delete(&self, key: impl Into<Key>) -> StrongCall<StrongWritten> {
+        write(self.target(key), Ok(None))
+    }
+
+    /// Reads a key, and writes what `change` makes of it. If another write came between, it starts
+    /// again after a random pause, for up to a minute. Returns what was written.
+    ///
+    /// # Errors
+    /// As for a write. If the [outcome](Error::outcome) is unknown, a second update may count
+    /// twice. Where that matters, use [`compare_and_set`](Self::compare_and_set) with an operation
+    /// id.
+    pub async fn update<V: IntoBytes>(
+        &self,
+        key: impl Into<Key>,
+        mut change: impl FnMut(Option<Bytes>) -> V,
+    ) -> Result<Versioned, Error> {
+        update(self.target(key), |_, old| {
+            let new = change(old).into_bytes();
+            Ok((new.clone(), new))
+        })
+        .await
+    }
+
+    /// Asks for a lease. Await it to wait for its turn. A lease and a key of one name are
+    /// independent.
+    pub fn lease(&self, name: impl Into<Key>) -> LeaseRequest {
+        LeaseRequest::new(self.target(name))
+    }
+
+    /// Reads who holds a lease; `None` if nobody does.
+    pub fn holder(&self, name: impl Into<Key>) -> StrongCall<Option<LeaseHolder>> {
+        holder(self.target(name))
+    }
+
+    /// Lists the keys that have a value.
+    pub fn keys(&self) -> Keys {
+        Keys::of_strong(self.target(""), false)
+    }
+
+    /// Lists the names of the leases that are held.
+    pub fn leases(&self) -> Keys {
+        Keys::of_strong(self.target(""), true)
+    }
+
+    /// Fails if this is a strong bucket in which a lease is held, or may be.
+    pub(crate) async fn check_no_lease_is_held(&self) -> Result<(), Error> {
+        let target = self.target("");
+        if !listing::is_strong(&target).await? {
+            return Ok(());
+        }
+        let error = match self.leases().try_next().await {
+            Ok(None) => return Ok(()),
+            Ok(Some(name)) => Error::local(ErrorKind::BadRequest, format!("lease {name} is held")),
+            Err(error) => {
+                error.with(|it| it.message.insert_str(0, "its leases cannot be listed: "))
+            }
+        };
+        Err(error.with(|it| {
+            it.message = format!(
+                "bucket {} was not changed, because {}. Stop the holders, or end their leases \
+                 with --end-leases (`end_leases` in a program)",
+                target.bucket, it.message
+            );
+        }))
+    }
+}
+
+/// Converts the bytes of a value.
+pub(super) type Decode<T> = fn(&KeyTarget, Bytes) -> Result<T, Error>;
+
+pub(super) fn get<T: 'static>(
+    target: KeyTarget,
+    decode: Decode<T>,
+) -> StrongCall<Option<Versioned<T>>> {
+    StrongCall::new(target, Ok(StrongAction::Get), move |target, response| {
+        let StrongResponse::Entry { value, version } = response else {
+            return None;
+        };
+        let value = value.map(|value| decode(target, value.into_vec().into()));
+        Some(
+            value
+                .transpose()
+                .map(|value| value.map(|value| Versioned { value, version })),
+        )
+    })
+}
+
+/// Returns a write of a value, or a delete. An error is reported when it is awaited.
+pub(super) fn write(
+    target: KeyTarget,
+    value: Result<Option<Bytes>, Error>,
+) -> StrongCall<StrongWritten> {
+    let action = value.map(|value| StrongAction::Write {
+        value: value.map(|value| ByteBuf::from(Vec::from(value))),
+        condition: Precondition::None,
+    });
+    StrongCall::new(target, action, |target, response| {
+        let StrongResponse::Written {
+            is_applied,
+            version,
+            is_repeated,
+        } = response
+        else {
+            return None;
+        };
+        let written = is_applied.then_some(StrongWritten {
+            version,
+            is_repeated,
+        });
+        Some(written.ok_or_else(|| not_current(target, version, is_repeated)))
+    })
+}
+
+fn not_current(target: &KeyTarget, version: u64, is_repeated: bool) -> Error {
+    let found = match version {
+        0 => "no value".to_owned(),
+        _ => format!("a value with version {version}"),
+    };
+    let when = if is_repeated {
+        " when this operation first arrived"
+    } else {
+        ""
+    };
+    let message = format!(
+        "key {} of bucket {} had {found}{when}; nothing was written: read it, and decide again",
+        target.key, target.bucket
+    );
+    Error::local(ErrorKind::NotCurrent, message)
+}
+
+fn holder(target: KeyTarget) -> StrongCall<Option<LeaseHolder>> {
+    StrongCall::new(
+        target,
+        Ok(StrongAction::Lease(LeaseAction::Show)),
+        |_, response| match response {
+            StrongResponse::Lease { holder, .. } => Some(Ok(holder)),
+            _ => None,
+        },
+    )
+}
+
+/// Runs an update. `change` returns the new value, and its bytes.
+pub(super) async fn update<T>(
+    target: KeyTarget,
+    mut change: impl FnMut(&KeyTarget, Option<Bytes>) -> Result<(T, Bytes), Error>,
+) -> Result<Versioned<T>, Error> {
+    let clock = target.client.clock();
+    let (until, mut spread) = (clock.now().saturating_add(LONGEST_UPDATE), 1);
+    loop {
+        let began = clock.now();
+        let old = get(target.clone(), |_, value| Ok(value)).await?;
+        let condition = old
+            .as_ref()
+            .map_or(Precondition::Absent, |it| Precondition::Version(it.version));
+        let (value, bytes) = change(&target, old.map(|old| old.value))?;
+        match write(target.clone(), Ok(Some(bytes)))
+            .only_if(condition)
+            .await
+        {
+            Ok(StrongWritten { version, .. }) => return Ok(Versioned { value, version }),
+            Err(error) if error.kind() == ErrorKind::NotCurrent && clock.now() < until => {}
+            // The caller has neither the version nor the value that a resent write would need.
+            Err(error) => return Err(error.with(|it| it.operation = None)),
+        }
+        // Rivals collide for as long as a round takes, so the pause is measured in rounds.
+        spread = WIDEST_SPREAD.min(2 * spread);
+        let longest = clock.now().saturating_sub(began).saturating_mul(spread);
+        tokio::time::sleep(longest.min(LONGEST_PAUSE).mul_f64(random_fraction())).await;
+    }
+}
+
+const LONGEST_UPDATE: Duration = Duration::from_secs(60);
+/// The longest pause of an update, in rounds and in time.
+const WIDEST_SPREAD: u32 = 32;
+const LONGEST_PAUSE: Duration = Duration::from_secs(1);

@@ -1,0 +1,193 @@
+//! Requests for strong keys and leases. Older nodes do not know them.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+
+use super::limits::{LimitError, MAX_VALUE, validate_bucket_name};
+use super::requests::{Key, OperationId};
+
+/// The shortest time to live of a lease, in milliseconds: a second.
+pub const MIN_LEASE_MS: u32 = 1_000;
+/// The longest one: an hour.
+pub const MAX_LEASE_MS: u32 = 3_600_000;
+/// The longest note of a lease in bytes: 256.
+pub const MAX_LEASE_NOTE: usize = 256;
+
+/// One linearizable operation on a strong key or a lease.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StrongRequest {
+    /// The bucket's name.
+    pub bucket: String,
+    /// The key, or the name of the lease. A key and a lease of one name are independent.
+    pub key: Key,
+    /// What to do.
+    pub action: StrongAction,
+    /// The id of a write, the same in all retries. For a lease it names the acquisition.
+    pub operation: OperationId,
+    /// Milliseconds since a write was first tried, by the client's monotonic clock.
+    pub age_ms: u64,
+    /// How long the node may take, in milliseconds.
+    pub timeout_ms: u32,
+}
+
+/// What a [`StrongRequest`] does.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StrongAction {
+    /// Reads the key.
+    Get,
+    /// Writes the key if a condition holds.
+    Write {
+        /// The new value. `None` deletes the key.
+        value: Option<ByteBuf>,
+        /// The condition.
+        condition: Precondition,
+    },
+    /// Works on the lease.
+    Lease(LeaseAction),
+}
+
+/// What must hold for a write to be applied.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Precondition {
+    /// Nothing.
+    None,
+    /// The key has no value.
+    Absent,
+    /// The key has a value with this version.
+    Version(u64),
+}
+
+/// What is done with a lease.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LeaseAction {
+    /// Takes the lease if it is free. Sent again, it keeps the lease or the place in the queue.
+    Acquire {
+        /// For how long after this request, in milliseconds.
+        ttl_ms: u32,
+        /// What others see of the holder.
+        note: String,
+        /// How long the node may hold the answer back while another client is ahead. With `None`
+        /// the client does not join the queue.
+        wait_ms: Option<u32>,
+    },
+    /// Extends the lease, unless it has ended.
+    Renew,
+    /// Gives up the lease, or the place in the queue.
+    Release,
+    /// Only reads who holds it.
+    Show,
+}
+
+/// The answer to a [`StrongRequest`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StrongResponse {
+    /// What a key holds.
+    Entry {
+        /// Its value, if it has one.
+        value: Option<ByteBuf>,
+        /// The version of the value; 0 without one.
+        version: u64,
+    },
+    /// The outcome of a write.
+    Written {
+        /// Whether its condition held.
+        is_applied: bool,
+        /// The version of the key right afterwards; 0 without a value.
+        version: u64,
+        /// Whether an earlier attempt had decided this.
+        is_repeated: bool,
+    },
+    /// Who holds a lease now.
+    Lease {
+        /// `None` if nobody does.
+        holder: Option<LeaseHolder>,
+        /// Whether it is the acquisition that has asked.
+        is_own: bool,
+    },
+}
+
+/// The holder of a lease.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaseHolder {
+    /// Its fencing token, which is greater than that of every earlier holder.
+    pub fencing_token: u64,
+    /// What it has said about itself.
+    pub note: String,
+    /// How many clients wait for the lease.
+    pub waiters: u32,
+}
+
+impl StrongRequest {
+    /// Checks the sizes and the bucket's name.
+    ///
+    /// # Errors
+    /// The first limit that is exceeded.
+    pub fn check(&self) -> Result<(), LimitError> {
+        validate_bucket_name(&self.bucket)?;
+        self.key.check()?;
+        let (what, size, limit) = match &self.action {
+            StrongAction::Write {
+                value: Some(value), ..
+            } => ("the value has too many bytes", value.len(), MAX_VALUE),
+            StrongAction::Lease(LeaseAction::Acquire { note, .. }) => {
+                ("the note has too many bytes", note.len(), MAX_LEASE_NOTE)
+            }
+            StrongAction::Get | StrongAction::Write { .. } | StrongAction::Lease(_) => {
+                return Ok(());
+            }
+        };
+        (size <= limit)
+            .then_some(())
+            .ok_or(LimitError::TooLarge { what, size, limit })
+    }
+}
+
+impl StrongAction {
+    /// Returns whether it changes nothing.
+    #[must_use]
+    pub fn is_read(&self) -> bool {
+        matches!(self, Self::Get | Self::Lease(LeaseAction::Show))
+    }
+
+    /// Returns how long the node may hold its answer back.
+    #[must_use]
+    pub fn wait(&self) -> Duration {
+        let wait_ms = if let Self::Lease(LeaseAction::Acquire { wait_ms, .. }) = self {
+            *wait_ms
+        } else {
+            None
+        };
+        Duration::from_millis(wait_ms.unwrap_or(0).into())
+    }
+
+    /// Returns what it does, in one word.
+    #[must_use]
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Get => "strong_read",
+            Self::Write { .. } => "strong_write",
+            Self::Lease(_) => "lease",
+        }
+    }
+}
+
+impl Precondition {
+    /// Returns whether it holds for a key with this version, which is 0 without a value.
+    #[must_use]
+    pub fn holds_for(self, version: u64) -> bool {
+        match self {
+            Self::None => true,
+            Self::Absent => version == 0,
+            Self::Version(expected) => version == expected && version != 0,
+        }
+    }
+}
+
+/// Returns for how long a client may rely on a lease, counted from **sending** the request that has
+/// acquired or renewed it. The margin allows for a clock that runs 2 % slower than the node's.
+#[must_use]
+pub fn lease_validity(ttl: Duration) -> Duration {
+    ttl.saturating_sub(ttl.checked_div(50).unwrap_or_default())
+}

@@ -1,0 +1,120 @@
+//! `get`, `put` and `delete` of strong keys.
+
+use serde_json::json;
+
+use super::options::{ReadOptions, WriteOptions};
+use super::read::exit_of;
+use super::render::{print_state, state_json};
+use super::target::TargetArgs;
+use super::{CommandEnv, kind_of};
+use crate::exit::{ConditionFailed, Exit, UsageError};
+use starling::{BucketProperties, ErrorKind, FieldState, StrongCall, StrongWritten};
+
+/// Returns whether a command names a strong bucket.
+pub(super) async fn is_meant(env: &CommandEnv, target: &TargetArgs) -> bool {
+    // This fetches the map if the bucket is new.
+    kind_of(&env.client, &target.key.bucket).await;
+    env.client
+        .topology()
+        .bucket(&target.key.bucket)
+        .is_some_and(BucketProperties::is_strong)
+}
+
+pub(super) async fn get(
+    env: &CommandEnv,
+    target: &TargetArgs,
+    options: &ReadOptions,
+) -> anyhow::Result<Exit> {
+    refuse(env, target, &options.weak_options())?;
+    let found = timed(
+        env,
+        env.client.strong(&target.key.bucket).get(target.key.key()),
+    )
+    .await?;
+    let (value, version) = found.map(|it| (it.value, it.version)).unzip();
+    let (state, output) = (FieldState::Value(value.into_iter().collect()), env.output);
+    if output.is_json() {
+        let mut answer = target.json();
+        answer["kind"] = json!("strong");
+        answer["state"] = state_json(&state);
+        // As text, because JavaScript would round it.
+        answer["version"] = json!(version.map(|version| version.to_string()));
+        output.json(&answer)?;
+    } else {
+        print_state(&state, output)?;
+        output.note(version.map_or_else(
+            || "there is no value".to_owned(),
+            |it| format!("version: {it}"),
+        ));
+    }
+    Ok(exit_of(&state))
+}
+
+pub(super) async fn write(
+    env: &CommandEnv,
+    target: &TargetArgs,
+    options: &WriteOptions,
+    if_version: Option<u64>,
+    mut write: StrongCall<StrongWritten>,
+) -> anyhow::Result<Exit> {
+    refuse(env, target, &options.weak_options())?;
+    if let Some(version) = if_version {
+        write = write.if_version(version);
+    }
+    if let Some(operation) = options.operation {
+        write = write.operation_id(operation);
+    }
+    if let Some(name) = &options.idempotency_key {
+        write = write.idempotency_key(name);
+    }
+    let written = timed(env, write).await.map_err(|error| match error.kind() {
+        ErrorKind::NotCurrent => anyhow::Error::new(error).context(ConditionFailed),
+        _ => error.into(),
+    });
+    let (written, output) = (written?, env.output);
+    let version = Some(written.version()).filter(|&version| version != 0);
+    if output.is_json() {
+        let mut answer = target.json();
+        answer["version"] = json!(version.map(|version| version.to_string()));
+        answer["repeated"] = json!(written.is_repeated());
+        output.json(&answer)?;
+        return Ok(Exit::Done);
+    }
+    if written.is_repeated() {
+        output.note("this operation was already applied, and counts once");
+    }
+    if let Some(version) = version {
+        output.note(format_args!("version: {version}"));
+    }
+    Ok(Exit::Done)
+}
+
+fn timed<T>(env: &CommandEnv, call: StrongCall<T>) -> StrongCall<T> {
+    match env.timeout {
+        Some(timeout) => call.timeout(timeout),
+        None => call,
+    }
+}
+
+/// Refuses the first of these options that is given.
+fn refuse(
+    env: &CommandEnv,
+    target: &TargetArgs,
+    options: &[(&str, bool)],
+) -> Result<(), UsageError> {
+    let common = [
+        ("--field", target.field.is_some()),
+        ("--session", env.session.is_some()),
+    ];
+    match options
+        .iter()
+        .chain(&common)
+        .find(|(_, is_given)| *is_given)
+    {
+        Some((name, _)) => Err(UsageError(format!(
+            "{name} does not apply to a strong key, which has one value and a version, never \
+             expires, and always needs a majority; nothing was sent: leave it out"
+        ))),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,76 @@
+//! The queue of a lease. Its first contender holds the lease, or is next.
+
+use super::decode_u32;
+use crdt::OpId;
+use crdt::codec::{DecodeError, Decoder, Encoder};
+use wire::LeaseHolder;
+
+/// The most clients that hold or wait for one lease.
+pub const MAX_CONTENDERS: usize = 128;
+
+/// The contenders of a lease, in the order of their arrival.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Queue(pub(crate) Vec<Contender>);
+
+/// One acquisition of a lease.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Contender {
+    /// No other acquisition has it, so a late release cannot end a later lease.
+    pub(crate) id: OpId,
+    pub(crate) ttl_ms: u32,
+    pub(crate) note: String,
+    /// When it was heard last, by the steady clock of the proposer. It means nothing to another.
+    pub(crate) heard_ms: u64,
+}
+
+impl Contender {
+    /// Returns the first millisecond in which its time to live has certainly passed.
+    pub(crate) fn expires_ms(&self) -> u64 {
+        self.heard_ms.saturating_add(u64::from(self.ttl_ms) + 1)
+    }
+}
+
+impl Queue {
+    pub(crate) fn first(&self) -> Option<OpId> {
+        self.0.first().map(|contender| contender.id)
+    }
+
+    /// Returns the first contender, unless it has no fencing token yet.
+    pub(crate) fn holder(&self, fencing_token: u64) -> Option<LeaseHolder> {
+        let (first, waiters) = self.0.split_first().filter(|_| fencing_token != 0)?;
+        Some(LeaseHolder {
+            fencing_token,
+            note: first.note.clone(),
+            waiters: u32::try_from(waiters.len()).unwrap_or(u32::MAX),
+        })
+    }
+
+    /// Notes that a contender was heard. Returns whether it is in the queue.
+    pub(crate) fn refresh(&mut self, id: OpId, now_ms: u64) -> bool {
+        let found = self.0.iter_mut().find(|contender| contender.id == id);
+        found.map(|contender| contender.heard_ms = now_ms).is_some()
+    }
+
+    pub(super) fn encode(&self, encoder: &mut Encoder) {
+        encoder.varint(self.0.len() as u64);
+        for contender in &self.0 {
+            contender.id.encode(encoder);
+            encoder.varint(contender.ttl_ms.into());
+            encoder.bytes(contender.note.as_bytes());
+            encoder.varint(contender.heard_ms);
+        }
+    }
+
+    pub(super) fn decode(decoder: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        let field = "queue of a lease";
+        let contenders = (0..decoder.count(field)?).map(|_| {
+            Ok(Contender {
+                id: OpId::decode(decoder)?,
+                ttl_ms: decode_u32(decoder, field)?,
+                note: String::from_utf8_lossy(decoder.bytes(field)?).into_owned(),
+                heard_ms: decoder.varint(field)?,
+            })
+        });
+        contenders.collect::<Result<_, _>>().map(Self)
+    }
+}

@@ -1,0 +1,52 @@
+//! Which earlier proposals a proposal builds on.
+//!
+//! Within a term, each proposal of a key builds on the one before. So the last ballot of each term
+//! says it all. A retry looks up its recorded proposal here: if that is no ancestor, it has lost
+//! against another one, and the write has not happened.
+
+use super::Ballot;
+use crate::mutants::mutant;
+use crdt::codec::{DecodeError, Decoder, Encoder};
+
+/// The last ancestor in each term, oldest first, and when it was proposed, in milliseconds since
+/// the Unix epoch.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Lineage(Vec<(Ballot, u64)>);
+
+impl Lineage {
+    pub(crate) fn contains(&self, ballot: Ballot) -> bool {
+        mutant!(LostProposalCounts => return true);
+        let mut all = self.0.iter();
+        all.any(|&(last, _)| last.term() == ballot.term() && ballot <= last)
+    }
+
+    /// Forgets the terms that ended before this time: no retry of their writes is accepted.
+    pub(crate) fn forget_before(&mut self, ms: u64) {
+        self.0.retain(|&(_, at_ms)| at_ms >= ms);
+    }
+
+    /// Adds a new proposal. Returns false if the key was written in too many terms lately.
+    pub(crate) fn push(&mut self, ballot: Ballot, now_ms: u64) -> bool {
+        self.0.pop_if(|(last, _)| last.term() == ballot.term());
+        self.0.push((ballot, now_ms));
+        self.0.len() <= MAX_TERMS
+    }
+
+    pub(super) fn encode(&self, encoder: &mut Encoder) {
+        encoder.varint(self.0.len() as u64);
+        for &(ballot, at_ms) in &self.0 {
+            encoder.u64(ballot.0);
+            encoder.varint(at_ms);
+        }
+    }
+
+    pub(super) fn decode(decoder: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        let field = "lineage";
+        let terms = (0..decoder.count(field)?)
+            .map(|_| Ok((Ballot(decoder.u64(field)?), decoder.varint(field)?)));
+        terms.collect::<Result<_, _>>().map(Self)
+    }
+}
+
+/// More than one takeover in two seconds, for the whole life of a record.
+const MAX_TERMS: usize = 1_024;

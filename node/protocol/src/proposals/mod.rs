@@ -1,0 +1,239 @@
+//! What the rows of strong keys hold. [`crate::strong`] decides which of it counts.
+//!
+//! ```text
+//!   term row    one for each vnode; a version is a claim
+//!               u8 format = 1 | varint term
+//!   key row     one for each value and each lease; a version is a proposal
+//!               u8 format = 1 | u8 content: 0 none, 1 value, 2 lease | u64 ballot | varint version
+//!               | lineage | the value, or the queue of the lease
+//! ```
+
+mod lease;
+mod lineage;
+mod loss;
+#[cfg(test)]
+mod tests;
+
+use std::fmt;
+
+use bytes::Bytes;
+
+use crdt::codec::{DecodeError, Decoder, Encoder};
+use crdt::{Dot, Hlc, Row};
+pub use lease::MAX_CONTENDERS;
+pub(crate) use lease::{Contender, Queue};
+pub(crate) use lineage::Lineage;
+pub use loss::{AcceptedLoss, Voting};
+
+/// The order of proposals: the term in the upper half, and a sequence within it in the lower one.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Ballot(pub u64);
+
+/// An owner's claim to propose for all strong keys of a partition.
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    serde::Serialize,
+    serde::Deserialize,
+)]
+pub struct Claim {
+    /// The term. 0 stands for no claim.
+    pub term: u32,
+}
+
+/// The outcome of a client's write, if its proposal is chosen.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Decision {
+    /// The ballot of the proposal.
+    pub ballot: Ballot,
+    /// Whether the condition of the write held.
+    pub is_applied: bool,
+    /// The version of the key afterwards; 0 without a value.
+    pub version: u64,
+}
+
+/// A state that a proposer wants a key to have.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Proposal {
+    pub(crate) ballot: Ballot,
+    /// The version of the value, or the fencing token of the lease. 0 without one.
+    pub(crate) version: u64,
+    pub(crate) lineage: Lineage,
+    pub(crate) content: Content,
+}
+
+/// What a strong key holds.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) enum Content {
+    /// Nothing: the proposal is a tombstone.
+    #[default]
+    None,
+    Value(Bytes),
+    /// A queue that is not empty.
+    Lease(Queue),
+}
+
+impl Ballot {
+    pub(crate) fn new(term: u32, sequence: u32) -> Self {
+        Self(u64::from(term) << u32::BITS | u64::from(sequence))
+    }
+
+    pub(crate) fn term(self) -> u32 {
+        u32::try_from(self.0 >> u32::BITS).unwrap_or(u32::MAX)
+    }
+}
+
+impl fmt::Display for Ballot {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}", self.term(), self.0 & u64::from(u32::MAX))
+    }
+}
+
+impl Claim {
+    /// Returns the greatest claim in a term row among those whose dots count.
+    pub(crate) fn greatest(row: &Row, counts: impl Fn(Dot) -> bool) -> Result<Self, DecodeError> {
+        let mut versions = row.versions().iter().filter(|(dot, _)| counts(**dot));
+        versions.try_fold(Self::default(), |greatest, (_, version)| {
+            Ok(greatest.max(Self::decode(&version.body)?))
+        })
+    }
+
+    /// Returns the claim that follows this one.
+    pub(crate) fn next(self, loss: AcceptedLoss) -> Self {
+        Self {
+            term: self.term.saturating_add(1).max(loss.least_term()),
+        }
+    }
+
+    pub(crate) fn encode(self) -> Bytes {
+        let mut encoder = Encoder::with_capacity(12);
+        encoder.u8(FORMAT);
+        encoder.varint(self.term.into());
+        encoder.finish().into()
+    }
+
+    fn decode(body: &[u8]) -> Result<Self, DecodeError> {
+        let mut decoder = Decoder::new(body);
+        decoder.format(FORMAT, "claim")?;
+        let term = decode_u32(&mut decoder, "claim's term")?;
+        decoder.finish()?;
+        Ok(Self { term })
+    }
+}
+
+impl Decision {
+    pub(crate) fn encode(self, encoder: &mut Encoder) {
+        encoder.u64(self.ballot.0);
+        encoder.u8(self.is_applied.into());
+        encoder.varint(self.version);
+    }
+
+    pub(crate) fn decode(decoder: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        let field = "decision";
+        Ok(Self {
+            ballot: Ballot(decoder.u64(field)?),
+            is_applied: match decoder.u8(field)? {
+                0 => false,
+                1 => true,
+                _ => return Err(DecodeError::Invalid { field }),
+            },
+            version: decoder.varint(field)?,
+        })
+    }
+}
+
+/// The proposal with the greatest ballot in a row.
+#[derive(Debug)]
+pub(crate) struct Top {
+    pub(crate) dot: Dot,
+    pub(crate) stamp: Hlc,
+    pub(crate) proposal: Proposal,
+}
+
+impl Top {
+    pub(crate) fn of(row: &Row) -> Result<Option<Self>, DecodeError> {
+        let mut top: Option<Self> = None;
+        for (&dot, version) in row.versions() {
+            let (proposal, stamp) = (Proposal::decode(&version.body)?, version.hlc);
+            if top
+                .as_ref()
+                .is_none_or(|top| top.proposal.ballot < proposal.ballot)
+            {
+                top = Some(Self {
+                    dot,
+                    stamp,
+                    proposal,
+                });
+            }
+        }
+        Ok(top)
+    }
+}
+
+impl Proposal {
+    pub(crate) fn value(&self) -> Option<&Bytes> {
+        match &self.content {
+            Content::Value(value) => Some(value),
+            Content::None | Content::Lease(_) => None,
+        }
+    }
+
+    pub(crate) fn encode(&self) -> Bytes {
+        let mut encoder = Encoder::with_capacity(48 + self.value().map_or(0, Bytes::len));
+        encoder.u8(FORMAT);
+        encoder.u8(match self.content {
+            Content::None => NONE,
+            Content::Value(_) => VALUE,
+            Content::Lease(_) => LEASE,
+        });
+        encoder.u64(self.ballot.0);
+        encoder.varint(self.version);
+        self.lineage.encode(&mut encoder);
+        match &self.content {
+            Content::None => {}
+            Content::Value(value) => encoder.bytes(value),
+            Content::Lease(queue) => queue.encode(&mut encoder),
+        }
+        encoder.finish().into()
+    }
+
+    pub(crate) fn decode(body: &Bytes) -> Result<Self, DecodeError> {
+        let (field, mut decoder) = ("proposal", Decoder::new(body));
+        decoder.format(FORMAT, field)?;
+        let content = decoder.u8(field)?;
+        let proposal = Self {
+            ballot: Ballot(decoder.u64(field)?),
+            version: decoder.varint(field)?,
+            lineage: Lineage::decode(&mut decoder)?,
+            content: match content {
+                NONE => Content::None,
+                VALUE => Content::Value(body.slice_ref(decoder.bytes(field)?)),
+                LEASE => Content::Lease(Queue::decode(&mut decoder)?),
+                _ => return Err(DecodeError::Invalid { field }),
+            },
+        };
+        decoder.finish()?;
+        Ok(proposal)
+    }
+}
+
+/// Returns whether an encoded proposal has a value, without decoding it.
+#[must_use]
+pub fn has_value(body: &[u8]) -> bool {
+    body.starts_with(&[FORMAT, VALUE])
+}
+
+fn decode_u32(decoder: &mut Decoder<'_>, field: &'static str) -> Result<u32, DecodeError> {
+    u32::try_from(decoder.varint(field)?).map_err(|_wide| DecodeError::Invalid { field })
+}
+
+const FORMAT: u8 = 1;
+const NONE: u8 = 0;
+const VALUE: u8 = 1;
+const LEASE: u8 = 2;

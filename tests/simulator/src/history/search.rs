@@ -1,0 +1,96 @@
+//! Looks for an order of the operations on one key that explains all answers.
+//!
+//! The method is that of Wing and Gong (1993), with the memo of Lowe (2017).
+
+use std::collections::BTreeSet;
+
+use super::Operation;
+use wire::{StrongAction, StrongResponse};
+
+/// A key after some operations.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Register<'a> {
+    value: Option<&'a [u8]>,
+    version: u64,
+    /// The greatest version that an answer has shown.
+    greatest: u64,
+}
+
+/// The version of a value that no answer has shown yet.
+const UNSEEN: u64 = u64::MAX;
+
+/// `operations` are in the order of their calls. One without an answer may take effect at any time
+/// after its call, or never.
+pub(super) fn linearize(operations: &[&Operation]) -> Result<(), String> {
+    let matters = |it: &&Operation| it.answer.is_some() || !it.action.is_read();
+    let operations: Vec<&Operation> = operations.iter().copied().filter(matters).collect();
+    let mut open = vec![(
+        (0..operations.len()).collect::<Vec<_>>(),
+        Register::default(),
+    )];
+    let (mut seen, mut farthest) = (BTreeSet::new(), (0, 0));
+    while let Some((left, register)) = open.pop() {
+        let answers = left
+            .iter()
+            .filter_map(|&it| Some((operations[it].answer.as_ref()?.1, it)));
+        let Some(first) = answers.min() else {
+            return Ok(());
+        };
+        farthest = farthest.max(first);
+        for &next in left
+            .iter()
+            .take_while(|&&it| operations[it].called < first.0)
+        {
+            if let Some(after) = register.after(operations[next]) {
+                let rest: Vec<usize> = left.iter().copied().filter(|&it| it != next).collect();
+                if seen.insert((rest.clone(), after)) {
+                    open.push((rest, after));
+                }
+            }
+        }
+    }
+    let before = &operations[farthest.1.saturating_sub(4)..farthest.1];
+    Err(format!(
+        "nothing explains {:?} after {before:?}",
+        operations[farthest.1]
+    ))
+}
+
+impl<'a> Register<'a> {
+    /// Returns the key after an operation; `None` if the answer does not fit.
+    fn after(self, operation: &'a Operation) -> Option<Self> {
+        let answer = operation.answer.as_ref().map(|(answer, _)| answer);
+        let StrongAction::Write { value, condition } = &operation.action else {
+            let Some(StrongResponse::Entry { value, version }) = answer else {
+                return None;
+            };
+            let is_equal = value.as_ref().map(|it| &it[..]) == self.value;
+            return self.shown(*version).filter(|_| is_equal);
+        };
+        let holds = condition.holds_for(self.version);
+        let written = Self {
+            value: value.as_ref().map(|it| &it[..]),
+            version: value.as_ref().map_or(0, |_| UNSEEN),
+            ..self
+        };
+        match answer {
+            None => holds.then_some(written),
+            Some(&StrongResponse::Written {
+                is_applied,
+                version,
+                ..
+            }) if is_applied == holds => if holds { written } else { self }.shown(version),
+            Some(_) => None,
+        }
+    }
+
+    /// Returns the key after an answer has shown its version; `None` if it cannot be that one.
+    fn shown(self, version: u64) -> Option<Self> {
+        let fits = version == self.version || (self.version == UNSEEN && version > self.greatest);
+        fits.then_some(Self {
+            version,
+            greatest: self.greatest.max(version),
+            ..self
+        })
+    }
+}

@@ -1,0 +1,61 @@
+//! Small histories that the search must accept or reject.
+
+use super::History;
+use wire::{Precondition, StrongAction, StrongResponse};
+
+fn put(history: &mut History, value: u8) -> usize {
+    let (value, condition) = (Some(vec![value].into()), Precondition::None);
+    history.call(0, StrongAction::Write { value, condition })
+}
+
+fn written(history: &mut History, put: usize, version: u64) {
+    let response = StrongResponse::Written {
+        is_applied: true,
+        version,
+        is_repeated: false,
+    };
+    assert_eq!(history.answer(put, response), Ok(()));
+}
+
+fn read(history: &mut History, value: u8, version: u64) {
+    let (get, value) = (history.call(0, StrongAction::Get), Some(vec![value].into()));
+    assert_eq!(
+        history.answer(get, StrongResponse::Entry { value, version }),
+        Ok(())
+    );
+}
+
+#[test]
+fn a_write_without_an_answer_may_take_effect_late_but_only_once() {
+    let mut history = History::default();
+    put(&mut history, 1);
+    let second = put(&mut history, 2);
+    written(&mut history, second, 5);
+    read(&mut history, 2, 5);
+    read(&mut history, 1, 6);
+    assert_eq!(history.check(), Ok(()));
+    read(&mut history, 2, 5);
+    assert!(history.check().is_err());
+}
+
+#[test]
+fn a_write_that_was_reported_as_not_applied_explains_no_read() {
+    let mut history = History::default();
+    let refused = put(&mut history, 1);
+    read(&mut history, 1, 5);
+    assert_eq!(history.check(), Ok(()));
+    history.withdraw(refused);
+    assert!(history.check().is_err());
+}
+
+#[test]
+fn concurrent_writes_take_effect_in_the_order_of_their_versions() {
+    for (last, is_linearizable) in [((1, 6), true), ((2, 5), false)] {
+        let mut history = History::default();
+        let (one, other) = (put(&mut history, 1), put(&mut history, 2));
+        written(&mut history, one, 6);
+        written(&mut history, other, 5);
+        read(&mut history, last.0, last.1);
+        assert_eq!(history.check().is_ok(), is_linearizable);
+    }
+}
