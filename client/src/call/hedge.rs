@@ -150,6 +150,7 @@ impl ClientCore {
                 break;
             }
         }
+        self.ranking().handle_silent(self.clock.now(), first.node);
         // The timeout of the first attempt would lead to the same retry, so the budget pays for it.
         let may_retry = |_| self.budget().take(self.clock.now());
         match retry.choose_second(nodes, may_retry) {

@@ -32,6 +32,8 @@ pub(crate) struct Ranking {
 struct NodeHealth {
     /// When the node last answered any request.
     heard: Duration,
+    /// When it was last found silent, unless it has answered since.
+    silent: Option<Duration>,
     /// The failed calls and probes since the last successful call.
     failures: u32,
     is_avoided: bool,
@@ -104,7 +106,14 @@ impl Ranking {
 
     /// Records that a node has answered any request, even with an error.
     pub(crate) fn handle_heard(&mut self, now: Duration, node: NodeId) {
-        self.nodes.entry(node).or_default().heard = now;
+        let node = self.nodes.entry(node).or_default();
+        (node.heard, node.silent) = (now, None);
+    }
+
+    /// Records that a node is silent. Its hedged requests raise the usual latency, by which alone
+    /// it would soon not count as overdue any more.
+    pub(crate) fn handle_silent(&mut self, now: Duration, node: NodeId) {
+        self.nodes.entry(node).or_default().silent = Some(now);
     }
 
     /// Records a successful call.
@@ -134,7 +143,9 @@ impl Ranking {
     /// Returns whether a node is avoided, and whether an answer of it is overdue.
     fn trouble(&self, now: Duration, node: NodeId) -> (bool, bool) {
         let is_overdue = self.reads.is_stalled(now, node) || self.writes.is_stalled(now, node);
-        (self.is_avoided(node), is_overdue)
+        let silent = self.nodes.get(&node).and_then(|node| node.silent);
+        let is_silent = silent.is_some_and(|at| now.saturating_sub(at) < SILENCE_COUNTS);
+        (self.is_avoided(node), is_overdue || is_silent)
     }
 }
 
@@ -155,3 +166,5 @@ const LONGEST: Duration = Duration::from_millis(250);
 
 /// A node is not silent any earlier: a busy machine may not run a process for this long.
 const SHORTEST_SILENCE: Duration = Duration::from_millis(50);
+/// How long a silent node is asked last if nothing else is learned of it.
+const SILENCE_COUNTS: Duration = Duration::from_secs(1);

@@ -150,3 +150,13 @@ fn probing_ends_when_a_call_succeeds() {
     assert_eq!(ranking.handle_probe(A, false), None);
     assert!(ranking.handle_failure(A) > Some(Duration::ZERO));
 }
+
+#[test]
+fn a_silent_node_is_asked_last_before_its_answer_is_overdue() {
+    let mut ranking = Ranking::new();
+    ranking.handle_silent(at(50), A);
+    assert_eq!(ordered(&ranking, 60, Access::Write), [2, 3, 1]);
+    assert_eq!(ordered(&ranking, 1_050, Access::Write), [1, 2, 3]);
+    ranking.handle_heard(at(70), A);
+    assert_eq!(ordered(&ranking, 80, Access::Write), [1, 2, 3]);
+}
