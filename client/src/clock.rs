@@ -1,7 +1,7 @@
 //! The only module that reads a clock or draws random numbers. Everything that makes decisions gets
 //! both as arguments. An instant is a [`Duration`] since the client started.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use tokio::time::Instant;
 
@@ -43,6 +43,11 @@ impl Clock {
             None => std::future::pending().await,
         }
     }
+}
+
+/// Returns the time of day. Only the expiry of mirrored keys depends on it.
+pub(crate) fn wall() -> SystemTime {
+    SystemTime::now()
 }
 
 /// Returns a number in `0.0..1.0`, for jitter.

@@ -83,6 +83,11 @@
 //! owners, and is linearizable. It has compare-and-set, and [leases](Lease) for locks and
 //! elections.
 //!
+//! # Watches
+//!
+//! A [`Watch`] returns a snapshot of a key, a range or a bucket, and then its changes. A [`Mirror`]
+//! of a bucket and a [`Live`] key are copies in memory that stay current.
+//!
 //! # Many keys
 //!
 //! | | keys | guarantee |
@@ -220,6 +225,7 @@ pub use bucket::strong::{Lease, LeaseRequest, StrongBucket, StrongCall, StrongWr
 #[cfg(feature = "json")]
 pub use bucket::typed::Json;
 pub use bucket::typed::{Codec, MessagePack, ModifyTyped, Typed};
+pub use bucket::watch::{Changes, Event, Live, Mirror, MirrorRequest, Outage, Watch};
 pub use bucket::{
     Adding, Batch, BatchEdits, BatchItem, Batched, BoundedCounter, Bucket, Bulk, BulkReport,
     Conflict, Contents, Count, Counter, CounterEdits, Elements, Entry, Extreme, FieldState, Flag,
@@ -237,8 +243,8 @@ pub use routing::{ClusterMap, NodeInfo};
 pub use wire::{
     AccessAudit, AccessCheck, AccessList, BadDuration, BadOperationId, Bucket as BucketProperties,
     BucketDetails, BucketPattern, BucketSetting, Confirmation, Durability, Grant, Inspection, Key,
-    Kind, LeaseHolder, MemberInfo, NodeStatus, OperationId, Outcome, Quota, Right, Siblings, State,
-    Status, parse_duration,
+    KeyPart, Kind, LeaseHolder, MemberInfo, NodeStatus, OperationId, Outcome, Quota, Right,
+    Siblings, State, Status, parse_duration,
 };
 
 /// Earlier names, which existing programs use.

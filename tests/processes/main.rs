@@ -14,3 +14,4 @@ mod reference;
 mod ring_under_load;
 mod strong_keys;
 mod upgrade;
+mod watches;

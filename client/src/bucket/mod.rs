@@ -25,6 +25,7 @@ mod stream;
 pub(crate) mod strong;
 pub(crate) mod typed;
 mod update;
+pub(crate) mod watch;
 mod write;
 
 use std::future::Future;
@@ -41,7 +42,8 @@ use crate::call::{CallOptions, CallReply, ClientCore};
 use crate::error::{Error, ErrorKind};
 use session::Session;
 use typed::{MessagePack, Typed};
-use wire::{Edit, Key, Kind, Mutation, Part, Request, SessionWork};
+use watch::watch_methods;
+use wire::{Edit, Key, Kind, Mutation, Part, Request, SessionWork, State};
 
 pub use answers::{
     Batched, Conflict, Count, FieldState, Found, Gap, Items, ListItem, MapEntry, MapState, Members,
@@ -271,6 +273,8 @@ impl Bucket {
     pub fn keys(&self) -> Keys {
         Keys::new(self.target(Key::new("", "")))
     }
+
+    watch_methods!(State, |_, state, _| Ok(state),);
 
     pub(crate) fn target(&self, key: impl Into<Key>) -> KeyTarget {
         KeyTarget {

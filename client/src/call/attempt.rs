@@ -139,6 +139,17 @@ impl ClientCore {
             timeout,
             Some(age).filter(|_| timing.may_be_applied),
         );
+        self.transmit(node, connection, request, timeout).await
+    }
+
+    /// Sends a request as it is, and decodes the response.
+    pub(super) async fn transmit(
+        &self,
+        node: NodeId,
+        connection: &Connection,
+        request: &Request,
+        timeout: Duration,
+    ) -> Result<Response, AttemptError> {
         let failed = |cause, outcome, message| AttemptError::new(node, cause, outcome, message);
         let mut body = BytesMut::new();
         wire::encode(request, &mut body)

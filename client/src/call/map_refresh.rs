@@ -25,7 +25,7 @@ type MapFuture = Pin<Box<dyn Future<Output = Result<ClusterMap, NodeError>> + Se
 
 impl ClientCore {
     /// Refreshes the map, unless another call has just done so.
-    pub(super) async fn refresh_if_due(self: &Arc<Self>, hint: Option<NodeId>) {
+    pub(crate) async fn refresh_if_due(self: &Arc<Self>, hint: Option<NodeId>) {
         let now = self.clock.now();
         {
             let mut refreshed = lock(&self.refreshed);

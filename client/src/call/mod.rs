@@ -11,6 +11,7 @@ mod connections;
 mod hedge;
 mod map_refresh;
 mod observe;
+mod poll;
 mod profile;
 mod progress;
 mod request;
@@ -33,9 +34,11 @@ use crate::retry::Budget;
 use crate::routing::{ClusterMap, Ranking};
 use connections::Connections;
 use map_refresh::{first_map, refresh_regularly};
+use poll::PollLanes;
 use transport::EndpointConfig;
 use wire::OperationId;
 
+pub(crate) use poll::PollLane;
 pub use profile::Profile;
 pub(crate) use run::{CallOptions, CallReply, Route};
 
@@ -43,6 +46,7 @@ pub(crate) use run::{CallOptions, CallReply, Route};
 pub(crate) struct ClientCore {
     clock: Clock,
     connections: Arc<Connections>,
+    poll_lanes: PollLanes,
     map: RwLock<Arc<ClusterMap>>,
     ranking: Mutex<Ranking>,
     admission: Admission,
@@ -84,6 +88,7 @@ impl ClientCore {
         let core = Arc::new(Self {
             clock,
             connections,
+            poll_lanes: PollLanes::new(config),
             map: RwLock::new(Arc::new(map)),
             ranking: Mutex::new(Ranking::new()),
             admission: Admission::new(clock),
@@ -107,6 +112,7 @@ impl ClientCore {
 
     /// Closes all connections and opens no new ones.
     pub(crate) async fn close(&self) {
+        self.poll_lanes.close().await;
         self.connections.close().await;
     }
 

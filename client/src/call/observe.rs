@@ -151,6 +151,7 @@ fn name(request: &Request) -> &'static str {
             SessionWork::Scan(_) => "scan",
             SessionWork::Write(_) => "write",
         },
+        Request::Watch(_) => "watch",
         Request::Inspect(_) => "inspect",
         Request::Topology => "topology",
         Request::CreateBucket(_) | Request::CreateStrongBucket { .. } => "create_bucket",

@@ -41,7 +41,9 @@ pub(super) fn location(request: &Request) -> Option<(&str, Location<'_>)> {
         Request::InSession(session) => session.work.bucket_and_partition_key(),
         Request::Inspect(inspect) => (&inspect.bucket, &inspect.key.partition),
         Request::Contents(contents) => (&contents.bucket, &contents.key.partition),
-        Request::Topology
+        // A watch chooses its owners itself.
+        Request::Watch(_)
+        | Request::Topology
         | Request::CreateBucket(_)
         | Request::CreateStrongBucket { .. }
         | Request::ShowBucket { .. }
@@ -149,6 +151,7 @@ pub(super) fn set_times(request: &mut Request, timeout: Duration, age: Option<Du
         Request::Scan(scan) => scan.timeout_ms = allowed_ms,
         Request::Keys(keys) | Request::Leases(keys) => keys.timeout_ms = allowed_ms,
         Request::Sample(sample) => sample.timeout_ms = allowed_ms,
+        Request::Watch(watch) => watch.timeout_ms = allowed_ms.saturating_sub(watch.wait_ms).max(1),
         Request::Write(write) => set_write_times(write, allowed_ms, age),
         Request::Strong(strong) => (strong.timeout_ms, strong.age_ms) = (allowed_ms, age_ms(age)),
         Request::InSession(session) => match &mut session.work {

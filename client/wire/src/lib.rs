@@ -35,6 +35,7 @@ mod ring;
 mod session;
 mod siblings;
 mod strong;
+mod watch;
 
 pub use access::{
     AccessAudit, AccessChange, AccessCheck, AccessList, AccessRequest, BadPattern, BucketPattern,
@@ -73,4 +74,8 @@ pub use siblings::{Siblings, UnknownSiblings};
 pub use strong::{
     LeaseAction, LeaseHolder, MAX_LEASE_MS, MAX_LEASE_NOTE, MIN_LEASE_MS, Precondition,
     StrongAction, StrongRequest, StrongResponse, lease_validity,
+};
+pub use watch::{
+    KeyPart, MAX_KEEP_MS, MAX_WAIT_MS, MIN_KEEP_MS, ResetRule, WatchEvent, WatchPage, WatchRequest,
+    WatchResponse, WatchScope, WatchStart,
 };

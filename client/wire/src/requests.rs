@@ -11,6 +11,7 @@ use super::ring::RingRequest;
 use super::session::SessionRequest;
 use super::siblings::Siblings;
 use super::strong::StrongRequest;
+use super::watch::WatchRequest;
 
 /// The time to live of a write that must not expire, whatever the default of its bucket. Older
 /// nodes refuse it.
@@ -123,6 +124,8 @@ pub enum Request {
     Strong(StrongRequest),
     /// Lists the leases of a strong bucket that may be held. Older nodes do not know this request.
     Leases(KeysRequest),
+    /// Polls for changes. Older nodes do not know this request.
+    Watch(WatchRequest),
 }
 
 impl Request {
@@ -134,6 +137,7 @@ impl Request {
             Self::Scan(scan) => &scan.bucket,
             Self::Keys(keys) | Self::Leases(keys) => &keys.bucket,
             Self::Strong(strong) => &strong.bucket,
+            Self::Watch(watch) => &watch.bucket,
             Self::Sample(sample) => &sample.bucket,
             Self::Write(write) => &write.bucket,
             Self::Inspect(inspect) => &inspect.bucket,

@@ -7,7 +7,7 @@ use super::buckets::{BucketDetails, Sample};
 use super::{
     AccessAudit, AccessCheck, AccessList, Confirmation, ContentsResponse, Durability, Failure, Key,
     Kind, MemberInfo, MemberView, NodeStatus, RingReport, SessionResponse, Siblings,
-    StrongResponse,
+    StrongResponse, WatchResponse,
 };
 
 /// The answer to a [`Request`](super::Request).
@@ -59,6 +59,8 @@ pub enum Response {
     Sample(Sample),
     /// The result of an operation on a strong key or a lease.
     Strong(StrongResponse),
+    /// The answer to a poll for changes.
+    Watch(WatchResponse),
 }
 
 /// The state of a key.

@@ -69,7 +69,7 @@ impl Archives {
 
     /// Does a row hold an archive?
     pub(crate) fn is_row(key: &RowKey) -> bool {
-        key.bucket() == Some(RESERVED_BUCKET) && key.strong().is_none()
+        key.bucket() == Some(RESERVED_BUCKET) && key.part().is_empty()
     }
 
     /// Takes in the row of an archive. One that this version cannot decode stays unknown.

@@ -76,7 +76,11 @@ impl Event {
         let is_put = |operation: Operation| operation.effect == Effect::Carried;
         let is_removal = |operation: Operation| operation.effect == Effect::Removal;
         let is_proposal = self.row.strong().is_some() && !self.operation.is_some_and(is_removal);
-        self.row.leaf().is_total() || self.operation.is_some_and(is_put) || is_proposal
+        let is_subscription = self.row.subscribed_bucket().is_some();
+        self.row.leaf().is_total()
+            || self.operation.is_some_and(is_put)
+            || is_proposal
+            || is_subscription
     }
 
     /// Whether it grows the store. Removals and housekeeping do not.

@@ -30,6 +30,7 @@ pub mod time;
 // One vnode, and its parts.
 mod command;
 mod counters;
+pub mod journal;
 mod owners;
 pub mod retries;
 mod transfer;
@@ -44,6 +45,7 @@ mod replication;
 mod rights_queue;
 pub mod shards;
 pub mod strong;
+pub mod watches;
 
 // Operations across their owners.
 pub mod coordinator;

@@ -163,6 +163,32 @@ pub enum Mutant {
     ForeignReadingsKept,
     /// A client of the simulator counts its lease from the answer, not from the request.
     LeaseCountedFromAnswer,
+    /// A cursor stands for all events up to the highest one of each actor.
+    HighestCounterSeen,
+    /// An owner answers a poll although it lacks what the watcher was shown.
+    OwnerBehindServes,
+    /// A cursor names only the events whose keys were sent.
+    ShownForgotten,
+    /// A watcher is shown what only one owner holds.
+    ShownUnconfirmed,
+    /// A vnode answers polls in the middle of a full sync.
+    PolledWhileSyncing,
+    /// A journal takes the events of a full sync for changes of other buckets.
+    SyncCountsAsJournaled,
+    /// A journal deletes entries, and still claims to know their events.
+    RetentionUnnoticed,
+    /// The changes of a watch begin where its snapshot has ended.
+    ClockAfterSnapshot,
+    /// A watcher is told that a clear has removed the whole key.
+    ClearTakenForDelete,
+    /// Versions of a watched bucket expire without an event.
+    SilentExpiry,
+    /// Only the owner that was polled keeps a journal.
+    SubscriptionNotSpread,
+    /// A new owner does not ask the others for their journals.
+    JournalNotCopied,
+    /// A consumer of the simulator forgets a partition before it has saved the empty cursor.
+    ResetBeforeSave,
 }
 
 impl Mutant {

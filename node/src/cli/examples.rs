@@ -212,6 +212,14 @@ pub const GROUPS: &[Group] = &[
         examples: &["lock jobs report --ttl 30s -- ./report.sh"],
     },
     Group {
+        title: "Changes (any kind)",
+        examples: &[
+            "watch users",
+            "watch users ada --from-now",
+            "watch users --cursor users.cursor --once --json",
+        ],
+    },
+    Group {
         title: "Counters (counter, bounded-counter)",
         examples: &[
             "incr words the 2 --idempotency-key order-42",

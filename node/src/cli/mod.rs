@@ -24,6 +24,7 @@ pub use examples::{GROUPS, Group};
 use runtime::config::Config;
 use starling::Client;
 use starling_cli::connect::GlobalOptions;
+use starling_cli::data::watch;
 use starling_cli::data::{DataCommand, KeyArgs};
 use starling_cli::exit::{self, Exit};
 use starling_cli::output::{Color, Output, Style};
@@ -101,6 +102,11 @@ enum Command {
     /// The exit code is that of the command, or 137 if the lease was lost. If the command was not
     /// run, it is 3 without a majority, 4 when --wait has run out, and otherwise 1.
     Lock(lock::LockOptions),
+    /// Print the keys of a bucket, and then their changes as they happen.
+    ///
+    /// Each line has an event, a key, and its contents, with tabs between them. `reset` means that
+    /// changes of a partition are no longer known: forget its keys, which follow again.
+    Watch(watch::WatchOptions),
     /// Show every replica of a key: its versions, its clock, and the writes that it lacks.
     ///
     /// Exit code 2 if the replicas differ.
@@ -215,6 +221,9 @@ fn execute(cli: Cli, output: Output) -> anyhow::Result<ExitCode> {
         Command::Init(options) => block_on(init::run(options, output))?,
         Command::Config(command) => command.run(output),
         Command::Cert(command) => command.run(&global, output),
+        Command::Watch(options) => {
+            with_client(&global, async |it| watch::run(&it, options, output).await)
+        }
         Command::Status => with_client(&global, async |client| status::run(&client, output).await),
         Command::Node(command) => {
             with_client(&global, async |client| command.run(&client, output).await)

@@ -1,7 +1,8 @@
 //! Five real nodes, each with its own network namespace, disk and clock, are exposed to cuts,
 //! packet loss, SIGSTOP, `kill -9`, full disks and wrong clocks while clients write. In most rounds
 //! a node leaves or joins meanwhile. Then all faults are healed and the history is checked
-//! ([`starling_tests::history`]). That of strong keys must be linearizable.
+//! ([`starling_tests::history`]). That of strong keys must be linearizable, and the copies of
+//! watchers must equal their buckets.
 //!
 //! A run consists of rounds. Each round draws its faults from a seed, heals them, waits until the
 //! replicas are equal, and checks its own history. `STARLING_CHAOS_SECONDS` makes the run longer.
@@ -23,6 +24,7 @@ mod plan;
 mod ring_changes;
 mod strong_keys;
 mod summary;
+mod watches;
 
 use std::collections::BTreeSet;
 use std::env;
@@ -45,6 +47,7 @@ use starling_tests::workload::{
 };
 use strong_keys::StrongCounts;
 use summary::RunSummary;
+use watches::Watchers;
 
 #[test]
 fn real_faults_lose_no_acknowledged_write_and_count_none_twice() -> anyhow::Result<()> {
@@ -89,10 +92,11 @@ async fn run() -> anyhow::Result<()> {
     }
     make_bucket(&nemesis.cluster, &client, large_values::BUCKET, Kind::Value).await?;
     client.create_bucket(strong_keys::BUCKET).strong().await?;
+    let mut watchers = Watchers::start(&nemesis.cluster).await?;
     let mut summary = RunSummary::default();
     for seed in (0..).map(|round| first.wrapping_add(round)) {
         let plan = RoundPlan::draw(seed);
-        let result = round(&mut nemesis, &client, seed, &plan).await;
+        let result = round(&mut nemesis, &client, &mut watchers, seed, &plan).await;
         let (result, strong) =
             result.with_context(|| format!("in the round with STARLING_CHAOS_SEED={seed}"))?;
         summary.add(&plan, &result, strong);
@@ -106,6 +110,12 @@ async fn run() -> anyhow::Result<()> {
         "\nSTARLING_CHAOS_SEED={first}, {:.0?}\n\n{summary}",
         began.elapsed()
     );
+    let Watchers {
+        keys_compared,
+        resets,
+        ..
+    } = watchers;
+    println!("{keys_compared} mirrored keys were equal; {resets} partitions were reset");
     // If hardly any write succeeds, the checks prove nothing.
     let operations = summary.operations();
     ensure!(
@@ -119,6 +129,7 @@ async fn run() -> anyhow::Result<()> {
 async fn round(
     nemesis: &mut Nemesis,
     client: &Client,
+    watchers: &mut Watchers,
     seed: u64,
     plan: &RoundPlan,
 ) -> anyhow::Result<(HistoryCheck, StrongCounts)> {
@@ -145,12 +156,16 @@ async fn round(
     if let Some(node) = plan.changed_node {
         ring_changes::change(&nemesis.cluster, client, node).await?;
     }
-    let outcome = inject(nemesis, plan).await;
-    shared.stop();
+    let faults = async {
+        let outcome = inject(nemesis, plan).await;
+        shared.stop();
+        outcome
+    };
+    let (outcome, followed) = tokio::join!(faults, watchers.follow(Arc::clone(&shared)));
     while let Some(ended) = work.join_next().await {
         ended?;
     }
-    outcome?;
+    outcome.and(followed)?;
     let strong = strong.await??;
     ring_changes::wait(&nemesis.cluster).await?;
     let result = check_history(&nemesis.cluster, client, &shared).await?;
@@ -159,6 +174,7 @@ async fn round(
     println!("  equal after {equal:.1?}, checked after {settled:.1?}");
     print!("{}", shared.failures());
     result.ensure_correct(seed)?;
+    watchers.check().await?;
     let may_be_refused = plan.fills_a_disk();
     ensure!(
         may_be_refused || shared.refused_retries() == 0,

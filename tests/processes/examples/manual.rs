@@ -80,6 +80,7 @@ async fn the_commands_for_data_and_guarantees_work_as_printed() -> anyhow::Resul
         "docs/data-types.md",
         "docs/guarantees.md",
         "docs/strong-keys.md",
+        "docs/watches.md",
     ] {
         let page = Page::read(page)?;
         for block in page.blocks().iter().filter(|block| block.language == "sh") {
@@ -175,6 +176,7 @@ fn every_program_on_the_pages_is_a_part_of_an_example() -> anyhow::Result<()> {
         "guarantees",
         "data-types",
         "strong-keys",
+        "watches",
     ] {
         let page = Page::read(&format!("docs/{name}.md"))?;
         for block in page

@@ -13,7 +13,8 @@ use starling::wire::{
     AcceptedHarm, AccessChange, AccessRequest, BucketChange, ContentsRequest, CreateBucket, Edit,
     FailureKind, InspectRequest, KeysRequest, LeaseAction, Mutation, Page, Part, Precondition,
     ReadRequest, Request, Response, RingRequest, SampleRequest, ScanRequest, SessionRequest,
-    SessionWork, StrongAction, StrongRequest, WriteItem, WriteRequest,
+    SessionWork, StrongAction, StrongRequest, WatchRequest, WatchScope, WatchStart, WriteItem,
+    WriteRequest,
 };
 use starling::{Client, Grant, Key, Kind, Right, Siblings};
 use starling_node::authority::CertificateFiles;
@@ -149,6 +150,7 @@ fn name(request: &Request) -> &'static str {
         Request::Read(_) => "read",
         Request::Scan(_) => "scan",
         Request::Keys(_) => "list keys",
+        Request::Watch(_) => "watch",
         Request::Contents(_) => "export",
         Request::Inspect(_) => "`inspect`",
         Request::Write(write) if write.return_value => "write that returns the value",
@@ -259,6 +261,15 @@ fn strong_requests(admin: &Client) -> Vec<Request> {
             age_ms: 0,
             timeout_ms: TIMEOUT_MS,
         })
+    }));
+    all.push(Request::Watch(WatchRequest {
+        bucket: bucket(),
+        scope: WatchScope::Partition(0),
+        start: WatchStart::Snapshot,
+        r: None,
+        keep_ms: 60_000,
+        wait_ms: 0,
+        timeout_ms: TIMEOUT_MS,
     }));
     all.push(Request::Leases(KeysRequest {
         bucket: bucket(),

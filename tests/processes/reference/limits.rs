@@ -7,7 +7,7 @@ use std::time::Duration;
 use protocol::access::{MAX_AUDITED, MAX_AUDITED_OF_CLIENT, MAX_REVOKED_KEYS, MAX_RULES};
 use protocol::api::MAX_TTL_MS;
 use protocol::cluster::{MAX_BUCKETS, MAX_STATE};
-use protocol::coordinator::MAX_STRONG_OPERATIONS;
+use protocol::coordinator::{MAX_POLLS, MAX_POLLS_OF_CLIENT, MAX_STRONG_OPERATIONS};
 use protocol::proposals::MAX_CONTENDERS;
 use protocol::replica::ReplicaConfig;
 use ring::{MAX_MEMBERS, QBits, ReplicaCount};
@@ -25,6 +25,7 @@ pub fn page() -> anyhow::Result<String> {
         ("Requests", requests()),
         ("Keys and buckets", keys()),
         ("Strong keys", strong_keys()),
+        ("Watches", watches()),
         ("Clusters and nodes", [nodes(), disks()].concat()),
         ("Access rules", access()),
     ] {
@@ -156,6 +157,30 @@ fn strong_keys() -> Vec<Row> {
             "requests in flight at a shard, waiters included",
             count(MAX_STRONG_OPERATIONS),
             "`Overloaded`",
+        ),
+    ]
+}
+
+fn watches() -> Vec<Row> {
+    let keep = format!("{} days", wire::MAX_KEEP_MS / (24 * 3_600_000));
+    let waits = "Further watches wait.";
+    vec![
+        ("time for which changes are kept", keep, "`BadRequest`"),
+        (
+            "polls at a shard: one for each key, range or partition",
+            count(MAX_POLLS),
+            waits,
+        ),
+        (
+            "those of one client's name",
+            count(MAX_POLLS_OF_CLIENT),
+            waits,
+        ),
+        (
+            "journals",
+            "what the event log leaves".to_owned(),
+            "The largest lose their oldest entries, and watchers that need those are reset. \
+             `limits.event_log`",
         ),
     ]
 }

@@ -7,3 +7,4 @@ mod over_quic;
 mod ring_changes;
 mod stable_ring;
 mod strong_keys;
+mod watchers;

@@ -9,10 +9,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde_bytes::ByteBuf;
 
+use super::watch::watch_methods;
 use super::{Bucket, IntoBytes, KeyTarget, Keys};
 use crate::clock::random_fraction;
 use crate::error::{Error, ErrorKind};
-use wire::{Key, LeaseAction, LeaseHolder, Precondition, StrongAction, StrongResponse};
+use wire::{Key, LeaseAction, LeaseHolder, Precondition, State, StrongAction, StrongResponse};
 
 pub use call::StrongCall;
 pub use lease::{Lease, LeaseRequest};
@@ -145,6 +146,8 @@ impl StrongBucket {
         Keys::of_strong(self.target(""), true)
     }
 
+    watch_methods!(Versioned, versioned, bucket);
+
     /// Fails if this is a strong bucket in which a lease is held, or may be.
     pub(crate) async fn check_no_lease_is_held(&self) -> Result<(), Error> {
         let target = self.target("");
@@ -186,6 +189,25 @@ pub(super) fn get<T: 'static>(
                 .map(|value| value.map(|value| Versioned { value, version })),
         )
     })
+}
+
+/// Returns the value of a strong key that a watch has read.
+pub(super) fn versioned(
+    target: &KeyTarget,
+    state: State,
+    version: u64,
+) -> Result<Versioned, Error> {
+    if let State::Value(mut values) = state
+        && let Some(value) = values.pop().filter(|_| version > 0)
+    {
+        let value = value.into_vec().into();
+        return Ok(Versioned { value, version });
+    }
+    let message = format!(
+        "bucket {} is not strong; nothing was changed: use `Client::bucket`",
+        target.bucket
+    );
+    Err(Error::local(ErrorKind::WrongKind, message))
 }
 
 /// Returns a write of a value, or a delete. An error is reported when it is awaited.

@@ -10,6 +10,7 @@ mod set;
 mod strong;
 mod update;
 mod value;
+mod watch;
 
 use std::borrow::Borrow;
 use std::fmt;

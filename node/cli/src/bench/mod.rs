@@ -75,7 +75,7 @@ pub struct BenchOptions {
     /// Size of a value, at most 1MiB.
     #[arg(long, default_value = "100B", value_name = "SIZE", value_parser = value_size)]
     value_size: ByteSize,
-    /// Number of keys; 100,000 if omitted, and 1 for workloads on --elements.
+    /// Number of keys; 100,000 if omitted, 1,000 for `watch`, and 1 for workloads on --elements.
     #[arg(long, value_name = "COUNT",
           value_parser = clap::value_parser!(u64).range(1..=100_000_000))]
     keys: Option<u64>,
@@ -135,7 +135,11 @@ impl BenchOptions {
 
     fn keys(&self) -> u64 {
         let elements = self.workload.elements(self.elements);
-        let default = if elements.is_preloaded { 1 } else { KEYS };
+        let default = match self.workload {
+            Workload::Watch => WATCHED_KEYS,
+            _ if elements.is_preloaded => 1,
+            _ => KEYS,
+        };
         self.keys.unwrap_or(default)
     }
 
@@ -191,7 +195,8 @@ pub async fn run(
     } else {
         preload::run(client, &options, &bucket, output).await?
     };
-    let benchmark = Arc::new(Benchmark::new(&options, bucket.clone())?);
+    let benchmark = Benchmark::new(&options, bucket.clone())?;
+    let benchmark = Arc::new(benchmark.with_watches(client).await?);
     benchmark.tally().log = log.map(LatencyLog::start);
     let before = monitor.usage();
     let watch = Stopwatch::start();
@@ -281,6 +286,7 @@ fn draw_progress(count: Option<u64>) -> ProgressBar {
 }
 
 const KEYS: u64 = 100_000;
+const WATCHED_KEYS: u64 = 1_000;
 const CONCURRENCY: u16 = 64;
 /// Each concurrent writer of a key may leave a sibling. A key may have twice as many.
 const WRITERS_PER_KEY: u64 = 32;

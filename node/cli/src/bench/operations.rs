@@ -50,6 +50,7 @@ impl OperationRunner<'_> {
             | Workload::MapIncrement
             | Workload::MapRemove
             | Workload::HllAdd
+            | Workload::Watch
             | Workload::ListPush => {
                 let read = self.with_r(self.bucket.get(key)).await?;
                 Ok(OperationResult {
@@ -102,6 +103,7 @@ impl OperationRunner<'_> {
                 Ok(OperationResult::default())
             }
             Workload::Queue => self.work(key).await,
+            Workload::Watch => self.put_watched(key, context).await,
             Workload::Put
             | Workload::Get
             | Workload::Mixed
@@ -127,6 +129,18 @@ impl OperationRunner<'_> {
             context: Some(context),
             ..OperationResult::default()
         })
+    }
+
+    async fn put_watched(
+        &self,
+        key: String,
+        context: Option<&Context>,
+    ) -> Result<OperationResult, Error> {
+        let Some(live) = self.benchmark.watched.get(&key) else {
+            return self.put(key, context).await;
+        };
+        let mut live = live.lock().await;
+        Ok(tokio::try_join!(self.put(key, context), live.changed())?.0)
     }
 
     async fn write_strong(&self, key: String) -> Result<OperationResult, Error> {
@@ -190,6 +204,7 @@ impl OperationRunner<'_> {
             | Workload::Estimate
             | Workload::StrongPut
             | Workload::StrongGet
+            | Workload::Watch
             | Workload::Lock => {
                 self.bucket.set(key).add_all(numbers.map(element)).await?;
             }

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use hdrhistogram::Histogram;
 
 use super::BenchOptions;
@@ -20,7 +21,7 @@ use super::operations::{OperationResult, OperationRunner};
 use super::schedule::{Schedule, ScheduledOperation};
 use super::workload::{KeyElements, Workload};
 use crate::clock::Stopwatch;
-use starling::{Bucket, Client, Context, Durability, Error};
+use starling::{Bucket, Client, Context, Durability, Error, Live};
 
 /// The settings and the state that all workers share.
 #[derive(Debug)]
@@ -44,6 +45,8 @@ pub(super) struct Benchmark {
     pub(super) done: AtomicU64,
     /// Jobs that were appended to queues.
     pub(super) appended: AtomicU64,
+    /// For `watch`: a copy of each key.
+    pub(super) watched: BTreeMap<String, tokio::sync::Mutex<Live>>,
     tally: Mutex<OperationTally>,
 }
 
@@ -102,8 +105,25 @@ impl Benchmark {
             stopped: AtomicBool::new(false),
             done: AtomicU64::new(0),
             appended: AtomicU64::new(0),
+            watched: BTreeMap::new(),
             tally: Mutex::new(OperationTally::new()?),
         })
+    }
+
+    /// Starts the watches that the workload needs.
+    pub(super) async fn with_watches(mut self, client: &Client) -> Result<Self, Error> {
+        let bucket = client.bucket(&self.bucket);
+        let keys = (0..self.keys).take_while(|_| self.workload == Workload::Watch);
+        let watches = stream::iter(keys.map(|number| self.key(number))).map(async |key| {
+            let live = self
+                .r
+                .into_iter()
+                .fold(bucket.live(&key), |live, r| live.r(r));
+            Ok::<_, Error>((key, live.await?.into()))
+        });
+        let watched = watches.buffer_unordered(64).try_collect().await?;
+        self.watched = watched;
+        Ok(self)
     }
 
     /// Locks the tally of the operations so far.

@@ -51,6 +51,8 @@ pub(super) enum Workload {
     StrongGet,
     /// Acquire leases, and release them.
     Lock,
+    /// Watch every key, write values, and wait until the watch has shown each.
+    Watch,
 }
 
 impl Workload {
@@ -58,7 +60,9 @@ impl Workload {
     pub(super) fn kind(self) -> BucketKind {
         BucketKind::Of(match self {
             Self::StrongPut | Self::StrongGet | Self::Lock => return BucketKind::Strong,
-            Self::Put | Self::Get | Self::Mixed | Self::Scan | Self::Queue => Kind::Value,
+            Self::Put | Self::Get | Self::Mixed | Self::Scan | Self::Queue | Self::Watch => {
+                Kind::Value
+            }
             Self::Counter => Kind::Counter,
             Self::SetAdd
             | Self::SetRemove
@@ -79,6 +83,7 @@ impl Workload {
                 ("get", "put")
             }
             Self::Lock => ("holder", "lock"),
+            Self::Watch => ("get", "watch"),
             Self::Counter | Self::MapIncrement => ("read", "incr"),
             Self::SetAdd | Self::SetContains => ("contains", "sadd"),
             Self::SetRemove => ("contains", "srem"),
@@ -118,6 +123,7 @@ impl Workload {
             | Self::HllAdd
             | Self::ListPush
             | Self::StrongPut
+            | Self::Watch
             | Self::Lock => false,
         }
     }
@@ -153,6 +159,7 @@ impl Workload {
             | Self::ListPush
             | Self::StrongPut
             | Self::StrongGet
+            | Self::Watch
             | Self::Lock => KeyElements::default(),
         }
     }
@@ -164,7 +171,7 @@ impl Workload {
 
     /// Whether concurrent writers of a key leave siblings.
     pub(super) fn leaves_siblings(self) -> bool {
-        matches!(self, Self::Put | Self::Mixed)
+        matches!(self, Self::Put | Self::Mixed | Self::Watch)
     }
 
     /// Whether every key must be written before the measurement.

@@ -26,6 +26,7 @@ mod set;
 mod strong;
 mod target;
 mod value;
+pub mod watch;
 mod write;
 
 use std::time::Duration;

@@ -119,6 +119,21 @@ pub(super) enum Answer {
     Strong(Work),
     /// The change that would create a strong key elsewhere.
     StrongContents,
+    /// The changes since a cursor.
+    Watch(Watched),
+}
+
+/// What a poll watches.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Watched {
+    /// The id of the bucket's name.
+    pub(super) name: BucketId,
+    /// That of its present generation.
+    pub(super) bucket: BucketId,
+    /// A hash of the keys that the poll names.
+    pub(super) scope: u64,
+    pub(super) is_strong: bool,
+    pub(super) query: StateQuery,
 }
 
 /// What a listing shows.

@@ -72,6 +72,7 @@ impl ClientApi {
             | Response::BucketDetails(_)
             | Response::Sample(_)
             | Response::Strong(_)
+            | Response::Watch(_)
             | Response::Status(_)
             | Response::MemberInfo(_)
             | Response::Inspection(_)

@@ -13,7 +13,7 @@ use crate::coordinator::OperationResult;
 use crate::keys::StrongRow;
 use crate::time::Moment;
 use ring::NodeId;
-use wire::{Failure, Request, Response, Right};
+use wire::{Failure, Request, Response, Right, Role};
 
 impl ClientApi {
     /// Decodes and checks a request. Any bytes are accepted: the result is an operation or a
@@ -44,7 +44,7 @@ impl ClientApi {
             let role = &requester.role;
             let reads = |bucket| policy.grants(role, Right::Read, bucket);
             let may_read = policy.is_unrestricted(role) || request.bucket().is_some_and(reads);
-            let mut accepted = self.accept_request(now, request)?;
+            let mut accepted = self.accept_request(now, role, request)?;
             match &mut accepted {
                 Accepted::Operation { format, .. } => format.may_read = may_read,
                 Accepted::Reply(response) => self.conceal(requester, response),
@@ -55,7 +55,12 @@ impl ClientApi {
         accept().unwrap_or_else(|failure| Accepted::Reply(Response::Failed(failure)))
     }
 
-    fn accept_request(&self, now: Moment, request: Request) -> Result<Accepted, Failure> {
+    fn accept_request(
+        &self,
+        now: Moment,
+        role: &Role,
+        request: Request,
+    ) -> Result<Accepted, Failure> {
         let task = |task| Ok(Accepted::Task(task));
         match request {
             Request::Read(read) => self.accept_read(now, &read),
@@ -64,6 +69,7 @@ impl ClientApi {
             Request::Leases(keys) => self.accept_keys(now, &keys, StrongRow::Lease),
             Request::Strong(strong) => self.accept_strong(now, strong),
             Request::CreateStrongBucket { name, n } => self.accept_strong_bucket(name, n),
+            Request::Watch(watch) => self.accept_watch(now, role, &watch),
             Request::Write(write) => self.accept_write(now, write),
             Request::Inspect(inspect) => self.accept_inspect(now, &inspect),
             Request::Contents(contents) => self.accept_contents(now, &contents),
@@ -112,6 +118,9 @@ impl ClientApi {
             (Answer::Strong(work), OperationResult::Strong(done)) => done
                 .map(Response::Strong)
                 .map_err(|error| failure::of_operation(error, *work)),
+            (Answer::Watch(watched), OperationResult::Polled(done)) => {
+                self.watch_response(*watched, done)
+            }
             (Answer::StrongContents, OperationResult::Strong(done)) => strong::contents(done),
             _ => Err(failure::unshowable(
                 "the node mixed up two requests, which is a bug",

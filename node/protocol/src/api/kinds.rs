@@ -233,7 +233,7 @@ fn fields(query: StateQuery, rows: &[VisibleRow<'_>]) -> Result<Vec<Field>, Fail
 
 /// Returns whether a field exists. A counter that was removed leaves rows behind which say that all
 /// of it was reset.
-fn exists(state: &State, rows: &[VisibleRow<'_>]) -> Result<bool, Failure> {
+pub(super) fn exists(state: &State, rows: &[VisibleRow<'_>]) -> Result<bool, Failure> {
     match state {
         State::Counter(_) => is_reset(rows).map(|is_reset| !is_reset),
         _ => Ok(is_something(state)),

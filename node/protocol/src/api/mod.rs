@@ -38,6 +38,9 @@ mod strong;
 #[cfg(test)]
 mod tests;
 mod token;
+mod watch;
+mod watch_cursor;
+mod watch_events;
 mod write;
 
 pub use accepted::{Accepted, NodeTask, ResponseFormat};

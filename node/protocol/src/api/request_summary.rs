@@ -69,7 +69,9 @@ impl RequestSummary {
                 let (bucket, key) = (&contents.bucket, &contents.key);
                 Some(Self::new("read", bucket, &key.partition, &key.sort))
             }
-            Request::Topology
+            // A poll is slow on purpose too.
+            Request::Watch(_)
+            | Request::Topology
             | Request::CreateBucket(_)
             | Request::CreateStrongBucket { .. }
             | Request::ShowBucket { .. }

@@ -66,7 +66,7 @@ impl ClientApi {
                 }
                 ClientOperation::Write(write) => (write.vnode, &mut write.session),
                 // It is linearizable, so it needs no session.
-                ClientOperation::Strong(_) => return Ok(accepted),
+                ClientOperation::Strong(_) | ClientOperation::Poll(_) => return Ok(accepted),
             };
             *session = Some(self.events_of(vnode, &opened)?);
             format.session = Some(SessionSeal { vnode, until_ms });
@@ -82,6 +82,7 @@ impl ClientApi {
             OperationResult::Read(Err(_))
             | OperationResult::Written(Err(_))
             | OperationResult::Strong(_)
+            | OperationResult::Polled(_)
             | OperationResult::Inspected(_) => return None,
         };
         let tokens = &self.cluster().ok()?.tokens;

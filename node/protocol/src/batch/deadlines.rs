@@ -25,6 +25,8 @@ impl Input {
                 serves_only_its_sender(request) && has_passed(*until, now)
             }
             Self::Hold { .. }
+            | Self::Poll { .. }
+            | Self::InterruptPolls
             | Self::Reply { .. }
             | Self::Repair { .. }
             | Self::Scrub
@@ -61,6 +63,10 @@ impl Input {
                 ticket,
                 result: Err(StrongFailure::unapplied(StrongError::Refused(refusal))),
             }),
+            Self::Poll { ticket, .. } => Some(Output::Polled {
+                ticket,
+                result: Err(refusal),
+            }),
             Self::Hold { ticket, from, .. } => Some(Output::Held {
                 ticket,
                 held: Held::refused(from),
@@ -80,6 +86,7 @@ impl Input {
             | Self::TransferLimit(_)
             | Self::Dropped(_)
             | Self::GateOpened
+            | Self::InterruptPolls
             | Self::StrongScope(_)
             | Self::Topology { .. } => None,
         }
@@ -100,6 +107,7 @@ fn serves_only_its_sender(request: &PeerRequest) -> bool {
         | PeerRequest::Pull(_)
         | PeerRequest::PullKey(_)
         | PeerRequest::Sync(_)
+        | PeerRequest::Journal(_)
         | PeerRequest::Examine(_) => true,
         PeerRequest::Strong(_, call) => {
             !matches!(&**call, StrongCall::Vote(vote) if vote.delta.is_some())

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use crate::archives::Archives;
 use crate::keys::{DroppedBuckets, KeyPrefix};
 use crate::messages::{
-    PeerReply, PeerRequest, ReadRows, Refusal, RowsRead, StrongCommand, StrongFailure,
+    PeerReply, PeerRequest, Poll, PollAnswer, ReadRows, Refusal, RowsRead, StrongCommand,
+    StrongFailure,
 };
 use crate::proposals::AcceptedLoss;
 use crate::storage::{ReadAhead, WriteBatch};
@@ -64,6 +65,15 @@ pub enum Input {
         /// The deadline.
         until: Time,
     },
+    /// A client's poll for changes. Answered by [`Output::Polled`].
+    Poll {
+        /// The coordinator's name for it.
+        ticket: u64,
+        /// What is watched.
+        poll: Box<Poll>,
+    },
+    /// The cluster has changed in a way that may concern the polls that wait.
+    InterruptPolls,
     /// Which vnodes have strong keys has changed, or an operator has accepted a loss.
     StrongScope(StrongScope),
     /// A peer's request. Answered by [`Output::Answer`].
@@ -228,6 +238,13 @@ pub enum Output {
         ticket: u64,
         /// The result.
         result: Result<StrongResponse, StrongFailure>,
+    },
+    /// The answer to [`Input::Poll`].
+    Polled {
+        /// The ticket of the poll.
+        ticket: u64,
+        /// The result.
+        result: Result<PollAnswer, Refusal>,
     },
     /// The answer to [`Input::Request`].
     Answer {

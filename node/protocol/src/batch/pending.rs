@@ -15,6 +15,8 @@ pub(crate) enum Pending {
     Hold(u64, Option<NodeId>),
     /// A client's operation on a strong key, by its ticket.
     Strong(u64),
+    /// A client's poll, by its ticket.
+    Poll(u64),
     /// A peer's request, by its call.
     Request(NodeId, u64),
 }
@@ -28,7 +30,9 @@ impl Pending {
             Input::Hold { ticket, from, .. } => Some(Self::Hold(*ticket, *from)),
             Input::Request { from, call, .. } => Some(Self::Request(*from, *call)),
             Input::Strong { ticket, .. } => Some(Self::Strong(*ticket)),
+            Input::Poll { ticket, .. } => Some(Self::Poll(*ticket)),
             Input::Reply { .. }
+            | Input::InterruptPolls
             | Input::StrongScope(_)
             | Input::Repair { .. }
             | Input::Scrub
@@ -61,6 +65,10 @@ impl Pending {
             Self::Strong(ticket) => Output::Decided {
                 ticket,
                 result: Err(StrongFailure::uncertain(StrongError::Refused(refusal))),
+            },
+            Self::Poll(ticket) => Output::Polled {
+                ticket,
+                result: Err(refusal),
             },
             Self::Request(to, call) => Output::Answer {
                 to,

@@ -35,6 +35,8 @@ pub enum Feature {
     BoundedGrowth,
     /// Strong keys and leases.
     StrongKeys,
+    /// Watches, and the journals that they keep.
+    Watches,
 }
 
 impl Gate {
@@ -53,7 +55,8 @@ impl Gate {
             Feature::Access
             | Feature::BucketChanges
             | Feature::BoundedGrowth
-            | Feature::StrongKeys => 3,
+            | Feature::StrongKeys
+            | Feature::Watches => 3,
         };
         self.format >= since
     }

@@ -108,6 +108,9 @@ pub enum Update {
 impl Update {
     /// Applies the update to the machines of a shard. Its connections are left to the driver.
     pub fn apply(&self, coordinator: &mut Coordinator, api: &mut ClientApi) {
+        if let Self::Cluster(_) | Self::Ring { .. } | Self::Serving(_) | Self::Stop = self {
+            coordinator.interrupt_polls();
+        }
         match self {
             Self::Cluster(state) => api.set_cluster(state),
             Self::Ring {

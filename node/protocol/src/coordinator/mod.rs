@@ -20,6 +20,7 @@ mod monotonic;
 mod node_set;
 mod operation;
 mod outbox;
+mod polls;
 mod reachability;
 mod read;
 mod read_repair;
@@ -45,6 +46,7 @@ use clocks_first::ClocksFirst;
 use in_flight::InFlight;
 use inspect::Inspect;
 use outbox::Outbox;
+use polls::Polls;
 use reachability::Reachability;
 use read::{Read, ReadParts, ReadTimeouts};
 use ring::latency::LatencyTracker;
@@ -58,10 +60,11 @@ pub use crate::quorum::{LiveOwners, majority};
 pub use config::CoordinatorConfig;
 pub use join::context_of_reader;
 pub use operation::{
-    ClientOperation, OperationError, OperationResult, OwnerReplies, ReadDone, ReadOperation,
-    StrongOperation, WriteDone, WriteOperation,
+    ClientOperation, OperationError, OperationResult, OwnerReplies, PollOperation, ReadDone,
+    ReadOperation, StrongOperation, WriteDone, WriteOperation,
 };
 pub use outbox::Effect;
+pub use polls::{MAX_POLLS, MAX_POLLS_OF_CLIENT};
 pub(crate) use reachability::MOST_STAND_INS;
 pub use reachability::PeerHealth;
 pub use strong::MAX_STRONG_OPERATIONS;
@@ -85,6 +88,7 @@ pub struct Coordinator {
     /// They count their votes by the replica's ring, so a change of the ring does not wait for
     /// them.
     strong: StrongOperations,
+    polls: Polls,
     outbox: Outbox,
 }
 
@@ -105,6 +109,7 @@ impl Coordinator {
             timeout_of: FxHashMap::default(),
             timeouts: BTreeSet::new(),
             strong: StrongOperations::default(),
+            polls: Polls::default(),
             outbox: Outbox::new(node, pace),
         }
     }
@@ -131,13 +136,25 @@ impl Coordinator {
     /// Records whether this node's calls reach a peer. The calls in flight still end with a reply
     /// of their own.
     pub fn handle_reachable(&mut self, peer: NodeId, reachable: bool) {
+        if !reachable && self.is_reachable(peer) {
+            self.interrupt_polls();
+        }
         self.peers.set_connected(peer, reachable);
     }
 
     /// Records what the members report of a peer. Before the first report its health is
     /// [`PeerHealth::Good`].
     pub fn handle_health(&mut self, peer: NodeId, health: PeerHealth) {
+        if health == PeerHealth::Down && self.is_reachable(peer) {
+            self.interrupt_polls();
+        }
         self.peers.set_health(peer, health);
+    }
+
+    /// Lets all clients send their polls again, because what was checked before may no longer hold:
+    /// their rights, their bucket, its owners, or that this node hears of all changes.
+    pub fn interrupt_polls(&mut self) {
+        self.polls.interrupt(&mut self.outbox);
     }
 
     /// Sets the share of the writes that this node must refuse because its store lags, in
@@ -166,7 +183,9 @@ impl Coordinator {
         let is_write = match operation {
             ClientOperation::Write(_) => true,
             ClientOperation::Strong(strong) => strong.command.size() > 0,
-            ClientOperation::Read(_) | ClientOperation::Inspect(_) => false,
+            ClientOperation::Read(_) | ClientOperation::Inspect(_) | ClientOperation::Poll(_) => {
+                false
+            }
         };
         let in_flight = self.in_flight.len();
         let is_admitted =
@@ -192,7 +211,7 @@ impl Coordinator {
         let rank = |node| out.pace.rank(now.time.since_start(), node);
         let asked: Vec<NodeId> = match &operation {
             ClientOperation::Write(_) | ClientOperation::Strong(_) => owners.all(),
-            ClientOperation::Read(_) | ClientOperation::Inspect(_) => {
+            ClientOperation::Read(_) | ClientOperation::Inspect(_) | ClientOperation::Poll(_) => {
                 owners.read().iter().collect()
             }
         };
@@ -200,6 +219,9 @@ impl Coordinator {
         let in_flight = match operation {
             ClientOperation::Strong(operation) => {
                 return self.begin_strong(ticket, operation, &owners, &reachable);
+            }
+            ClientOperation::Poll(operation) => {
+                return self.begin_poll(ticket, operation, &owners, &reachable);
             }
             ClientOperation::Read(operation) if operation.asks_clocks_first() => {
                 let read = Box::new(self.read(now.time, operation.clone(), reachable, owners));
@@ -210,20 +232,9 @@ impl Coordinator {
             ClientOperation::Read(operation) => {
                 InFlight::Read(Box::new(self.read(now.time, operation, reachable, owners)))
             }
-            ClientOperation::Write(operation) => {
-                self.admission.handle_write_begun();
-                let ring = self.ring.as_ref().filter(|_| operation.sloppy);
-                let routes = Routes {
-                    here,
-                    owners,
-                    reachable: &reachable,
-                    stand_ins: ring.map_or_else(Vec::new, |ring| self.peers.stand_ins(ring, vnode)),
-                };
-                let owners_until = now.time.after(self.config.stand_in_after);
-                let mut write = Write::new(now.time, ticket, operation, routes, owners_until);
-                write.begin(out);
-                InFlight::Write(Box::new(write))
-            }
+            ClientOperation::Write(operation) => InFlight::Write(Box::new(
+                self.write(now.time, ticket, operation, &reachable, owners),
+            )),
             ClientOperation::Inspect(operation) => {
                 let owners = owners.read();
                 let inspect = Inspect::new(now.time, ticket, &operation, owners, &reachable, out);
@@ -250,6 +261,52 @@ impl Coordinator {
         let error = OperationError::Strong(StrongFailure::unapplied(StrongError::NoMajority));
         self.outbox
             .finish(ticket, OperationResult::Strong(Err(error)));
+    }
+
+    /// Refuses a poll if too few owners can be reached. It would wait here and hear of nothing.
+    fn begin_poll(
+        &mut self,
+        ticket: u64,
+        operation: PollOperation,
+        owners: &LiveOwners,
+        reachable: &[NodeId],
+    ) {
+        let count = |nodes: usize| u8::try_from(nodes).unwrap_or(u8::MAX);
+        let required = operation.poll.r.min(count(owners.read().len()));
+        let reachable = count(reachable.len());
+        if reachable >= required {
+            return self.polls.begin(ticket, operation, &mut self.outbox);
+        }
+        let error = OperationError::Unavailable {
+            reachable,
+            required,
+        };
+        self.outbox
+            .finish(ticket, OperationResult::Polled(Err(error)));
+    }
+
+    /// Begins a write to the reachable owners, which are given best first.
+    fn write(
+        &mut self,
+        now: Time,
+        ticket: u64,
+        operation: WriteOperation,
+        reachable: &[NodeId],
+        owners: LiveOwners,
+    ) -> Write {
+        self.admission.handle_write_begun();
+        let ring = self.ring.as_ref().filter(|_| operation.sloppy);
+        let routes = Routes {
+            here: self.node,
+            owners,
+            reachable,
+            stand_ins: ring
+                .map_or_else(Vec::new, |ring| self.peers.stand_ins(ring, operation.vnode)),
+        };
+        let owners_until = now.after(self.config.stand_in_after);
+        let mut write = Write::new(now, ticket, operation, routes, owners_until);
+        write.begin(&mut self.outbox);
+        write
     }
 
     /// Returns a new read of the reachable owners, which are given best first.
@@ -302,6 +359,10 @@ impl Coordinator {
             Output::Decided { ticket, result } => {
                 self.strong.finish(ticket, result, &mut self.outbox);
             }
+            Output::Polled { ticket, result } => {
+                let result = result.map_err(OperationError::Refused);
+                self.polls.finish(ticket, result, &mut self.outbox);
+            }
             Output::Behind { peer, vnodes } => self.peers.set_lagging(peer, vnodes),
             Output::Archives { vnode, archives } => self.outbox.set_archive(vnode, archives.used()),
             // Messages between replicas, which the event loop sends itself.
@@ -332,7 +393,8 @@ impl Coordinator {
                 | PeerReply::Pulled(_)
                 | PeerReply::Page(_)
                 | PeerReply::Examined(_)
-                | PeerReply::Strong(_),
+                | PeerReply::Strong(_)
+                | PeerReply::Journal(_),
             )
             | None => OperationError::UNREACHABLE,
         };

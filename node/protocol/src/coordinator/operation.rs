@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use serde_bytes::ByteBuf;
 
 use crate::keys::{KeyPrefix, RowKey};
-use crate::messages::{ReadRows, Refusal, RowsRead, Selection, StrongCommand, StrongFailure};
+use crate::messages::{
+    Poll, PollAnswer, ReadRows, Refusal, RowsRead, Selection, StrongCommand, StrongFailure,
+};
 use crate::time::Time;
 use crate::vnode::{Command, Rejected};
 use crdt::dots::DotSet;
@@ -24,6 +26,19 @@ pub enum ClientOperation {
     Inspect(ReadOperation),
     /// Works on a strong key or a lease.
     Strong(StrongOperation),
+    /// Asks for changes.
+    Poll(PollOperation),
+}
+
+/// The poll of a watch.
+#[derive(Debug, Clone)]
+pub struct PollOperation {
+    /// What is watched.
+    pub poll: Box<Poll>,
+    /// A hash of the client's name.
+    pub client: u64,
+    /// The time by which the poll must have begun.
+    pub deadline: Time,
 }
 
 /// An operation on a strong key or a lease.
@@ -42,6 +57,7 @@ impl ClientOperation {
             Self::Read(read) | Self::Inspect(read) => read.vnode,
             Self::Write(write) => write.vnode,
             Self::Strong(strong) => strong.command.vnode,
+            Self::Poll(poll) => poll.poll.vnode,
         }
     }
 
@@ -52,6 +68,7 @@ impl ClientOperation {
             Self::Read(read) | Self::Inspect(read) => read.deadline,
             Self::Write(write) => write.deadline,
             Self::Strong(strong) => strong.deadline,
+            Self::Poll(poll) => poll.deadline,
         }
     }
 
@@ -67,6 +84,7 @@ impl ClientOperation {
             Self::Read(_) => OperationResult::Read(Err(error)),
             Self::Write(_) => OperationResult::Written(Err(error)),
             Self::Strong(_) => OperationResult::Strong(Err(error)),
+            Self::Poll(_) => OperationResult::Polled(Err(error)),
             Self::Inspect(_) => OperationResult::Inspected(vec![(node, Err(error))]),
         }
     }
@@ -170,6 +188,8 @@ pub enum OperationResult {
     Inspected(OwnerReplies),
     /// The result of an operation on a strong key or a lease.
     Strong(Result<StrongResponse, OperationError>),
+    /// The result of a poll.
+    Polled(Result<PollAnswer, OperationError>),
 }
 
 impl OperationResult {
@@ -179,6 +199,7 @@ impl OperationResult {
             Self::Read(done) => done.is_ok(),
             Self::Written(done) => done.is_ok(),
             Self::Strong(done) => done.is_ok(),
+            Self::Polled(done) => done.is_ok(),
             Self::Inspected(_) => true,
         }
     }

@@ -14,6 +14,8 @@
 //!            "syncing" | n u8 | partition u32        "settling" | n u8 | partition u32
 //!            "summary" | n u8 | partition u32        "twice" | key of a record
 //!            "voter" | n u8 | partition u32          "vacant" | row key of a strong key (`marks`)
+//!            "journal" | n u8 | partition u32 | bucket u64
+//!            "log" | n u8 | partition u32 | bucket u64 | actor 16 B | counter u64
 //! ```
 //!
 //! The path leads to a field of a map ([`map`]), and is empty outside of maps. Numbers are big
@@ -22,6 +24,7 @@
 //! key are ordered by sort key. In a sort key, a zero byte is written as 0 255, and the end as 0 1.
 
 mod dropped;
+mod journals;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -34,6 +37,9 @@ use crdt::kinds::Leaf;
 use crdt::kinds::cleared::ClearScope;
 use crdt::kinds::map::{self, Path};
 pub use dropped::DroppedBuckets;
+pub(crate) use journals::{
+    entry_key, entry_range, journal_key, journal_range, last_number, subscription_key,
+};
 use ring::{BucketId, PartitionId, QBits, Token, VnodeId};
 pub use tables::{
     Bounds, catch_up_key, catch_up_key_beside, checkpoint_key, checkpoint_range, cleared_key,

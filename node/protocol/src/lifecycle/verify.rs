@@ -4,8 +4,8 @@ use std::ops::ControlFlow;
 
 use crate::keys::{
     Bounds, RowKey, catch_up_key, checkpoint_key, cleared_range, damaged_key, data_range,
-    duplicate_range, full_sync_key, missing_causes_key, settling_key, successor, summary_key,
-    vnode_end, vnode_prefix, voter_key,
+    duplicate_range, entry_range, full_sync_key, journal_range, missing_causes_key, settling_key,
+    successor, summary_key, vnode_end, vnode_prefix, voter_key,
 };
 use crate::marks::{fields, in_maps, samples, vacant};
 use crate::retries::{Record, operation_of_key};
@@ -98,7 +98,7 @@ impl Verifier {
 
 /// Returns the ranges in which the store has entries of a vnode, except for the mark that it is
 /// damaged. What the vnode needs in order to restart comes last.
-pub(super) fn everything_of(id: VnodeId, bits: QBits) -> [(Table, Bounds); 16] {
+pub(super) fn everything_of(id: VnodeId, bits: QBits) -> [(Table, Bounds); 18] {
     let table = (vnode_prefix(id).to_vec(), vnode_end(id));
     [
         (Table::Data, data_range(id, bits)),
@@ -106,6 +106,8 @@ pub(super) fn everything_of(id: VnodeId, bits: QBits) -> [(Table, Bounds); 16] {
         (Table::Meta, fields::marks_of_vnode(id, bits)),
         (Table::Meta, in_maps::marks_of_vnode(id, bits)),
         (Table::Meta, vacant::marks_of_vnode(id, bits)),
+        (Table::Meta, entry_range(id)),
+        (Table::Meta, journal_range(id)),
         (Table::Meta, only(voter_key(id))),
         (Table::Dotlog, table.clone()),
         (Table::Records, table),

@@ -11,7 +11,7 @@ use crate::event::Event;
 use crate::keys::{KeyPrefix, RowKey};
 use crdt::codec::{DecodeError, Decoder, Encoder};
 use crdt::dots::DotSet;
-use crdt::{Clock, OpId, Row};
+use crdt::{Clock, Dot, OpId, Row};
 
 /// A value with canonical bytes.
 pub(crate) trait Encoded: Sized {
@@ -50,6 +50,20 @@ impl Encoded for OpId {
         let mut decoder = Decoder::new(bytes);
         let id = Self::decode(&mut decoder)?;
         decoder.finish().map(|()| id)
+    }
+}
+
+impl Encoded for Dot {
+    fn to_bytes(&self) -> Vec<u8> {
+        let mut encoder = Encoder::with_capacity(24);
+        self.encode(&mut encoder);
+        encoder.finish()
+    }
+
+    fn from_bytes(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let mut decoder = Decoder::new(bytes);
+        let dot = Self::decode(&mut decoder)?;
+        decoder.finish().map(|()| dot)
     }
 }
 

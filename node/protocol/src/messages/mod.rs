@@ -15,12 +15,14 @@
 //! | [`Sync`] | [`PeerReply::Page`] | full sync, when events are trimmed: a page of the vnode |
 //! | [`Examine`] | [`PeerReply::Examined`] | scrub: digests of ranges of rows |
 //! | [`StrongCall`] | [`PeerReply::Strong`] | strong keys: surveys, votes, forwarded commands |
+//! | [`CopyJournal`] | [`PeerReply::Journal`] | watches: which rows events have changed |
 
 pub mod codec;
 mod encoded;
 mod reading;
 mod shortened;
 mod strong;
+mod watch;
 
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -36,6 +38,10 @@ pub use reading::{Range, ReadRows, RowsRead, Selection};
 pub(crate) use shortened::{ExpandsArchives, name_in};
 pub use strong::{
     Standing, StrongCall, StrongCommand, StrongError, StrongFailure, StrongReply, Vote,
+};
+pub use watch::{
+    ChangePage, ChangedRow, ChangedRows, CopyJournal, KeyUpdate, Poll, PollAnswer, PollScope,
+    Position, Shape, Start,
 };
 
 /// A request from one replica to another.
@@ -73,6 +79,8 @@ pub enum PeerRequest {
     Examine(Examine),
     /// Concerns the strong keys of a vnode.
     Strong(VnodeId, Box<StrongCall>),
+    /// Asks for entries of a journal.
+    Journal(CopyJournal),
 }
 
 /// The reply to a [`PeerRequest`].
@@ -94,6 +102,8 @@ pub enum PeerReply {
     Refused(Refusal),
     /// Answers [`PeerRequest::Strong`].
     Strong(StrongReply),
+    /// Answers [`PeerRequest::Journal`]. Without events, the journal knows no more of them.
+    Journal(ChangedRows),
 }
 
 /// Why a peer refused a request.

@@ -70,6 +70,11 @@ pub struct PeerView {
 }
 
 impl PeerView {
+    /// The part of its clock that survives power loss, as it reported last.
+    pub(crate) fn durable(&self) -> &Clock {
+        &self.durable
+    }
+
     /// Its clock, as it reported last.
     #[must_use]
     pub fn clock(&self) -> &Clock {

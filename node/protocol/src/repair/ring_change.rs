@@ -172,8 +172,9 @@ impl RingWork {
             };
             if vnode.fills_from().is_none() {
                 mutant!(FilledWithoutVoting => return None);
-                // Once the old owners have left, too few voters would be there to recover from.
-                return vnodes.recovers_votes(vnode).then(Vec::new);
+                // Once the old owners have left, too few voters would be there to recover from, and
+                // nobody to copy the journals from.
+                return (vnodes.recovers_votes(vnode) || vnode.copies_journals()).then(Vec::new);
             }
             // While it has something to pull, a second comparison would not speed it up.
             let pulling = vnode.filling().filter(|_| vnode.may_pull());

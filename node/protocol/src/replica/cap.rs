@@ -1,8 +1,11 @@
 //! The cap on the event logs of a node, so that an owner that stays down cannot fill the disks of
-//! the others. Above it, the longest logs are cut ([`crate::vnode`]).
+//! the others. Above it, the longest logs are cut ([`crate::vnode`]). The journals of watches may
+//! take what the logs leave.
 
 use std::cmp::Reverse;
+use std::collections::BinaryHeap;
 
+use crate::batch::Batch;
 use crate::replica::Replica;
 use crate::time::Time;
 use crate::vnode::Vnode;
@@ -27,6 +30,26 @@ impl Replica {
             bytes: self.vnodes.awake().map(Vnode::log_bytes).sum(),
             limit: self.shard().part_of(limit),
             cut_vnodes: self.vnodes.awake().filter(|vnode| vnode.was_cut()).count() as u64,
+        }
+    }
+
+    /// Cuts the largest journals until they fit beside the event logs.
+    pub(super) fn cap_journals(&mut self, batch: &mut Batch<'_>) {
+        let mut largest = BinaryHeap::new();
+        for vnode in self.vnodes.values() {
+            let journals = vnode.journals().iter();
+            largest.extend(journals.map(|it| (it.bytes(), vnode.id(), it.bucket())));
+        }
+        let mut bytes: u64 = largest.iter().map(|(bytes, ..)| bytes).sum();
+        let logs = self.log_usage();
+        while bytes > logs.limit.saturating_sub(logs.bytes)
+            && let Some((size, id, bucket)) = largest.pop()
+            && let Some(vnode) = self.vnodes.get_mut(&id)
+        {
+            let freed = vnode.cut_journal(batch.now.wall_ms, bucket, &mut batch.stage);
+            bytes -= freed;
+            largest.extend((freed < size).then_some((size - freed, id, bucket)));
+            self.journal_cuts += 1;
         }
     }
 

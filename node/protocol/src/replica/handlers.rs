@@ -7,6 +7,7 @@ use crate::replica::Replica;
 use crate::replication::Replication;
 use crate::rights_queue::RightsHandler;
 use crate::strong::StrongHandler;
+use crate::watches::WatchHandler;
 
 impl Replica {
     pub(super) fn replication(&mut self) -> Replication<'_> {
@@ -58,6 +59,19 @@ impl Replica {
             hlc: &mut self.hlc,
             vnodes: &mut self.vnodes,
             peers: &mut self.peers,
+        }
+    }
+
+    pub(super) fn watches(&mut self) -> WatchHandler<'_> {
+        WatchHandler {
+            watches: &mut self.watches,
+            pending: &mut self.pending,
+            replication: Replication {
+                config: &self.config,
+                hlc: &mut self.hlc,
+                vnodes: &mut self.vnodes,
+                peers: &mut self.peers,
+            },
         }
     }
 

@@ -141,6 +141,7 @@ impl Replica {
         }
         let most = config.limits.rows_at_once / 2;
         self.housekeeping.has_more |= self.vnodes.repair_damaged(most, batch);
+        self.cap_journals(batch);
         self.housekeeping.has_more |= self.cap_logs(now);
         self.housekeeping.end_round(now);
         self.stand_in().retry_hints(batch);
@@ -188,6 +189,9 @@ impl Replica {
             if cleaned.is_changed {
                 batch.touched.push(id);
                 made.push((id, cleaned.made));
+            }
+            if cleaned.copies_journals {
+                self.watches.copy_soon(id);
             }
             self.vnodes.sleep_if_quiet(id, limits);
             entries += cleaned.entries;
@@ -244,6 +248,7 @@ struct Cleaned {
     has_more: bool,
     /// The vnode has marked itself as catching up.
     is_marked: bool,
+    copies_journals: bool,
     /// The events that the vnode has made.
     made: Vec<Change>,
 }
@@ -279,6 +284,8 @@ fn clean(
     made.extend(trimmed.own_changes);
     let cut = vnode.cut_log(limits, stage)?;
     made.extend(vnode.update_archives(hlc, limits, stage)?);
+    made.extend(vnode.remove_expired_watched(hlc, passed_ms, stage)?);
+    made.extend(vnode.expire_journals(hlc, passed_ms, stage)?);
     let (mut expired, mut swept) = (0, 0);
     if vnode.may_sweep_records(passed_ms, limits) {
         expired = vnode.sweep_records(passed_ms, limits, stage)?;
@@ -298,6 +305,7 @@ fn clean(
             || cut > 0
             || vnode.full_sync().lacks_contexts(),
         is_marked,
+        copies_journals: vnode.copies_journals(),
         made,
     })
 }

@@ -34,6 +34,7 @@ use crate::storage::{Source, SourceError};
 use crate::strong::StrongKeys;
 use crate::time::{Moment, Time};
 use crate::vnode::Vnode;
+use crate::watches::Watches;
 use housekeeping::Housekeeping;
 use ring::{NodeId, ReplicaCount, Ring, VnodeId};
 use timers::Syncs;
@@ -46,6 +47,7 @@ pub use crate::repair::scrub::ScrubCounts;
 pub use crate::replication::{Past, ReplicaConfig};
 pub use crate::storage::ReadAhead;
 pub use cap::LogUsage;
+pub use report::WatchCounts;
 
 /// All vnodes of a node, or those of one of its [`Shard`](crate::shards::Shard)s.
 #[derive(Debug)]
@@ -63,12 +65,15 @@ pub struct Replica {
     /// Requests that wait for rights of bounded counters.
     rights_queue: RightsQueue,
     strong: StrongKeys,
+    watches: Watches,
     /// Requests that wait for the current batch.
     pending: Vec<Pending>,
     housekeeping: Housekeeping,
     syncs: Syncs,
     /// The free bytes of the disk, as measured last.
     free_bytes: u64,
+    /// How often a journal was cut at the cap.
+    journal_cuts: u64,
     last_tick: Time,
     /// Inputs that were refused because their deadline had passed.
     expired: u64,
@@ -99,12 +104,14 @@ impl Replica {
             scrub: Scrub::default(),
             rights_queue: RightsQueue::default(),
             strong: StrongKeys::default(),
+            watches: Watches::default(),
             ring_work: RingWork::default(),
             pace: Pace::default(),
             pending: Vec::new(),
             housekeeping: Housekeeping::default(),
             syncs: Syncs::default(),
             free_bytes: u64::MAX,
+            journal_cuts: 0,
             last_tick: Time::default(),
             expired: 0,
         }
@@ -186,6 +193,7 @@ impl Replica {
         let mut pending = std::mem::take(&mut self.pending);
         self.rights_queue.give_up(&mut pending);
         self.strong.give_up(&mut pending);
+        self.watches.give_up(&mut pending);
         let pending = pending.into_iter();
         pending.map(|waiting| waiting.refused(refusal)).collect()
     }
@@ -207,7 +215,8 @@ impl Replica {
         }
         handled?;
         self.rights().retry(batch)?;
-        self.strong().drive(batch)
+        self.strong().drive(batch)?;
+        self.watches().drive(batch)
     }
 
     fn handle(&mut self, input: Input, batch: &mut Batch<'_>) -> Result<(), SourceError> {
@@ -235,10 +244,9 @@ impl Replica {
                 vnode,
                 dots,
                 from,
-            } => {
-                self.replication()
-                    .confirm_for_write(ticket, from, vnode, dots, batch);
-            }
+            } => self
+                .replication()
+                .confirm_for_write(ticket, from, vnode, dots, batch),
             Input::Request {
                 from,
                 call,
@@ -250,14 +258,14 @@ impl Replica {
                 from,
                 vnode,
                 prefix,
-            } => {
-                self.replication().repair(from, vnode, prefix, batch);
-            }
+            } => _ = self.replication().repair(from, vnode, prefix, batch),
             Input::Strong {
                 ticket,
                 command,
                 until,
             } => self.strong().handle_command(ticket, *command, until, batch),
+            Input::Poll { ticket, poll } => self.watches.handle_poll(ticket, poll),
+            Input::InterruptPolls => self.watches().interrupt(batch),
             Input::Scrub => self.scrubber().request_all(batch.now.time),
             Input::Unreadable(id) => self.vnodes.suspect(id),
             Input::Served(at) => self.pace.handle_client(at),

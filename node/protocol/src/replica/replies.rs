@@ -33,6 +33,14 @@ impl Replica {
             return self
                 .strong()
                 .handle_reply(id, errand, (from, tag), reply, batch);
+        } else if let Purpose::Confirm(id) = call.purpose {
+            self.watches()
+                .handle_confirmation((id, from), reply.as_ref(), batch);
+            return Ok(());
+        } else if let Purpose::Journal(asked) = call.purpose {
+            self.watches()
+                .handle_copy((from, &asked), reply.as_ref(), batch);
+            return Ok(());
         }
         self.handle_reply_of_vnode(from, &call, reply, batch)
     }
@@ -74,8 +82,15 @@ impl Replica {
             }
             (Purpose::Compare | Purpose::Pull(_) | Purpose::PullKey(..) | Purpose::Page(_), _)
             | (Purpose::Spread, None)
-            | (Purpose::Again(_) | Purpose::Hint(_) | Purpose::Scrub(_) | Purpose::Strong(..), _) =>
-            {
+            | (
+                Purpose::Again(_)
+                | Purpose::Hint(_)
+                | Purpose::Scrub(_)
+                | Purpose::Strong(..)
+                | Purpose::Confirm(_)
+                | Purpose::Journal(_),
+                _,
+            ) => {
                 self.handle_failed_call(call, unanswered, batch.now.time);
             }
         }
@@ -103,7 +118,9 @@ impl Replica {
             | Purpose::Again(_)
             | Purpose::Grant(..)
             | Purpose::Sync(_)
-            | Purpose::Strong(..) => {}
+            | Purpose::Strong(..)
+            | Purpose::Confirm(_)
+            | Purpose::Journal(_) => {}
         }
     }
 }

@@ -1,7 +1,9 @@
 //! What a replica tells about itself, for readers, metrics and operators.
 
 use std::collections::BTreeMap;
+use std::ops::AddAssign;
 
+use crate::journal::Journal;
 use crate::lifecycle::{Quarantine, Unreadable};
 use crate::owners::Lag;
 use crate::repair::hints::Hints;
@@ -13,7 +15,45 @@ use crate::time::Time;
 use crate::vnode::Vnode;
 use ring::{NodeId, VnodeId};
 
+/// What watches cost a replica.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct WatchCounts {
+    /// The polls that wait for a change.
+    pub waiting: u64,
+    /// The journals: one for each watched bucket in each vnode.
+    pub journals: u64,
+    /// About how many bytes they take.
+    pub journal_bytes: u64,
+    /// How often entries were deleted before their time, since the start.
+    pub journal_cuts: u64,
+    /// The polls whose cursors could not be continued, since the start.
+    pub gaps: u64,
+}
+
+impl AddAssign for WatchCounts {
+    fn add_assign(&mut self, other: Self) {
+        self.waiting += other.waiting;
+        self.journals += other.journals;
+        self.journal_bytes += other.journal_bytes;
+        self.journal_cuts += other.journal_cuts;
+        self.gaps += other.gaps;
+    }
+}
+
 impl Replica {
+    /// Returns what watches cost.
+    #[must_use]
+    pub fn watch_counts(&self) -> WatchCounts {
+        let journals = || self.vnodes.values().flat_map(|it| it.journals().iter());
+        WatchCounts {
+            waiting: self.watches.waiting() as u64,
+            journals: journals().count() as u64,
+            journal_bytes: journals().map(Journal::bytes).sum(),
+            journal_cuts: self.journal_cuts,
+            gaps: self.watches.gaps(),
+        }
+    }
+
     /// Returns which of the node's vnodes this replica has.
     #[must_use]
     pub fn shard(&self) -> Shard {

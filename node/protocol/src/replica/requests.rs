@@ -1,7 +1,9 @@
 //! Answers to the requests of peers.
 
 use crate::batch::{Batch, Output};
-use crate::messages::{PeerReply, PeerRequest, Pull, PullKey, ReadRows, Refusal, RowsRead, Sync};
+use crate::messages::{
+    CopyJournal, PeerReply, PeerRequest, Pull, PullKey, ReadRows, Refusal, RowsRead, Sync,
+};
 use crate::replica::Replica;
 use crate::storage::SourceError;
 use ring::NodeId;
@@ -66,6 +68,7 @@ impl Replica {
             PeerRequest::Pull(pull) => self.answer_pull(&pull, batch)?,
             PeerRequest::PullKey(pull) => self.answer_pull_key(&pull, batch)?,
             PeerRequest::Sync(sync) => self.answer_sync(&sync, batch)?,
+            PeerRequest::Journal(copy) => self.answer_copy(&copy, batch)?,
             PeerRequest::Examine(examine) => self.scrubber().examine(&examine, batch)?,
         };
         Ok(Some(reply))
@@ -131,6 +134,19 @@ impl Replica {
         Ok(pulled
             .map(Box::new)
             .map_or_else(PeerReply::Refused, PeerReply::Pulled))
+    }
+
+    fn answer_copy(
+        &mut self,
+        copy: &CopyJournal,
+        batch: &Batch<'_>,
+    ) -> Result<PeerReply, SourceError> {
+        let Some(vnode) = self.vnodes.get(&copy.vnode) else {
+            return Ok(PeerReply::Refused(self.vnodes.refusal(copy.vnode)));
+        };
+        let rows = vnode.answer_copy(copy, &self.config.limits, &batch.stage);
+        let rows = self.vnodes.checked(copy.vnode, rows)?;
+        Ok(rows.map_or_else(PeerReply::Refused, PeerReply::Journal))
     }
 
     fn answer_sync(&mut self, sync: &Sync, batch: &Batch<'_>) -> Result<PeerReply, SourceError> {

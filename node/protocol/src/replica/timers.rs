@@ -89,6 +89,7 @@ impl Replica {
             self.housekeeping.poll_timeout(),
             self.rights_queue.poll_timeout(),
             self.strong.poll_timeout(),
+            self.watches.poll_timeout(),
             self.scrub.poll_timeout(&self.config, &self.peers),
             self.ring_work.poll_timeout(),
             self.pace.poll_timeout(),
@@ -106,6 +107,11 @@ impl Replica {
             if let Purpose::Strong(id, errand) = call.purpose {
                 self.strong()
                     .handle_reply(id, errand, (call.peer, tag), None, batch)?;
+            } else if let Purpose::Confirm(id) = call.purpose {
+                self.watches()
+                    .handle_confirmation((id, call.peer), None, batch);
+            } else if let Purpose::Journal(asked) = call.purpose {
+                self.watches().handle_copy((call.peer, &asked), None, batch);
             }
         }
         self.anti_entropy().compare(batch);

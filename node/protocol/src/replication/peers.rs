@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::batch::{Batch, Output};
 use crate::keys::KeyPrefix;
 use crate::lifecycle::Vnodes;
-use crate::messages::{Fingerprint, PeerReply, PeerRequest};
+use crate::messages::{CopyJournal, Fingerprint, PeerReply, PeerRequest};
 use crate::replication::confirmation::WaitingRequest;
 use crate::time::Time;
 use ring::{NodeId, VnodeId};
@@ -278,6 +278,10 @@ pub(crate) enum Purpose {
     Hint(HintCall),
     /// To get on with the strong keys of a vnode.
     Strong(VnodeId, Errand),
+    /// To have an owner confirm what polls of this vnode would show.
+    Confirm(VnodeId),
+    /// To copy entries of a journal.
+    Journal(Box<CopyJournal>),
 }
 
 /// What a call about strong keys is for.
@@ -323,7 +327,9 @@ impl Purpose {
             | Self::Again(_)
             | Self::Scrub(_)
             | Self::Hint(_)
-            | Self::Strong(..) => false,
+            | Self::Strong(..)
+            | Self::Confirm(_)
+            | Self::Journal(_) => false,
         }
     }
 }
@@ -341,7 +347,9 @@ impl Call {
             | Purpose::Again(_)
             | Purpose::Scrub(_)
             | Purpose::Hint(_)
-            | Purpose::Strong(..) => None,
+            | Purpose::Strong(..)
+            | Purpose::Confirm(_)
+            | Purpose::Journal(_) => None,
         }
     }
 }

@@ -82,9 +82,8 @@ impl Dispatcher {
             | Input::Dropped(_)
             | Input::GateOpened
             | Input::StrongScope(_)
-            | Input::Topology { .. } => {
-                self.submit_to_all(&input, submit);
-            }
+            | Input::InterruptPolls
+            | Input::Topology { .. } => self.submit_to_all(&input, submit),
             Input::TransferLimit(limit) => {
                 let part = Input::TransferLimit(part_of(limit, self.shards));
                 self.submit_to_all(&part, submit);
@@ -98,6 +97,7 @@ impl Dispatcher {
             | Input::Repair { vnode, .. }
             | Input::Unreadable(vnode) => submit(of(vnode), input),
             Input::Strong { ref command, .. } => submit(of(command.vnode), input),
+            Input::Poll { ref poll, .. } => submit(of(poll.vnode), input),
             Input::Read { ref read, .. } => submit(of(read.vnode), input),
             Input::Request { ref request, .. } => submit(vnode_of(request).map_or(0, of), input),
         }
@@ -134,6 +134,7 @@ impl Dispatcher {
             | Output::RowsRead { .. }
             | Output::Held { .. }
             | Output::Decided { .. }
+            | Output::Polled { .. }
             | Output::Archives { .. } => Some(output),
         }
     }
@@ -195,6 +196,7 @@ fn vnode_of(request: &PeerRequest) -> Option<VnodeId> {
         PeerRequest::PullKey(pull) => pull.vnode,
         PeerRequest::Sync(sync) => sync.vnode,
         PeerRequest::Examine(examine) => examine.vnode,
+        PeerRequest::Journal(copy) => copy.vnode,
         PeerRequest::Compare(_) => return None,
     })
 }

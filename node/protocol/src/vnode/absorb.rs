@@ -112,7 +112,7 @@ impl Vnode {
         for event in &new {
             let row = rows.get(&event.row);
             let is_unsettled = row.is_some_and(|row| !row.context().is_empty());
-            self.log.append(
+            self.log_event(
                 event,
                 Marks {
                     is_unsettled,

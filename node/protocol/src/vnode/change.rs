@@ -3,9 +3,12 @@
 use crate::event::{Event, Operation};
 use crate::keys::RowKey;
 use crate::messages::Change;
+use crate::mutants::mutant;
 use crate::storage::{SourceError, Stage};
 use crate::vnode::Vnode;
 use crate::vnode::event_log::Marks;
+#[cfg(feature = "mutants")]
+use crate::vnode::wrong;
 use crdt::dots::DotSet;
 use crdt::{Dot, Hlc, Row};
 
@@ -26,7 +29,7 @@ impl Vnode {
         row.strip(&self.clock);
         self.put_row(&event.row, &mut row, stage);
         let is_unsettled = !row.context().is_empty();
-        self.log.append(
+        self.log_event(
             event,
             Marks {
                 is_unsettled,
@@ -36,15 +39,30 @@ impl Vnode {
         );
     }
 
+    /// Enters an event of the clock into the event log, and into the journal of its bucket.
+    pub(super) fn log_event(&mut self, event: &Event, marks: Marks, stage: &mut Stage<'_>) {
+        self.log.append(event, marks, stage);
+        self.journals.handle_event(event, stage);
+    }
+
     /// Stages a row that may show new versions.
     pub(crate) fn put_row(&mut self, key: &RowKey, row: &mut Row, stage: &mut Stage<'_>) {
         self.rows.put(key, row, stage);
         self.counters.handle_row(key);
+        if self.journals.has_row(key.as_bytes()) {
+            self.rows.expiry.expect(key, row);
+        } else if let Some(bucket) = key.subscribed_bucket() {
+            mutant!(SubscriptionNotSpread => if !wrong::is_by(row, self.actor) { return });
+            self.journals
+                .handle_subscriptions(bucket, row, &self.clock, stage);
+        }
     }
 
     /// Adds events to the clock that the rows reflect and that get no entry in the event log.
     pub(crate) fn add_unlogged(&mut self, dots: &DotSet, stage: &mut Stage<'_>) {
         if !dots.is_empty() {
+            self.journals
+                .handle_unknown(&dots.difference(self.clock.dots()), stage);
             self.clock.join(dots);
             self.log.add_unlogged(dots, stage);
         }

@@ -176,6 +176,7 @@ impl Vnode {
             && self.records.is_idle()
             && self.clears().is_empty()
             && !self.has_uneven_rights()
+            && !self.copies_journals()
     }
 
     /// Another owner has reported its clock; `None` if it equals the clock of this vnode.

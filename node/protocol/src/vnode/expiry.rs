@@ -10,13 +10,20 @@
 //! expired data may stay on the disk for a while: about twenty minutes with ten million rows, or
 //! with 20 GB of large ones. While it finds some, it continues without a pause. A vnode in which a
 //! whole sweep found nothing that expires is left alone until such a version is written.
+//!
+//! Watchers learn only of events. So in a bucket with a journal, an event removes what has expired.
+//! The vnode remembers the rows that expire next, and the sweep finds the others.
 
+use std::collections::BTreeSet;
+
+use crate::journal::Journals;
 use crate::keys::{Bounds, RowKey};
+use crate::messages::Change;
 use crate::mutants::mutant;
 use crate::storage::{SourceError, Stage, Table, decode_row};
 use crate::vnode::clears::Clears;
 use crate::vnode::{Limits, Vnode};
-use crdt::{Clock, Row};
+use crdt::{Clock, Context, Hlc, Row};
 
 /// The sweep for expired versions of one vnode.
 #[derive(Debug)]
@@ -26,6 +33,8 @@ pub(super) struct ExpirySweep {
     /// This sweep, or a write since it began, has found a version that expires.
     has_found: bool,
     is_needed: bool,
+    /// The rows of watched buckets that expire next, each with its time. Some were renewed since.
+    watched: BTreeSet<(u64, RowKey)>,
 }
 
 impl Default for ExpirySweep {
@@ -35,6 +44,7 @@ impl Default for ExpirySweep {
             next: Vec::new(),
             has_found: false,
             is_needed: true,
+            watched: BTreeSet::new(),
         }
     }
 }
@@ -48,6 +58,20 @@ impl ExpirySweep {
         }
     }
 
+    /// Remembers when a row of a watched bucket expires. Returns that time.
+    pub(super) fn expect(&mut self, key: &RowKey, row: &Row) -> Option<u64> {
+        let at_ms = row
+            .versions()
+            .values()
+            .filter_map(|it| it.expires_ms)
+            .min()?;
+        self.watched.insert((at_ms, key.clone()));
+        if self.watched.len() > MAX_WATCHED {
+            self.watched.pop_last();
+        }
+        Some(at_ms)
+    }
+
     /// Has every row looked at again, also those that this sweep has passed.
     pub(super) fn repeat(&mut self) {
         self.has_found |= !self.next.is_empty();
@@ -58,7 +82,7 @@ impl ExpirySweep {
     fn step(
         &mut self,
         (start, end): Bounds,
-        (clock, clears): (&Clock, &Clears),
+        (clock, clears, journals): (&Clock, &Clears, &Journals),
         now_ms: u64,
         rows: usize,
         stage: &mut Stage<'_>,
@@ -77,6 +101,12 @@ impl ExpirySweep {
             }
             let mut row = decode_row(key, stored)?;
             self.observe(&row);
+            if journals.has_row(key)
+                && let Some(at_ms) = self.expect(&row_key()?, &row)
+            {
+                changed += usize::from(at_ms <= now_ms);
+                continue;
+            }
             let removals = row.context().dots().len();
             let has_expired = remove_expired(&mut row, clock, before_ms);
             // A row that only waits for the clock to explain its context is looked at again.
@@ -115,7 +145,46 @@ impl Vnode {
     ) -> Result<usize, SourceError> {
         let (range, rows) = (self.rows.range(), limits.rows_at_once);
         let (expiry, clears) = (&mut self.rows.expiry, &self.rows.clears);
-        expiry.step(range, (&self.clock, clears), now_ms, rows, stage)
+        expiry.step(
+            range,
+            (&self.clock, clears, &self.journals),
+            now_ms,
+            rows,
+            stage,
+        )
+    }
+
+    /// Removes the versions of watched buckets that had expired at `now_ms`, and returns the
+    /// events. Each owner does so, and usually finds that another one came first.
+    pub(crate) fn remove_expired_watched(
+        &mut self,
+        hlc: Hlc,
+        now_ms: u64,
+        stage: &mut Stage<'_>,
+    ) -> Result<Vec<Change>, SourceError> {
+        let mut made = Vec::new();
+        mutant!(SilentExpiry => self.rows.expiry.watched.clear());
+        while self.next_expiry_ms().is_some_and(|at_ms| at_ms <= now_ms)
+            && let Some((_, key)) = self.rows.expiry.watched.pop_first()
+        {
+            let (before, mut expired) = (self.rows.get(&key, stage)?, Context::default());
+            let versions = before.versions().iter();
+            versions
+                .filter(|(_, it)| it.is_expired(now_ms))
+                .for_each(|(&dot, _)| expired.insert(dot));
+            if !expired.is_empty() {
+                let removal = self.own_change(hlc, &key, Row::delete(expired), stage)?;
+                let aliases = self.remove_aliases(hlc, &key, &before, &[&removal.event], stage)?;
+                made.push(removal);
+                made.extend(aliases);
+            }
+        }
+        Ok(made)
+    }
+
+    /// Returns when the next row of a watched bucket is known to expire.
+    pub(super) fn next_expiry_ms(&self) -> Option<u64> {
+        self.rows.expiry.watched.first().map(|&(at_ms, _)| at_ms)
     }
 }
 
@@ -133,3 +202,5 @@ fn remove_expired(row: &mut Row, clock: &Clock, before_ms: u64) -> bool {
 /// How long a version is kept after its expiry: longer than any two clocks that agree may differ,
 /// so that no reader with a slower clock would still have shown it.
 const GRACE_MS: u64 = 60_000;
+/// The most rows of watched buckets whose expiry a vnode remembers.
+const MAX_WATCHED: usize = 512;

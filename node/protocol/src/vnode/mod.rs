@@ -15,7 +15,8 @@
 //! rows, event log, records and checkpoint change in one batch.
 //!
 //! Only this folder sees the fields of a vnode. Its parts with rules of their own do not know it:
-//! `owners`, `retries`, `counters` and `transfer`. When it talks to whom is decided in `repair`.
+//! `owners`, `retries`, `counters`, `journal` and `transfer`. When it talks to whom is decided in
+//! `repair`.
 
 mod absorb;
 mod archives;
@@ -29,9 +30,11 @@ mod dropped;
 mod event_log;
 mod expiry;
 mod full_sync;
+mod journals;
 mod limits;
 mod operations;
 mod plan;
+mod poll;
 mod read;
 mod receive;
 mod recover;
@@ -47,6 +50,7 @@ pub use crate::command::{
     Action, Command, FieldEdit, PartUpdate, Rejected, Sending, Target, Written,
 };
 use crate::counters::rights::BoundedCounters;
+use crate::journal::Journals;
 use crate::messages::{Page, Pull, PullKey, Pulled, Sync};
 use crate::owners::{Clocks, Filling};
 pub use crate::owners::{Owners, PeerView, mark_all_catching_up};
@@ -81,6 +85,7 @@ pub struct Vnode {
     clock: Clock,
     rows: Rows,
     log: EventLog,
+    journals: Journals,
     cuts: Cuts,
     summarised: Summarised,
     /// What is known of the clocks of the other owners.

@@ -2,6 +2,7 @@
 //! ([`crate::retries`]).
 
 use crate::event::Event;
+use crate::journal::Journal;
 use crate::keys::RowKey;
 use crate::messages::{Change, KeyedRecord};
 use crate::mutants::mutant;
@@ -150,9 +151,12 @@ impl Vnode {
         self.records.is_sweep_due(now_ms, limits.retry_window)
     }
 
-    /// Returns when that is the case next, in milliseconds since the Unix epoch.
+    /// Returns when that is the case next, or something of a watched bucket is due, in milliseconds
+    /// since the Unix epoch.
     pub(crate) fn next_sweep_ms(&self, limits: &Limits) -> Option<u64> {
-        self.records.next_sweep_ms(limits.retry_window)
+        let journals = self.journals.iter().map(Journal::next_due_ms);
+        let records = self.records.next_sweep_ms(limits.retry_window);
+        journals.chain(records).chain(self.next_expiry_ms()).min()
     }
 
     /// Looks at the next records and removes those that have expired. A record stays while an owner

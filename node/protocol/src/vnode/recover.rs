@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use crate::archives::Archives;
 use crate::counters::rights::BoundedCounters;
 use crate::event::Event;
+use crate::journal::Journals;
 use crate::keys::{catch_up_key, dot_of_event_key, event_key, successor, vnode_end, vnode_prefix};
 use crate::mutants::mutant;
 use crate::owners::{CatchUp, Owners};
@@ -75,6 +76,7 @@ impl Vnode {
             },
             cuts: Cuts::with_retries(summary.retries),
             log: EventLog::new(id, unlogged, &clock, size),
+            journals: Journals::recover(id, source)?,
             clock,
             rows: Rows::new(id, setup.bits, Clears::recover(id, source)?, archives),
             full_sync,

@@ -83,3 +83,23 @@ impl Vnode {
         Ok(removals)
     }
 }
+
+/// Returns all dots up to the highest one of each actor.
+pub(super) fn without_gaps(dots: &DotSet) -> DotSet {
+    let mut all = dots.clone();
+    dots.ranges()
+        .for_each(|(actor, _, last)| all.insert_range(actor, 1, last));
+    all
+}
+
+/// Returns whether an actor has written a version of a row.
+pub(super) fn is_by(row: &Row, actor: Actor) -> bool {
+    row.versions().keys().any(|dot| dot.actor == actor)
+}
+
+/// Leaves the events whose keys were not sent out of what a watcher was shown.
+pub(super) fn forget_unseen(position: &mut crate::messages::Position) {
+    position.shown = position
+        .shown
+        .difference(&std::mem::take(&mut position.unseen));
+}

@@ -139,8 +139,9 @@ pub struct LimitsSection {
     /// Hints to store, as a stand-in, for owners that are down. Further ones are refused; 0 refuses
     /// all.
     pub hints: u32,
-    /// Space for the events that another owner lacks. Beyond it that owner copies whole vnodes. A
-    /// share of the disk from 1% to 100%, or a size of at least 1MiB.
+    /// Space for the events that another owner lacks. Beyond it that owner copies whole vnodes. The
+    /// journals of watches may take what is left. A share of the disk from 1% to 100%, or a size of
+    /// at least 1MiB.
     pub event_log: DiskShare,
     /// How long a node that shuts down waits for requests in flight.
     pub drain: TimeSpan,

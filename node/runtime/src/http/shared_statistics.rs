@@ -71,6 +71,7 @@ impl Statistics {
         self.recovering_votes += other.recovering_votes;
         self.lacking_voters += other.lacking_voters;
         self.takeovers += other.takeovers;
+        self.watches += other.watches;
         self.quarantined.extend(other.quarantined.clone());
         self.records += other.records;
         self.events += other.events;

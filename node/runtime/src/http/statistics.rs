@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crdt::clock::ClockSize;
 use protocol::disk_space::Room;
 use protocol::repair::hints::{Hints, KeptFor};
-use protocol::replica::{Lag, LogUsage, Quarantine, Replica, ScrubCounts, Unreadable};
+use protocol::replica::{Lag, LogUsage, Quarantine, Replica, ScrubCounts, Unreadable, WatchCounts};
 use protocol::storage::Table;
 use protocol::time::Time;
 use protocol::vnode::Vnode;
@@ -31,6 +31,8 @@ pub(crate) struct Statistics {
     pub(crate) lacking_voters: u64,
     /// How often this node has become the proposer of a partition.
     pub(crate) takeovers: u64,
+    /// What watches cost.
+    pub(crate) watches: WatchCounts,
     /// The number of operation records.
     pub(crate) records: u64,
     /// The size of all clocks together.
@@ -125,6 +127,7 @@ impl Statistics {
             lacking_voters: count(replica.vnodes().filter(|it| it.lacks_voters()).count()),
             recovering_votes: count(each.iter().filter(|vnode| vnode.recovers_votes).count()),
             takeovers: replica.takeovers(),
+            watches: replica.watch_counts(),
             each,
             quarantined: replica
                 .quarantined()

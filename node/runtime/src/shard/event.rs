@@ -93,7 +93,8 @@ impl Outlets {
             Output::Written { ticket, .. }
             | Output::RowsRead { ticket, .. }
             | Output::Held { ticket, .. }
-            | Output::Decided { ticket, .. } => of(*ticket),
+            | Output::Decided { ticket, .. }
+            | Output::Polled { ticket, .. } => of(*ticket),
             Output::Answer { call, .. } => of(*call),
             Output::Call { .. } => Some(shard),
             Output::PhaseDone(_) => Some(0),

@@ -292,6 +292,7 @@ impl CounterRun {
                 Output::RowsRead { .. }
                 | Output::Held { .. }
                 | Output::Decided { .. }
+                | Output::Polled { .. }
                 | Output::Behind { .. }
                 | Output::Archives { .. }
                 | Output::PhaseDone(_) => {}

@@ -13,6 +13,7 @@ mod quiet_vnodes;
 mod restocks;
 mod ring_changes;
 mod wall_clocks;
+mod watches;
 
 use protocol::repair::hints::HintConfig;
 use protocol::replica::ReplicaConfig;

@@ -130,7 +130,7 @@ fn put(cluster: &mut StepCluster, node: NodeId, key: &str) {
 }
 
 /// Gives the nodes a ring in which one of them hands over what it owns. Returns its new layout.
-fn begin_to_leave(cluster: &mut StepCluster, leaver: NodeId) -> LayoutId {
+pub(super) fn begin_to_leave(cluster: &mut StepCluster, leaver: NodeId) -> LayoutId {
     let mut state = RingState::new(cluster.ring().layout().clone());
     let mut role = state.roles().role(leaver).expect("a member").clone();
     role.stamp.counter += 1;

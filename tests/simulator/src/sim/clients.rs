@@ -243,6 +243,7 @@ impl Simulation {
         self.trace
             .note(now, format_args!("n{node} finishes attempt {ticket}"));
         match &outcome {
+            OperationResult::Polled(_) => return self.finish_poll(node, ticket, outcome),
             OperationResult::Strong(_) => return self.finish_strong(node, ticket, outcome),
             OperationResult::Read(Ok(done)) => {
                 let dots = done.rows.values().flat_map(|row| row.versions().keys());

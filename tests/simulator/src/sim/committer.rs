@@ -281,7 +281,9 @@ impl Simulation {
                 }
                 self.pass_to_coordinator(node, output);
             }
-            Output::Decided { .. } => self.pass_to_coordinator(node, output),
+            Output::Decided { .. } | Output::Polled { .. } => {
+                self.pass_to_coordinator(node, output)
+            }
             Output::Answer { .. } => self.send_answer(node, output),
             Output::Call { .. } => self.send_call(node, output),
             Output::PhaseDone(phase) => self.drive(node, |stack, now| {

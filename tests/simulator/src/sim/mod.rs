@@ -41,6 +41,7 @@
 //! | `api`, `operators` | full stack: the requests of clients and of operators |
 //! | `drops` | full stack: a bucket that is filled, emptied and dropped |
 //! | `strong_clients`, `voters` | full stack: strong keys and leases, and their faults |
+//! | `watchers` | full stack: consumers of changes, and their copies |
 //! | `owners` | who is bound by which promises while the ring changes |
 //! | `ledger`, `record` | the record of everything that happened |
 //! | `convergence` | heals all faults and waits until nothing changes |
@@ -82,6 +83,7 @@ mod summaries;
 mod trace;
 mod trims;
 mod voters;
+mod watchers;
 mod wire;
 
 use std::fmt;
@@ -143,7 +145,9 @@ impl fmt::Display for RunFailure {
             at % 1_000_000
         )?;
         writeln!(f, "  plan: {plan}")?;
-        let variable = if plan.has_strong_keys {
+        let variable = if plan.watch_keep.is_some() {
+            "STARLING_WATCH_SEED"
+        } else if plan.has_strong_keys {
             "STARLING_STRONG_SEED"
         } else if plan.is_long_lived {
             "STARLING_LIFE_SEED"
@@ -206,6 +210,14 @@ pub fn run_long_lived(seed: u64, verbose: bool) -> RunResult {
 /// If an invariant is violated.
 pub fn run_with_strong_keys(seed: u64, verbose: bool) -> RunResult {
     Simulation::new(Plan::with_strong_keys(seed), None, verbose).run()
+}
+
+/// Runs one seed with watchers. Records a log if `verbose` is set.
+///
+/// # Errors
+/// If an invariant is violated.
+pub fn run_with_watchers(seed: u64, verbose: bool) -> RunResult {
+    Simulation::new(Plan::with_watchers(seed), None, verbose).run()
 }
 
 /// Runs a plan over real connections. Records a log if `verbose` is set.

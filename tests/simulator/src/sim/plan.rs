@@ -28,6 +28,8 @@ pub struct Plan {
     pub(crate) has_strong_keys: bool,
     /// Whether the retry window is so short that tombstones of strong keys are purged.
     pub(crate) purges: bool,
+    /// For how long watchers have changes kept, if there are watchers.
+    pub(crate) watch_keep: Option<Instant>,
     /// The number of clients.
     pub(crate) clients: usize,
     /// The duration of faults and client load.
@@ -154,6 +156,7 @@ impl Plan {
             is_long_lived: false,
             has_strong_keys: false,
             purges: false,
+            watch_keep: None,
             clients: random.usize(2..=4),
             fault_phase: random.u64(15..=40) * SECOND,
             think: random.u64(60..=250) * MS,
@@ -270,6 +273,25 @@ impl Plan {
         plan
     }
 
+    /// Returns the plan of a seed for a run with a watcher for each partition of each bucket. The
+    /// ring changes in three of four runs, and journals are short in one of three.
+    #[must_use]
+    pub fn with_watchers(seed: u64) -> Self {
+        let mut plan = match seed % 4 {
+            0 => Self::with_full_stack(seed),
+            1 => Self::changing(seed),
+            _ => Self::long_lived(seed),
+        };
+        plan.watch_keep = Some(
+            if seed.is_multiple_of(3) {
+                4
+            } else {
+                7 * 24 * 3_600
+            } * SECOND,
+        );
+        plan
+    }
+
     /// Returns the faults of the links for a [`Wire`](super::Wire).
     #[must_use]
     pub fn links(&self) -> LinkFaults {
@@ -282,7 +304,7 @@ impl Plan {
     }
 
     /// Returns the description of each option, and whether it is enabled.
-    fn switches(&self) -> [(bool, &'static str); 20] {
+    fn switches(&self) -> [(bool, &'static str); 21] {
         [
             (self.over_wire, "over real connections"),
             (self.full_stack, "the full stack"),
@@ -290,6 +312,7 @@ impl Plan {
             (self.is_long_lived, "a long life"),
             (self.has_strong_keys, "strong keys"),
             (self.purges, "purges"),
+            (self.watch_keep.is_some(), "watchers"),
             (self.batches, "batches"),
             (self.expires, "times to live"),
             (self.sloppy_writes, "sloppy writes"),

@@ -205,6 +205,7 @@ impl Simulation {
             let is_operators = change.event.operation.is_some() && strong.is_none();
             let is_removal = change.delta.versions().is_empty();
             self.coverage.count(match (is_share, is_removal) {
+                _ if change.event.row.subscribed_bucket().is_some() => "a subscription changed",
                 _ if strong == Some(StrongRow::Term) => "a term was claimed",
                 (_, true) if strong.is_some() => "a tombstone was purged",
                 _ if strong.is_some() => "a proposal was made",

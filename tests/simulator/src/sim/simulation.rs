@@ -17,6 +17,7 @@ use super::plan::{FaultKind, Plan};
 use super::queue::{Instant, MS, Queue, SECOND};
 use super::strong_clients::{StrongClients, StrongEvent};
 use super::trace::Trace;
+use super::watchers::{WatchStep, Watchers};
 use super::wire::Wire;
 use super::{N, Report, RunFailure, RunResult, bits};
 use crate::invariants::{Observation, TABLE};
@@ -47,6 +48,7 @@ pub(crate) struct Simulation {
     pub(crate) recovering: BTreeSet<usize>,
     pub(crate) clients: Vec<Client>,
     pub(crate) strong: StrongClients,
+    pub(crate) watchers: Watchers,
     /// The number of active cuts of each link.
     pub(crate) cuts: BTreeMap<(usize, usize), u32>,
     /// When each node was last told whether it reaches a peer.
@@ -102,6 +104,8 @@ pub(crate) enum SimEvent {
     ClientTimesOut { client: usize, attempt: u64 },
     /// Something happens to a client of strong keys.
     Strong { client: usize, event: StrongEvent },
+    /// Something happens to a watcher.
+    Watch { watcher: usize, step: WatchStep },
     /// The nemesis injects a fault. Ignored after all faults are healed.
     FaultStarts { fault: FaultKind, mean: Instant },
     /// A node's disk is backed up.
@@ -161,6 +165,7 @@ impl Simulation {
             removing: None,
             recovering: (0..plan.nodes).collect(),
             strong: StrongClients::default(),
+            watchers: Watchers::default(),
             nodes: ids.into_iter().map(SimNode::new).collect(),
             clients: (0..plan.clients).map(Client::new).collect(),
             cuts: BTreeMap::new(),
@@ -197,6 +202,7 @@ impl Simulation {
             let soon = self.random.u64(500 * MS..=SECOND);
             self.queue.at(soon, SimEvent::OperationStarts { client });
         }
+        self.start_watchers();
         if self.plan.has_strong_keys {
             self.start_strong_clients();
         }
@@ -256,7 +262,8 @@ impl Simulation {
         if self.plan.has_strong_keys {
             self.check_strong_keys()?;
         }
-        self.wait_for_convergence()
+        self.wait_for_convergence()?;
+        self.check_watchers()
     }
 
     /// Handles all events before `limit`.
@@ -307,6 +314,7 @@ impl Simulation {
             SimEvent::OperationStarts { client } => self.start_operation(client),
             SimEvent::RetryStarts { client, attempt } => self.retry(client, attempt),
             SimEvent::ClientTimesOut { client, attempt } => self.time_out_attempt(client, attempt),
+            SimEvent::Watch { watcher, step } => self.handle_watch(watcher, step),
             SimEvent::Strong { client, event } => self.handle_strong(client, event),
             SimEvent::FaultStarts { fault, mean } => self.inject_fault(fault, mean),
             SimEvent::BackupStarts { node } => self.back_up(node),
@@ -376,6 +384,9 @@ impl Simulation {
         if self.plan.small_messages {
             config.limits.events_per_range = 1;
             config.limits.message_bytes = 600;
+        }
+        if self.plan.watch_keep.is_some() && self.plan.clears_at_once {
+            config.limits.rows_per_page = 1;
         }
         if !self.plan.scrubs {
             config.scrub_rows = 0;

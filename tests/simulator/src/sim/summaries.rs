@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crdt::dots::DotSet;
 use protocol::event::Event;
 use protocol::messages::{Bundle, Cursor, Kept, PeerReply, PeerRequest};
 
@@ -37,9 +38,8 @@ impl fmt::Display for RequestSummary<'_> {
                 RequestSummary(&PeerRequest::Again(again.clone())).fmt(f)
             }
             PeerRequest::Again(again) => {
-                let mut ranges = again.dots.ranges();
                 f.write_str("again:")?;
-                ranges.try_for_each(|(actor, a, b)| write!(f, " {actor}·{a}..={b}"))
+                ranges(&again.dots, f)
             }
             PeerRequest::Read(read) => write!(f, "read of {:?}", read.vnode.partition),
             PeerRequest::Grant(grant) => {
@@ -53,8 +53,7 @@ impl fmt::Display for RequestSummary<'_> {
                     "pull of {:?} for {:016x}:",
                     pull.vnode.partition, pull.incarnation
                 )?;
-                let mut ranges = pull.want.ranges();
-                ranges.try_for_each(|(actor, a, b)| write!(f, " {actor}·{a}..={b}"))
+                ranges(&pull.want, f)
             }
             PeerRequest::PullKey(pull) => write!(f, "pull of a key of {:?}", pull.vnode.partition),
             PeerRequest::Sync(sync) => {
@@ -66,6 +65,7 @@ impl fmt::Display for RequestSummary<'_> {
                 )
             }
             PeerRequest::Strong(vnode, call) => write!(f, "{:?}: {call:?}", vnode.partition),
+            PeerRequest::Journal(copy) => write!(f, "{copy:?}"),
             PeerRequest::Examine(examine) => {
                 let ranges = examine.bounds.len().saturating_sub(1);
                 write!(
@@ -109,6 +109,7 @@ impl fmt::Display for ReplySummary<'_> {
             }
             PeerReply::Examined(examined) => write!(f, "content: {:x?}", examined.digests),
             PeerReply::Strong(reply) => write!(f, "{reply:?}"),
+            PeerReply::Journal(rows) => write!(f, "journal of {:?}", rows.events),
             PeerReply::Refused(refusal) => write!(f, "refused: {refusal:?}"),
         }
     }
@@ -140,4 +141,9 @@ fn bundle(bundle: &Bundle, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         .events
         .iter()
         .try_for_each(|event| write!(f, ", {}", EventSummary(event)))
+}
+
+fn ranges(dots: &DotSet, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    dots.ranges()
+        .try_for_each(|(actor, a, b)| write!(f, " {actor}·{a}..={b}"))
 }

@@ -28,6 +28,7 @@ impl StepCluster {
                 match output {
                     output if self.strong.delays(at, &output) => self.strong.delay(output),
                     Output::Decided { ticket, result } => self.strong.decide(ticket, result),
+                    Output::Polled { ticket, result } => drop(self.polled.insert(ticket, result)),
                     Output::Call {
                         to,
                         tag,

@@ -24,7 +24,7 @@ use std::time::Duration;
 use crate::rings::of_equal_nodes;
 use protocol::coordinator::{Coordinator, CoordinatorConfig};
 use protocol::disk_space::Room;
-use protocol::messages::PeerReply;
+use protocol::messages::{PeerReply, PollAnswer, Refusal};
 use protocol::replica::{Input, Output, Past, Replica, ReplicaConfig};
 use protocol::time::{Moment, Time};
 use ring::change::Phase;
@@ -63,6 +63,8 @@ pub struct StepCluster {
     /// Takes the place of the next reply of its variant.
     forged_reply: Option<PeerReply>,
     strong: strong::Strong,
+    /// The answers to polls, by their tickets.
+    polled: BTreeMap<u64, Result<PollAnswer, Refusal>>,
 }
 
 /// A node: its disk and the machines that run on it.
@@ -133,6 +135,7 @@ impl StepCluster {
             bytes: 0,
             forged_reply: None,
             strong: strong::Strong::default(),
+            polled: BTreeMap::new(),
         };
         for id in (1..=nodes).map(NodeId) {
             let engine = MemoryEngine::new();

@@ -12,7 +12,7 @@ use protocol::coordinator::{
     ClientOperation, Effect, OperationError, OperationResult, WriteDone, WriteOperation,
 };
 use protocol::keys::KeyPrefix;
-use protocol::messages::{ReadRows, Refusal, Replicate, RowsRead, Selection};
+use protocol::messages::{Poll, PollAnswer, ReadRows, Refusal, Replicate, RowsRead, Selection};
 use protocol::replica::{Input, Output, WriteError};
 use protocol::time::Time;
 use protocol::vnode::{Action, Command, Sending, Written};
@@ -112,6 +112,19 @@ impl StepCluster {
             _ => None,
         });
         rows.next().expect("every read is answered")
+    }
+
+    /// Hands a poll to the replica of a node. Returns its ticket.
+    pub fn poll(&mut self, node: NodeId, poll: Poll) -> u64 {
+        self.sequence += 1;
+        let (ticket, poll) = (self.sequence, Box::new(poll));
+        self.handle(node, Input::Poll { ticket, poll });
+        ticket
+    }
+
+    /// Returns the answer to a poll once, as soon as there is one.
+    pub fn polled(&mut self, ticket: u64) -> Option<Result<PollAnswer, Refusal>> {
+        self.polled.remove(&ticket)
     }
 
     /// Reports to a node that data of a vnode could not be read outside of its replica.

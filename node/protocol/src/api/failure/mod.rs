@@ -3,6 +3,7 @@
 mod access;
 mod operations;
 mod strong;
+mod watch;
 
 use std::fmt::Display;
 
@@ -16,6 +17,7 @@ pub(crate) use access::{
 pub(super) use operations::{Work, of_operation, session_behind, unknown_archive};
 use ring::NodeId;
 pub(super) use strong::{not_strong, only_strong, strong_without_r};
+pub(super) use watch::{watch_before_upgrade, watch_catching_up, watch_unconfirmed};
 use wire::{Failure, FailureKind, Kind, LimitError, Mutation, Outcome, SessionDone, WireError};
 
 /// A bucket cannot be used, or was not created or changed.

@@ -29,7 +29,10 @@ fn put(api: &ClientApi, ttl_ms: Option<u64>) -> WriteOperation {
     let put = write("values", Mutation::Put(b"v".to_vec().into()));
     match accepted(api, &Request::Write(WriteRequest { ttl_ms, ..put })).0 {
         ClientOperation::Write(write) => write,
-        ClientOperation::Read(_) | ClientOperation::Inspect(_) | ClientOperation::Strong(_) => {
+        ClientOperation::Read(_)
+        | ClientOperation::Inspect(_)
+        | ClientOperation::Strong(_)
+        | ClientOperation::Poll(_) => {
             panic!("not a write")
         }
     }

@@ -191,7 +191,10 @@ fn actions(operation: &ClientOperation) -> Vec<&Action> {
 fn context_of(operation: &ClientOperation) -> &Context {
     match operation {
         ClientOperation::Write(operation) => &operation.command.targets[0].context,
-        ClientOperation::Read(_) | ClientOperation::Inspect(_) | ClientOperation::Strong(_) => {
+        ClientOperation::Read(_)
+        | ClientOperation::Inspect(_)
+        | ClientOperation::Strong(_)
+        | ClientOperation::Poll(_) => {
             panic!("{operation:?}")
         }
     }
@@ -200,7 +203,10 @@ fn context_of(operation: &ClientOperation) -> &Context {
 fn command_of(operation: ClientOperation) -> Command {
     match operation {
         ClientOperation::Write(operation) => operation.command,
-        ClientOperation::Read(_) | ClientOperation::Inspect(_) | ClientOperation::Strong(_) => {
+        ClientOperation::Read(_)
+        | ClientOperation::Inspect(_)
+        | ClientOperation::Strong(_)
+        | ClientOperation::Poll(_) => {
             panic!("{operation:?}")
         }
     }

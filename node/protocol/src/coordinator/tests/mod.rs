@@ -193,7 +193,8 @@ impl Harness {
                     OperationResult::Read(Err(failed)) => self.failed.push(failed),
                     other @ (OperationResult::Written(_)
                     | OperationResult::Inspected(_)
-                    | OperationResult::Strong(_)) => {
+                    | OperationResult::Strong(_)
+                    | OperationResult::Polled(_)) => {
                         panic!("a read cannot end with {other:?}")
                     }
                 },

@@ -130,6 +130,7 @@ impl Question {
                     | PeerReply::Page(_)
                     | PeerReply::Examined(_)
                     | PeerReply::Strong(_)
+                    | PeerReply::Journal(_)
                     | PeerReply::Refused(_),
                 )
                 | None,

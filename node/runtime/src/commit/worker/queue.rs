@@ -87,9 +87,14 @@ fn is_quick(Queued { input, bytes }: &Queued) -> bool {
             ..
         }
         | Input::Reply {
-            reply: Some(PeerReply::Strong(_)),
+            reply: Some(PeerReply::Strong(_) | PeerReply::Acked),
             ..
         } => Durability::Memory,
+        Input::Poll { poll, .. } => return !poll.scans(),
+        Input::Request {
+            request: PeerRequest::Again(again),
+            ..
+        } => again.durability,
         _ => return false,
     };
     durability < Durability::Synced && *bytes <= FEW_BYTES
@@ -100,7 +105,7 @@ fn is_quick(Queued { input, bytes }: &Queued) -> bool {
 fn is_large(Queued { input, bytes }: &Queued) -> bool {
     match input {
         Input::Request { request, .. } => match request {
-            PeerRequest::Sync(_) | PeerRequest::Examine(_) => true,
+            PeerRequest::Sync(_) | PeerRequest::Examine(_) | PeerRequest::Journal(_) => true,
             PeerRequest::Pull(pull) => pull.want.len() > FEW_DOTS,
             PeerRequest::Absorb(_) => *bytes > FEW_BYTES,
             PeerRequest::Compare(_)
@@ -126,6 +131,8 @@ fn is_large(Queued { input, bytes }: &Queued) -> bool {
         | Input::TransferLimit(_)
         | Input::Dropped(_)
         | Input::GateOpened
+        | Input::Poll { .. }
+        | Input::InterruptPolls
         | Input::Strong { .. }
         | Input::StrongScope(_)
         | Input::Topology { .. } => false,

@@ -19,6 +19,7 @@ pub(super) const GROUPS: [(&str, Register); 7] = [
     ("Vnodes", |metrics, registry| {
         metrics.vnodes.register(registry);
         metrics.strong.register(registry);
+        metrics.watches.register(registry);
     }),
     ("Replication", replication),
     ("Hints", |metrics, registry| {
@@ -30,8 +31,8 @@ pub(super) const GROUPS: [(&str, Register); 7] = [
 ];
 
 fn clients(metrics: &Metrics, registry: &mut Registry) {
-    let all = "Client requests answered, by `kind` (read, write, lease, inspect, cluster, or \
-               refused before anything was done) and `outcome` (ok, or the kind of failure)";
+    let all = "Client requests answered, by `kind` (read, write, lease, watch, inspect, cluster, \
+               or refused before anything was done) and `outcome` (ok, or the kind of failure)";
     registry.register("operations", all, metrics.operations.clone());
     let latency = "Seconds from a client's request to its answer, by `kind`";
     registry.register("operation_seconds", latency, metrics.latency.clone());

@@ -11,6 +11,7 @@ mod outcome;
 mod register;
 mod strong;
 mod vnodes;
+mod watches;
 
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
@@ -37,6 +38,7 @@ use register::set;
 use ring::{MemberState, NodeId};
 use strong::StrongMetrics;
 use vnodes::VnodeMetrics;
+use watches::WatchMetrics;
 use wire::{Response, Role};
 
 /// The metrics of one node. Any thread may use them.
@@ -67,6 +69,7 @@ pub struct Metrics {
     hints: HintMetrics,
     vnodes: VnodeMetrics,
     strong: StrongMetrics,
+    watches: WatchMetrics,
     /// Gossip and membership.
     pub(crate) gossip: GossipMetrics,
     /// The batches that were aborted because the store failed.
@@ -121,6 +124,8 @@ pub(crate) enum RequestKind {
     Write,
     /// A request about a lease. Those of waiters are slow on purpose.
     Lease,
+    /// The poll of a watch. It is slow on purpose too.
+    Watch,
     /// An inspection of replicas.
     Inspect,
     /// A request about the ring, a status or a bucket.
@@ -160,6 +165,7 @@ impl Metrics {
             hints: HintMetrics::default(),
             vnodes: VnodeMetrics::default(),
             strong: StrongMetrics::default(),
+            watches: WatchMetrics::default(),
             gossip: GossipMetrics::default(),
             pulled_but_equal: Counter::default(),
             trimmed: Counter::default(),
@@ -200,6 +206,7 @@ impl Metrics {
             (_, Response::Failed(_))
             | (
                 RequestKind::Lease
+                | RequestKind::Watch
                 | RequestKind::Inspect
                 | RequestKind::Cluster
                 | RequestKind::Refused,
@@ -239,6 +246,7 @@ impl Metrics {
         self.hints.show(statistics);
         self.vnodes.show(statistics);
         self.strong.show(statistics);
+        self.watches.show(statistics);
     }
 
     /// Returns the text of `/metrics`.
@@ -287,6 +295,7 @@ impl RequestKind {
             Self::Read => "read",
             Self::Write => "write",
             Self::Lease => "lease",
+            Self::Watch => "watch",
             Self::Inspect => "inspect",
             Self::Cluster => "cluster",
             Self::Refused => "refused",

@@ -185,6 +185,7 @@ impl RequestHandler {
                 StrongAction::Write { .. } => (true, RequestKind::Write),
                 lease @ StrongAction::Lease(_) => (!lease.is_read(), RequestKind::Lease),
             },
+            ClientOperation::Poll(_) => return RequestKind::Watch,
             ClientOperation::Inspect(_) => return RequestKind::Inspect,
         };
         let Traffic { reads, writes } = &*self.traffic;

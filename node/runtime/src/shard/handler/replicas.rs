@@ -71,7 +71,7 @@ impl RequestHandler {
                 self.trace_end(ticket, None);
                 self.coordinator.handle_output(self.clock.now(), output);
             }
-            Output::Behind { .. } => {
+            Output::Behind { .. } | Output::Polled { .. } => {
                 self.coordinator.handle_output(self.clock.now(), output);
             }
             Output::Archives {
@@ -230,6 +230,7 @@ impl RequestHandler {
                 | PeerReply::Differences(_)
                 | PeerReply::Examined(_)
                 | PeerReply::Strong(_)
+                | PeerReply::Journal(_)
                 | PeerReply::Refused(_),
             )
             | None => return,

@@ -1,0 +1,328 @@
+//! Watches: a snapshot of some keys, and then their changes.
+//!
+//! ```text
+//!   a task for each partition (`follower`) ── one batch at a time ──> Watch ──> the program
+//!                              ^──── the next call of `try_next` acknowledges it ────┘
+//! ```
+
+mod changes;
+mod checkpoint;
+mod follower;
+mod mirror;
+mod plan;
+mod strong_reads;
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::ops::{Bound, RangeBounds};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::stream::{self, BoxStream};
+use serde_bytes::ByteBuf;
+use tokio::sync::{RwLock, mpsc, oneshot};
+use tokio::task::JoinSet;
+
+use super::{Bucket, KeyTarget};
+use crate::error::{Error, ErrorKind};
+use follower::{Delivery, Follower, Saving};
+use plan::{Options, Outages};
+use wire::{Key, State, WatchScope};
+
+pub use changes::{Changes, Event};
+pub use mirror::{Live, Mirror, MirrorRequest};
+pub use plan::Outage;
+
+/// Makes a program's value of a state, and of the version of a strong key.
+pub(super) type Convert<T> = fn(&KeyTarget, State, u64) -> Result<T, Error>;
+
+/// A snapshot of some keys, and then their changes.
+///
+/// ```no_run
+/// use starling::Event;
+///
+/// # async fn run(users: starling::Bucket) -> Result<(), starling::Error> {
+/// let mut watch = users.watch();
+/// while let Some(changes) = watch.try_next().await? {
+///     for event in changes.events() {
+///         match event {
+///             Event::Changed { key, value, .. } => println!("{key} is {value:?}"),
+///             Event::Removed { key } => println!("{key} is gone"),
+///             _ => {}
+///         }
+///     }
+/// }
+/// # Ok(())
+/// # }
+/// ```
+///
+/// - Each changed key arrives at least once with its latest state. States in between may be
+///   skipped.
+/// - No key steps back, unless the program resumes from an older cursor.
+/// - No change is skipped silently. If the owners no longer know what has changed,
+///   [`Event::Reset`] and a new snapshot of that partition of the ring follow.
+/// - Partitions have no common order.
+///
+/// While too few owners can be reached, the watch waits ([`Watch::outage`]).
+#[must_use = "nothing is read until `try_next` is called"]
+pub struct Watch<T = State> {
+    options: Options,
+    convert: Convert<T>,
+    outages: Arc<Outages>,
+    running: Option<Running>,
+    has_ended: bool,
+}
+
+/// A watch that has begun.
+struct Running {
+    batches: mpsc::UnboundedReceiver<Result<Delivery, Error>>,
+    /// They end with the watch.
+    _followers: JoinSet<()>,
+    /// Lets the follower of the last batch continue.
+    acknowledge: Option<oneshot::Sender<Saving>>,
+    /// The partitions whose last batch was not caught up, or that had none.
+    behind: BTreeSet<u32>,
+    /// Each follower holds it for reading until it has saved the cursor of an acknowledged batch.
+    saving: Arc<RwLock<()>>,
+}
+
+impl<T> Watch<T> {
+    /// Returns a watch of a scope, or of the whole bucket.
+    pub(super) fn new(target: KeyTarget, scope: Option<WatchScope>, convert: Convert<T>) -> Self {
+        Self {
+            options: Options::new(target, scope),
+            convert,
+            outages: Arc::default(),
+            running: None,
+            has_ended: false,
+        }
+    }
+
+    /// Follows only the partitions whose number leaves `worker` when divided by `workers`. Each
+    /// partition has its own cursor, so the number of workers may change between two runs.
+    pub fn share(mut self, worker: u32, workers: u32) -> Self {
+        self.options.share = (worker, workers);
+        self
+    }
+
+    /// Continues from the last [cursor](Changes::cursor) of each partition. A partition without one
+    /// starts anew. An invalid cursor is reported by [`try_next`](Self::try_next).
+    pub fn resume(mut self, cursors: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.options.cursors = cursors.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Keeps the cursors in a bucket of registers, under the partition key `name`, and continues
+    /// from those that are there. A batch counts as done when the program asks for the next one.
+    pub fn checkpoints(mut self, bucket: &Bucket, name: impl AsRef<[u8]>) -> Self {
+        self.options.checkpoints = Some(bucket.target(Key::new(name, "")));
+        self
+    }
+
+    /// Skips the first snapshot. Writes are sure to be reported if they begin after the watch
+    /// [has caught up](Self::is_caught_up).
+    pub fn from_now(mut self) -> Self {
+        self.options.is_from_now = true;
+        self
+    }
+
+    /// Sets how many owners must hold a state before it is shown; by default the bucket's r. With
+    /// 1, a watch works with a single owner, but the loss of that one may cause a reset.
+    pub fn r(mut self, r: u8) -> Self {
+        self.options.r = Some(r);
+        self
+    }
+
+    /// Sets for how long the program may pause without a reset: a second to a week. The default is
+    /// 24 hours for a bucket, and 10 minutes for a key or a range.
+    pub fn keep(mut self, keep: Duration) -> Self {
+        self.options.keep = keep;
+        self
+    }
+
+    /// Returns the next batch of a partition, and waits for one if need be. If the future is
+    /// dropped before it is ready, nothing is lost.
+    ///
+    /// # Errors
+    /// If the bucket does not exist or is dropped, the client may not read it, or an option or a
+    /// cursor is invalid. The watch has ended then, and further calls return `None`.
+    pub async fn try_next(&mut self) -> Result<Option<Changes<T>>, Error> {
+        if self.has_ended {
+            return Ok(None);
+        }
+        let next = self.receive().await;
+        if !matches!(next, Ok(Some(_))) {
+            (self.has_ended, self.running) = (true, None);
+        }
+        next
+    }
+
+    /// Ends the watch. The last batch counts as done, and its [checkpoint](Self::checkpoints) is
+    /// written. If a watch is dropped instead, the next one repeats that batch and maybe others.
+    ///
+    /// # Errors
+    /// If the checkpoints cannot be written in time. The next watch then repeats some batches.
+    pub async fn finish(self) -> Result<(), Error> {
+        let Some(mut running) = self.running else {
+            return Ok(());
+        };
+        running.acknowledge();
+        let timeout = self.options.target.client.profile().default_timeout();
+        let saved = tokio::time::timeout(timeout, running.saving.write()).await;
+        if saved.is_err() {
+            return Err(Error::local(ErrorKind::Timeout, UNSAVED));
+        }
+        std::iter::from_fn(|| running.batches.try_recv().ok()).try_for_each(|it| it.map(drop))
+    }
+
+    /// Returns whether the last batch of every partition was [caught up](Changes::is_caught_up).
+    pub fn is_caught_up(&self) -> bool {
+        self.running.as_ref().is_some_and(|it| it.behind.is_empty())
+    }
+
+    /// Returns the longest present outage of a partition, if there is one.
+    pub fn outage(&self) -> Option<Outage> {
+        self.outages
+            .longest(self.options.target.client.clock().now())
+    }
+
+    /// Returns the batches as a [`Stream`](futures_util::Stream), which ends after an error.
+    pub fn stream(self) -> BoxStream<'static, Result<Changes<T>, Error>>
+    where
+        T: Send + 'static,
+    {
+        Box::pin(stream::try_unfold(self, async |mut watch| {
+            Ok(watch.try_next().await?.map(|changes| (changes, watch)))
+        }))
+    }
+
+    async fn receive(&mut self) -> Result<Option<Changes<T>>, Error> {
+        let running = match &mut self.running {
+            Some(running) => running,
+            None => self
+                .running
+                .insert(Running::start(&self.options, &self.outages).await?),
+        };
+        running.acknowledge();
+        let Some(Delivery {
+            changes,
+            acknowledge,
+        }) = running.batches.recv().await.transpose()?
+        else {
+            return Ok(None);
+        };
+        running.acknowledge = Some(acknowledge);
+        if changes.is_caught_up() {
+            running.behind.remove(&changes.partition());
+        } else {
+            running.behind.insert(changes.partition());
+        }
+        Ok(Some(changes.convert(&self.options.target, self.convert)))
+    }
+}
+
+impl Running {
+    async fn start(options: &Options, outages: &Arc<Outages>) -> Result<Self, Error> {
+        let (plan, starts) = options.plan(outages).await?;
+        // Each follower has one batch in it at most.
+        let (sender, batches) = mpsc::unbounded_channel();
+        let (mut followers, behind) = (JoinSet::new(), starts.keys().copied().collect());
+        for (partition, start) in starts {
+            let follower = Follower::new(Arc::clone(&plan), partition, start, sender.clone())?;
+            followers.spawn(follower.run());
+        }
+        Ok(Self {
+            batches,
+            _followers: followers,
+            acknowledge: None,
+            behind,
+            saving: Arc::default(),
+        })
+    }
+
+    /// Tells the follower of the last batch that the program is done with it.
+    fn acknowledge(&mut self) {
+        let saving = Arc::clone(&self.saving).try_read_owned();
+        if let Some((follower, saving)) = self.acknowledge.take().zip(saving.ok()) {
+            // A follower that has ended says why through the channel.
+            follower.send(saving).ok();
+        }
+    }
+}
+
+impl<T> fmt::Debug for Watch<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Watch")
+            .field("bucket", &self.options.target.bucket)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Returns the scope of a range of sort keys.
+pub(super) fn range_scope<K: AsRef<[u8]>>(
+    partition_key: &[u8],
+    sort_keys: &impl RangeBounds<K>,
+) -> WatchScope {
+    let at = |key: &K| key.as_ref().to_vec();
+    let after = |key: &K| [key.as_ref(), &[0]].concat();
+    let from = match sort_keys.start_bound() {
+        Bound::Included(key) => at(key),
+        Bound::Excluded(key) => after(key),
+        Bound::Unbounded => Vec::new(),
+    };
+    let to = match sort_keys.end_bound() {
+        Bound::Included(key) => Some(after(key)),
+        Bound::Excluded(key) => Some(at(key)),
+        Bound::Unbounded => None,
+    };
+    WatchScope::Range {
+        from: Key::new(partition_key, from),
+        to: to.map(ByteBuf::from),
+    }
+}
+
+/// Defines the methods that start watches, for a handle whose keys have values of one type.
+macro_rules! watch_methods {
+    ($value:ty, $convert:expr, $($bucket:ident).*) => {
+        /// Follows all keys of the bucket.
+        pub fn watch(&self) -> $crate::Watch<$value> {
+            $crate::Watch::new(self$(.$bucket)*.target(""), None, $convert)
+        }
+
+        /// Follows one key. It starts with [`Changed`](crate::Event::Changed) or
+        /// [`Removed`](crate::Event::Removed), and has no [`Reset`](crate::Event::Reset).
+        pub fn watch_key(&self, key: impl Into<wire::Key>) -> $crate::Watch<$value> {
+            let scope = wire::WatchScope::Key(key.into());
+            $crate::Watch::new(self$(.$bucket)*.target(""), Some(scope), $convert)
+        }
+
+        /// Follows the keys with one partition key in a range of sort keys; `""..` for all.
+        pub fn watch_range<K: AsRef<[u8]>>(
+            &self,
+            partition_key: impl AsRef<[u8]>,
+            sort_keys: impl std::ops::RangeBounds<K>,
+        ) -> $crate::Watch<$value> {
+            let scope = $crate::bucket::watch::range_scope(partition_key.as_ref(), &sort_keys);
+            $crate::Watch::new(self$(.$bucket)*.target(""), Some(scope), $convert)
+        }
+
+        /// Keeps a copy of the bucket in memory.
+        pub fn mirror(&self) -> $crate::MirrorRequest<$value> {
+            $crate::MirrorRequest::new(self.watch(), |mirror| mirror)
+        }
+
+        /// Keeps a copy of one key in memory.
+        pub fn live(
+            &self,
+            key: impl Into<wire::Key>,
+        ) -> $crate::MirrorRequest<$value, $crate::Live<$value>> {
+            let key = key.into();
+            let watch = self.watch_key(&key);
+            $crate::MirrorRequest::new(watch, |mirror| $crate::Live::new(mirror, key))
+        }
+    };
+}
+pub(super) use watch_methods;
+
+const UNSAVED: &str = "the checkpoints were not written in time; the next watch repeats some \
+                       batches: check the bucket of the checkpoints";

@@ -1,0 +1,274 @@
+//! The options of a watch, and what the followers of its partitions share.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use serde_bytes::ByteBuf;
+use tokio::sync::Semaphore;
+
+use crate::bucket::{KeyTarget, cursor};
+use crate::clock::random_fraction;
+use crate::error::{Error, ErrorKind};
+use crate::hex;
+use crate::lock::lock;
+use wire::{Bucket, WatchScope, WatchStart, validate_bucket_name};
+
+/// What a program has asked for.
+#[derive(Debug, Clone)]
+pub(super) struct Options {
+    pub(super) target: KeyTarget,
+    /// `None` for the whole bucket.
+    pub(super) scope: Option<WatchScope>,
+    pub(super) share: (u32, u32),
+    pub(super) cursors: Vec<String>,
+    pub(super) checkpoints: Option<KeyTarget>,
+    pub(super) is_from_now: bool,
+    pub(super) r: Option<u8>,
+    pub(super) keep: Duration,
+}
+
+/// What the followers of a watch share.
+#[derive(Debug)]
+pub(super) struct Plan {
+    pub(super) options: Options,
+    /// How many owners must hold a state.
+    pub(super) quorum: u8,
+    /// Limits the full pages in flight and in memory.
+    pub(super) backlog: Semaphore,
+    outages: Arc<Outages>,
+    /// When the polls so far would have been sent at the highest steady rate.
+    paced_until: Mutex<Duration>,
+}
+
+/// A partition whose changes do not arrive. The watch keeps trying.
+#[derive(Debug, Clone)]
+pub struct Outage {
+    /// How long it has lasted.
+    pub duration: Duration,
+    /// The last error.
+    pub error: Error,
+}
+
+/// Since when each partition fails, and why.
+#[derive(Debug, Default)]
+pub(super) struct Outages(Mutex<BTreeMap<u32, Failing>>);
+
+type Failing = (Duration, Error);
+
+impl Options {
+    pub(super) fn new(mut target: KeyTarget, scope: Option<WatchScope>) -> Self {
+        // A watch has its own guarantee against steps back.
+        target.session = None;
+        Self {
+            target,
+            keep: if scope.is_some() {
+                SHORT_KEEP
+            } else {
+                LONG_KEEP
+            },
+            scope,
+            share: (0, 1),
+            cursors: Vec::new(),
+            checkpoints: None,
+            is_from_now: false,
+            r: None,
+        }
+    }
+
+    /// Checks the options. Returns the plan, and where each partition starts.
+    pub(super) async fn plan(
+        &self,
+        outages: &Arc<Outages>,
+    ) -> Result<(Arc<Plan>, BTreeMap<u32, WatchStart>), Error> {
+        let bucket = self.bucket().await?;
+        if self
+            .checkpoints
+            .as_ref()
+            .is_some_and(|it| it.bucket == bucket.name)
+        {
+            return Err(Error::local(ErrorKind::BadRequest, OWN_CHECKPOINTS));
+        }
+        let mut options = self.clone();
+        let default = self.target.client.profile().default_r();
+        options.r = self.r.or_else(|| default.filter(|_| !bucket.is_strong()));
+        options.cursors = Vec::new();
+        let majority = if bucket.is_strong() {
+            bucket.w
+        } else {
+            bucket.r
+        };
+        let plan = Plan {
+            quorum: options.r.unwrap_or(majority),
+            options,
+            backlog: Semaphore::new(BACKLOG_POLLS),
+            outages: Arc::clone(outages),
+            paced_until: Mutex::default(),
+        };
+        Ok((Arc::new(plan), self.starts()?))
+    }
+
+    async fn bucket(&self) -> Result<Bucket, Error> {
+        let KeyTarget {
+            client,
+            bucket: name,
+            ..
+        } = &self.target;
+        validate_bucket_name(name)?;
+        if client.map().bucket(name).is_none() {
+            client.refresh(None).await?;
+        }
+        client.map().bucket(name).cloned().ok_or_else(|| {
+            let message = format!(
+                "bucket {name} does not exist, or this client has no right on it; nothing was \
+                 read: create it, or ask for the right to read it"
+            );
+            Error::local(ErrorKind::UnknownBucket, message)
+        })
+    }
+
+    fn starts(&self) -> Result<BTreeMap<u32, WatchStart>, Error> {
+        let (map, (worker, workers)) = (self.target.client.map(), self.share);
+        let all = match &self.scope {
+            Some(WatchScope::Key(key) | WatchScope::Range { from: key, .. }) => {
+                key.check()?;
+                let only = map.ring_partition(&self.target.bucket, &key.partition);
+                only..only + 1
+            }
+            Some(WatchScope::Partition(_)) | None => 0..map.partitions(),
+        };
+        if worker >= workers || workers > all.end - all.start {
+            let message = format!(
+                "there is no worker {worker} of {workers}; nothing was read: number the workers \
+                 from 0, and use at most {} of them",
+                all.len()
+            );
+            return Err(Error::local(ErrorKind::BadRequest, message));
+        }
+        let first = if self.is_from_now {
+            WatchStart::Now
+        } else {
+            WatchStart::Snapshot
+        };
+        let own = all
+            .clone()
+            .filter(|partition| partition % workers == worker);
+        let mut starts: BTreeMap<_, _> = own.map(|it| (it, first.clone())).collect();
+        for text in &self.cursors {
+            let (partition, start) = parse_cursor(text)
+                .filter(|(it, _)| all.contains(it))
+                .ok_or_else(cursor::damaged)?;
+            starts.entry(partition).and_modify(|it| *it = start);
+        }
+        Ok(starts)
+    }
+}
+
+/// Returns the text of a cursor: the partition, a colon, and the bytes that a node has made.
+pub(super) fn cursor_text(partition: u32, start: &WatchStart) -> String {
+    match start {
+        WatchStart::Cursor(bytes) => format!("{partition}:{}", hex::encode(bytes.iter().copied())),
+        WatchStart::Snapshot | WatchStart::Now => format!("{partition}:"),
+    }
+}
+
+pub(super) fn parse_cursor(text: &str) -> Option<(u32, WatchStart)> {
+    let (partition, digits) = text.split_once(':')?;
+    let start = match digits {
+        "" => WatchStart::Snapshot,
+        digits => WatchStart::Cursor(ByteBuf::from(hex::decode(digits)?)),
+    };
+    Some((partition.parse().ok()?, start))
+}
+
+impl Plan {
+    /// Waits for the turn of a poll. Under many writes, fewer polls then bring more changes each.
+    pub(super) async fn pace(&self) {
+        let clock = self.options.target.client.clock();
+        let now = clock.now();
+        let until = {
+            let mut paced = lock(&self.paced_until);
+            *paced = (*paced).max(now) + POLL_INTERVAL;
+            paced.saturating_sub(BURST)
+        };
+        if until > now {
+            clock.sleep_until(until).await;
+        }
+    }
+
+    /// Records that a partition fails, and pauses before its next try: the longer it has failed,
+    /// the longer.
+    pub(super) async fn handle_failure(&self, partition: u32, error: Error) {
+        tracing::debug!(bucket = self.options.target.bucket, partition, %error, "a watch waits");
+        let client = &self.options.target.client;
+        let now = client.clock().now();
+        let since = {
+            let mut outages = lock(&self.outages.0);
+            let since = outages.get(&partition).map_or(now, |(since, _)| *since);
+            outages.insert(partition, (since, error));
+            since
+        };
+        client.refresh_if_due(None).await;
+        let pause = now
+            .saturating_sub(since)
+            .clamp(SHORTEST_PAUSE, LONGEST_PAUSE);
+        tokio::time::sleep(pause.mul_f64(0.5 + random_fraction() / 2.0)).await;
+    }
+
+    pub(super) fn handle_success(&self, partition: u32) {
+        lock(&self.outages.0).remove(&partition);
+    }
+
+    /// Repeats an operation for a partition while it may still succeed.
+    pub(super) async fn persist<T, F: IntoFuture<Output = Result<T, Error>>>(
+        &self,
+        partition: u32,
+        operation: impl Fn() -> F,
+    ) -> Result<T, Error> {
+        let mut has_failed = false;
+        loop {
+            match operation().await {
+                Err(error) if !is_final(&error) => self.handle_failure(partition, error).await,
+                result => {
+                    if has_failed {
+                        self.handle_success(partition);
+                    }
+                    return result;
+                }
+            }
+            has_failed = true;
+        }
+    }
+}
+
+/// Returns whether an error ends a watch. After all others, some owner may recover.
+pub(super) fn is_final(error: &Error) -> bool {
+    let may_pass = matches!(
+        error.kind(),
+        ErrorKind::DiskFull | ErrorKind::Storage | ErrorKind::NotInitialised
+    );
+    !error.is_retryable() && !may_pass
+}
+
+impl Outages {
+    pub(super) fn longest(&self, now: Duration) -> Option<Outage> {
+        let outages = lock(&self.0);
+        let (since, error) = outages.values().min_by_key(|(since, _)| *since)?;
+        Some(Outage {
+            duration: now.saturating_sub(*since),
+            error: error.clone(),
+        })
+    }
+}
+
+/// How long changes are kept for a watch that is not expected to pause.
+pub(super) const SHORT_KEEP: Duration = Duration::from_secs(600);
+const LONG_KEEP: Duration = Duration::from_secs(24 * 3_600);
+const BACKLOG_POLLS: usize = 16;
+/// The steady time between two polls of a watch that has caught up, and how far it may run ahead.
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
+const BURST: Duration = Duration::from_millis(256);
+const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
+const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+const OWN_CHECKPOINTS: &str = "each checkpoint would be a change of the watched bucket; nothing \
+                               was read: keep the checkpoints in another bucket";

@@ -1,0 +1,120 @@
+//! Sends the polls of watches. They wait on purpose, so they have connections of their own, and
+//! bypass queues, hedges and the measurement of latencies.
+
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use super::ClientCore;
+use super::connections::Connections;
+use super::request::set_times;
+use crate::error::{Error, ErrorKind};
+use crate::lock::lock;
+use crate::retry::{self, Access, Cause};
+use ring::NodeId;
+use transport::EndpointConfig;
+use wire::{FailureKind, Outcome, Request, Response, WatchRequest, WatchResponse};
+
+/// All connections for polls.
+pub(super) struct PollLanes {
+    config: EndpointConfig,
+    /// `None` once the client is closed.
+    lanes: Mutex<Option<Vec<Weak<PollLane>>>>,
+}
+
+/// One connection to each node. Each of its users has one poll in flight at most.
+#[derive(Debug)]
+pub(crate) struct PollLane(Arc<Connections>);
+
+impl PollLanes {
+    pub(super) fn new(config: &EndpointConfig) -> Self {
+        let mut config = config.clone();
+        // Only the loss of its connection tells a waiting poll that its node is gone.
+        config.limits.idle_timeout = Duration::from_secs(3);
+        config.limits.keep_alive = Duration::from_secs(1);
+        let lanes = Mutex::new(Some(Vec::new()));
+        Self { config, lanes }
+    }
+
+    pub(super) async fn close(&self) {
+        let lanes = lock(&self.lanes).take().unwrap_or_default();
+        for lane in lanes.iter().filter_map(Weak::upgrade) {
+            lane.0.close().await;
+        }
+    }
+}
+
+impl ClientCore {
+    /// Returns connections with room for one more poll.
+    pub(crate) fn poll_lane(&self) -> Result<Arc<PollLane>, Error> {
+        let mut lanes = lock(&self.poll_lanes.lanes);
+        let lanes = lanes.as_mut().ok_or_else(closed)?;
+        lanes.retain(|lane| lane.strong_count() > 0);
+        let mut free = lanes
+            .iter()
+            .filter(|lane| lane.strong_count() < POLLS_PER_LANE);
+        if let Some(lane) = free.find_map(Weak::upgrade) {
+            return Ok(lane);
+        }
+        let connections = Connections::new(&self.poll_lanes.config);
+        let connections =
+            connections.map_err(|error| Error::local(ErrorKind::Setup, error.to_string()))?;
+        let lane = Arc::new(PollLane(Arc::new(connections)));
+        lanes.push(Arc::downgrade(&lane));
+        Ok(lane)
+    }
+
+    /// Returns the owners of a partition in the order in which to poll them. Most writes reach the
+    /// first owner first.
+    pub(crate) fn owners_to_poll(&self, bucket: &str, partition: u32) -> Vec<NodeId> {
+        let owners = self.map().owners_of_partition(bucket, partition);
+        let mut owners: Vec<NodeId> = owners.iter().flat_map(|it| it.iter()).collect();
+        self.ranking().order(&mut owners);
+        owners
+    }
+
+    /// Sends a poll to a node.
+    pub(crate) async fn poll(
+        self: &Arc<Self>,
+        lane: &PollLane,
+        node: NodeId,
+        poll: WatchRequest,
+    ) -> Result<WatchResponse, Error> {
+        let timeout = Duration::from_millis(poll.wait_ms.into()) + PATIENCE;
+        let mut request = Request::Watch(poll);
+        set_times(&mut request, timeout, None);
+        let map = self.map();
+        let addresses = map.node(node).map_or(&[][..], |info| &info.addresses);
+        let (cause, message) = match lane
+            .0
+            .connection(map.cluster(), node, addresses, CONNECT)
+            .await
+        {
+            Ok(connection) => match self.transmit(node, &connection, &request, timeout).await {
+                Ok(Response::Watch(response)) => return Ok(response),
+                Ok(_) => return Err(Error::unexpected(node, Outcome::NotApplied)),
+                Err(error) => (error.report.cause, error.message),
+            },
+            Err(error) => (error.cause, error.message),
+        };
+        if lock(&self.poll_lanes.lanes).is_none() {
+            return Err(closed());
+        } else if retry::policy(cause, Access::Read).avoid {
+            self.avoid(node);
+        } else if cause == Cause::Failed(FailureKind::NotOwner) {
+            self.refresh_if_due(Some(node)).await;
+        }
+        let error = Error::local(cause.into(), message);
+        Err(error.with(|details| (details.node, details.attempts) = (Some(node), 1)))
+    }
+}
+
+fn closed() -> Error {
+    let message = "the client is closed; the cursors still hold: resume with another client";
+    Error::local(ErrorKind::Setup, message)
+}
+
+/// A node stops reading a connection that has twice as many unanswered requests.
+const POLLS_PER_LANE: usize = 4_096;
+/// How long a node may take for a poll beside its wait.
+const PATIENCE: Duration = Duration::from_secs(3);
+const CONNECT: Duration = Duration::from_secs(1);

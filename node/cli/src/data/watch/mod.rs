@@ -1,0 +1,151 @@
+//! `watch`: prints the keys of a bucket, and then their changes.
+
+mod cursor_file;
+mod print;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::exit::Exit;
+use crate::output::Output;
+use cursor_file::CursorFile;
+use starling::{Client, Event, Key, Watch};
+
+/// The options of `watch`.
+#[derive(Debug, Clone, Args)]
+pub struct WatchOptions {
+    /// The bucket, of any kind.
+    bucket: String,
+    /// Only the keys with this partition key.
+    key: Option<String>,
+    /// Only the key with this sort key.
+    #[arg(long, value_name = "TEXT", requires = "key")]
+    sort: Option<String>,
+    /// Continue from the cursors in this file, and keep them there.
+    #[arg(long, value_name = "FILE")]
+    cursor: Option<PathBuf>,
+    /// Do not print the keys that exist at the start.
+    #[arg(long)]
+    from_now: bool,
+    /// Stop when everything is printed, instead of waiting for more.
+    #[arg(long)]
+    once: bool,
+    /// Follow only a share of the partitions: 0/4 to 3/4 for four workers.
+    #[arg(long, value_name = "WORKER/WORKERS", value_parser = parse_share, conflicts_with = "key")]
+    share: Option<(u32, u32)>,
+    /// For how long a cursor stays usable, up to 7d; 24h with --cursor, and otherwise 10m.
+    #[arg(long, value_name = "DURATION", value_parser = starling::parse_duration)]
+    keep: Option<Duration>,
+    /// Replicas that must hold a change before it is printed.
+    #[arg(short, long, value_name = "COUNT")]
+    r: Option<u8>,
+}
+
+impl WatchOptions {
+    fn watch(&self, client: &Client, cursors: &CursorFile) -> Watch {
+        let bucket = client.bucket(&self.bucket);
+        let watch = match (&self.key, &self.sort) {
+            (Some(key), Some(sort)) => bucket.watch_key(Key::new(key, sort)),
+            (Some(key), None) => bucket.watch_range(key, ""..),
+            (None, _) => bucket.watch(),
+        };
+        let keep = Duration::from_secs(if self.cursor.is_some() {
+            24 * 3_600
+        } else {
+            600
+        });
+        let (worker, workers) = self.share.unwrap_or((0, 1));
+        let mut watch = watch
+            .keep(self.keep.unwrap_or(keep))
+            .share(worker, workers)
+            .resume(cursors.all());
+        if self.from_now {
+            watch = watch.from_now();
+        }
+        self.r.into_iter().fold(watch, Watch::r)
+    }
+}
+
+/// Runs the command until a signal or an error ends it.
+pub async fn run(client: &Client, options: WatchOptions, output: Output) -> anyhow::Result<Exit> {
+    let mut cursors = CursorFile::open(options.cursor.clone())?;
+    let mut watch = options.watch(client, &cursors);
+    let (mut interrupt, mut terminate) = (
+        signal(SignalKind::interrupt())?,
+        signal(SignalKind::terminate())?,
+    );
+    let result = tokio::select! {
+        result = follow(&mut watch, &mut cursors, options.once, output) => result,
+        _ = interrupt.recv() => Ok(()),
+        _ = terminate.recv() => Ok(()),
+    };
+    cursors.save()?;
+    result.map(|()| Exit::Done)
+}
+
+async fn follow(
+    watch: &mut Watch,
+    cursors: &mut CursorFile,
+    is_once: bool,
+    output: Output,
+) -> anyhow::Result<()> {
+    let (mut has_caught_up, mut is_waiting) = (false, false);
+    let mut ticks = tokio::time::interval(Duration::from_secs(1));
+    while !(is_once && has_caught_up) {
+        let changes = tokio::select! {
+            next = watch.try_next() => next?,
+            _ = ticks.tick() => {
+                cursors.save()?;
+                is_waiting = report_outage(watch, is_waiting, is_once, output)?;
+                continue;
+            }
+        };
+        let Some(changes) = changes else { break };
+        // At the very first start, the reader has nothing to forget.
+        let has_history = cursors.has_history(changes.partition());
+        let events = changes.events().iter();
+        for event in events.filter(|it| has_history || !matches!(it, Event::Reset)) {
+            print::event(changes.partition(), event, output)?;
+        }
+        cursors.set(changes.partition(), changes.cursor());
+        if changes.must_save() {
+            cursors.save()?;
+        }
+        if !has_caught_up && watch.is_caught_up() {
+            has_caught_up = true;
+            print::caught_up(output)?;
+        }
+    }
+    Ok(())
+}
+
+/// Says when a long outage begins and ends. Returns whether there is one.
+fn report_outage(
+    watch: &Watch,
+    was_waiting: bool,
+    is_once: bool,
+    output: Output,
+) -> anyhow::Result<bool> {
+    let outage = watch.outage().filter(|it| it.duration >= LONG_OUTAGE);
+    match (outage, was_waiting) {
+        (Some(outage), _) if is_once => return Err(outage.error.into()),
+        (Some(outage), false) => output.note(format_args!("waiting: {}", outage.error)),
+        (None, true) => output.note("the changes arrive again"),
+        (Some(_), true) | (None, false) => return Ok(was_waiting),
+    }
+    Ok(!was_waiting)
+}
+
+fn parse_share(text: &str) -> Result<(u32, u32), &'static str> {
+    let numbers = text
+        .split_once('/')
+        .and_then(|(a, b)| a.parse().ok().zip(b.parse().ok()));
+    let share = numbers.filter(|(worker, workers)| worker < workers);
+    share.ok_or("expected WORKER/WORKERS, with workers numbered from 0, such as 0/4")
+}
+
+/// A shorter outage is not worth a note: another owner takes over.
+const LONG_OUTAGE: Duration = Duration::from_secs(15);

@@ -1,0 +1,117 @@
+//! Prints the events of a watch, as text and as JSON.
+
+use std::io;
+use std::time::SystemTime;
+
+use serde_json::{Value, json};
+
+use crate::data::path::path_text;
+use crate::data::render::{lines, state_json};
+use crate::output::Output;
+use crate::terminal::Content;
+use crate::text::{bytes_json, escape, hex};
+use starling::{Event, FieldState, Key, KeyPart, Kind, State};
+
+/// What all events have in common.
+struct Line<'a> {
+    name: &'static str,
+    key: Option<&'a Key>,
+    part: Option<&'a KeyPart>,
+    state: Option<&'a State>,
+}
+
+pub(super) fn event(partition: u32, event: &Event, output: Output) -> io::Result<()> {
+    let (name, key, part, state) = match event {
+        Event::Changed { key, value, .. } => ("changed", Some(key), None, Some(value)),
+        Event::Removed { key } => ("removed", Some(key), None, None),
+        Event::PartChanged { key, part, value } => {
+            ("part_changed", Some(key), Some(part), Some(value))
+        }
+        Event::PartRemoved { key, part } => ("part_removed", Some(key), Some(part), None),
+        Event::Cleared { key } => ("cleared", Some(key), None, None),
+        Event::Unreadable { key, error } => {
+            output.note(format_args!("{key}: {error}"));
+            ("unreadable", Some(key), None, None)
+        }
+        _ => ("reset", None, None, None),
+    };
+    let line = Line {
+        name,
+        key,
+        part,
+        state,
+    };
+    if !output.is_json() {
+        return output.bytes(line.text(partition).as_bytes(), Content::Entry);
+    }
+    let mut all = line.json(partition);
+    if let Event::Changed {
+        context, expires, ..
+    } = event
+    {
+        let expires = expires.and_then(|it| it.duration_since(SystemTime::UNIX_EPOCH).ok());
+        all["context"] = json!(context.as_ref().map(starling::Context::to_token));
+        all["expires_ms"] = json!(expires.map(|it| it.as_millis()));
+    }
+    output.json(&all)
+}
+
+pub(super) fn caught_up(output: Output) -> io::Result<()> {
+    if output.is_json() {
+        return output.json(&json!({ "v": 1, "event": "caught_up" }));
+    }
+    output.note("caught up");
+    Ok(())
+}
+
+impl Line<'_> {
+    /// Returns one line with tabs between the event, the key, the part and the contents.
+    fn text(&self, partition: u32) -> String {
+        let Some(key) = self.key else {
+            return format!("{}\tpartition {partition}", self.name);
+        };
+        let mut columns = vec![self.name.to_owned(), escape(&key.partition)];
+        if !key.sort.is_empty() {
+            columns[1] += &format!("/{}", escape(&key.sort));
+        }
+        if let Some(part) = self.part {
+            columns.extend(field_of(part));
+            let element = part.element.as_ref().filter(|_| self.state.is_none());
+            columns.extend(element.map(|it| {
+                if part.kind == Kind::List {
+                    hex(it)
+                } else {
+                    escape(it)
+                }
+            }));
+        }
+        let contents = self
+            .state
+            .map(|state| lines(&FieldState::from(state.clone())));
+        columns.extend(contents.iter().flatten().map(|line| escape(line)));
+        columns.join("\t")
+    }
+
+    fn json(&self, partition: u32) -> Value {
+        let mut all = json!({ "v": 1, "event": self.name, "partition": partition });
+        if let Some(key) = self.key {
+            (all["key"], all["sort"]) = (bytes_json(&key.partition), bytes_json(&key.sort));
+        }
+        if let Some(part) = self.part {
+            (all["field"], all["kind"]) = (json!(field_of(part)), json!(part.kind.name()));
+            match &part.element {
+                Some(position) if part.kind == Kind::List => all["position"] = json!(hex(position)),
+                Some(element) => all["element"] = bytes_json(element),
+                None => {}
+            }
+        }
+        if let Some(state) = self.state {
+            all["state"] = state_json(&FieldState::from(state.clone()));
+        }
+        all
+    }
+}
+
+fn field_of(part: &KeyPart) -> Option<String> {
+    (!part.path.is_empty()).then(|| path_text(&part.path))
+}

@@ -1,0 +1,122 @@
+//! Answers the poll of a watch: subtracts its position from the clock, finds the keys of the
+//! events that remain, and reads them as they are now.
+
+mod page;
+
+use crate::journal::Journal;
+use crate::messages::{ChangePage, ChangedRow, ChangedRows, Poll, PollAnswer, Position, Start};
+use crate::mutants::mutant;
+use crate::storage::{SourceError, Stage};
+use crate::vnode::{Limits, Vnode};
+use crdt::dots::DotSet;
+use page::PageReader;
+
+impl Vnode {
+    /// Returns the next page for a watcher, or why this vnode has none.
+    pub(crate) fn poll(
+        &self,
+        poll: &Poll,
+        now_ms: u64,
+        limits: &Limits,
+        stage: &Stage<'_>,
+    ) -> Result<PollAnswer, SourceError> {
+        if !self.serves_polls() {
+            return Ok(PollAnswer::CatchingUp);
+        }
+        let Some(mut position) = self.position_of(poll) else {
+            return Ok(PollAnswer::Behind);
+        };
+        let mut page = PageReader::new(poll, self.clears(), limits, stage);
+        let is_scanned = position.scan.is_some();
+        if let Some(rows) = position.scan.take() {
+            position.scan = page.scan(rows)?;
+            mutant!(ClockAfterSnapshot => position.unseen = DotSet::default());
+        } else if !position.unseen.is_empty() {
+            let journal = self.journals.get(poll.scope.bucket);
+            let changed = match self.changed_rows(journal, &position.unseen, limits, stage)? {
+                Ok(changed) => changed,
+                Err(answer) => return Ok(answer),
+            };
+            let (sent, scan) = page.add_changes(&changed)?;
+            (position.unseen, position.scan) = (position.unseen.difference(&sent), scan);
+        }
+        mutant!(ShownForgotten => crate::vnode::wrong::forget_unseen(&mut position));
+        let (updates, bytes) = page.finish();
+        Ok(PollAnswer::Page(Box::new(ChangePage {
+            updates,
+            position,
+            is_scanned,
+            read_ms: now_ms,
+            bytes,
+        })))
+    }
+
+    /// Do the rows show exactly what the clock says?
+    pub(crate) fn serves_polls(&self) -> bool {
+        mutant!(PolledWhileSyncing => return true);
+        self.may_be_compared()
+    }
+
+    /// Returns where a poll begins, as seen from this vnode. `None` if that would be a step back.
+    fn position_of(&self, poll: &Poll) -> Option<Position> {
+        let mut here = Position::after(self.clock.dots());
+        match &poll.start {
+            Start::Snapshot => here.scan = Some(poll.scope.rows.clone()),
+            Start::Now => {}
+            Start::At(before) if self.is_behind(before) => return None,
+            Start::At(before) => {
+                here.unseen = here.shown.difference(&seen_by(before));
+                here.unseen.join(&before.unseen.intersection(&here.shown));
+                here.scan.clone_from(&before.scan);
+            }
+        }
+        Some(here)
+    }
+
+    fn is_behind(&self, position: &Position) -> bool {
+        mutant!(OwnerBehindServes => return false);
+        !self.clock.dots().covers(&position.shown)
+    }
+
+    /// Returns the rows of the first of these events. The event log stands in for the journal where
+    /// that has begun too late.
+    fn changed_rows(
+        &self,
+        journal: Option<&Journal>,
+        events: &DotSet,
+        limits: &Limits,
+        stage: &Stage<'_>,
+    ) -> Result<Result<ChangedRows, PollAnswer>, SourceError> {
+        let limit = 2 * limits.rows_per_page;
+        let unknown =
+            journal.map_or_else(|| events.clone(), |it| events.intersection(it.unknown()));
+        if let Some(journal) = journal.filter(|_| unknown.is_empty()) {
+            return journal.read(events.clone(), limit, stage).map(Ok);
+        }
+        let trimmed = unknown.intersection(self.log.unlogged().dots());
+        if !trimmed.is_empty() {
+            let may_come = journal.is_some_and(|it| it.wanted().covers(&trimmed));
+            return Ok(Err(if may_come {
+                PollAnswer::Behind
+            } else {
+                PollAnswer::Gap
+            }));
+        }
+        let logged = self.log.search(&unknown, &self.clock, limit, stage)?.events;
+        let events = unknown.up_to(logged.last().map(|event| event.dot));
+        let entries = logged.into_iter().map(|it| ChangedRow {
+            dot: it.dot,
+            row: it.row,
+        });
+        Ok(Ok(ChangedRows {
+            events,
+            entries: entries.collect(),
+        }))
+    }
+}
+
+/// Returns the events that a watcher was shown.
+fn seen_by(position: &Position) -> DotSet {
+    mutant!(HighestCounterSeen => return crate::vnode::wrong::without_gaps(&position.shown));
+    position.shown.clone()
+}
