@@ -1,4 +1,4 @@
-//! Cursors: the position of a scan or of a list of keys as text, with which any process can
+//! Cursors: the position of a scan, a list of keys or a watch as text, with which any process can
 //! continue it.
 //!
 //! ```text
@@ -37,6 +37,5 @@ pub(super) fn damaged() -> Error {
 const VERSION: u8 = 1;
 const DAMAGED: &str =
     "the cursor is damaged or of another version; nothing was read: start from the beginning";
-const FOREIGN: &str = "the cursor belongs to another scan, list of keys or cluster; nothing was \
-                       read: use it with the scan or list that returned it, or start from the \
-                       beginning";
+const FOREIGN: &str = "the cursor belongs to another scan, list of keys, watch or cluster; nothing \
+                       was read: use it with the one that returned it, or start from the beginning";

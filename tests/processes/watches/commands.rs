@@ -22,6 +22,16 @@ async fn the_command_continues_from_its_file_and_refuses_bad_input() -> anyhow::
         &[r#""event":"removed","key":"a\n""#, r#""event":"caught_up""#],
     )?;
 
+    // A key's file is refused for the bucket before any partition is read, and stays usable.
+    let of_key = cluster.directory().join("of-key");
+    fs::write(&of_key, "")?;
+    let line = |key| format!("watch numbers {key} --once --cursor {}", of_key.display());
+    ensure!(cluster.run_line(&line("k")).await?.out.is_empty());
+    let refused = cluster.run_line(&line("")).await?;
+    ensure!(refused.out.is_empty());
+    refused.expect(1, &["of-key", "belongs to another"])?;
+    cluster.run_line(&line("k")).await?.expect(0, &[])?;
+
     let other = cluster.directory().join("other");
     fs::write(&other, "precious")?;
     for (line, code, says) in [
@@ -33,13 +43,13 @@ async fn the_command_continues_from_its_file_and_refuses_bad_input() -> anyhow::
         (
             &format!("watch numbers k --cursor {}", file.display()),
             1,
-            "cursor",
+            "belongs to another",
         ),
         ("watch numbers k --sort 1 --once", 0, "removed\tk/1"),
         ("watch missing", 1, "does not exist"),
         ("watch numbers --share 2/2", 64, "WORKER/WORKERS"),
         ("watch numbers --share 0/17", 1, "at most 16"),
-        ("watch numbers --keep 8d", 1, "7 days"),
+        ("watch numbers --keep 8d", 64, "7 days"),
         ("watch numbers -r 4", 1, "out of range"),
         ("bench --workload watch --keys 5 --count 20", 0, "watch"),
     ] {

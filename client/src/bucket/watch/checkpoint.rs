@@ -2,7 +2,7 @@
 
 use serde_bytes::ByteBuf;
 
-use super::plan::{Plan, parse_cursor};
+use super::plan::Plan;
 use crate::bucket::{KeyTarget, Register, cursor};
 use crate::context::Context;
 use crate::error::Error;
@@ -33,8 +33,8 @@ impl Checkpoint {
         });
         let found = plan.persist(partition, || register.read()).await?;
         if let Some(text) = found.value() {
-            let saved = str::from_utf8(text).ok().and_then(parse_cursor);
-            (_, *start) = saved.ok_or_else(cursor::damaged)?;
+            let text = str::from_utf8(text).ok().ok_or_else(cursor::damaged)?;
+            (_, *start) = plan.options.parse_cursor(text)?;
         }
         let context = found.context().clone();
         Ok(Some(Self {

@@ -7,7 +7,7 @@ use tokio::sync::{OwnedRwLockReadGuard, mpsc, oneshot};
 
 use super::changes::{Changes, Event, Raw};
 use super::checkpoint::Checkpoint;
-use super::plan::{Plan, cursor_text, is_final};
+use super::plan::{Plan, is_final};
 use super::strong_reads::StrongReads;
 use crate::call::PollLane;
 use crate::error::{Error, ErrorKind};
@@ -106,7 +106,7 @@ impl Follower {
             };
             plan.handle_success(self.partition);
             self.rule = ResetRule::default();
-            let cursor = cursor_text(self.partition, &self.start);
+            let cursor = plan.options.cursor_text(self.partition, &self.start);
             let Some(saving) = self.deliver(events, cursor.clone()).await else {
                 return Ok(());
             };

@@ -9,8 +9,8 @@ use tokio::sync::Semaphore;
 
 use crate::bucket::{KeyTarget, cursor};
 use crate::clock::random_fraction;
+use crate::context::hash;
 use crate::error::{Error, ErrorKind};
-use crate::hex;
 use crate::lock::lock;
 use wire::{Bucket, WatchScope, WatchStart, validate_bucket_name};
 
@@ -155,30 +155,46 @@ impl Options {
             .filter(|partition| partition % workers == worker);
         let mut starts: BTreeMap<_, _> = own.map(|it| (it, first.clone())).collect();
         for text in &self.cursors {
-            let (partition, start) = parse_cursor(text)
-                .filter(|(it, _)| all.contains(it))
-                .ok_or_else(cursor::damaged)?;
+            let (partition, start) = self.parse_cursor(text)?;
+            if !all.contains(&partition) {
+                return Err(cursor::damaged());
+            }
             starts.entry(partition).and_modify(|it| *it = start);
         }
         Ok(starts)
     }
-}
 
-/// Returns the text of a cursor: the partition, a colon, and the bytes that a node has made.
-pub(super) fn cursor_text(partition: u32, start: &WatchStart) -> String {
-    match start {
-        WatchStart::Cursor(bytes) => format!("{partition}:{}", hex::encode(bytes.iter().copied())),
-        WatchStart::Snapshot | WatchStart::Now => format!("{partition}:"),
+    /// Returns the text of a cursor: the partition, a colon, and the bytes that a node has made.
+    pub(super) fn cursor_text(&self, partition: u32, start: &WatchStart) -> String {
+        let WatchStart::Cursor(bytes) = start else {
+            return format!("{partition}:");
+        };
+        let bound = cursor::encode(self.binding(), bytes.iter().copied());
+        format!("{partition}:{bound}")
     }
-}
 
-pub(super) fn parse_cursor(text: &str) -> Option<(u32, WatchStart)> {
-    let (partition, digits) = text.split_once(':')?;
-    let start = match digits {
-        "" => WatchStart::Snapshot,
-        digits => WatchStart::Cursor(ByteBuf::from(hex::decode(digits)?)),
-    };
-    Some((partition.parse().ok()?, start))
+    pub(super) fn parse_cursor(&self, text: &str) -> Result<(u32, WatchStart), Error> {
+        let (partition, bound) = text.split_once(':').ok_or_else(cursor::damaged)?;
+        let start = match bound {
+            "" => WatchStart::Snapshot,
+            bound => WatchStart::Cursor(ByteBuf::from(cursor::decode(bound, self.binding())?)),
+        };
+        let partition = partition.parse().ok().ok_or_else(cursor::damaged)?;
+        Ok((partition, start))
+    }
+
+    /// Lets the client refuse the cursor of another watch before any partition is read.
+    fn binding(&self) -> u64 {
+        let (key, end) = match &self.scope {
+            None | Some(WatchScope::Partition(_)) => (&self.target.key, vec![0]),
+            Some(WatchScope::Key(key)) => (key, vec![1]),
+            Some(WatchScope::Range { from, to: None }) => (from, vec![2]),
+            Some(WatchScope::Range { from, to: Some(to) }) => (from, [&[3], &to[..]].concat()),
+        };
+        let cluster = self.target.client.map().cluster().to_string();
+        let more = [cluster.as_bytes(), &end].concat();
+        hash(CURSORS, &self.target.bucket, key, &more)
+    }
 }
 
 impl Plan {
@@ -264,6 +280,8 @@ impl Outages {
 /// How long changes are kept for a watch that is not expected to pause.
 pub(super) const SHORT_KEEP: Duration = Duration::from_secs(600);
 const LONG_KEEP: Duration = Duration::from_secs(24 * 3_600);
+/// The hash domain of these cursors.
+const CURSORS: u128 = 8;
 const BACKLOG_POLLS: usize = 16;
 /// The steady time between two polls of a watch that has caught up, and how far it may run ahead.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);

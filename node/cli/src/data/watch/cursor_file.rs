@@ -14,7 +14,7 @@ pub(super) struct CursorFile {
     path: Option<PathBuf>,
     cursors: BTreeMap<u32, String>,
     /// An earlier run may have printed keys, also of partitions whose cursors it did not save.
-    has_existed: bool,
+    had_cursors: bool,
     is_saved: bool,
 }
 
@@ -24,7 +24,7 @@ impl CursorFile {
         let mut file = Self {
             path,
             cursors: BTreeMap::new(),
-            has_existed: false,
+            had_cursors: false,
             is_saved: false,
         };
         let Some(path) = &file.path else {
@@ -34,14 +34,14 @@ impl CursorFile {
         let text = read(path).with_context(|| {
             format!("{shown} cannot be read; nothing was printed: name another file")
         })?;
-        file.has_existed = text.is_some();
         for line in text.unwrap_or_default().lines() {
             let Some(partition) = line.split_once(':').and_then(|(it, _)| it.parse().ok()) else {
                 bail!("{shown} holds no cursors; it was not changed: name another file");
             };
             file.cursors.insert(partition, line.to_owned());
         }
-        file.is_saved = file.has_existed;
+        file.had_cursors = !file.cursors.is_empty();
+        file.is_saved = file.had_cursors;
         file.save().map(|()| file)
     }
 
@@ -51,7 +51,16 @@ impl CursorFile {
 
     /// Returns whether keys of a partition may have been printed before.
     pub(super) fn has_history(&self, partition: u32) -> bool {
-        self.has_existed || self.cursors.contains_key(&partition)
+        self.had_cursors || self.cursors.contains_key(&partition)
+    }
+
+    /// Notes before the first event that the reader is about to have keys.
+    pub(super) fn begin(&mut self, partition: u32) -> anyhow::Result<()> {
+        if self.cursors.is_empty() {
+            self.set(partition, &format!("{partition}:"));
+            self.save()?;
+        }
+        Ok(())
     }
 
     pub(super) fn set(&mut self, partition: u32, cursor: &str) {
@@ -65,8 +74,9 @@ impl CursorFile {
             let text: String = self.cursors.values().flat_map(|it| [it, "\n"]).collect();
             write(path, &text).with_context(|| {
                 format!(
-                    "the cursors cannot be written to {}; the next run repeats changes: check \
-                 the file",
+                    "the cursors cannot be written to {}; no change is lost: check the file and \
+                     its \
+                     directory",
                     path.display()
                 )
             })?;

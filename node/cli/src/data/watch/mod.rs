@@ -12,6 +12,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::exit::Exit;
 use crate::output::Output;
 use cursor_file::CursorFile;
+use starling::wire::{MAX_KEEP_MS, MIN_KEEP_MS};
 use starling::{Client, Event, Key, Watch};
 
 /// The options of `watch`.
@@ -37,7 +38,7 @@ pub struct WatchOptions {
     #[arg(long, value_name = "WORKER/WORKERS", value_parser = parse_share, conflicts_with = "key")]
     share: Option<(u32, u32)>,
     /// For how long a cursor stays usable, up to 7d; 24h with --cursor, and otherwise 10m.
-    #[arg(long, value_name = "DURATION", value_parser = starling::parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_keep)]
     keep: Option<Duration>,
     /// Replicas that must hold a change before it is printed.
     #[arg(short, long, value_name = "COUNT")]
@@ -83,7 +84,14 @@ pub async fn run(client: &Client, options: WatchOptions, output: Output) -> anyh
         _ = terminate.recv() => Ok(()),
     };
     cursors.save()?;
-    result.map(|()| Exit::Done)
+    let file = options.cursor.filter(|_| !cursors.all().is_empty());
+    result.map(|()| Exit::Done).map_err(|error| match file {
+        Some(file) => error.context(format!(
+            "the watch with the cursors in {} has ended",
+            file.display()
+        )),
+        None => error,
+    })
 }
 
 async fn follow(
@@ -106,6 +114,7 @@ async fn follow(
         let Some(changes) = changes else { break };
         // At the very first start, the reader has nothing to forget.
         let has_history = cursors.has_history(changes.partition());
+        cursors.begin(changes.partition())?;
         let events = changes.events().iter();
         for event in events.filter(|it| has_history || !matches!(it, Event::Reset)) {
             print::event(changes.partition(), event, output)?;
@@ -131,12 +140,24 @@ fn report_outage(
 ) -> anyhow::Result<bool> {
     let outage = watch.outage().filter(|it| it.duration >= LONG_OUTAGE);
     match (outage, was_waiting) {
-        (Some(outage), _) if is_once => return Err(outage.error.into()),
-        (Some(outage), false) => output.note(format_args!("waiting: {}", outage.error)),
+        (Some(outage), _) if is_once && outage.duration >= PATIENCE => {
+            return Err(outage.error.into());
+        }
+        (Some(outage), false) => output.note(format_args!(
+            "waiting for enough owners of a partition; the last error: {}",
+            outage.error
+        )),
         (None, true) => output.note("the changes arrive again"),
         (Some(_), true) | (None, false) => return Ok(was_waiting),
     }
     Ok(!was_waiting)
+}
+
+fn parse_keep(text: &str) -> Result<Duration, String> {
+    let keep = starling::parse_duration(text).map_err(|error| error.to_string())?;
+    let allowed = Duration::from_millis(MIN_KEEP_MS)..=Duration::from_millis(MAX_KEEP_MS);
+    let keep = allowed.contains(&keep).then_some(keep);
+    keep.ok_or_else(|| "changes can be kept for 1 second to 7 days".to_owned())
 }
 
 fn parse_share(text: &str) -> Result<(u32, u32), &'static str> {
@@ -148,4 +169,6 @@ fn parse_share(text: &str) -> Result<(u32, u32), &'static str> {
 }
 
 /// A shorter outage is not worth a note: another owner takes over.
-const LONG_OUTAGE: Duration = Duration::from_secs(15);
+const LONG_OUTAGE: Duration = Duration::from_secs(3);
+/// After so long an outage, `--once` gives up. A reset comes sooner.
+const PATIENCE: Duration = Duration::from_secs(15);

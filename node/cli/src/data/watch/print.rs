@@ -85,9 +85,14 @@ impl Line<'_> {
                 }
             }));
         }
-        let contents = self
-            .state
-            .map(|state| lines(&FieldState::from(state.clone())));
+        let contents = self.state.map(|state| {
+            let shown = FieldState::from(state.clone());
+            match state {
+                // The tree of a map does not fit into one line.
+                State::Map(_) => vec![state_json(&shown).to_string().into()],
+                _ => lines(&shown),
+            }
+        });
         columns.extend(contents.iter().flatten().map(|line| escape(line)));
         columns.join("\t")
     }
