@@ -29,6 +29,7 @@ main() {
             ;;
         tests)
             install_test_programs
+            install_test_servers
             return
             ;;
         *) fail "Usage: deploy/setup.sh [toolchain|tests]. Without one it sets up a build." ;;
@@ -143,6 +144,23 @@ install_test_programs() {
     say "installing ${missing[*]} with apt-get, for the tests"
     apt_install "${missing[@]}" || say "note: that failed (see $cache/apt.log), so some tests" \
         "will not run. Install these packages as root to run them."
+}
+
+# Debian does not have these, so they come from conda-forge, into $cache/programs.
+install_test_servers() {
+    local missing=() pair prefix="$cache/programs" verb=create
+    for pair in minio:minio-server; do
+        PATH="$prefix/bin:$PATH" command -v "${pair%:*}" >/dev/null || missing+=("${pair#*:}")
+    done
+    if [ "${#missing[@]}" = 0 ]; then return 0; fi
+    if [ -d "$prefix/conda-meta" ]; then verb=install; fi
+    say "installing ${missing[*]} with micromamba, for the tests"
+    mkdir -p "$cache"
+    { command -v micromamba >/dev/null || apt_install micromamba; } &&
+        micromamba "$verb" --yes --prefix "$prefix" --override-channels --channel conda-forge \
+            "${missing[@]}" >"$cache/micromamba.log" 2>&1 ||
+        say "note: that failed (see the logs in $cache), so some tests will not run. Install" \
+            "micromamba, or put these programs on the PATH."
 }
 
 # Installs Debian packages, and writes what apt-get prints to $cache/apt.log.

@@ -1,6 +1,7 @@
 //! The product as users get it: real `starling` processes, and the manual that describes them.
 
 mod access;
+mod backups;
 mod bad_input;
 mod chaos;
 mod cluster_basic;

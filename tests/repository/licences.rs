@@ -196,6 +196,7 @@ const ACCEPTED: &[&str] = &[
     "BSD-2-Clause",
     "BSD-3-Clause",
     "BSL-1.0",
+    "CDLA-Permissive-2.0",
     "ISC",
     "MIT",
     "Unicode-3.0",
@@ -204,6 +205,14 @@ const ACCEPTED: &[&str] = &[
 
 /// Crates that the lock file contains in several versions, with the reason.
 const DUPLICATES: &[(&str, &str)] = &[
+    ("crypto-common", "follows digest"),
+    (
+        "digest",
+        "of object_store's checksums, crc-fast needs 0.10 and md-5 0.11",
+    ),
+    ("itertools", "bindgen needs 0.13, object_store 0.15"),
+    ("synstructure", "follows syn; build time only"),
+    ("windows-link", "follows windows-sys; on Windows only"),
     (
         "getrandom",
         "ring (the cryptography) needs 0.2, all others 0.4",

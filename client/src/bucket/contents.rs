@@ -12,7 +12,7 @@ use super::write::{Plain, Write};
 use super::{Bucket, KeyTarget};
 use crate::call::{CallOptions, Route};
 use crate::error::{Error, ErrorKind};
-use wire::{Content, ContentsRequest, Edit, Key, Kind, Outcome, Request, Response};
+use wire::{Content, ContentsRequest, Edit, Key, Kind, Mutation, Outcome, Request, Response};
 
 /// The contents of a key, page by page. Call [`next_page`](Contents::next_page) until it returns
 /// `None`.
@@ -63,6 +63,37 @@ impl Bucket {
         edits: impl IntoIterator<Item = Edit>,
     ) -> Write<Plain> {
         Write::of_draft(self.target(key), Draft::new(edits.into_iter().collect()))
+    }
+
+    /// Lets an insertion into a list append to the last item that `r` replicas have. Any other
+    /// change stays as it is. Send the same result again in a retry.
+    ///
+    /// # Errors
+    /// As for a read.
+    pub async fn move_to_end(
+        &self,
+        key: &Key,
+        edit: &mut Edit,
+        r: Option<u8>,
+    ) -> Result<(), Error> {
+        let Mutation::Insert { after, .. } = &mut edit.mutation else {
+            return Ok(());
+        };
+        let list = match edit.path.split_last() {
+            None => self.list(key),
+            Some((name, maps)) => {
+                let map = maps.iter().fold(self.map(key), |map, name| map.map(name));
+                map.list(name)
+            }
+        };
+        let scan = list.scan().reverse().page_size(1);
+        let last = r
+            .into_iter()
+            .fold(scan, |scan, r| scan.r(r))
+            .try_next()
+            .await?;
+        *after = last.map(|item| ByteBuf::from(item.position.as_bytes()));
+        Ok(())
     }
 }
 

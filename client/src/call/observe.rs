@@ -145,7 +145,8 @@ fn name(request: &Request) -> &'static str {
         Request::Scan(_) => "scan",
         Request::Keys(_) | Request::Leases(_) => "keys",
         Request::Strong(strong) => strong.action.name(),
-        Request::Write(_) => "write",
+        Request::Backup(_) => "backup",
+        Request::Write(_) | Request::Load(_) => "write",
         Request::InSession(session) => match &session.work {
             SessionWork::Read(read) => name_of_read(read),
             SessionWork::Scan(_) => "scan",

@@ -5,12 +5,15 @@ use std::time::Duration;
 
 use crate::admission::ROOM;
 use crate::retry::Access;
-use wire::{Mutation, Part, Request, SessionWork, StrongAction, StrongRequest, WriteRequest};
+use wire::{
+    BackupRequest, LoadRequest, Part, Request, SessionWork, StrongAction, StrongRequest,
+    WriteRequest,
+};
 
 /// Returns the write that a request carries, if any.
 pub(super) fn as_write(request: &Request) -> Option<&WriteRequest> {
     match request {
-        Request::Write(write) => Some(write),
+        Request::Write(write) | Request::Load(LoadRequest { first: write, .. }) => Some(write),
         Request::InSession(session) => match &session.work {
             SessionWork::Write(write) => Some(write),
             SessionWork::Read(_) | SessionWork::Scan(_) => None,
@@ -36,13 +39,16 @@ pub(super) fn location(request: &Request) -> Option<(&str, Location<'_>)> {
         Request::Sample(it) => {
             return Some((&it.bucket, Location::RingPartition(it.ring_partition)));
         }
-        Request::Write(write) => (&write.bucket, &write.partition),
+        Request::Write(write) | Request::Load(LoadRequest { first: write, .. }) => {
+            (&write.bucket, &write.partition)
+        }
         Request::Strong(strong) => (&strong.bucket, &strong.key.partition),
         Request::InSession(session) => session.work.bucket_and_partition_key(),
         Request::Inspect(inspect) => (&inspect.bucket, &inspect.key.partition),
         Request::Contents(contents) => (&contents.bucket, &contents.key.partition),
-        // A watch chooses its owners itself.
+        // Watches and backups choose their owners themselves.
         Request::Watch(_)
+        | Request::Backup(_)
         | Request::Topology
         | Request::CreateBucket(_)
         | Request::CreateStrongBucket { .. }
@@ -96,6 +102,7 @@ pub(super) fn measured_access(request: &Request) -> Option<Access> {
         },
         // Its reads need the proposer too, so a second node would not answer sooner.
         Request::Strong(strong) => return strong.action.wait().is_zero().then_some(Access::Write),
+        Request::Load(_) => return None,
         _ => return as_write(request).map(|_| Access::Write),
     };
     match read.part {
@@ -121,21 +128,9 @@ pub(super) fn weight(request: &Request) -> u32 {
             },
             ..
         }) => value.len(),
-        _ => edits.map(|edit| size(&edit.mutation)).sum(),
+        _ => edits.map(|edit| edit.mutation.bytes()).sum(),
     };
     u32::try_from(bytes / UNIT).unwrap_or(u32::MAX).min(ROOM)
-}
-
-fn size(mutation: &Mutation) -> usize {
-    match mutation {
-        Mutation::Put(value) => value.len(),
-        Mutation::Add(elements)
-        | Mutation::Remove(elements)
-        | Mutation::Insert {
-            items: elements, ..
-        } => elements.iter().map(|element| element.len()).sum(),
-        Mutation::Delete | Mutation::Increment(_) | Mutation::Offer(_) | Mutation::Switch(_) => 0,
-    }
 }
 
 /// Sets how long the node may work on a request: a little less than the client waits, so that the
@@ -152,7 +147,10 @@ pub(super) fn set_times(request: &mut Request, timeout: Duration, age: Option<Du
         Request::Keys(keys) | Request::Leases(keys) => keys.timeout_ms = allowed_ms,
         Request::Sample(sample) => sample.timeout_ms = allowed_ms,
         Request::Watch(watch) => watch.timeout_ms = allowed_ms.saturating_sub(watch.wait_ms).max(1),
-        Request::Write(write) => set_write_times(write, allowed_ms, age),
+        Request::Backup(BackupRequest::Read(read)) => read.timeout_ms = allowed_ms,
+        Request::Write(write) | Request::Load(LoadRequest { first: write, .. }) => {
+            set_write_times(write, allowed_ms, age);
+        }
         Request::Strong(strong) => (strong.timeout_ms, strong.age_ms) = (allowed_ms, age_ms(age)),
         Request::InSession(session) => match &mut session.work {
             SessionWork::Read(read) => read.timeout_ms = allowed_ms,
@@ -162,6 +160,7 @@ pub(super) fn set_times(request: &mut Request, timeout: Duration, age: Option<Du
         Request::Inspect(inspect) => inspect.timeout_ms = allowed_ms,
         Request::Contents(contents) => contents.timeout_ms = allowed_ms,
         Request::Topology
+        | Request::Backup(BackupRequest::Buckets)
         | Request::CreateBucket(_)
         | Request::CreateStrongBucket { .. }
         | Request::ShowBucket { .. }
@@ -200,8 +199,8 @@ const UNIT: usize = 64 << 10;
 mod tests {
     use serde_bytes::ByteBuf;
 
-    use super::{Mutation, ROOM, Request, UNIT, weight};
-    use wire::{Edit, OperationId, WriteItem, WriteRequest};
+    use super::{ROOM, Request, UNIT, weight};
+    use wire::{Edit, Mutation, OperationId, WriteItem, WriteRequest};
 
     fn write(mutation: Mutation) -> Request {
         let edit = Edit {

@@ -85,7 +85,11 @@ impl Client {
         self.change_bucket(name, BucketChange::Drop(self.core.next_operation()))
     }
 
-    fn change_bucket(&self, name: &str, change: BucketChange) -> AdminRequest<Confirmation> {
+    pub(super) fn change_bucket(
+        &self,
+        name: &str,
+        change: BucketChange,
+    ) -> AdminRequest<Confirmation> {
         let name = name.to_owned();
         AdminRequest::change(self, Ok(Request::ChangeBucket { name, change }))
     }

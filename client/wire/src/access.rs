@@ -22,6 +22,8 @@ pub enum Right {
     Manage,
     /// See the state of the nodes and the ring, without any data. It concerns no bucket.
     Monitor,
+    /// Take backups, which read the keys and properties of all buckets.
+    Backup,
 }
 
 /// Buckets by name: one name, or the start of a name and `*`, such as `shop-*`. `*` alone means
@@ -82,7 +84,7 @@ pub struct Grant {
     pub client: String,
     /// The rights.
     pub rights: Vec<Right>,
-    /// The buckets. [`Right::Monitor`] needs none.
+    /// The buckets. [`Right::Monitor`] and [`Right::Backup`] need none.
     pub buckets: Vec<BucketPattern>,
 }
 
@@ -183,7 +185,7 @@ pub struct Confirmation {
 
 /// A text that is not a right.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[error("the rights are read, write, manage and monitor")]
+#[error("the rights are read, write, manage, monitor and backup")]
 pub struct UnknownRight;
 
 /// A text that is not a pattern of buckets.
@@ -196,7 +198,13 @@ pub struct BadPattern;
 
 impl Right {
     /// All rights.
-    pub const ALL: [Self; 4] = [Self::Read, Self::Write, Self::Manage, Self::Monitor];
+    pub const ALL: [Self; 5] = [
+        Self::Read,
+        Self::Write,
+        Self::Manage,
+        Self::Monitor,
+        Self::Backup,
+    ];
 
     /// Returns its name in commands.
     #[must_use]
@@ -206,13 +214,14 @@ impl Right {
             Self::Write => "write",
             Self::Manage => "manage",
             Self::Monitor => "monitor",
+            Self::Backup => "backup",
         }
     }
 
     /// Returns whether it is granted for particular buckets.
     #[must_use]
     pub fn has_bucket(self) -> bool {
-        self != Self::Monitor
+        !matches!(self, Self::Monitor | Self::Backup)
     }
 
     /// Returns the names of some rights, separated by commas.

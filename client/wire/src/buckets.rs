@@ -35,6 +35,9 @@ pub enum BucketChange {
     Empty(OperationId),
     /// Deletes all keys and the bucket. A retry has the same id, and deletes nothing.
     Drop(OperationId),
+    /// Makes the next versions and fencing tokens of a strong bucket greater than all of this term,
+    /// and than all that a cluster can have reached by now.
+    RaiseTerm(u32),
 }
 
 /// Everything that a node knows about a bucket without reading its keys.

@@ -125,6 +125,20 @@ pub struct Edit {
     pub mutation: Mutation,
 }
 
+impl Mutation {
+    /// Returns the bytes of its value, elements or items.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        match self {
+            Self::Put(value) => value.len(),
+            Self::Add(all) | Self::Remove(all) | Self::Insert { items: all, .. } => {
+                all.iter().map(|it| it.len()).sum()
+            }
+            Self::Delete | Self::Increment(_) | Self::Offer(_) | Self::Switch(_) => 0,
+        }
+    }
+}
+
 impl Edit {
     /// Returns a change of the key itself.
     #[must_use]

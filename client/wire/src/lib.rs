@@ -17,6 +17,7 @@
 #![deny(clippy::expect_used)]
 
 mod access;
+mod backup;
 mod buckets;
 mod codec;
 mod contents;
@@ -41,6 +42,10 @@ pub use access::{
     AccessAudit, AccessChange, AccessCheck, AccessList, AccessRequest, BadPattern, BucketPattern,
     CertifiedKey, Confirmation, EVERY_CLIENT, Grant, MissingRight, Quota, RevokedKey, Right,
     UnknownRight,
+};
+pub use backup::{
+    BackupBucket, BackupChange, BackupEntry, BackupPage, BackupRead, BackupRequest, BackupResponse,
+    LoadRequest,
 };
 pub use buckets::{BucketChange, BucketDetails, BucketSetting, Sample, SampleRequest};
 pub use codec::{

@@ -6,6 +6,7 @@
 use serde_bytes::ByteBuf;
 use thiserror::Error;
 
+use super::backup::LoadRequest;
 use super::{Edit, FailureKind, Key, Mutation, Page, WriteRequest};
 
 /// The largest key in bytes, partition key and sort key together: 4 KiB.
@@ -178,6 +179,23 @@ impl WriteRequest {
             check_context(&item.context)?;
         }
         Ok(())
+    }
+}
+
+impl LoadRequest {
+    /// Checks the sizes of the keys that it has beside its first write.
+    ///
+    /// # Errors
+    /// If anything exceeds its limit, or is missing.
+    pub fn check(&self) -> Result<(), LimitError> {
+        let keys = self.first.items.len().saturating_add(self.others.len());
+        at_most("the request has too many keys", keys, MAX_ITEMS)?;
+        self.others.iter().try_for_each(|(key, edits)| {
+            key.check()?;
+            edits.first().ok_or(LimitError::NoChange)?;
+            at_most("a key has too many changes", edits.len(), MAX_EDITS)?;
+            edits.iter().try_for_each(Edit::check)
+        })
     }
 }
 

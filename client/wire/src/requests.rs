@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use super::access::AccessRequest;
+use super::backup::{BackupRequest, LoadRequest};
 use super::buckets::{BucketChange, BucketSetting, SampleRequest};
 use super::contents::ContentsRequest;
 use super::kinds::{Edit, Kind};
@@ -126,6 +127,10 @@ pub enum Request {
     Leases(KeysRequest),
     /// Polls for changes. Older nodes do not know this request.
     Watch(WatchRequest),
+    /// Reads for a backup. Older nodes do not know this request.
+    Backup(BackupRequest),
+    /// Writes many keys at once. Older nodes do not know this request.
+    Load(LoadRequest),
 }
 
 impl Request {
@@ -140,10 +145,12 @@ impl Request {
             Self::Watch(watch) => &watch.bucket,
             Self::Sample(sample) => &sample.bucket,
             Self::Write(write) => &write.bucket,
+            Self::Load(load) => &load.first.bucket,
             Self::Inspect(inspect) => &inspect.bucket,
             Self::Contents(contents) => &contents.bucket,
             Self::InSession(session) => session.work.bucket_and_partition_key().0,
             Self::Topology
+            | Self::Backup(_)
             | Self::CreateBucket(_)
             | Self::CreateStrongBucket { .. }
             | Self::ShowBucket { .. }

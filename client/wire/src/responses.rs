@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
+use super::backup::BackupResponse;
 use super::buckets::{BucketDetails, Sample};
 use super::{
     AccessAudit, AccessCheck, AccessList, Confirmation, ContentsResponse, Durability, Failure, Key,
@@ -61,6 +62,8 @@ pub enum Response {
     Strong(StrongResponse),
     /// The answer to a poll for changes.
     Watch(WatchResponse),
+    /// The answer to a request of a backup.
+    Backup(BackupResponse),
 }
 
 /// The state of a key.

@@ -15,6 +15,7 @@
 )]
 
 pub mod access;
+pub mod backup;
 pub mod bench;
 pub mod bucket;
 pub mod clock;

@@ -189,6 +189,24 @@ pub enum Mutant {
     JournalNotCopied,
     /// A consumer of the simulator forgets a partition before it has saved the empty cursor.
     ResetBeforeSave,
+    /// A backup reads from an owner that lacks what the others had.
+    OneOwnerAsked,
+    /// A backup holds an increment that counts twice until it is cancelled.
+    DuplicateBackedUp,
+    /// A backup keeps the keys of its parent that a scan no longer finds.
+    DeletesMissed,
+    /// A backup of a partition ends with the last page of its scan.
+    ChangesInScanIgnored,
+    /// Layers that are merged above the base lose their removals.
+    MergeDropsDeletes,
+    /// A prune deletes the objects of a run that has not finished.
+    PruneIgnoresRunning,
+    /// A restore writes without the context of its read.
+    RestoreWithoutContext,
+    /// A restore adds the saved value of a counter to the live one.
+    CounterAddedNotSet,
+    /// A resumed restore takes a key that it has half written for somebody else's.
+    BegunKeySkipped,
 }
 
 impl Mutant {
@@ -307,6 +325,7 @@ pub use switch::*;
 /// Does something else instead while a deliberate bug is switched on. A build without the bugs has
 /// nothing in its place.
 #[cfg(feature = "mutants")]
+#[macro_export]
 macro_rules! mutant {
     ($bug:ident => $wrong:expr) => {
         if $crate::mutants::is_active($crate::mutants::Mutant::$bug) {
@@ -314,8 +333,10 @@ macro_rules! mutant {
         }
     };
 }
+/// Does nothing: this build has no deliberate bugs.
 #[cfg(not(feature = "mutants"))]
+#[macro_export]
 macro_rules! mutant {
     ($bug:ident => $wrong:expr) => {};
 }
-pub(crate) use mutant;
+pub use mutant;

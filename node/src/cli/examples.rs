@@ -191,6 +191,18 @@ pub const GROUPS: &[Group] = &[
         ],
     },
     Group {
+        title: "Backups",
+        examples: &[
+            "backup create s3://backups/shop --key-file backup.key --keep-journal 25h",
+            "backup list /srv/backups --max-age 26h",
+            "backup verify /srv/backups --read",
+            "backup prune /srv/backups --keep-last 24 --keep-daily 30",
+            "restore /srv/backups",
+            "restore /srv/backups --bucket carts --into carts-old",
+            "restore /srv/backups --undo 20261227T064550.123Z --dry-run",
+        ],
+    },
+    Group {
         title: "Keys of any kind",
         examples: &[
             "get users ada",

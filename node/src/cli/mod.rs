@@ -17,7 +17,7 @@ use std::future::Future;
 use std::path::Path;
 use std::process::ExitCode;
 
-use anyhow::Context;
+use anyhow::{Context, bail};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 pub use examples::{GROUPS, Group};
@@ -29,8 +29,8 @@ use starling_cli::data::{DataCommand, KeyArgs};
 use starling_cli::exit::{self, Exit};
 use starling_cli::output::{Color, Output, Style};
 use starling_cli::{
-    access, bench, bucket, export, hints, import, inspect, lock, node, repair, ring, status,
-    upgrade,
+    access, backup, bench, bucket, export, hints, import, inspect, lock, node, repair, ring,
+    status, upgrade,
 };
 
 /// A leaderless key-value store.
@@ -150,6 +150,15 @@ enum Command {
     /// CSV and TSV cells hold the exact contents. A note warns if a spreadsheet would run some of
     /// them as formulas; --escape-formulas prevents that.
     Export(export::ExportOptions),
+    /// Take, list, verify and prune backups.
+    #[command(subcommand)]
+    Backup(backup::BackupCommand),
+    /// Restore a backup, a bucket or a key, into any cluster.
+    ///
+    /// Buckets that do not exist are created. A bucket that has keys is refused, unless --missing,
+    /// --replace or --undo says which to write. The restore makes ordinary writes, so it is not
+    /// atomic, and concurrent writes survive it. Exit code 1 if a key could not be restored.
+    Restore(backup::restore::Options),
     /// Benchmark a cluster: throughput, latency, and CPU time per operation.
     ///
     /// Each worker starts its next operation when the previous one has finished. Read workloads
@@ -221,51 +230,47 @@ fn execute(cli: Cli, output: Output) -> anyhow::Result<ExitCode> {
         Command::Init(options) => block_on(init::run(options, output))?,
         Command::Config(command) => command.run(output),
         Command::Cert(command) => command.run(&global, output),
-        Command::Watch(options) => {
-            with_client(&global, async |it| watch::run(&it, options, output).await)
+        Command::Backup(backup::BackupCommand::Repository(command)) => {
+            block_on(command.run(output))?
         }
-        Command::Status => with_client(&global, async |client| status::run(&client, output).await),
-        Command::Node(command) => {
-            with_client(&global, async |client| command.run(&client, output).await)
-        }
-        Command::Hints(command) => {
-            with_client(&global, async |client| command.run(&client, output).await)
-        }
-        Command::Repair(command) => {
-            with_client(&global, async |client| command.run(&client, output).await)
-        }
-        Command::Access(command) => {
-            with_client(&global, async |client| command.run(&client, output).await)
-        }
-        Command::Upgrade(command) => {
-            with_client(&global, async |client| command.run(&client, output).await)
-        }
-        Command::Bucket(command) => {
-            with_client(&global, async |client| command.run(&client, output).await)
-        }
-        Command::Data(command) => with_client(&global, async |client| {
-            command.run(&client, &global.request, output).await
-        }),
-        Command::Inspect { target } => with_client(&global, async |client| {
-            inspect::run(&client, &target, output).await
-        }),
-        Command::Ring(command) => {
-            with_client(&global, async |client| command.run(&client, output).await)
-        }
-        Command::Import(options) => with_client(&global, async |client| {
-            import::run(&client, options, output).await
-        }),
-        Command::Export(options) => with_client(&global, async |client| {
-            export::run(&client, options, output).await
-        }),
-        Command::Bench(options) => with_client(&global, async |client| {
-            bench::run(&client, options, configured_port, output).await
-        }),
         Command::Completions(options) => manual::complete(&options, definition(), output),
         Command::Man(options) => manual::run(&options, definition(), output),
         Command::Version => version::run(output).map(|()| Exit::Done),
+        command => with_client(&global, async |it| {
+            run_as_client(command, &it, &global, output).await
+        }),
     };
     exit.map(ExitCode::from)
+}
+
+/// Runs a command that needs a connection to the cluster.
+async fn run_as_client(
+    command: Command,
+    client: &Client,
+    global: &GlobalOptions,
+    output: Output,
+) -> anyhow::Result<Exit> {
+    match command {
+        Command::Watch(options) => watch::run(client, options, output).await,
+        Command::Status => status::run(client, output).await,
+        Command::Node(command) => command.run(client, output).await,
+        Command::Hints(command) => command.run(client, output).await,
+        Command::Repair(command) => command.run(client, output).await,
+        Command::Access(command) => command.run(client, output).await,
+        Command::Upgrade(command) => command.run(client, output).await,
+        Command::Bucket(command) => command.run(client, output).await,
+        Command::Data(command) => command.run(client, &global.request, output).await,
+        Command::Inspect { target } => inspect::run(client, &target, output).await,
+        Command::Ring(command) => command.run(client, output).await,
+        Command::Import(options) => import::run(client, options, output).await,
+        Command::Export(options) => export::run(client, options, output).await,
+        Command::Backup(backup::BackupCommand::Create(options)) => {
+            backup::create::run(client, &options, global, output).await
+        }
+        Command::Restore(options) => backup::restore::run(client, &options, output).await,
+        Command::Bench(options) => bench::run(client, options, configured_port, output).await,
+        _ => bail!("this command needs no cluster, so connecting to one is a bug"),
+    }
 }
 
 /// Returns the port in the configuration file of a node.

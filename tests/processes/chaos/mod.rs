@@ -28,7 +28,6 @@ mod watches;
 
 use std::collections::BTreeSet;
 use std::env;
-use std::io::Write;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -39,6 +38,7 @@ use tokio::task::JoinSet;
 use nemesis::Nemesis;
 use plan::{Fault, RoundPlan};
 use starling::{Client, Kind};
+use starling_tests::cluster::print_notice;
 use starling_tests::cluster::{Engine, PATIENCE};
 use starling_tests::environment::number;
 use starling_tests::netns::{Sandbox, enter};
@@ -198,11 +198,6 @@ async fn inject(nemesis: &mut Nemesis, plan: &RoundPlan) -> anyhow::Result<()> {
     }
     tokio::time::sleep_until(start + plan.window).await;
     nemesis.heal(&filled).await
-}
-
-/// Prints a message to stderr directly, because the test harness hides the output of passing tests.
-fn print_notice(message: &str) -> anyhow::Result<()> {
-    writeln!(std::io::stderr(), "{message}").context("cannot write to stderr")
 }
 
 const SESSIONS: usize = 8;

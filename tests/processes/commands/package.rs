@@ -2,7 +2,7 @@
 //! systemd unit must be valid, and the command of the unit must start a node that notifies systemd.
 
 use std::fs;
-use std::io::{ErrorKind, Write};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
@@ -11,6 +11,7 @@ use tempfile::TempDir;
 use tokio::net::UnixDatagram;
 use tokio::process::{Child, Command};
 
+use starling_tests::cluster::print_notice;
 use starling_tests::cluster::{Certificates, Engine, Node, PATIENCE, starling};
 
 #[tokio::test]
@@ -197,9 +198,4 @@ fn find(directory: &Path, end: &str) -> anyhow::Result<Option<PathBuf>> {
         }
     }
     Ok(None)
-}
-
-/// Prints a message to stderr directly, because the test harness hides the output of passing tests.
-fn print_notice(message: &str) -> anyhow::Result<()> {
-    writeln!(std::io::stderr(), "{message}").context("cannot write to stderr")
 }

@@ -81,6 +81,7 @@ async fn the_commands_for_data_and_guarantees_work_as_printed() -> anyhow::Resul
         "docs/guarantees.md",
         "docs/strong-keys.md",
         "docs/watches.md",
+        "docs/backup.md",
     ] {
         let page = Page::read(page)?;
         for block in page.blocks().iter().filter(|block| block.language == "sh") {

@@ -10,11 +10,11 @@ use crate::access::everywhere;
 use crate::bad_input::raw::Raw;
 use starling::transport::{Alpn, Pem, certified_key};
 use starling::wire::{
-    AcceptedHarm, AccessChange, AccessRequest, BucketChange, ContentsRequest, CreateBucket, Edit,
-    FailureKind, InspectRequest, KeysRequest, LeaseAction, Mutation, Page, Part, Precondition,
-    ReadRequest, Request, Response, RingRequest, SampleRequest, ScanRequest, SessionRequest,
-    SessionWork, StrongAction, StrongRequest, WatchRequest, WatchScope, WatchStart, WriteItem,
-    WriteRequest,
+    AcceptedHarm, AccessChange, AccessRequest, BackupRequest, BucketChange, ContentsRequest,
+    CreateBucket, Edit, FailureKind, InspectRequest, KeysRequest, LeaseAction, LoadRequest,
+    Mutation, Page, Part, Precondition, ReadRequest, Request, Response, RingRequest, SampleRequest,
+    ScanRequest, SessionRequest, SessionWork, StrongAction, StrongRequest, WatchRequest,
+    WatchScope, WatchStart, WriteItem, WriteRequest,
 };
 use starling::{Client, Grant, Key, Kind, Right, Siblings};
 use starling_node::authority::CertificateFiles;
@@ -151,6 +151,8 @@ fn name(request: &Request) -> &'static str {
         Request::Scan(_) => "scan",
         Request::Keys(_) => "list keys",
         Request::Watch(_) => "watch",
+        Request::Backup(_) => "`backup create`",
+        Request::Load(_) => "`restore`: many keys at once",
         Request::Contents(_) => "export",
         Request::Inspect(_) => "`inspect`",
         Request::Write(write) if write.return_value => "write that returns the value",
@@ -176,6 +178,7 @@ fn name(request: &Request) -> &'static str {
         Request::Sample(_) => "`bucket show`: the size",
         Request::ChangeBucket { change, .. } => match change {
             BucketChange::Set(_) => "`bucket set`",
+            BucketChange::RaiseTerm(_) => "`restore`: versions of strong keys",
             BucketChange::Empty(_) => "`bucket empty`",
             BucketChange::Drop(_) => "`bucket drop`",
         },
@@ -195,14 +198,18 @@ fn name(request: &Request) -> &'static str {
         Request::Access(AccessRequest::List) => "`access list`",
         Request::Access(AccessRequest::Audit) => "`access audit`",
         Request::Access(AccessRequest::Check { .. }) => "`access check reader ...`",
-        Request::Access(AccessRequest::Change(change)) => match change {
-            AccessChange::Grant(_) => "`access grant`",
-            AccessChange::Revoke(_) => "`access revoke`",
-            AccessChange::Enforce(_) => "`access enforce`",
-            AccessChange::Limit { .. } => "`access limit`",
-            AccessChange::RevokeKey { .. } => "`cert revoke`",
-        },
+        Request::Access(AccessRequest::Change(change)) => title_of_change(change),
         Request::FinishUpgrade => "`upgrade finish`",
+    }
+}
+
+fn title_of_change(change: &AccessChange) -> &'static str {
+    match change {
+        AccessChange::Grant(_) => "`access grant`",
+        AccessChange::Revoke(_) => "`access revoke`",
+        AccessChange::Enforce(_) => "`access enforce`",
+        AccessChange::Limit { .. } => "`access limit`",
+        AccessChange::RevokeKey { .. } => "`cert revoke`",
     }
 }
 
@@ -211,6 +218,10 @@ fn requests(admin: &Client, spare: &CertificateFiles) -> anyhow::Result<Vec<Requ
     let mut all = vec![Request::Topology, Request::Unreachable];
     all.extend(reads());
     all.extend(writes(admin));
+    if let [Request::Write(first), ..] = writes(admin) {
+        let others = Vec::new();
+        all.push(Request::Load(LoadRequest { first, others }));
+    }
     let node = admin.topology().nodes().next().map_or(0, |it| it.node.0);
     let (is_paused, bytes_per_second) = (None, None);
     all.extend(strong_requests(admin));
@@ -271,6 +282,7 @@ fn strong_requests(admin: &Client) -> Vec<Request> {
         wait_ms: 0,
         timeout_ms: TIMEOUT_MS,
     }));
+    all.push(Request::Backup(BackupRequest::Buckets));
     all.push(Request::Leases(KeysRequest {
         bucket: bucket(),
         ring_partition: 0,
@@ -286,7 +298,7 @@ fn strong_requests(admin: &Client) -> Vec<Request> {
 }
 
 /// The requests that delete have one id, so all but the first are retries, which delete nothing.
-fn bucket_requests(admin: &Client) -> [Request; 6] {
+fn bucket_requests(admin: &Client) -> [Request; 7] {
     let (name, id) = (|| "carts".to_owned(), admin.next_operation());
     let change = |change| Request::ChangeBucket {
         name: name(),
@@ -308,6 +320,7 @@ fn bucket_requests(admin: &Client) -> [Request; 6] {
             timeout_ms: TIMEOUT_MS,
         }),
         change(BucketChange::Set(Vec::new())),
+        change(BucketChange::RaiseTerm(0)),
         change(BucketChange::Empty(id)),
         change(BucketChange::Drop(id)),
     ]
@@ -435,7 +448,7 @@ fn in_session(work: SessionWork) -> Request {
 /// The heading, the name, the rights and the bucket of a client.
 type Column = (&'static str, &'static str, &'static [Right], &'static str);
 
-const CLIENTS: [Column; 8] = [
+const CLIENTS: [Column; 9] = [
     ("any client, not enforced", "open", &[], ""),
     ("`read`", "reader", &[Right::Read], "carts"),
     ("`write`", "writer", &[Right::Write], "carts"),
@@ -447,6 +460,7 @@ const CLIENTS: [Column; 8] = [
     ),
     ("`manage`", "manager", &[Right::Manage], "carts"),
     ("`monitor`", "monitor", &[Right::Monitor], "*"),
+    ("`backup`", "archivist", &[Right::Backup], "*"),
     (
         "another bucket's",
         "other",

@@ -87,6 +87,7 @@ const FAMILY: &[&str] = &[
     "protocol",
     "store",
     "runtime",
+    "backup",
     "starling_cli",
     "starling_node",
     "starling_tests",

@@ -179,6 +179,7 @@ const IMPURE: &[&str] = &[
 const CLOCKS: &[&str] = &[
     "client/src/clock.rs",
     "client/transport/src/clock.rs",
+    "node/backup/src/clock.rs",
     "node/cli/src/clock.rs",
     "node/runtime/src/clock.rs",
 ];

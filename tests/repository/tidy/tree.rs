@@ -189,8 +189,13 @@ const CRATES: &[(&str, Names, Names)] = &[
         &["rocksdb"],
     ),
     (
+        "node/backup",
+        &["ring", "starling", "protocol"],
+        &["rocksdb", "axum"],
+    ),
+    (
         "node/cli",
-        &["ring", "crdt", "starling", "protocol", "store"],
+        &["ring", "crdt", "starling", "protocol", "store", "backup"],
         &["rocksdb", "axum"],
     ),
     ("node", FAMILY, &["rocksdb"]),
@@ -231,6 +236,7 @@ const FAMILY: &[&str] = &[
     "protocol",
     "store",
     "runtime",
+    "backup",
     "starling-cli",
     "starling-node",
 ];

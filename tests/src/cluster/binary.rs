@@ -6,6 +6,7 @@
 //! selects another binary, and `STARLING_EXAMPLES` a directory with the examples.
 
 use std::env;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
@@ -103,6 +104,38 @@ fn profile_directory() -> anyhow::Result<PathBuf> {
     let test = env::current_exe().context("this test has no path")?;
     let directory = test.ancestors().nth(2);
     Ok(directory.context("tests are in target/*/deps")?.to_owned())
+}
+
+/// Returns a program that `deploy/setup.sh tests` installs, or that is on the `PATH`. Without one,
+/// it says that the test is skipped.
+///
+/// # Errors
+/// If that cannot be printed.
+pub fn outside_program(name: &str) -> anyhow::Result<Option<PathBuf>> {
+    let home = env::var_os("HOME").map(|home| PathBuf::from(home).join(".cache"));
+    let cache = env::var_os("XDG_CACHE_HOME").map(PathBuf::from).or(home);
+    let path = env::var_os("PATH").unwrap_or_default();
+    let folders = cache
+        .map(|it| it.join("starling/programs/bin"))
+        .into_iter()
+        .chain(env::split_paths(&path));
+    let found = folders
+        .map(|folder| folder.join(name))
+        .find(|it| it.is_file());
+    if found.is_none() {
+        print_notice(&format!(
+            "SKIPPED a test with {name}: run `deploy/setup.sh tests`"
+        ))?;
+    }
+    Ok(found)
+}
+
+/// Prints a message to stderr directly, because the test harness hides the output of passing tests.
+///
+/// # Errors
+/// If that fails.
+pub fn print_notice(message: &str) -> anyhow::Result<()> {
+    writeln!(io::stderr(), "{message}").context("cannot write to stderr")
 }
 
 #[cfg(test)]

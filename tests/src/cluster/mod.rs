@@ -34,7 +34,7 @@ use anyhow::{Context, bail, ensure};
 use tempfile::TempDir;
 use tokio::process::Command;
 
-pub use binary::{example, starling};
+pub use binary::{example, outside_program, print_notice, starling};
 pub use certificates::Certificates;
 pub use command_line::CommandOutput;
 pub use config::{ConfigFile, Engine};

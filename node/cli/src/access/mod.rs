@@ -42,9 +42,9 @@ pub enum AccessCommand {
     Check {
         /// The name in the client's certificate.
         name: String,
-        /// One of read, write, manage and monitor.
+        /// One of read, write, manage, monitor and backup.
         action: Right,
-        /// The bucket. `monitor` needs none.
+        /// The bucket. `monitor` and `backup` need none.
         bucket: Option<String>,
     },
     /// List the requests that the rules do not allow, and the commands that would allow them.
@@ -84,8 +84,8 @@ pub enum AccessCommand {
 pub struct GrantArgs {
     /// The name in the client's certificate; `anonymous` for clients without one.
     name: String,
-    /// Some of read, write, manage and monitor, separated by commas, or `all`. That includes
-    /// monitor only together with the bucket '*'.
+    /// Some of read, write, manage, monitor and backup, separated by commas, or `all`. That
+    /// includes monitor and backup only together with the bucket '*'.
     rights: Rights,
     /// Names of buckets, or patterns such as 'shop-*' and '*'. Quote a pattern for the shell.
     #[arg(value_delimiter = ',')]

@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
-use serde_bytes::ByteBuf;
-
 use super::plan::ImportPlan;
 use crate::clock::{Stopwatch, wall};
 use crate::export::ExportRecord;
-use starling::wire::{Edit, Mutation, Outcome};
+use starling::wire::{Mutation, Outcome};
 use starling::{Bucket, Error, ErrorKind, Kind, OperationId, StrongBucket};
 
 /// The write of one record.
@@ -104,7 +102,7 @@ impl RecordWrite {
         }
         if !*has_position {
             for edit in &mut record.edits {
-                set_position(bucket, record.key.clone(), edit).await?;
+                bucket.move_to_end(&record.key, edit, None).await?;
             }
             *has_position = true;
         }
@@ -126,24 +124,6 @@ impl RecordWrite {
         let write = write.operation_id(self.operation).tried_before(age);
         Ok(write.await?.is_repeated())
     }
-}
-
-/// Appends list items to the last existing item. A retry keeps this position, because the cluster
-/// compares it to recognise the operation.
-async fn set_position(bucket: &Bucket, key: starling::Key, edit: &mut Edit) -> Result<(), Error> {
-    let Mutation::Insert { after, .. } = &mut edit.mutation else {
-        return Ok(());
-    };
-    let list = match edit.path.split_last() {
-        None => bucket.list(key),
-        Some((name, maps)) => {
-            let map = maps.iter().fold(bucket.map(key), |map, name| map.map(name));
-            map.list(name)
-        }
-    };
-    let last = list.scan().reverse().page_size(1).try_next().await?;
-    *after = last.map(|item| ByteBuf::from(item.position.as_bytes()));
-    Ok(())
 }
 
 /// Whether the operation id was already used for a different change.

@@ -79,6 +79,8 @@ enum Need<'a> {
     Rights(&'static [Right], &'a str),
     /// Any right on this bucket.
     AnyRight(&'a str),
+    /// To read this strong bucket, or to take backups.
+    StrongRead(&'a str),
     /// To be an admin, once the rules are enforced.
     Admin,
     /// To be an admin in any case.
@@ -116,7 +118,7 @@ impl Policy<'_> {
         let is_administrative = match need {
             Need::Admin | Need::AdminAlways => true,
             Need::Rights(rights, _) => rights.contains(&Right::Manage),
-            Need::Routing | Need::Own(_) | Need::AnyRight(_) => false,
+            Need::Routing | Need::Own(_) | Need::AnyRight(_) | Need::StrongRead(_) => false,
         };
         Decision {
             action,
@@ -171,6 +173,10 @@ impl Policy<'_> {
                 lack(&[Right::Write])?;
                 lack(&[Right::Read])
             }
+            (Need::StrongRead(bucket), _) => {
+                self.lack(role, Need::Rights(&[Right::Backup], ""))?;
+                self.lack(role, Need::Rights(&[Right::Read], bucket))
+            }
             (Need::Rights(rights, bucket), Role::Client(_)) => {
                 let lacking = rights.iter().copied();
                 let lacking = lacking.filter(|&right| !self.grants(role, right, bucket));
@@ -201,6 +207,8 @@ fn demand(request: &Request) -> (&'static str, Need<'_>) {
         Request::Inspect(inspect) => ("inspect", reads(&inspect.bucket)),
         Request::Contents(contents) => ("contents", reads(&contents.bucket)),
         Request::Write(write) => ("write", need_of_write(write)),
+        Request::Load(load) => ("write", need_of_write(&load.first)),
+        Request::Backup(_) => ("backup", Need::Rights(&[Right::Backup], "")),
         Request::InSession(session) => match &session.work {
             SessionWork::Read(read) => ("read", reads(&read.bucket)),
             SessionWork::Scan(scan) => ("scan", reads(&scan.bucket)),
@@ -211,7 +219,7 @@ fn demand(request: &Request) -> (&'static str, Need<'_>) {
         Request::Strong(strong) => (strong.action.name(), need_of_strong(strong)),
         Request::ShowBucket { name } => ("show_bucket", Need::AnyRight(name)),
         Request::ChangeBucket { name, change } => match change {
-            BucketChange::Set(_) => ("set_bucket", manages(name)),
+            BucketChange::Set(_) | BucketChange::RaiseTerm(_) => ("set_bucket", manages(name)),
             BucketChange::Empty(_) => ("empty_bucket", manages(name)),
             BucketChange::Drop(_) => ("drop_bucket", manages(name)),
         },
@@ -252,14 +260,13 @@ fn need_of_write(write: &WriteRequest) -> Need<'_> {
 fn need_of_strong(strong: &StrongRequest) -> Need<'_> {
     // The answer to a condition tells the version, and that about a lease tells its holder.
     let rights: &[Right] = match strong.action {
+        StrongAction::Get => return Need::StrongRead(&strong.bucket),
         ref action if action.is_read() => &[Right::Read],
         StrongAction::Write {
             condition: Precondition::None,
             ..
         } => &[Right::Write],
-        StrongAction::Get | StrongAction::Write { .. } | StrongAction::Lease(_) => {
-            &[Right::Read, Right::Write]
-        }
+        StrongAction::Write { .. } | StrongAction::Lease(_) => &[Right::Read, Right::Write],
     };
     Need::Rights(rights, &strong.bucket)
 }

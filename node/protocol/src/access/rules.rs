@@ -42,7 +42,7 @@ pub enum RuleError {
     #[error(transparent)]
     Name(#[from] BadClientName),
     /// No right is named.
-    #[error("no right is named; nothing was changed: name read, write, manage or monitor")]
+    #[error("no right is named; nothing was changed: name read, write, manage, monitor or backup")]
     NoRight,
     /// A right needs buckets, and none is named.
     #[error(
@@ -50,9 +50,11 @@ pub enum RuleError {
          or '*'"
     )]
     NoBucket(Right),
-    /// `monitor` was to be restricted to buckets.
-    #[error("`monitor` concerns the whole cluster; nothing was changed: name no bucket")]
-    MonitorOfBucket,
+    /// `monitor` or `backup` was to be restricted to buckets.
+    #[error(
+        "`monitor` and `backup` concern the whole cluster; nothing was changed: name no bucket"
+    )]
+    BucketOfClusterRight,
     /// A wider grant would still give the right.
     #[error(
         "the grant on '{wider}' would still give {client} `{right}` on {pattern}; nothing was \
@@ -315,7 +317,7 @@ fn pairs(grant: &Grant) -> Result<BTreeSet<Pair>, RuleError> {
         _ if rights.is_empty() => return Err(RuleError::NoRight),
         _ if grant.buckets.len() > MAX_RULES => return Err(RuleError::Full),
         Some(&right) if grant.buckets.is_empty() => return Err(RuleError::NoBucket(right)),
-        None if is_restricted => return Err(RuleError::MonitorOfBucket),
+        None if is_restricted => return Err(RuleError::BucketOfClusterRight),
         Some(_) | None => {}
     }
     let of_right = |right: Right| {

@@ -121,6 +121,8 @@ pub(super) enum Answer {
     StrongContents,
     /// The changes since a cursor.
     Watch(Watched),
+    /// The changes of all buckets in a vnode.
+    Backup(VnodeId),
 }
 
 /// What a poll watches.

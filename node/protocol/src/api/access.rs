@@ -41,7 +41,9 @@ impl ClientApi {
             return;
         };
         let is_known = |bucket: &Bucket| {
-            let mut rights = Right::ALL.into_iter().filter(|right| right.has_bucket());
+            let mut rights = Right::ALL
+                .into_iter()
+                .filter(|&right| right != Right::Monitor);
             rights.any(|right| policy.grants(role, right, &bucket.name))
         };
         match response {
@@ -73,6 +75,7 @@ impl ClientApi {
             | Response::Sample(_)
             | Response::Strong(_)
             | Response::Watch(_)
+            | Response::Backup(_)
             | Response::Status(_)
             | Response::MemberInfo(_)
             | Response::Inspection(_)

@@ -134,7 +134,10 @@ fn changes(query: StateQuery, rows: &BTreeMap<RowKey, Row>) -> Result<Vec<Conten
 }
 
 /// Returns the changes that would create the rows of one field, or of a key that is no map.
-fn changes_of_field(query: StateQuery, rows: &[VisibleRow<'_>]) -> Result<Vec<Change>, Failure> {
+pub(super) fn changes_of_field(
+    query: StateQuery,
+    rows: &[VisibleRow<'_>],
+) -> Result<Vec<Change>, Failure> {
     Ok(match query.kind {
         Kind::Value | Kind::Register | Kind::List => {
             let values = rows.iter().map(|(_, row)| values(query, row));
@@ -177,7 +180,12 @@ fn changes_of_field(query: StateQuery, rows: &[VisibleRow<'_>]) -> Result<Vec<Ch
 /// and the latest version of any other kind.
 fn values(query: StateQuery, row: &Row) -> Vec<Change> {
     let siblings = match (query.kind, query.siblings) {
-        (Kind::Value, Siblings::Keep(_)) => value::siblings(row),
+        (Kind::Value, Siblings::Keep(_)) => {
+            // The latest one comes last, so that it is the latest of the copy too.
+            let mut siblings = value::siblings(row);
+            siblings.sort_by_key(|it| (row.versions().get(&it.dot).map(|it| it.hlc), it.dot));
+            siblings
+        }
         _ => value::latest(row).into_iter().collect(),
     };
     let change = |one: Sibling| {

@@ -70,6 +70,8 @@ impl ClientApi {
             Request::Strong(strong) => self.accept_strong(now, strong),
             Request::CreateStrongBucket { name, n } => self.accept_strong_bucket(name, n),
             Request::Watch(watch) => self.accept_watch(now, role, &watch),
+            Request::Backup(request) => self.accept_backup(now, role, request),
+            Request::Load(load) => self.accept_load(now, load),
             Request::Write(write) => self.accept_write(now, write),
             Request::Inspect(inspect) => self.accept_inspect(now, &inspect),
             Request::Contents(contents) => self.accept_contents(now, &contents),
@@ -120,6 +122,9 @@ impl ClientApi {
                 .map_err(|error| failure::of_operation(error, *work)),
             (Answer::Watch(watched), OperationResult::Polled(done)) => {
                 self.watch_response(*watched, done)
+            }
+            (Answer::Backup(vnode), OperationResult::Polled(done)) => {
+                self.backup_response(*vnode, done)
             }
             (Answer::StrongContents, OperationResult::Strong(done)) => strong::contents(done),
             _ => Err(failure::unshowable(

@@ -9,13 +9,13 @@ use super::client_api::{ClientApi, ClusterView};
 use super::cursor::is_plain;
 use super::failure::{self, Work};
 use super::location::{deadline, quorum};
-use crate::cluster::{BucketRecord, Feature};
+use crate::cluster::Feature;
 use crate::coordinator::{ClientOperation, OperationError, ReadDone, ReadOperation};
 use crate::keys::{KeyPrefix, StrongRow, data_range, successor};
 use crate::messages::{Range, Selection};
 use crate::time::Moment;
 use crdt::Row;
-use ring::{BucketId, PartitionId, VnodeId};
+use ring::{BucketId, PartitionId, ReplicaCount, VnodeId};
 use wire::{Failure, Key, KeysRequest, KeysResponse, Response};
 
 impl ClientApi {
@@ -27,7 +27,7 @@ impl ClientApi {
     ) -> Result<Accepted, Failure> {
         let cluster = self.serving()?;
         let bucket = cluster.bucket(&keys.bucket)?;
-        let vnode = self.own_vnode(bucket, keys.ring_partition)?;
+        let vnode = self.own_vnode(bucket.n, keys.ring_partition)?;
         let (start, to) = data_range(vnode, cluster.ring.layout().q_bits());
         let cursor = keys.cursor.as_ref();
         let cursor = cursor.map(|cursor| position(cluster, bucket.storage_id(), cursor));
@@ -60,8 +60,8 @@ impl ClientApi {
     }
 
     /// Returns the vnode of a bucket in a partition of the ring, if this node owns it.
-    pub(super) fn own_vnode(&self, bucket: &BucketRecord, number: u32) -> Result<VnodeId, Failure> {
-        let (cluster, n, partition) = (self.cluster()?, bucket.n, PartitionId(number));
+    pub(super) fn own_vnode(&self, n: ReplicaCount, number: u32) -> Result<VnodeId, Failure> {
+        let (cluster, partition) = (self.cluster()?, PartitionId(number));
         let owners = cluster.ring.owners(n, partition).ok_or_else(|| {
             failure::bad_request(&format_args!(
                 "the ring has no partition {number}; nothing was read: refresh the ring"

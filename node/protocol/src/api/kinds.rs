@@ -66,13 +66,18 @@ pub(super) enum Detail {
 impl StateQuery {
     /// Creates the query for everything in a key.
     pub(super) fn new(kind: Kind, siblings: Siblings, now: Moment) -> Self {
+        Self::at(kind, siblings, now.wall_ms)
+    }
+
+    /// Creates the same query for a time in milliseconds since the Unix epoch.
+    pub(super) fn at(kind: Kind, siblings: Siblings, now_ms: u64) -> Self {
         Self {
             kind,
             siblings,
             depth: 0,
             detail: Detail::Values,
             reverse: false,
-            now_ms: now.wall_ms,
+            now_ms,
         }
     }
 }

@@ -15,6 +15,7 @@
 
 mod accepted;
 mod access;
+mod backup;
 mod buckets;
 mod client_api;
 mod contents;
@@ -25,6 +26,7 @@ mod fields;
 mod inspect;
 mod keys;
 mod kinds;
+mod load;
 mod location;
 mod read;
 mod request_summary;

@@ -38,6 +38,7 @@ impl RequestSummary {
             Request::Read(read) => Some(Self::of_read(read)),
             Request::Scan(scan) => Some(Self::of_scan(scan)),
             Request::Write(write) => Some(Self::of_write(write)),
+            Request::Load(load) => Some(Self::of_write(&load.first)),
             Request::InSession(session) => Some(match &session.work {
                 SessionWork::Read(read) => Self::of_read(read),
                 SessionWork::Scan(scan) => Self::of_scan(scan),
@@ -71,6 +72,7 @@ impl RequestSummary {
             }
             // A poll is slow on purpose too.
             Request::Watch(_)
+            | Request::Backup(_)
             | Request::Topology
             | Request::CreateBucket(_)
             | Request::CreateStrongBucket { .. }
@@ -154,6 +156,7 @@ pub fn describe_change(request: &Request) -> String {
         Request::CreateStrongBucket { name, n } => format!("{name} kind=strong n={n}"),
         Request::ChangeBucket { name, change } => match change {
             BucketChange::Set(settings) => format!("{name}{}", describe_settings(settings)),
+            BucketChange::RaiseTerm(term) => format!("{name} term>{term}"),
             BucketChange::Empty(_) | BucketChange::Drop(_) => name.clone(),
         },
         Request::Drain(drains) => format!("undo={}", !drains),

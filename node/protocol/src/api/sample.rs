@@ -29,7 +29,7 @@ impl ClientApi {
     ) -> Result<Accepted, Failure> {
         let cluster = self.serving()?;
         let bucket = cluster.bucket(&sample.bucket)?;
-        let vnode = self.own_vnode(bucket, sample.ring_partition)?;
+        let vnode = self.own_vnode(bucket.n, sample.ring_partition)?;
         let bits = cluster.ring.layout().q_bits();
         let (from, to) = data_range(vnode, bits);
         let selection = Selection::Range(Range {

@@ -16,7 +16,8 @@ use crate::cluster::{BucketRecord, Feature};
 use crate::coordinator::{ClientOperation, OperationError, PollOperation};
 use crate::keys::{Bounds, data_range};
 use crate::messages::{Poll, PollAnswer, PollScope, Position, Shape, Start};
-use crate::time::Moment;
+use crate::time::{Moment, Time};
+use crdt::dots::DotSet;
 use crdt::kinds::rules::RowLayout;
 use ring::{BucketId, VnodeId};
 use wire::{
@@ -38,7 +39,7 @@ impl ClientApi {
         } else if bucket.is_strong() && watch.r.is_some() {
             return Err(failure::strong_without_r());
         }
-        check_times(watch)?;
+        check_times(watch.keep_ms, watch.wait_ms)?;
         let (vnode, rows) = self.rows_of(bucket, watch)?;
         let watched = Watched {
             name: bucket.id,
@@ -65,17 +66,13 @@ impl ClientApi {
             },
             shape: shape_of(bucket),
             start,
+            covers: DotSet::default(),
             r: quorum(cluster, bucket, "r", watch.r.or(bucket.life.defaults.r))?,
             keep_ms: watch.keep_ms,
             wait_until: (!wait.is_zero()).then(|| now.time.after(wait)),
             patience: deadline.since(now.time),
         });
-        let client = xxh3_64(role.to_string().as_bytes());
-        let operation = ClientOperation::Poll(PollOperation {
-            poll,
-            client,
-            deadline,
-        });
+        let operation = poll_operation(poll, role, deadline);
         Ok(Accepted::operation(operation, Answer::Watch(watched)))
     }
 
@@ -87,7 +84,7 @@ impl ClientApi {
     ) -> Result<(VnodeId, Bounds), Failure> {
         let (key, to) = match &watch.scope {
             WatchScope::Partition(number) => {
-                let vnode = self.own_vnode(bucket, *number)?;
+                let vnode = self.own_vnode(bucket.n, *number)?;
                 return Ok((
                     vnode,
                     data_range(vnode, self.cluster()?.ring.layout().q_bits()),
@@ -156,7 +153,7 @@ impl ClientApi {
             }
         };
         let tokens = &self.cluster()?.tokens;
-        let cursor = Cursor::of(watched, &page.position).encode();
+        let cursor = Cursor::of(watched.bucket, watched.scope, &page.position).encode();
         let cursor = tokens.seal_cursor(watched.name, &cursor);
         let cursor = cursor.ok_or_else(|| failure::unshowable("a cursor cannot be encrypted"))?;
         Ok(Response::Watch(WatchResponse::Page(WatchPage {
@@ -167,16 +164,23 @@ impl ClientApi {
     }
 }
 
-fn check_times(watch: &WatchRequest) -> Result<(), Failure> {
-    if !(MIN_KEEP_MS..=MAX_KEEP_MS).contains(&watch.keep_ms) {
+pub(super) fn poll_operation(poll: Box<Poll>, role: &Role, deadline: Time) -> ClientOperation {
+    let client = xxh3_64(role.to_string().as_bytes());
+    ClientOperation::Poll(PollOperation {
+        poll,
+        client,
+        deadline,
+    })
+}
+
+pub(super) fn check_times(keep_ms: u64, wait_ms: u32) -> Result<(), Failure> {
+    if !(MIN_KEEP_MS..=MAX_KEEP_MS).contains(&keep_ms) {
         return Err(failure::bad_request(&format_args!(
-            "changes cannot be kept for {} ms; nothing was read: ask for 1 second to 7 days",
-            watch.keep_ms
+            "changes cannot be kept for {keep_ms} ms; nothing was read: ask for 1 second to 7 days"
         )));
-    } else if watch.wait_ms > MAX_WAIT_MS {
+    } else if wait_ms > MAX_WAIT_MS {
         return Err(failure::bad_request(&format_args!(
-            "a poll cannot wait for {} ms; nothing was read: allow up to {MAX_WAIT_MS} ms",
-            watch.wait_ms
+            "a poll cannot wait for {wait_ms} ms; nothing was read: allow up to {MAX_WAIT_MS} ms"
         )));
     }
     Ok(())

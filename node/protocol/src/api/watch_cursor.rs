@@ -6,7 +6,6 @@
 //!   | the bounds of the snapshot, if one is under way
 //! ```
 
-use super::accepted::Watched;
 use super::token::SealedDots;
 use crate::keys::Bounds;
 use crate::messages::Position;
@@ -24,10 +23,10 @@ pub(super) struct Cursor {
 }
 
 impl Cursor {
-    pub(super) fn of(watched: Watched, position: &Position) -> Self {
+    pub(super) fn of(bucket: BucketId, scope: u64, position: &Position) -> Self {
         Self {
-            bucket: watched.bucket,
-            scope: watched.scope,
+            bucket,
+            scope,
             shown: SealedDots::of(&position.shown),
             unseen: position.unseen.clone(),
             scan: position.scan.clone(),

@@ -68,7 +68,7 @@ pub(super) fn events_of(tokens: &TokenKey, watched: Watched, page: &ChangePage) 
         .collect()
 }
 
-fn key_of(update: &KeyUpdate) -> Key {
+pub(super) fn key_of(update: &KeyUpdate) -> Key {
     let of = |prefix: &KeyPrefix| {
         let (partition, sort) = prefix.keys();
         Key {

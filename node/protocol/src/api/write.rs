@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::io;
 
 use bytes::Bytes;
+use serde::Serialize;
 use serde_bytes::ByteBuf;
 use xxhash_rust::xxh3::{Xxh3Default, xxh3_64};
 
@@ -189,7 +190,7 @@ fn open_context(
     opened.map_err(|bad| failure::bad_context(&bad))
 }
 
-fn edits(
+pub(super) fn edits(
     location: &KeyLocation<'_>,
     item: WriteItem,
     operation: OpId,
@@ -358,7 +359,7 @@ fn asked_ttl(ttl_ms: Option<u64>) -> Option<u64> {
     ttl_ms.filter(|&ttl| ttl != NO_TTL)
 }
 
-fn check_ttl(ttl_ms: Option<u64>, edits: &[Edit]) -> Result<(), Failure> {
+pub(super) fn check_ttl(ttl_ms: Option<u64>, edits: &[Edit]) -> Result<(), Failure> {
     let Some(ttl) = ttl_ms else {
         return Ok(());
     };
@@ -386,7 +387,6 @@ fn digest(write: &WriteRequest) -> Result<u32, Failure> {
         (&item.sort, item.only_if_current, edits)
     });
     let asked: Vec<_> = asked.collect();
-    let mut hasher = Hasher(Xxh3Default::new());
     // The bucket's default is left out too, because it may change between two tries.
     let asked = (
         &write.bucket,
@@ -394,7 +394,12 @@ fn digest(write: &WriteRequest) -> Result<u32, Failure> {
         asked,
         asked_ttl(write.ttl_ms),
     );
-    let written = rmp_serde::encode::write(&mut hasher, &asked);
+    digest_of(&asked)
+}
+
+pub(super) fn digest_of(asked: &impl Serialize) -> Result<u32, Failure> {
+    let mut hasher = Hasher(Xxh3Default::new());
+    let written = rmp_serde::encode::write(&mut hasher, asked);
     written.map_err(|error| failure::bad_request(&error))?;
     // The upper half of the hash.
     Ok((hasher.0.digest() >> 32) as u32)

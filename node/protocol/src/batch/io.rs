@@ -140,6 +140,15 @@ pub struct StrongScope {
     pub counts: Vec<ReplicaCount>,
     /// When operators have accepted that acknowledged writes are lost.
     pub loss: AcceptedLoss,
+    /// The least term that a restore has asked for.
+    pub raised_term: u32,
+}
+
+impl StrongScope {
+    /// Returns the least term in which an owner may propose.
+    pub(crate) fn least_term(&self) -> u32 {
+        self.loss.least_term().max(self.raised_term)
+    }
 }
 
 impl Input {

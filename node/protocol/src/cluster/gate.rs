@@ -35,7 +35,7 @@ pub enum Feature {
     BoundedGrowth,
     /// Strong keys and leases.
     StrongKeys,
-    /// Watches, and the journals that they keep.
+    /// Watches and backups, and the journals that they keep.
     Watches,
 }
 

@@ -125,6 +125,7 @@ impl Control {
         let scope = self.state().map(|state| StrongScope {
             counts: state.buckets.strong_counts(),
             loss: state.plan.accepted_loss(),
+            raised_term: state.buckets.raised_term(),
         });
         if let Some(scope) = scope.filter(|scope| *scope != self.strong_scope) {
             self.strong_scope.clone_from(&scope);

@@ -2,7 +2,8 @@
 //!
 //! The event log says that too, but only for seconds. So a poll writes a *subscription* into a
 //! reserved row, which replicates like any other. Each owner that has the row keeps a journal of
-//! the bucket until the subscription ends. Nothing is kept for a single watcher.
+//! the bucket until the subscription ends. Nothing is kept for a single watcher. Backups share
+//! one journal of all buckets.
 //!
 //! ```text
 //!   clock     unknown   events from before the journal, from a full sync, or out of its retention
@@ -20,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use crate::event::Event;
-use crate::keys::{RowKey, bucket_of, journal_range, last_number};
+use crate::keys::{ALL_BUCKETS, RESERVED_BUCKET, RowKey, bucket_of, journal_range, last_number};
 use crate::messages::PollScope;
 use crate::mutants::mutant;
 use crate::storage::{Source, SourceError, Stage, Table};
@@ -110,6 +111,12 @@ impl Journals {
         if let Some(journal) = event.row.bucket().and_then(|it| self.get_mut(it)) {
             journal.append(event.dot, &event.row, stage);
             self.news.rows.insert(event.row.clone());
+        }
+        // The polls of backups never wait, so they need no news.
+        if let Some(journal) = self.get_mut(ALL_BUCKETS)
+            && event.row.bucket() != Some(RESERVED_BUCKET)
+        {
+            journal.append(event.dot, &event.row, stage);
         }
     }
 

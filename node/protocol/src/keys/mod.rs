@@ -431,6 +431,8 @@ fn skip_prefix(decoder: &mut Decoder<'_>) -> Result<(), DecodeError> {
 
 /// The id in the keys of rows that belong to no bucket.
 pub const RESERVED_BUCKET: BucketId = BucketId(0);
+/// Stands for all buckets in polls and journals. No bucket has an id so near the reserved one.
+pub const ALL_BUCKETS: BucketId = BucketId(u64::MAX);
 /// The length of n, token and bucket in a key.
 const FIXED: usize = 17;
 const ESCAPED_ZERO: u8 = 255;

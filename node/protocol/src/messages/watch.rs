@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::keys::{Bounds, KeyPrefix, RowKey};
+use crate::keys::{ALL_BUCKETS, Bounds, KeyPrefix, RESERVED_BUCKET, RowKey, bucket_of};
 use crate::messages::encoded;
 use crate::time::Time;
 use crdt::dots::DotSet;
@@ -24,6 +24,8 @@ pub struct Poll {
     pub shape: Shape,
     /// Where to begin.
     pub start: Start,
+    /// Events that the vnode must have before it answers.
+    pub covers: DotSet,
     /// How many owners must hold what the answer shows.
     pub r: u8,
     /// For how long the journal must keep the changes that follow, in milliseconds.
@@ -37,7 +39,7 @@ pub struct Poll {
 /// The rows of one bucket in a range.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PollScope {
-    /// The bucket.
+    /// The bucket, or [`ALL_BUCKETS`].
     pub bucket: BucketId,
     /// The range.
     pub rows: Bounds,
@@ -54,6 +56,8 @@ pub enum Shape {
     Collection,
     /// They are strong keys, whose rows do not tell which value was chosen.
     Strong,
+    /// They are of any kind, and each part is sent by itself. Strong keys are only named.
+    Parts,
 }
 
 /// Where a poll begins.
@@ -114,6 +118,10 @@ pub struct ChangePage {
     pub read_ms: u64,
     /// About how many bytes the rows take.
     pub bytes: usize,
+    /// For [`Shape::Parts`]: the greatest term of strong keys.
+    pub term: u32,
+    /// For [`Shape::Parts`]: what retries have added twice to counters, by the heads of their rows.
+    pub counted_twice: BTreeMap<Vec<u8>, i64>,
 }
 
 /// What a page says of a key.
@@ -133,7 +141,14 @@ impl PollScope {
     /// Returns whether a row is watched.
     pub(crate) fn contains(&self, row: &RowKey) -> bool {
         let (from, to) = &self.rows;
-        row.bucket() == Some(self.bucket) && (&from[..]..&to[..]).contains(&row.as_bytes())
+        self.has_bucket_of(row.as_bytes()) && (&from[..]..&to[..]).contains(&row.as_bytes())
+    }
+
+    /// Returns whether the bucket of a row is watched.
+    pub(crate) fn has_bucket_of(&self, row: &[u8]) -> bool {
+        bucket_of(row).is_some_and(|it| {
+            it == self.bucket || (self.bucket == ALL_BUCKETS && it != RESERVED_BUCKET)
+        })
     }
 }
 

@@ -55,6 +55,12 @@ impl AcceptedLoss {
     }
 }
 
+/// Returns a term above `term`, and above all that any cluster can have reached at this time: terms
+/// grow by takeovers, which are rarer than one a second, and by jumps to the time.
+pub(crate) fn term_above(term: u32, wall_ms: u64) -> u32 {
+    seconds(wall_ms).max(term.saturating_add(1).min(u32::MAX / 2))
+}
+
 /// Half of all terms are left, however wrong a clock is.
 fn seconds(wall_ms: u64) -> u32 {
     let since = (wall_ms / 1_000).saturating_sub(YEAR_2020);

@@ -23,6 +23,7 @@ use crdt::{Dot, Hlc, Row};
 pub use lease::MAX_CONTENDERS;
 pub(crate) use lease::{Contender, Queue};
 pub(crate) use lineage::Lineage;
+pub(crate) use loss::term_above;
 pub use loss::{AcceptedLoss, Voting};
 
 /// The order of proposals: the term in the upper half, and a sequence within it in the lower one.
@@ -105,9 +106,9 @@ impl Claim {
     }
 
     /// Returns the claim that follows this one.
-    pub(crate) fn next(self, loss: AcceptedLoss) -> Self {
+    pub(crate) fn next(self, least_term: u32) -> Self {
         Self {
-            term: self.term.saturating_add(1).max(loss.least_term()),
+            term: self.term.saturating_add(1).max(least_term),
         }
     }
 

@@ -61,11 +61,14 @@ fn terms_grow_after_each_accepted_loss_even_from_the_same_backup() {
         AcceptedLoss::default(),
         1_700_000_000_000,
     );
-    assert_eq!(claim.next(never).term, 8);
+    assert_eq!(claim.next(never.least_term()).term, 8);
     let (first, second) = (never.renewed(now_ms), never.renewed(now_ms + 60_000));
-    let after = claim.next(first);
+    let after = claim.next(first.least_term());
     assert_eq!(Claim::decode(&after.encode()), Ok(after));
-    assert!(claim.next(never) < after && after.next(first) < claim.next(second));
+    assert!(
+        claim.next(never.least_term()) < after
+            && after.next(first.least_term()) < claim.next(second.least_term())
+    );
     assert!(first.covers(claim, now_ms + 60_000) && !never.covers(claim, now_ms));
     assert!(!first.covers(after, now_ms) && !first.covers(claim, now_ms + 3_600_000));
 }

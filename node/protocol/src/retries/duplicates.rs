@@ -88,12 +88,16 @@ impl Duplicates {
         self.operations.keys().copied()
     }
 
+    /// Those of which an increment may still count twice, in order.
+    pub(crate) fn open(&self) -> impl Iterator<Item = OpId> + '_ {
+        let all = self.operations.iter();
+        all.filter_map(|(&id, state)| (*state == State::Open).then_some(id))
+    }
+
     /// Returns the next operations to check, at most [`PER_PASS`]: those of which an increment may
     /// still count twice. It continues after those that it returned last, so that none starves.
     pub(crate) fn next_open(&mut self) -> Vec<OpId> {
-        let open = self.operations.iter();
-        let open = open.filter(|(_, state)| **state == State::Open);
-        let mut open: Vec<OpId> = open.map(|(&id, _)| id).collect();
+        let mut open: Vec<OpId> = self.open().collect();
         let checked = open.partition_point(|id| Some(*id) <= self.last_checked);
         open.rotate_left(checked);
         open.truncate(PER_PASS);

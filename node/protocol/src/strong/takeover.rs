@@ -62,7 +62,7 @@ impl Owner<'_, '_> {
         };
         let is_current = self.state.view.serves()
             && term.sequence < u32::MAX
-            && term.claim.term >= self.vnodes.topology.strong.loss.least_term()
+            && term.claim.term >= self.vnodes.topology.strong.least_term()
             && self
                 .read(|vnode, stage| vnode.promised(|_| true, stage))?
                 .term
@@ -167,7 +167,7 @@ impl Owner<'_, '_> {
             .answers()
             .map(|(_, it)| it.promised)
             .fold(own, Claim::max);
-        let claim = promised.next(self.vnodes.topology.strong.loss);
+        let claim = promised.next(self.vnodes.topology.strong.least_term());
         let row = self.vnode()?.term_row();
         let change = self.change(|vnode, hlc, stage| {
             vnode.overwrite(hlc, &row, Some(claim.encode()), None, stage)

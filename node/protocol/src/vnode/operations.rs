@@ -1,15 +1,18 @@
 //! How a vnode keeps the records of operations, and sees to it that each operation counts once
 //! ([`crate::retries`]).
 
+use std::collections::BTreeMap;
+
 use crate::event::Event;
 use crate::journal::Journal;
 use crate::keys::RowKey;
 use crate::messages::{Change, KeyedRecord};
 use crate::mutants::mutant;
-use crate::retries::{Cancellation, Record, RowChange, duplicate_increments};
+use crate::retries::{Cancellation, Increment, Record, RowChange, duplicate_increments};
 use crate::storage::{SourceError, Stage};
+use crate::vnode::write::share_of;
 use crate::vnode::{Limits, Vnode};
-use crdt::kinds::counter;
+use crdt::kinds::{Leaf, counter};
 use crdt::{Hlc, OpId, Row};
 
 impl Vnode {
@@ -115,6 +118,41 @@ impl Vnode {
             }
         }
         Ok(is_done)
+    }
+
+    /// Returns what the duplicates that are not cancelled yet add to each counter, by the head of
+    /// its rows. A cancellation waits for every owner, and a backup must not.
+    pub(crate) fn counted_twice(
+        &self,
+        stage: &Stage<'_>,
+    ) -> Result<BTreeMap<Vec<u8>, i64>, SourceError> {
+        let mut sums: BTreeMap<Vec<u8>, i64> = BTreeMap::new();
+        mutant!(DuplicateBackedUp => return Ok(sums));
+        for id in self.records.duplicates.open() {
+            let Some(record) = self.records.get(id, stage)? else {
+                continue;
+            };
+            for Increment { place, row, amount } in &record.increments {
+                let here = record
+                    .applied
+                    .at_offset(*place)
+                    .filter(|&dot| self.clock.contains(dot));
+                for dot in here.skip(1) {
+                    let counts = if row.leaf() == Leaf::Share {
+                        let key = row.share_of(dot.actor);
+                        let share = share_of(&key, &stage.row(&key)?)?;
+                        share.added().upto >= dot.counter && !share.is_settled(dot.counter)
+                    } else {
+                        !record.taken_back.contains(&dot)
+                    };
+                    if counts {
+                        let sum = sums.entry(row.head().to_vec()).or_default();
+                        *sum = sum.saturating_add(*amount);
+                    }
+                }
+            }
+        }
+        Ok(sums)
     }
 
     /// Removes the versions that stand in a row although an alias of them is gone. `before` is the

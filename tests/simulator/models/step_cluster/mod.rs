@@ -2,6 +2,7 @@
 //! together.
 
 mod archives;
+mod backups;
 mod cap;
 mod catching_up;
 mod damage;

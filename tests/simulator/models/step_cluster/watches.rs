@@ -52,6 +52,7 @@ impl Watcher {
             },
             shape: self.shape,
             start: self.start.clone(),
+            covers: Default::default(),
             r: self.r,
             keep_ms: self.keep_ms,
             wait_until: wait.map(|wait| cluster.now().time.after(wait)),

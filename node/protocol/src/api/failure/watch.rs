@@ -6,8 +6,8 @@ use wire::{Failure, FailureKind};
 pub(in crate::api) fn watch_before_upgrade() -> Failure {
     refused(
         FailureKind::BadRequest,
-        "watches need a format that the cluster has not turned on; nothing was read: upgrade all \
-         nodes, and run `starling upgrade finish`",
+        "watches and backups need a format that the cluster has not turned on; nothing was read: \
+         upgrade all nodes, and run `starling upgrade finish`",
     )
 }
 

@@ -18,6 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::keys::{DroppedBuckets, RESERVED_BUCKET};
+use crate::proposals::term_above;
 pub use error::BucketError;
 pub use properties::{BucketProperties, Defaults};
 use record::StrongUse;
@@ -74,6 +75,7 @@ impl Buckets {
                 record.life.last_request = dropped.life.last_request;
                 record.life.earlier_counts = dropped.life.earlier_counts | 1 << u8::from(dropped.n);
                 record.life.strong = strong_after(dropped, &record)?;
+                record.raise_term(dropped.raised_term());
             }
             None => self.check_new_name(&record)?,
         }
@@ -132,6 +134,7 @@ impl Buckets {
         let mut record = self.find(name)?.clone();
         match change {
             BucketChange::Set(settings) => record.set_defaults(record.properties().with(settings)?),
+            BucketChange::RaiseTerm(term) => record.raise_term(term_above(*term, stamp.wall_ms)),
             BucketChange::Empty(id) => {
                 record.life.generation = next_generation(&record)?;
                 record.life.last_request = hash_of(*id);
@@ -244,6 +247,15 @@ impl Buckets {
             .values()
             .filter_map(|record| Some(record.life.strong?.n));
         counts.collect::<BTreeSet<_>>().into_iter().collect()
+    }
+
+    /// The least term that a restore has asked for. Terms belong to vnodes, so it holds for all.
+    pub(crate) fn raised_term(&self) -> u32 {
+        self.records
+            .values()
+            .map(BucketRecord::raised_term)
+            .max()
+            .unwrap_or(0)
     }
 
     /// How many there are.

@@ -64,6 +64,9 @@ pub(super) struct StrongUse {
     pub(super) n: ReplicaCount,
     /// Whether the present generation is strong.
     pub(super) is_current: bool,
+    /// The least term that a restore has asked for.
+    #[serde(default)]
+    pub(super) raised_term: u32,
 }
 
 /// When and where a bucket was created. Of two records of one name, the smaller stamp wins.
@@ -92,6 +95,7 @@ impl BucketRecord {
                 strong: properties.is_strong.then_some(StrongUse {
                     n: properties.n,
                     is_current: true,
+                    raised_term: 0,
                 }),
                 ..Life::default()
             },
@@ -175,10 +179,22 @@ impl BucketRecord {
     /// Joins another record with the same id.
     pub(super) fn join(&mut self, other: &Self) {
         let earlier_counts = self.life.earlier_counts | other.life.earlier_counts;
+        let raised_term = self.raised_term().max(other.raised_term());
         if other.rank() < self.rank() {
             self.clone_from(other);
         }
         self.life.earlier_counts = earlier_counts;
+        self.raise_term(raised_term);
+    }
+
+    pub(super) fn raised_term(&self) -> u32 {
+        self.life.strong.map_or(0, |it| it.raised_term)
+    }
+
+    pub(super) fn raise_term(&mut self, term: u32) {
+        if let Some(strong) = &mut self.life.strong {
+            strong.raised_term = strong.raised_term.max(term);
+        }
     }
 
     /// Returns whether `other` was created at the same time as this one, with other properties.
@@ -196,6 +212,10 @@ impl BucketRecord {
     fn rank(&self) -> impl Ord {
         let life = Life {
             earlier_counts: 0,
+            strong: self.life.strong.map(|it| StrongUse {
+                raised_term: 0,
+                ..it
+            }),
             ..self.life
         };
         // Only a majority creates a strong bucket, so a rival from the other side has to yield.

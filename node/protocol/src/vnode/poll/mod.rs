@@ -4,7 +4,9 @@
 mod page;
 
 use crate::journal::Journal;
-use crate::messages::{ChangePage, ChangedRow, ChangedRows, Poll, PollAnswer, Position, Start};
+use crate::messages::{
+    ChangePage, ChangedRow, ChangedRows, Poll, PollAnswer, Position, Shape, Start,
+};
 use crate::mutants::mutant;
 use crate::storage::{SourceError, Stage};
 use crate::vnode::{Limits, Vnode};
@@ -23,7 +25,7 @@ impl Vnode {
         if !self.serves_polls() {
             return Ok(PollAnswer::CatchingUp);
         }
-        let Some(mut position) = self.position_of(poll) else {
+        let Some(mut position) = self.position_of(poll).filter(|_| self.has_heard(poll)) else {
             return Ok(PollAnswer::Behind);
         };
         let mut page = PageReader::new(poll, self.clears(), limits, stage);
@@ -42,13 +44,29 @@ impl Vnode {
         }
         mutant!(ShownForgotten => crate::vnode::wrong::forget_unseen(&mut position));
         let (updates, bytes) = page.finish();
+        let (term, counted_twice) = if poll.shape == Shape::Parts {
+            (
+                self.promised(|_| true, stage)?.term,
+                self.counted_twice(stage)?,
+            )
+        } else {
+            Default::default()
+        };
         Ok(PollAnswer::Page(Box::new(ChangePage {
             updates,
             position,
             is_scanned,
             read_ms: now_ms,
             bytes,
+            term,
+            counted_twice,
         })))
+    }
+
+    /// Does it have all that the other owners had when a backup began?
+    fn has_heard(&self, poll: &Poll) -> bool {
+        mutant!(OneOwnerAsked => return true);
+        self.clock.dots().covers(&poll.covers)
     }
 
     /// Do the rows show exactly what the clock says?

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 
 use serde_bytes::ByteBuf;
 
-use crate::keys::{Bounds, KeyPrefix, RowKey, StrongRow, bucket_of, successor};
+use crate::keys::{Bounds, KeyPrefix, RowKey, StrongRow, successor};
 use crate::messages::{ChangedRows, KeyUpdate, KeyedRow, Poll, Range, Selection, Shape};
 use crate::mutants::mutant;
 use crate::storage::{Budget, Source, SourceError, Stage, Table, decode_keyed};
@@ -14,6 +14,7 @@ use crate::vnode::{Limits, read_rows};
 use crdt::Row;
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
+use crdt::kinds::rules::RowLayout;
 
 /// A page in the making.
 pub(super) struct PageReader<'a> {
@@ -87,7 +88,7 @@ impl<'a> PageReader<'a> {
         let (mut budget, source) = (Budget::step(self.limits.rows_at_once), self.source);
         let mut full_at = None;
         let last = source.pass(Table::Data, &from, &to, &mut budget, &mut |key, stored| {
-            if bucket_of(key) != Some(self.poll.scope.bucket) || self.end_of_sent(key).is_some() {
+            if !self.poll.scope.has_bucket_of(key) || self.end_of_sent(key).is_some() {
                 return Ok(ControlFlow::Continue(()));
             }
             self.add_scanned(decode_keyed(key, stored)?)?;
@@ -117,13 +118,30 @@ impl<'a> PageReader<'a> {
             self.updates.push(KeyUpdate::Whole(prefix, rows));
             return Ok(());
         }
+        let is_part = keyed.key.strong().is_none()
+            && !matches!(keyed.key.leaf().rules().rows, RowLayout::Parts);
+        if self.poll.shape == Shape::Parts && is_part && keyed.size() <= PAGE_BYTES {
+            let key = keyed.key.clone();
+            let rows = self.count(vec![keyed]);
+            self.updates.push(KeyUpdate::Part(key, rows));
+            return Ok(());
+        }
         self.add(&keyed.key)
     }
 
     /// Adds the key of a row, or only its part, unless the page has that.
     fn add(&mut self, row: &RowKey) -> Result<(), SourceError> {
-        let is_other = self.poll.shape == Shape::Strong && row.strong() != Some(StrongRow::Value);
-        if is_other || self.end_of_sent(row.as_bytes()).is_some() || self.add_whole(row.prefix())? {
+        let is_strong = self.poll.shape == Shape::Parts && row.strong().is_some();
+        let shape = if is_strong {
+            Shape::Strong
+        } else {
+            self.poll.shape
+        };
+        let is_other = shape == Shape::Strong && row.strong() != Some(StrongRow::Value);
+        if is_other
+            || self.end_of_sent(row.as_bytes()).is_some()
+            || self.add_whole(row.prefix(), shape)?
+        {
             return Ok(());
         }
         let (from, to) = if row.leaf().rules().rows.presence().is_some() {
@@ -147,7 +165,9 @@ impl<'a> PageReader<'a> {
             self.updates.push(KeyUpdate::Whole(key, Rows::new()));
             None
         }));
-        if self.sent.get(key.as_bytes()) == Some(&key.end()) || self.add_whole(key.clone())? {
+        if self.sent.get(key.as_bytes()) == Some(&key.end())
+            || self.add_whole(key.clone(), self.poll.shape)?
+        {
             return Ok(None);
         }
         let rows = (key.as_bytes().to_vec(), key.end());
@@ -155,10 +175,11 @@ impl<'a> PageReader<'a> {
         Ok(Some(rows))
     }
 
-    /// Adds all of a key. False if it is a collection that is too large for that.
-    fn add_whole(&mut self, key: KeyPrefix) -> Result<bool, SourceError> {
+    /// Adds all of a key. False if it is to be sent in parts.
+    fn add_whole(&mut self, key: KeyPrefix, shape: Shape) -> Result<bool, SourceError> {
         let (from, to) = (key.as_bytes().to_vec(), key.end());
-        let rows = match self.poll.shape {
+        let rows = match shape {
+            Shape::Parts => return Ok(false),
             Shape::Strong => Some(self.count(Vec::new())),
             Shape::Row(leaf) => self.read(&Selection::Row(key.row(leaf, &[])), self.limits)?,
             Shape::Sum => self.read(&range(&from, &to, None), self.limits)?,

@@ -1,0 +1,116 @@
+//! Layers: entries in the order of their positions. A later layer overrides the earlier ones.
+//!
+//! An entry without contents removes a part, and a clear removes a whole key from earlier layers.
+//! These are the only tombstones: the cluster has none.
+
+mod merged;
+#[cfg(test)]
+mod tests;
+mod writer;
+
+use std::collections::BTreeMap;
+
+use serde_bytes::ByteBuf;
+
+use crate::error::Error;
+use crate::repository::{BackupId, Layer, Repository};
+pub(crate) use merged::{Merged, Removals};
+use protocol::mutant;
+use starling::wire::{BackupChange, BackupEntry};
+pub(crate) use writer::LayerWriter;
+
+/// Changes that arrive in any order, until they become a layer.
+#[derive(Debug, Default)]
+pub(crate) struct Overlay {
+    entries: BTreeMap<ByteBuf, BackupEntry>,
+    bytes: usize,
+}
+
+impl Overlay {
+    pub(crate) fn add(&mut self, entry: BackupEntry) {
+        if entry.change == BackupChange::Cleared {
+            let later = self
+                .entries
+                .range(entry.position.clone()..)
+                .map(|(it, _)| it);
+            let cleared: Vec<_> = later
+                .take_while(|it| it.starts_with(&entry.position))
+                .cloned()
+                .collect();
+            for position in cleared {
+                self.entries.remove(&position);
+            }
+        }
+        self.bytes += size_of::<BackupEntry>() + bytes_of(&entry);
+        self.entries.insert(entry.position.clone(), entry);
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.bytes >= OVERLAY_BYTES
+    }
+
+    /// Writes the changes so far.
+    pub(crate) async fn flush(&mut self, mut writer: LayerWriter<'_>) -> Result<Layer, Error> {
+        for entry in std::mem::take(self).entries.values() {
+            writer.add(entry).await?;
+        }
+        writer.finish().await
+    }
+}
+
+/// Adds a layer, and merges some if they have become many or large. So a reader has few objects
+/// open, and a backup takes at most half again as much space as a full one.
+pub(crate) async fn push(
+    repository: &Repository,
+    run: BackupId,
+    layers: &mut Vec<Layer>,
+    layer: Layer,
+) -> Result<(), Error> {
+    if layer.is_empty() {
+        return Ok(());
+    }
+    layers.push(layer);
+    let bytes = |layers: &[Layer]| layers.iter().flatten().map(|it| it.bytes).sum::<u64>();
+    let (base, others) = layers.split_at(1);
+    let first = if bytes(others) > bytes(base) / 2 {
+        0
+    } else if layers.len() > MAX_LAYERS {
+        1
+    } else {
+        return Ok(());
+    };
+    let mut merged = Merged::new(repository, &layers[first..], removals_above(first));
+    let mut writer = LayerWriter::new(repository, run);
+    while let Some(entry) = merged.next().await? {
+        writer.add(&entry).await?;
+    }
+    let layer = writer.finish().await?;
+    layers.truncate(first);
+    layers.extend(Some(layer).filter(|it| !it.is_empty()));
+    Ok(())
+}
+
+fn removals_above(layers: usize) -> Removals {
+    mutant!(MergeDropsDeletes => return Removals::Applied);
+    if layers == 0 {
+        Removals::Applied
+    } else {
+        Removals::Kept
+    }
+}
+
+/// Returns about how many bytes an entry takes in a message.
+pub(crate) fn bytes_of(entry: &BackupEntry) -> usize {
+    let contents = match &entry.change {
+        BackupChange::Contents(contents) => &contents[..],
+        _ => &[],
+    };
+    2 * entry.position.len()
+        + contents
+            .iter()
+            .map(|it| it.edit.mutation.bytes())
+            .sum::<usize>()
+}
+
+const MAX_LAYERS: usize = 8;
+const OVERLAY_BYTES: usize = 8 << 20;

@@ -1,0 +1,30 @@
+//! Backups of a running cluster, and restores.
+//!
+//! A backup is a watcher of all buckets whose copy lives in a [`Repository`]. For each partition of
+//! the ring it has a cursor and some *layers*: sorted entries, of which later layers override
+//! earlier ones. The next backup continues from the cursor, and adds a layer.
+//!
+//! ```text
+//!   owners ── pages ──> create ── layers ──> repository ── merged ──> restore ── writes ──> owners
+//! ```
+//!
+//! A restore makes ordinary new writes. The old versions could not come back: the clocks of a live
+//! cluster have their dots, and would take them for deleted.
+
+#![deny(clippy::expect_used)]
+
+mod clock;
+mod create;
+mod error;
+mod layers;
+mod prune;
+mod repository;
+mod restore;
+mod verify;
+
+pub use create::{CreateOptions, Progress, create};
+pub use error::Error;
+pub use prune::{Pruned, Retention, prune};
+pub use repository::{BackupId, Credentials, EncryptionKey, Location, Manifest, Repository};
+pub use restore::{Event, Mode, Outcome, RestoreOptions, Selection, restore};
+pub use verify::{Damage, Verified, verify};

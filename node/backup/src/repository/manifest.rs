@@ -1,0 +1,154 @@
+//! The manifest of a backup: its buckets, and the layers of each partition.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::str::FromStr;
+use std::time::{Duration, UNIX_EPOCH};
+
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+
+use crate::error::Error;
+use ring::ClusterId;
+use starling::wire::BackupBucket;
+
+/// The name of a backup: when it began, such as `20261227T064550.123Z`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct BackupId(pub(crate) u64);
+
+/// What a backup consists of.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Manifest {
+    /// Its name.
+    pub id: BackupId,
+    /// When it ended, in milliseconds since the Unix epoch.
+    pub ended_ms: u64,
+    /// The cluster that it was taken of.
+    pub cluster: ClusterId,
+    pub(crate) partition_bits: u8,
+    /// The buckets at its end.
+    pub buckets: Vec<BackupBucket>,
+    /// The owners that did not answer, whose writes with w = 1 may be missing.
+    pub unheard: BTreeSet<String>,
+    /// How many parts of keys could not be read, and are missing.
+    pub unreadable: u64,
+    /// How many parts of keys were written or removed since the backup before it.
+    pub changes: u64,
+    /// The bytes of the objects that it added.
+    pub added_bytes: u64,
+    /// The greatest term of strong keys.
+    pub(crate) term: u32,
+    /// In the order of n and number.
+    pub(crate) partitions: Vec<Partition>,
+}
+
+/// The buckets with one n in one partition of the ring.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Partition {
+    pub(crate) n: u8,
+    pub(crate) number: u32,
+    /// Where the next backup continues. `None` if that has to scan.
+    pub(crate) cursor: Option<ByteBuf>,
+    /// When the layers were last compared with a scan.
+    pub(crate) scanned_ms: u64,
+    /// The oldest one first.
+    pub(crate) layers: Vec<Layer>,
+}
+
+/// Entries in the order of their positions, in several objects.
+pub(crate) type Layer = Vec<Chunk>;
+
+/// An object with entries.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Chunk {
+    pub(crate) name: String,
+    pub(crate) bytes: u64,
+    pub(crate) first_token: u64,
+}
+
+impl BackupId {
+    /// Returns when the backup began, in milliseconds since the Unix epoch.
+    #[must_use]
+    pub fn began_ms(self) -> u64 {
+        self.0
+    }
+}
+
+impl Manifest {
+    /// Returns the bytes of all objects that it needs. Other backups share most of them.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.chunks().map(|chunk| chunk.bytes).sum()
+    }
+
+    pub(crate) fn chunks(&self) -> impl Iterator<Item = &Chunk> {
+        self.partitions.iter().flat_map(Partition::chunks)
+    }
+
+    pub(crate) fn partition(&self, n: u8, number: u32) -> Option<&Partition> {
+        self.partitions.get(self.search(n, number).ok()?)
+    }
+
+    pub(crate) fn set_partition(&mut self, partition: Partition) {
+        match self.search(partition.n, partition.number) {
+            Ok(at) => self.partitions[at] = partition,
+            Err(at) => self.partitions.insert(at, partition),
+        }
+    }
+
+    pub(crate) fn bucket(&self, name: &str) -> Option<&BackupBucket> {
+        self.buckets.iter().find(|bucket| bucket.name == name)
+    }
+
+    /// Returns whether keys have the same positions in both.
+    pub(crate) fn has_ring_of(&self, other: &Self) -> bool {
+        (self.cluster, self.partition_bits) == (other.cluster, other.partition_bits)
+    }
+
+    fn search(&self, n: u8, number: u32) -> Result<usize, usize> {
+        self.partitions
+            .binary_search_by_key(&(n, number), |it| (it.n, it.number))
+    }
+}
+
+impl Partition {
+    pub(crate) fn chunks(&self) -> impl Iterator<Item = &Chunk> {
+        self.layers.iter().flatten()
+    }
+}
+
+impl fmt::Display for BackupId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let time = UNIX_EPOCH + Duration::from_millis(self.0.min(YEAR_9999_MS));
+        f.write_str(
+            &humantime::format_rfc3339_millis(time)
+                .to_string()
+                .replace(['-', ':'], ""),
+        )
+    }
+}
+
+impl FromStr for BackupId {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self, Error> {
+        let parse = || {
+            let (year, month, rest) = (text.get(..4)?, text.get(4..6)?, text.get(6..11)?);
+            let (minute, second) = (text.get(11..13)?, text.get(13..)?);
+            let time =
+                humantime::parse_rfc3339(&format!("{year}-{month}-{rest}:{minute}:{second}"));
+            let id = Self(crate::clock::millis(
+                time.ok()?.duration_since(UNIX_EPOCH).ok()?,
+            ));
+            (id.to_string() == text).then_some(id)
+        };
+        parse().ok_or_else(|| {
+            Error::Refused(
+                "expected a name from `starling backup list`, such as 20261227T064550.123Z"
+                    .to_owned(),
+            )
+        })
+    }
+}
+
+const YEAR_9999_MS: u64 = 253_370_764_800_000;

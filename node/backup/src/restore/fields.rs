@@ -1,0 +1,117 @@
+//! The contents of a key in a form that can be compared.
+
+use std::collections::BTreeMap;
+
+use serde_bytes::ByteBuf;
+
+use starling::wire::{BackupBucket, Content, Edit, Mutation};
+use starling::{BucketSetting, Kind, Siblings};
+
+/// The pieces of each field. A key that is no map has one field, with an empty path.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Fields(pub(super) BTreeMap<Field, Vec<Piece>>);
+
+pub(super) type Field = (Vec<ByteBuf>, Kind);
+
+/// The change that creates one value, number, element or item.
+#[derive(Debug, Clone)]
+pub(super) struct Piece {
+    pub(super) mutation: Mutation,
+    pub(super) expires_ms: Option<u64>,
+}
+
+impl Fields {
+    /// Returns what a reader sees of some contents at a time.
+    pub(super) fn of(contents: Vec<Content>, bucket: &BackupBucket, now_ms: u64) -> Self {
+        let shows_latest = bucket
+            .settings
+            .contains(&BucketSetting::Siblings(Siblings::Latest));
+        let mut fields = Self::default();
+        for Content { edit, expires_ms } in contents {
+            let Edit {
+                path,
+                kind,
+                mutation,
+            } = edit;
+            // Rows of another kind are what a displaced bucket has left behind.
+            let is_foreign = bucket.kind != if path.is_empty() { kind } else { Kind::Map };
+            if is_foreign || expires_ms.is_some_and(|it| it <= now_ms) {
+                continue;
+            }
+            let pieces = fields.0.entry((path, kind)).or_default();
+            if kind == Kind::Value && shows_latest {
+                pieces.clear();
+            }
+            let mut add = |mutation| {
+                pieces.push(Piece {
+                    mutation,
+                    expires_ms,
+                });
+            };
+            match mutation {
+                Mutation::Add(all) => all.into_iter().for_each(|it| add(Mutation::Add(vec![it]))),
+                Mutation::Insert { items, .. } => {
+                    for item in items {
+                        add(Mutation::Insert {
+                            after: None,
+                            before: None,
+                            items: vec![item],
+                        });
+                    }
+                }
+                other => add(other),
+            }
+        }
+        fields
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn pieces(&self, field: &Field) -> &[Piece] {
+        self.0.get(field).map_or(&[], Vec::as_slice)
+    }
+
+    pub(super) fn equals(&self, other: &Self) -> bool {
+        self.0.len() == other.0.len()
+            && self
+                .0
+                .iter()
+                .all(|(field, own)| are_equal(field.1, own, other.pieces(field)))
+    }
+}
+
+impl Piece {
+    /// A write has a time to live and no time of expiry, so a restored piece is a little off.
+    pub(super) fn equals(&self, other: &Self) -> bool {
+        let expire_together = match (self.expires_ms, other.expires_ms) {
+            (Some(a), Some(b)) => a.abs_diff(b) <= EXPIRY_TOLERANCE_MS,
+            (a, b) => a == b,
+        };
+        expire_together && self.mutation == other.mutation
+    }
+
+    /// Returns its value or element.
+    pub(super) fn bytes(&self) -> &[u8] {
+        match &self.mutation {
+            Mutation::Put(value) => value,
+            Mutation::Add(elements) => elements.first().map_or(&[], |it| it),
+            _ => &[],
+        }
+    }
+}
+
+/// Compares the pieces of one field. Siblings have no order.
+pub(super) fn are_equal(kind: Kind, a: &[Piece], b: &[Piece]) -> bool {
+    let [a, b] = [a, b].map(|pieces| {
+        let mut pieces = Vec::from_iter(pieces);
+        if kind == Kind::Value {
+            pieces.sort_by_key(|it| (it.bytes(), it.expires_ms));
+        }
+        pieces
+    });
+    a.len() == b.len() && a.iter().zip(b).all(|(a, b)| a.equals(b))
+}
+
+const EXPIRY_TOLERANCE_MS: u64 = 10_000;

@@ -1,0 +1,180 @@
+//! The writes that turn the live contents of a key into the saved ones.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_bytes::ByteBuf;
+
+use super::fields::{Field, Fields, Piece, are_equal};
+use protocol::mutant;
+use starling::Kind;
+use starling::wire::{Edit, MAX_ELEMENTS, MAX_VALUE, Mutation};
+
+/// The writes for one key, in order.
+#[derive(Debug, Default)]
+pub(super) struct Plan {
+    pub(super) steps: Vec<Step>,
+    /// A bounded counter gets back what was spent.
+    pub(super) raises_stock: bool,
+    /// A grow-only set has elements that the backup lacks.
+    pub(super) leaves_elements: bool,
+}
+
+/// One atomic write.
+#[derive(Debug, Default)]
+pub(super) struct Step {
+    pub(super) edits: Vec<Edit>,
+    pub(super) expires_ms: Option<u64>,
+    /// It must not have the context of the read.
+    pub(super) is_blind: bool,
+    pub(super) pieces: usize,
+    pub(super) bytes: usize,
+}
+
+impl Plan {
+    pub(super) fn new(kind: Kind, saved: &Fields, live: &Fields) -> Self {
+        let mut plan = Self::default();
+        if kind == Kind::Map && saved.is_empty() {
+            plan.delete(&(Vec::new(), kind));
+            return plan;
+        }
+        for field in saved.0.keys().chain(live.0.keys()).collect::<BTreeSet<_>>() {
+            let (saved, live) = (saved.pieces(field), live.pieces(field));
+            if !are_equal(field.1, saved, live) {
+                plan.change_field(field, saved, live);
+            }
+        }
+        plan
+    }
+
+    fn change_field(&mut self, field: &Field, saved: &[Piece], live: &[Piece]) {
+        match field.1 {
+            Kind::BoundedCounter => self.change_counter(field, saved, live),
+            Kind::GrowSet => self.change_set(field, saved, live),
+            _ if saved.is_empty() => self.delete(field),
+            Kind::Counter => self.change_counter(field, saved, live),
+            Kind::Set | Kind::RemoveSet => self.change_set(field, saved, live),
+            Kind::Value | Kind::Register | Kind::Flag | Kind::DisableFlag => {
+                for (at, piece) in saved.iter().enumerate() {
+                    // A write with the context replaces the live value. The others are siblings.
+                    self.add(field, piece.mutation.clone(), piece.expires_ms, at > 0);
+                }
+            }
+            // These cannot be lowered or reordered in place.
+            Kind::List | Kind::Max | Kind::Min | Kind::Sketch | Kind::Map => {
+                if !live.is_empty() {
+                    self.delete(field);
+                }
+                for piece in saved {
+                    self.add(field, piece.mutation.clone(), piece.expires_ms, false);
+                }
+            }
+        }
+    }
+
+    fn change_counter(&mut self, field: &Field, saved: &[Piece], live: &[Piece]) {
+        let value = |pieces: &[Piece]| match pieces.first().map(|it| &it.mutation) {
+            Some(&Mutation::Increment(value)) => i128::from(value),
+            _ => 0,
+        };
+        mutant!(CounterAddedNotSet => return {
+            self.add(field, saved[0].mutation.clone(), None, false);
+        });
+        let mut missing = value(saved) - value(live);
+        self.raises_stock |= field.1 == Kind::BoundedCounter && missing > 0;
+        // The difference of two values may need 65 bits.
+        loop {
+            let amount =
+                i64::try_from(missing).unwrap_or(if missing < 0 { i64::MIN } else { i64::MAX });
+            self.add(field, Mutation::Increment(amount), None, false);
+            missing -= i128::from(amount);
+            if missing == 0 {
+                return;
+            }
+        }
+    }
+
+    fn change_set(&mut self, field: &Field, saved: &[Piece], live: &[Piece]) {
+        let mut extra: BTreeMap<_, _> = live.iter().map(|it| (it.bytes(), it)).collect();
+        for piece in saved {
+            if !extra
+                .remove(piece.bytes())
+                .is_some_and(|it| it.equals(piece))
+            {
+                self.add(field, piece.mutation.clone(), piece.expires_ms, false);
+            }
+        }
+        if field.1 == Kind::GrowSet {
+            self.leaves_elements |= !extra.is_empty();
+            return;
+        }
+        for element in extra.into_keys() {
+            self.add(
+                field,
+                Mutation::Remove(vec![ByteBuf::from(element)]),
+                None,
+                false,
+            );
+        }
+    }
+
+    fn delete(&mut self, field: &Field) {
+        // A counter is reset by what its coordinator sees.
+        self.add(field, Mutation::Delete, None, field.1 == Kind::Counter);
+    }
+
+    /// Adds a change to the last step, or to a new one.
+    fn add(
+        &mut self,
+        (path, kind): &Field,
+        mutation: Mutation,
+        expires_ms: Option<u64>,
+        is_blind: bool,
+    ) {
+        let edit = Edit {
+            path: path.clone(),
+            kind: *kind,
+            mutation,
+        };
+        let takes = |step: &Step| {
+            (step.expires_ms, step.is_blind) == (expires_ms, is_blind) && step.has_room_for(&edit)
+        };
+        let mut step = self.steps.pop_if(|it| takes(it)).unwrap_or_else(|| Step {
+            expires_ms,
+            is_blind,
+            ..Step::default()
+        });
+        step.add(edit);
+        self.steps.push(step);
+    }
+}
+
+impl Step {
+    fn has_room_for(&self, edit: &Edit) -> bool {
+        // The fields come in order, so only the last change can concern the same rows.
+        let collides = self.edits.last().is_some_and(|last| {
+            let deletes =
+                |a: &Edit, b: &Edit| a.mutation == Mutation::Delete && b.path.starts_with(&a.path);
+            let is_again = (&last.path, last.kind) == (&edit.path, edit.kind)
+                && matches!(edit.kind, Kind::Value | Kind::Counter);
+            is_again || deletes(last, edit) || deletes(edit, last)
+        });
+        !collides && self.pieces < MAX_ELEMENTS && self.bytes < MAX_VALUE
+    }
+
+    fn add(&mut self, mut edit: Edit) {
+        self.pieces += 1;
+        self.bytes += edit.mutation.bytes() + edit.path.iter().map(|it| it.len()).sum::<usize>();
+        let last = self
+            .edits
+            .last_mut()
+            .filter(|it| (&it.path, it.kind) == (&edit.path, edit.kind));
+        match (last.map(|it| &mut it.mutation), &mut edit.mutation) {
+            (Some(Mutation::Add(all)), Mutation::Add(more))
+            | (Some(Mutation::Remove(all)), Mutation::Remove(more))
+            | (Some(Mutation::Insert { items: all, .. }), Mutation::Insert { items: more, .. }) => {
+                all.append(more);
+            }
+            _ => self.edits.push(edit),
+        }
+    }
+}

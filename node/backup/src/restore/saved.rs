@@ -1,0 +1,111 @@
+//! Reads the keys of one partition from a backup, or from two side by side.
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+
+use crate::error::Error;
+use crate::layers::{Merged, Removals};
+use crate::repository::{Layer, Repository};
+use starling::Key;
+use starling::wire::{BackupChange, BackupEntry, Content};
+
+/// The keys of some buckets in one partition of one backup.
+pub(super) struct SavedKeys<'a> {
+    entries: Merged<'a>,
+    /// The index of the target for the id of each bucket.
+    targets: &'a BTreeMap<u64, usize>,
+    /// The first entry that is not taken, and its target.
+    head: Option<(usize, BackupEntry)>,
+}
+
+/// A key with its contents in the backup, and in the later one.
+pub(super) struct SavedKey {
+    pub(super) target: usize,
+    pub(super) key: Key,
+    pub(super) contents: Vec<Content>,
+    pub(super) later: Vec<Content>,
+}
+
+impl<'a> SavedKeys<'a> {
+    /// With a token, it skips the chunks that have no key with it.
+    pub(super) fn new(
+        repository: &'a Repository,
+        layers: &[Layer],
+        targets: &'a BTreeMap<u64, usize>,
+        token: Option<u64>,
+    ) -> Self {
+        let narrow = |layer: &Layer| {
+            let Some(token) = token else {
+                return layer.clone();
+            };
+            let first = layer
+                .partition_point(|it| it.first_token < token)
+                .saturating_sub(1);
+            layer[first..]
+                .iter()
+                .take_while(|it| it.first_token <= token)
+                .cloned()
+                .collect()
+        };
+        let layers: Vec<_> = layers.iter().map(narrow).collect();
+        Self {
+            entries: Merged::new(repository, &layers, Removals::Applied),
+            targets,
+            head: None,
+        }
+    }
+
+    /// Returns the next key that either backup has.
+    pub(super) async fn next(&mut self, later: &mut Self) -> Result<Option<SavedKey>, Error> {
+        self.fill().await?;
+        later.fill().await?;
+        let first = match (&self.head, &later.head) {
+            (Some(a), Some(b)) if compare(a, b).is_gt() => b,
+            (Some(first), _) | (None, Some(first)) => first,
+            (None, None) => return Ok(None),
+        };
+        let (target, key) = (first.0, first.1.key.clone());
+        let (contents, later) = (
+            self.take(target, &key).await?,
+            later.take(target, &key).await?,
+        );
+        Ok(Some(SavedKey {
+            target,
+            key,
+            contents,
+            later,
+        }))
+    }
+
+    async fn take(&mut self, target: usize, key: &Key) -> Result<Vec<Content>, Error> {
+        let mut all = Vec::new();
+        while let Some((_, entry)) = self
+            .head
+            .take_if(|(of, it)| *of == target && it.key == *key)
+        {
+            if let BackupChange::Contents(contents) = entry.change {
+                all.extend(contents);
+            }
+            self.fill().await?;
+        }
+        Ok(all)
+    }
+
+    async fn fill(&mut self) -> Result<(), Error> {
+        while self.head.is_none()
+            && let Some(entry) = self.entries.next().await?
+        {
+            self.head = self
+                .targets
+                .get(&entry.bucket)
+                .map(|&target| (target, entry));
+        }
+        Ok(())
+    }
+}
+
+/// Orders keys as their positions do, but without the id of the bucket, which `empty` changes.
+fn compare(a: &(usize, BackupEntry), b: &(usize, BackupEntry)) -> Ordering {
+    let [a, b] = [a, b].map(|(target, it)| (it.token(), *target, it.key.partition.len(), &it.key));
+    a.cmp(&b)
+}

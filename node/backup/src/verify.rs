@@ -1,0 +1,102 @@
+//! Checks that backups can be restored.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+
+use crate::error::Error;
+use crate::layers::{Merged, Removals};
+use crate::repository::{BackupId, Chunk, Repository};
+
+/// The result of a check.
+#[derive(Debug, Default)]
+pub struct Verified {
+    /// The backups that were checked.
+    pub backups: Vec<BackupId>,
+    /// The number of their objects.
+    pub objects: usize,
+    /// Their bytes.
+    pub bytes: u64,
+    /// What is wrong.
+    pub damage: Vec<Damage>,
+}
+
+/// An object that is missing or damaged.
+#[derive(Debug)]
+pub struct Damage {
+    /// Which one, and how.
+    pub error: Error,
+    /// The backups that need it.
+    pub backups: BTreeSet<BackupId>,
+}
+
+/// Checks that the objects of one backup, or of all, exist with their sizes. With `reads`, it also
+/// reads them, checks their hashes, and decodes every entry.
+///
+/// # Errors
+/// If the repository cannot be read, has no backup, or needs another key.
+pub async fn verify(
+    repository: &Repository,
+    only: Option<BackupId>,
+    reads: bool,
+) -> Result<Verified, Error> {
+    let backups = match only {
+        Some(id) => vec![id],
+        None => repository.backups().await?,
+    };
+    backups.first().ok_or_else(|| repository.empty())?;
+    let (mut chunks, mut damage) = (BTreeMap::new(), Vec::new());
+    for &id in &backups {
+        match repository.backup(id).await {
+            Ok(manifest) => {
+                for chunk in manifest.chunks() {
+                    let known = chunks.entry(chunk.name.clone());
+                    known
+                        .or_insert_with(|| (chunk.clone(), BTreeSet::new()))
+                        .1
+                        .insert(id);
+                }
+            }
+            Err(error) if error.is_damage() => damage.push(Damage {
+                error,
+                backups: [id].into(),
+            }),
+            Err(error) => return Err(error),
+        }
+    }
+    let (objects, bytes) = (chunks.len(), chunks.values().map(|(it, _)| it.bytes).sum());
+    let inventory = repository.inventory().await?;
+    let checks = chunks.into_values().map(async |(chunk, backups)| {
+        let checked = match inventory.check(&chunk) {
+            Ok(()) if reads => read(repository, chunk).await,
+            checked => checked,
+        };
+        match checked {
+            Err(error) if error.is_damage() => Ok(Some(Damage { error, backups })),
+            checked => checked.map(|()| None),
+        }
+    });
+    let found: Vec<_> = stream::iter(checks).buffered(4).try_collect().await?;
+    damage.extend(found.into_iter().flatten());
+    Ok(Verified {
+        backups,
+        objects,
+        bytes,
+        damage,
+    })
+}
+
+async fn read(repository: &Repository, chunk: Chunk) -> Result<(), Error> {
+    let name = chunk.name.clone();
+    let (mut entries, mut last) = (
+        Merged::new(repository, &[vec![chunk]], Removals::Kept),
+        None,
+    );
+    while let Some(entry) = entries.next().await? {
+        if last.as_ref() >= Some(&entry.position) {
+            return Err(Error::Damaged(name));
+        }
+        last = Some(entry.position);
+    }
+    Ok(())
+}

@@ -1,0 +1,280 @@
+//! `backup` and `restore`.
+
+pub mod create;
+mod repository;
+pub mod restore;
+
+use std::time::Duration;
+
+use anyhow::Context;
+use bytesize::ByteSize;
+use clap::{ArgGroup, Subcommand};
+use serde_json::{Value, json};
+
+use crate::clock::wall;
+use crate::exit::Exit;
+use crate::output::{Output, Style, TableCell};
+use crate::text::{format_age, group_digits};
+use backup::{BackupId, Manifest, Repository, Retention};
+use repository::RepositoryOptions;
+
+/// The commands for backups.
+#[derive(Debug, Clone, Subcommand)]
+pub enum BackupCommand {
+    /// Back up all buckets of a running cluster, and print the name of the backup.
+    ///
+    /// It holds every write that a majority acknowledged before it began, and stores only what has
+    /// changed since the last one. After an interruption, the same command continues. Exit code 2
+    /// if parts of keys could not be read, and are missing.
+    Create(create::Options),
+    /// The others.
+    #[command(flatten)]
+    Repository(RepositoryCommand),
+}
+
+/// The commands that need no cluster.
+#[derive(Debug, Clone, Subcommand)]
+pub enum RepositoryCommand {
+    /// List the backups of a repository.
+    List {
+        /// Where the backups are.
+        #[command(flatten)]
+        repository: RepositoryOptions,
+        /// Exit with code 2 unless a backup began within this time.
+        #[arg(long, value_name = "DURATION", value_parser = starling::parse_duration)]
+        max_age: Option<Duration>,
+    },
+    /// Check that all objects of the backups exist with their sizes.
+    ///
+    /// Exit code 1 if one is missing or damaged.
+    Verify {
+        /// Where the backups are.
+        #[command(flatten)]
+        repository: RepositoryOptions,
+        /// Check only this backup.
+        #[arg(long, value_name = "NAME")]
+        backup: Option<BackupId>,
+        /// Also read every object, check its hash, and decode it.
+        #[arg(long)]
+        read: bool,
+    },
+    /// Delete old backups, and the objects that no other needs. The newest one always stays.
+    ///
+    /// It first reads the newest one, and deletes nothing if that is damaged.
+    #[command(group = ArgGroup::new("keep").required(true).multiple(true))]
+    Prune {
+        /// Where the backups are.
+        #[command(flatten)]
+        repository: RepositoryOptions,
+        /// Keep so many of the newest backups.
+        #[arg(long, value_name = "COUNT", group = "keep")]
+        keep_last: Option<usize>,
+        /// Keep the last backup of each of the latest so many days that have one, by UTC.
+        #[arg(long, value_name = "COUNT", group = "keep")]
+        keep_daily: Option<usize>,
+        /// Show what would be deleted.
+        #[arg(long)]
+        dry_run: bool,
+    },
+}
+
+impl RepositoryCommand {
+    /// Runs the command.
+    pub async fn run(self, output: Output) -> anyhow::Result<Exit> {
+        match self {
+            Self::List {
+                repository,
+                max_age,
+            } => list(&repository.open(false)?, max_age, output).await,
+            Self::Verify {
+                repository,
+                backup,
+                read,
+            } => verify(&repository.open(false)?, backup, read, output).await,
+            Self::Prune {
+                repository,
+                keep_last,
+                keep_daily,
+                dry_run,
+            } => {
+                let retention = Retention {
+                    last: keep_last.unwrap_or(0),
+                    daily: keep_daily.unwrap_or(0),
+                };
+                prune(&repository.open(false)?, retention, dry_run, output).await
+            }
+        }
+    }
+}
+
+async fn list(
+    repository: &Repository,
+    max_age: Option<Duration>,
+    output: Output,
+) -> anyhow::Result<Exit> {
+    let (mut rows, mut objects, mut newest, mut exit) = (Vec::new(), Vec::new(), None, Exit::Done);
+    for id in repository.backups().await? {
+        let manifest = match repository.backup(id).await {
+            Err(error) if error.is_damage() => {
+                output.note(format_args!(
+                    "warning: {error}, so that backup cannot be restored"
+                ));
+                exit = Exit::Failed;
+                continue;
+            }
+            manifest => manifest?,
+        };
+        let age = wall().saturating_sub(Duration::from_millis(id.began_ms()));
+        let lacks = (manifest.unreadable > 0)
+            .then(|| format!("lacks {} parts of keys", manifest.unreadable));
+        let cells = [
+            id.to_string(),
+            format_age(u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
+            manifest.buckets.len().to_string(),
+            group_digits(manifest.changes),
+            size(manifest.added_bytes),
+            size(manifest.bytes()),
+        ];
+        let lacks = TableCell::styled(Style::Error, lacks.unwrap_or_default());
+        rows.push(
+            cells
+                .into_iter()
+                .map(TableCell::from)
+                .chain([lacks])
+                .collect(),
+        );
+        objects.push(manifest_json(&manifest));
+        newest = Some(age);
+    }
+    if output.is_json() {
+        output.json(&json!({ "v": 1, "backups": objects }))?;
+    } else if rows.is_empty() {
+        output.note("there is no backup");
+    } else {
+        output.table(
+            &["BACKUP", "AGE", "BUCKETS", "CHANGES", "ADDED", "SIZE", ""],
+            rows,
+        )?;
+    }
+    if let Some(max_age) = max_age.filter(|&it| newest.is_none_or(|age| age > it)) {
+        output.note(format_args!(
+            "no backup began within {}: check the job that takes them",
+            humantime::format_duration(max_age)
+        ));
+        exit = Exit::Degraded;
+    }
+    Ok(exit)
+}
+
+async fn verify(
+    repository: &Repository,
+    only: Option<BackupId>,
+    reads: bool,
+    output: Output,
+) -> anyhow::Result<Exit> {
+    let verified = backup::verify(repository, only, reads).await?;
+    if output.is_json() {
+        let damage = verified
+            .damage
+            .iter()
+            .map(|it| json!({ "problem": it.error.to_string(), "backups": names(&it.backups) }));
+        output.json(&json!({
+            "v": 1,
+            "backups": names(&verified.backups),
+            "objects": verified.objects,
+            "bytes": verified.bytes,
+            "damage": Vec::from_iter(damage),
+        }))?;
+    } else {
+        for damage in &verified.damage {
+            output.line(format_args!(
+                "{}; needed by {}",
+                damage.error,
+                names(&damage.backups).join(", ")
+            ))?;
+        }
+        output.line(format_args!(
+            "backups: {}, objects: {} with {}, {}: {}",
+            verified.backups.len(),
+            verified.objects,
+            size(verified.bytes),
+            if reads {
+                "missing or damaged"
+            } else {
+                "missing or of another size"
+            },
+            verified.damage.len(),
+        ))?;
+    }
+    if verified.damage.is_empty() {
+        return Ok(Exit::Done);
+    }
+    output.note(
+        "the other backups are whole: unless the newest one is, take one with `starling backup \
+         create --full`",
+    );
+    Ok(Exit::Failed)
+}
+
+async fn prune(
+    repository: &Repository,
+    retention: Retention,
+    is_dry_run: bool,
+    output: Output,
+) -> anyhow::Result<Exit> {
+    let pruned = match backup::prune(repository, retention, is_dry_run).await {
+        Err(error) if error.is_damage() => Err(error).context(
+            "a backup that is to stay cannot be restored, so the prune has stopped: run `starling \
+             backup verify`, take a new backup, and delete a damaged manifest by hand",
+        ),
+        pruned => Ok(pruned?),
+    }?;
+    if output.is_json() {
+        output.json(&json!({
+            "v": 1,
+            "dry_run": is_dry_run,
+            "deleted": names(&pruned.deleted),
+            "kept": names(&pruned.kept),
+            "bytes": pruned.bytes,
+        }))?;
+        return Ok(Exit::Done);
+    }
+    let verb = if is_dry_run {
+        "would delete"
+    } else {
+        "deleted"
+    };
+    for id in &pruned.deleted {
+        output.line(format_args!("{verb} {id}"))?;
+    }
+    output.note(format_args!(
+        "{verb} {} of objects; backups that stay: {}",
+        size(pruned.bytes),
+        pruned.kept.len()
+    ));
+    Ok(Exit::Done)
+}
+
+fn manifest_json(manifest: &Manifest) -> Value {
+    json!({
+        "v": 1,
+        "backup": manifest.id.to_string(),
+        "began_ms": manifest.id.began_ms(),
+        "ended_ms": manifest.ended_ms,
+        "cluster": manifest.cluster.to_string(),
+        "buckets": Vec::from_iter(manifest.buckets.iter().map(|it| &it.name)),
+        "changes": manifest.changes,
+        "added_bytes": manifest.added_bytes,
+        "bytes": manifest.bytes(),
+        "unheard": manifest.unheard,
+        "unreadable": manifest.unreadable,
+    })
+}
+
+fn names(ids: impl IntoIterator<Item: ToString>) -> Vec<String> {
+    ids.into_iter().map(|it| it.to_string()).collect()
+}
+
+fn size(bytes: u64) -> String {
+    ByteSize(bytes).display().si().to_string()
+}

@@ -1,0 +1,69 @@
+//! The options that name a repository, and a backup in it.
+
+use std::path::PathBuf;
+use std::time::UNIX_EPOCH;
+
+use anyhow::bail;
+use clap::Args;
+
+use crate::exit::UsageError;
+use backup::{BackupId, Credentials, EncryptionKey, Location, Manifest, Repository};
+
+/// The options that name a repository.
+#[derive(Debug, Clone, Args)]
+pub struct RepositoryOptions {
+    /// A directory, or `s3://BUCKET/PREFIX`.
+    // A text, because clap would repeat a refused value, with the password in it.
+    #[arg(value_name = "REPOSITORY")]
+    repository: String,
+    /// Encrypt and decrypt with the secret in this file, of 32 bytes at least.
+    #[arg(long, value_name = "FILE", env = "STARLING_BACKUP_KEY_FILE")]
+    key_file: Option<PathBuf>,
+    /// Read `AWS_ACCESS_KEY_ID=...` and the other settings for S3 from this file, instead of the
+    /// environment.
+    #[arg(long, value_name = "FILE")]
+    credentials: Option<PathBuf>,
+    /// Ask the metadata service of the cloud for the credentials of this machine or pod.
+    #[arg(long, conflicts_with = "credentials")]
+    instance_credentials: bool,
+}
+
+impl RepositoryOptions {
+    /// Opens the repository. With `creates`, its directory need not exist.
+    pub(super) fn open(&self, creates: bool) -> anyhow::Result<Repository> {
+        let location = self
+            .repository
+            .parse::<Location>()
+            .map_err(|error| UsageError(error.to_string()))?;
+        let key = self
+            .key_file
+            .as_deref()
+            .map(EncryptionKey::read)
+            .transpose()?;
+        let credentials = match &self.credentials {
+            Some(file) => Credentials::File(file.clone()),
+            None if self.instance_credentials => Credentials::Instance,
+            None => Credentials::Environment,
+        };
+        if creates {
+            location.prepare()?;
+        }
+        Ok(Repository::open(&location, &credentials, key)?)
+    }
+}
+
+/// Returns the manifest of the backup with this name, or says which there are.
+pub(super) async fn named(repository: &Repository, id: BackupId) -> anyhow::Result<Manifest> {
+    if !repository.backups().await?.contains(&id) {
+        bail!("there is no backup {id}; nothing was done: `starling backup list` shows them all");
+    }
+    Ok(repository.backup(id).await?)
+}
+
+/// Returns the milliseconds since the Unix epoch.
+pub(super) fn parse_time(text: &str) -> Result<u64, &'static str> {
+    let time = humantime::parse_rfc3339_weak(text).ok();
+    let ms =
+        time.and_then(|it| u64::try_from(it.duration_since(UNIX_EPOCH).ok()?.as_millis()).ok());
+    ms.ok_or("expected a time in UTC, such as 2026-12-27T06:45:00Z")
+}

@@ -1,0 +1,284 @@
+//! `restore`.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
+
+use anyhow::{Context, bail};
+use clap::Args;
+use serde_json::json;
+
+use super::repository::{RepositoryOptions, named, parse_time};
+use crate::exit::Exit;
+use crate::output::Output;
+use crate::progress_bar;
+use crate::text::{bytes_json, escape, group_digits};
+use backup::{BackupId, Event, Manifest, Mode, Outcome, Repository, RestoreOptions, Selection};
+use starling::{Client, Key};
+
+/// The options of `restore`.
+#[derive(Debug, Clone, Args)]
+pub struct Options {
+    #[command(flatten)]
+    repository: RepositoryOptions,
+    /// The backup to restore; by default the newest one, or with --undo the one before that.
+    #[arg(long, value_name = "NAME")]
+    backup: Option<BackupId>,
+    /// Restore the last backup that had ended at this time in UTC, such as 2026-12-27T06:45:00Z.
+    #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "backup")]
+    at: Option<u64>,
+    /// Restore only this bucket.
+    #[arg(long)]
+    bucket: Option<String>,
+    /// Restore it under this name.
+    #[arg(long, value_name = "BUCKET", requires = "bucket")]
+    into: Option<String>,
+    /// Restore only the keys with this partition key.
+    #[arg(long, value_name = "KEY", requires = "bucket")]
+    only_key: Option<String>,
+    /// Restore only the key with this sort key.
+    #[arg(long, value_name = "TEXT", requires = "only_key")]
+    sort: Option<String>,
+    /// Write the keys that do not exist.
+    #[arg(long, group = "mode")]
+    missing: bool,
+    /// Write the keys that differ. What was written to them since the backup is lost.
+    #[arg(long, group = "mode")]
+    replace: bool,
+    /// With --replace, also delete the keys that the backup lacks.
+    #[arg(long, requires = "replace", conflicts_with_all = ["missing", "undo"])]
+    delete_extra: bool,
+    /// Take back what changed between the backup and this later one. Keys that have changed again
+    /// since then stay as they are.
+    #[arg(long, value_name = "NAME", group = "mode")]
+    undo: Option<BackupId>,
+    /// Raise live bounded counters, although what was sold can then be sold again.
+    #[arg(long)]
+    allow_oversell: bool,
+    /// Leave out the keys that missing or damaged objects hold, and restore the others.
+    #[arg(long, conflicts_with = "delete_extra")]
+    skip_damaged: bool,
+    /// Print what would change, and write nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Where --missing and --undo note half-written keys, for the next run after an interruption.
+    #[arg(long, value_name = "FILE", default_value = "restore.starling-progress")]
+    progress: PathBuf,
+}
+
+impl Options {
+    async fn backup(&self, repository: &Repository, output: Output) -> anyhow::Result<Manifest> {
+        let before_undo = self.undo.map(BackupId::began_ms);
+        let backup = match self.backup {
+            Some(id) => named(repository, id).await?,
+            None => match repository
+                .backup_before(self.at.or(before_undo).unwrap_or(u64::MAX))
+                .await
+            {
+                Err(error) if error.is_damage() => {
+                    bail!("{error}; nothing was written: choose another one with --backup")
+                }
+                found => found?,
+            },
+        };
+        if backup.unreadable > 0 {
+            output.note(format_args!(
+                "warning: backup {} lacks {} parts of keys",
+                backup.id, backup.unreadable
+            ));
+        }
+        Ok(backup)
+    }
+
+    async fn wanted(&self, repository: &Repository) -> anyhow::Result<RestoreOptions> {
+        let mode = match self.undo {
+            Some(later) => Mode::Undo(Box::new(named(repository, later).await?)),
+            None if self.missing => Mode::Missing,
+            None if self.replace => Mode::Replace {
+                deletes_extra: self.delete_extra,
+            },
+            None => Mode::Empty,
+        };
+        let sort = self.sort.clone().map(String::into_bytes);
+        let key = self.only_key.clone().map(String::into_bytes);
+        Ok(RestoreOptions {
+            selection: self.bucket.clone().map(|bucket| Selection {
+                bucket,
+                into: self.into.clone(),
+                key,
+                sort,
+            }),
+            mode,
+            allows_oversell: self.allow_oversell,
+            skips_damage: self.skip_damaged,
+            is_dry_run: self.dry_run,
+            progress_file: self.progress.clone(),
+        })
+    }
+
+    /// Returns whether a key gets a line of its own.
+    fn shows(&self, outcome: &Outcome) -> bool {
+        match outcome {
+            Outcome::Failed(_) => true,
+            Outcome::Kept => !self.missing,
+            outcome => self.dry_run && outcome.writes(),
+        }
+    }
+}
+
+/// Restores a backup.
+pub async fn run(client: &Client, options: &Options, output: Output) -> anyhow::Result<Exit> {
+    let repository = options.repository.open(false)?;
+    let wanted = options.wanted(&repository).await?;
+    let backup = options.backup(&repository, output).await?;
+    let bar = progress_bar::draw(None, "{bar:30} {pos}/{len} partitions, {eta} left");
+    let counts = RefCell::new(BTreeMap::from(NAMES.map(|name| (name, 0))));
+    let has_skipped = Cell::new(false);
+    let observer = |event: Event<'_>| match event {
+        Event::Bucket(change) => output.note(format_args!(
+            "{} {change}",
+            if options.dry_run { "would" } else { "will" }
+        )),
+        Event::Read(done, all) => {
+            bar.set_length(all as u64);
+            bar.set_position(done as u64);
+        }
+        Event::Skipped(error) => {
+            has_skipped.set(true);
+            bar.suspend(|| output.note(format_args!("warning: {error}; some keys are left out")));
+        }
+        Event::Writing => {}
+        Event::Key(bucket, key, outcome) => {
+            *counts.borrow_mut().entry(name_of(outcome)).or_default() += 1;
+            if options.shows(outcome) {
+                // A closed output must not interrupt the writes. The summary reports it.
+                bar.suspend(|| print_key(bucket, key, outcome, output)).ok();
+            }
+        }
+    };
+    let result = backup::restore(&repository, client, &backup, &wanted, &observer).await;
+    bar.finish_and_clear();
+    let counts = counts.into_inner();
+    match result {
+        Err(refused @ backup::Error::Refused(_)) => return Err(refused.into()),
+        Err(error) if error.is_damage() => bail!(
+            "{error}; the restore has stopped after {}: choose another --backup, or add \
+             --skip-damaged, and --replace if there is no other mode",
+            summary(&counts)
+        ),
+        result => result.with_context(|| stopped(options, backup.id, &counts))?,
+    }
+    let exit = finish(options, backup.id, &counts, output)?;
+    Ok(if has_skipped.get() {
+        Exit::Failed
+    } else {
+        exit
+    })
+}
+
+fn finish(
+    options: &Options,
+    id: BackupId,
+    counts: &BTreeMap<&str, u64>,
+    output: Output,
+) -> anyhow::Result<Exit> {
+    if counts.values().all(|&count| count == 0)
+        && options.only_key.is_some()
+        && options.undo.is_none()
+    {
+        bail!(
+            "backup {id} does not have this key; no key was written: try an older one with --backup"
+        );
+    } else if NAMES[..3].iter().all(|&name| counts[name] == 0) {
+        output.note(
+            "note: no key changes; if this backup is from after the mistake, choose an older one \
+             with --backup",
+        );
+    }
+    if output.is_json() {
+        output.json(&json!({
+            "v": 1,
+            "backup": id.to_string(),
+            "dry_run": options.dry_run,
+            "keys": counts,
+        }))?;
+    } else {
+        let what = if options.dry_run {
+            "nothing was written; a restore of"
+        } else {
+            "restored"
+        };
+        output.note(format_args!("{what} backup {id}: {}", summary(counts)));
+    }
+    Ok(if counts["failed"] > 0 {
+        Exit::Failed
+    } else {
+        Exit::Done
+    })
+}
+
+fn stopped(options: &Options, id: BackupId, counts: &BTreeMap<&str, u64>) -> String {
+    let has_mode = options.missing || options.replace || options.undo.is_some();
+    let again = if has_mode {
+        "the same command"
+    } else {
+        "the same command with --replace"
+    };
+    format!(
+        "the restore of backup {id} has stopped after {}; {again} continues it",
+        summary(counts)
+    )
+}
+
+fn summary(counts: &BTreeMap<&str, u64>) -> String {
+    let parts = NAMES.iter().filter(|&name| counts[name] > 0);
+    let parts: Vec<_> = parts
+        .map(|name| format!("{} {name}", group_digits(counts[name])))
+        .collect();
+    if parts.is_empty() {
+        "no keys".to_owned()
+    } else {
+        parts.join(", ")
+    }
+}
+
+fn print_key(bucket: &str, key: &Key, outcome: &Outcome, output: Output) -> io::Result<()> {
+    let reason = match outcome {
+        Outcome::Failed(reason) => Some(&reason[..]),
+        Outcome::Kept => Some("it has changed since"),
+        _ => None,
+    };
+    let name = name_of(outcome);
+    if output.is_json() {
+        return output.json(&json!({
+            "v": 1,
+            "outcome": name,
+            "bucket": bucket,
+            "key": bytes_json(&key.partition),
+            "sort": bytes_json(&key.sort),
+            "reason": reason,
+        }));
+    }
+    let columns = [
+        name,
+        bucket,
+        &escape(&key.partition),
+        &escape(&key.sort),
+        reason.unwrap_or_default(),
+    ];
+    output.line(columns.join("\t").trim_end_matches('\t'))
+}
+
+fn name_of(outcome: &Outcome) -> &'static str {
+    NAMES[match outcome {
+        Outcome::Created => 0,
+        Outcome::Replaced => 1,
+        Outcome::Deleted => 2,
+        Outcome::Equal => 3,
+        Outcome::Kept => 4,
+        Outcome::Failed(_) => 5,
+    }]
+}
+
+const NAMES: [&str; 6] = ["created", "replaced", "deleted", "equal", "kept", "failed"];

@@ -1,0 +1,64 @@
+//! Loads: one write of many keys in a vnode, which shares the cost of an operation among them.
+
+use std::collections::BTreeSet;
+
+use serde_bytes::ByteBuf;
+
+use super::accepted::Accepted;
+use super::client_api::ClientApi;
+use super::failure;
+use super::write::{check_ttl, digest_of, edits, op_id};
+use crate::coordinator::ClientOperation;
+use crate::time::Moment;
+use crate::vnode::Target;
+use crdt::Context;
+use wire::{Failure, LimitError, LoadRequest, WriteItem};
+
+impl ClientApi {
+    pub(super) fn accept_load(&self, now: Moment, load: LoadRequest) -> Result<Accepted, Failure> {
+        load.check().map_err(|error| failure::of_limit(&error))?;
+        let LoadRequest { mut first, others } = load;
+        first.sloppy = Some(false);
+        let (bucket, id) = (first.bucket.clone(), op_id(first.operation));
+        let ttl_ms = first.ttl_ms.filter(|&ttl| ttl != wire::NO_TTL);
+        let mut accepted = self.accept_write(now, first)?;
+        let Accepted::Operation {
+            operation: ClientOperation::Write(write),
+            ..
+        } = &mut accepted
+        else {
+            return Ok(accepted);
+        };
+        let command = &mut write.command;
+        command.digest = digest_of(&(command.digest, &others))?;
+        for (key, changes) in others {
+            let location = self.locate_anywhere(&bucket, &key)?;
+            if location.vnode != write.vnode {
+                return Err(failure::bad_request(
+                    &"the keys of a load lie in several partitions of the ring; nothing was \
+                      written: send one load for each",
+                ));
+            }
+            check_ttl(ttl_ms, &changes)?;
+            let item = WriteItem {
+                sort: key.sort,
+                edits: changes,
+                context: ByteBuf::new(),
+                only_if_current: false,
+            };
+            command.targets.push(Target {
+                edits: edits(&location, item, id)?,
+                prefix: location.prefix,
+                context: Context::default(),
+                has_context: false,
+                only_if_current: false,
+                siblings: location.bucket.siblings,
+            });
+        }
+        let keys: BTreeSet<_> = command.targets.iter().map(|it| &it.prefix).collect();
+        if keys.len() < command.targets.len() {
+            return Err(failure::of_limit(&LimitError::RepeatedKey));
+        }
+        Ok(accepted)
+    }
+}

@@ -1,0 +1,235 @@
+//! Each deliberate bug of backups and restores makes its scenario end badly. The library runs in
+//! the thread of the test, and other clients act from its callbacks.
+
+use std::cell::Cell;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::ensure;
+use tokio::sync::Notify;
+
+use super::single_node;
+use backup::{
+    CreateOptions, Credentials, Event, Location, Manifest, Mode, Progress, Repository,
+    RestoreOptions, Retention, Selection,
+};
+use protocol::mutants::{Mutant, activate};
+use starling::{Client, Kind};
+use starling_tests::cluster::{Cluster, starling};
+
+/// A bucket `b` in a cluster, and an empty repository.
+struct Scene {
+    cluster: Cluster,
+    client: Client,
+    repository: Repository,
+}
+
+impl Scene {
+    async fn new(kind: Kind) -> anyhow::Result<Self> {
+        let cluster = single_node(1).await?;
+        let (client, location) = (
+            cluster.client().await?,
+            Location::Directory(cluster.directory().join("r")),
+        );
+        client.create_bucket("b").kind(kind).await?;
+        location.prepare()?;
+        let repository = Repository::open(&location, &Credentials::Environment, None)?;
+        Ok(Self {
+            cluster,
+            client,
+            repository,
+        })
+    }
+
+    async fn create(&self, report: &dyn Fn(Progress)) -> Result<Manifest, backup::Error> {
+        backup::create(
+            &self.repository,
+            &self.client,
+            &CreateOptions::default(),
+            report,
+        )
+        .await
+    }
+
+    async fn restore(
+        &self,
+        into: &str,
+        mode: Mode,
+        observer: &dyn Fn(Event<'_>),
+    ) -> anyhow::Result<()> {
+        let selection = Selection {
+            bucket: "b".to_owned(),
+            into: Some(into.to_owned()),
+            ..Selection::default()
+        };
+        let options = RestoreOptions {
+            selection: Some(selection),
+            mode,
+            progress_file: self.cluster.directory().join("progress"),
+            ..RestoreOptions::default()
+        };
+        let newest = self.repository.backup_before(u64::MAX).await?;
+        Ok(backup::restore(&self.repository, &self.client, &newest, &options, observer).await?)
+    }
+
+    /// Runs a command, while everything in this thread waits.
+    fn interject(&self, line: &str) {
+        let mut command = Command::new(starling().unwrap());
+        command
+            .args(["--seed", &self.cluster.url()])
+            .args(line.split(' '));
+        assert!(command.output().unwrap().status.success(), "{line}");
+    }
+}
+
+async fn catches(
+    mutant: Mutant,
+    kind: Kind,
+    ends_well: impl AsyncFn(&mut Scene) -> anyhow::Result<bool>,
+) -> anyhow::Result<()> {
+    for bug in [None, Some(mutant)] {
+        let mut scene = Scene::new(kind).await?;
+        activate(bug);
+        ensure!(
+            ends_well(&mut scene).await? == bug.is_none(),
+            "with {bug:?}"
+        );
+        scene.cluster.finish()?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_scan_finds_deletes() -> anyhow::Result<()> {
+    catches(Mutant::DeletesMissed, Kind::Value, async |it| {
+        it.client.bucket("b").put("k", "v").await?;
+        it.create(&drop).await?;
+        // With its disk, the only owner loses the key and what the cursor stands for.
+        it.cluster.node(0).kill()?;
+        std::fs::remove_dir_all(it.cluster.node(0).data_directory().join("db")).ok();
+        it.cluster.node(0).start()?;
+        it.cluster.wait_ready().await?;
+        it.create(&drop).await?;
+        it.restore("copy", Mode::Empty, &|_| ()).await?;
+        Ok(it.client.bucket("copy").keys().collect().await?.is_empty())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn changes_during_a_scan_are_backed_up() -> anyhow::Result<()> {
+    catches(Mutant::ChangesInScanIgnored, Kind::Register, async |it| {
+        // Each value fills a page.
+        for sort in ["a", "b", "c"] {
+            it.client
+                .bucket("b")
+                .register(("k", sort))
+                .set(vec![0; 1 << 20])
+                .await?;
+        }
+        let is_first = Cell::new(true);
+        it.create(&|progress| {
+            if matches!(progress, Progress::Read(1..)) && is_first.replace(false) {
+                it.interject("delete b k --sort a");
+                it.interject("delete b k --sort c");
+            }
+        })
+        .await?;
+        it.restore("copy", Mode::Empty, &|_| ()).await?;
+        Ok(it.client.bucket("copy").keys().collect().await? == [("k", "b").into()])
+    })
+    .await
+}
+
+#[tokio::test]
+async fn a_prune_spares_a_run() -> anyhow::Result<()> {
+    catches(Mutant::PruneIgnoresRunning, Kind::Value, async |it| {
+        it.create(&drop).await?;
+        for key in 0..20 {
+            it.client.bucket("b").put(key.to_string(), "v").await?;
+        }
+        let stored = Notify::new();
+        let report = |progress| {
+            if matches!(progress, Progress::Finished { .. }) {
+                stored.notify_one();
+            }
+        };
+        let mut run = Box::pin(it.create(&report));
+        tokio::select! { biased; () = stored.notified() => {}, _ = &mut run => unreachable!() }
+        backup::prune(&it.repository, Retention::default(), false).await?;
+        Ok(run.await.is_ok())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn a_concurrent_write_survives_a_restore() -> anyhow::Result<()> {
+    catches(Mutant::RestoreWithoutContext, Kind::Set, async |it| {
+        it.create(&drop).await?;
+        it.client.bucket("b").set("k").add("extra").await?;
+        let observer = |event: Event<'_>| {
+            if matches!(event, Event::Writing) {
+                it.interject("sadd b k concurrent");
+            }
+        };
+        it.restore(
+            "b",
+            Mode::Replace {
+                deletes_extra: true,
+            },
+            &observer,
+        )
+        .await?;
+        Ok(it.client.bucket("b").set("k").members().await?.elements() == ["concurrent"])
+    })
+    .await
+}
+
+#[tokio::test]
+async fn a_counter_gets_its_saved_value() -> anyhow::Result<()> {
+    catches(Mutant::CounterAddedNotSet, Kind::Counter, async |it| {
+        let counter = it.client.bucket("b").counter("k");
+        counter.add(5).await?;
+        it.create(&drop).await?;
+        counter.add(2).await?;
+        it.restore(
+            "b",
+            Mode::Replace {
+                deletes_extra: false,
+            },
+            &|_| (),
+        )
+        .await?;
+        Ok(counter.read().await?.value() == 5)
+    })
+    .await
+}
+
+#[tokio::test]
+async fn a_resumed_restore_completes_a_half_written_key() -> anyhow::Result<()> {
+    catches(Mutant::BegunKeySkipped, Kind::Set, async |it| {
+        let set = it.client.bucket("b").set("k");
+        // Each time to live needs a write of its own.
+        for hours in 1..4 {
+            set.add(hours.to_string())
+                .ttl(Duration::from_secs(hours * 3_600))
+                .await?;
+        }
+        it.create(&drop).await?;
+        it.client.bucket("b").delete("k").await?;
+        let (writes, second) = (Cell::new(0), Notify::new());
+        let observer = |event: Event<'_>| {
+            if matches!(event, Event::Writing) && writes.replace(writes.get() + 1) == 1 {
+                second.notify_one();
+            }
+        };
+        tokio::select! {
+            biased;
+            () = second.notified() => {}
+            _ = it.restore("b", Mode::Missing, &observer) => unreachable!(),
+        }
+        it.restore("b", Mode::Missing, &|_| ()).await?;
+        Ok(set.members().await?.len() == 3 && !it.cluster.directory().join("progress").exists())
+    })
+    .await
+}
