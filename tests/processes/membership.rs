@@ -20,26 +20,34 @@ async fn all_nodes_notice_when_a_node_is_killed_and_when_it_restarts() -> anyhow
         let ids = ids(&cluster);
         wait_all_report(&client, &ids, &ids, MemberState::Alive).await?;
         let (killed, running) = ids.split_last().context("the cluster has no nodes")?;
+        for &asked in running {
+            until("the node has been observed", async || {
+                let info = client.member_info(*killed).on_node(asked).await.ok()?;
+                (info.edge?.intervals_us.len() > 2).then_some(())
+            })
+            .await?;
+        }
         cluster.node(nodes - 1).kill()?;
         let since = Instant::now();
         wait_all_report(&client, running, &[*killed], MemberState::Down).await?;
         let took = since.elapsed();
         println!("{nodes} nodes: all know after {took:?} that one is down");
         for &asked in running {
-            let member = seen(&client, asked, *killed)
-                .await
-                .context("the status lacks the node")?;
+            // It may have heard the verdict before its own phi has reached the threshold.
+            let member = until("its own phi is high", async || {
+                let member = seen(&client, asked, *killed).await?;
+                (member.view.phi_hundredths > Some(800)).then_some(member)
+            })
+            .await?;
             ensure!(!member.reachable, "{member:?}");
             ensure!(!member.view.suspected_by.is_empty(), "{member:?}");
-            ensure!(member.view.phi_hundredths > Some(800), "{member:?}");
-            let info = client.member_info(*killed).on_node(asked).await?;
-            let edge = info
-                .edge
-                .context("the node did not observe the killed one")?;
-            ensure!(edge.intervals_us.len() > 2, "{edge:?}");
         }
-        let text = metrics(&mut cluster, 0).await?;
-        ensure!(value(&text, "starling_members_down_total") >= Some(1.0));
+        let http = cluster.node(0).http();
+        let text = until("the metrics count the verdict", async || {
+            let (_, text) = fetch(http, "/metrics").await.ok()?;
+            (value(&text, "starling_members_down_total") >= Some(1.0)).then_some(text)
+        })
+        .await?;
         ensure!(text.contains(&format!("starling_member_state{{peer=\"{killed}\"")));
         ensure!(value(&text, "starling_gossip_sent_bytes_total") > Some(0.0));
 

@@ -141,7 +141,7 @@ fn check_audit_log(cluster: &Cluster) -> anyhow::Result<()> {
         [
             "client/shop",
             "change_access",
-            "grant shop read,write,manage,monitor '*'",
+            "grant shop read,write,manage,monitor,backup '*'",
             "denied",
         ],
         [

@@ -22,10 +22,10 @@ async fn values_deleted_just_before_kill_9_free_their_space() -> anyhow::Result<
     let files = client.bucket("files");
     let mut file = vec![0; 1_000_000];
     fastrand::Rng::with_seed(1).fill(&mut file);
-    for name in 0..20 {
+    for name in 0..50 {
         files.put(name.to_string(), file.clone()).await?;
     }
-    for name in 0..20 {
+    for name in 0..50 {
         files.delete(name.to_string()).await?;
     }
     cluster.node(0).kill()?;
@@ -34,7 +34,8 @@ async fn values_deleted_just_before_kill_9_free_their_space() -> anyhow::Result<
     until("the space is free", || async {
         let files = fs::read_dir(&database).ok()?.flatten();
         let lengths = files.filter_map(|file| Some(file.metadata().ok()?.len()));
-        (lengths.sum::<u64>() < 2_000_000).then_some(())
+        // Up to 4 MiB of garbage may stay, depending on which buffers were flushed at the kill.
+        (lengths.sum::<u64>() < 5_000_000).then_some(())
     })
     .await?;
     cluster.finish()
