@@ -65,7 +65,7 @@ step = @deploy/step.sh '$(1)' '$(2)'
 all_of = +@STARLING_SUMMARY=$(SUMMARY) $(MAKE) --no-print-directory --keep-going \
 	--assume-old=setup $(1) || echo 'make: FAILED; steps that need a failed one were skipped' >>$(SUMMARY)
 
-.PHONY: help demo install package test setup test-programs check format tidy lint lean doc items \
+.PHONY: help demo install package test setup test-programs check format tidy lint lint-script lean doc items \
 	build unit units pure-tests other-tests doctests mutants sim chaos release-check crates newest upgrade \
 	fuzz fix reference bench-help clean $(RELEASED)
 
@@ -97,7 +97,7 @@ test: setup test-programs ## Everything that must pass; what CI runs.
 	@mkdir -p $(dir $(SUMMARY)) && : >$(SUMMARY)
 	$(call all_of,format tidy build)
 	@printf '\n== the rest side by side; each step is shown when it has ended\n'
-	$(call all_of,--jobs=3 --assume-old=build STARLING_SIDE_BY_SIDE=yes other-tests pure-tests doc)
+	$(call all_of,--jobs=3 --assume-old=build STARLING_SIDE_BY_SIDE=yes other-tests pure-tests doc lint-script)
 	@printf '\n== summary\n' && cat $(SUMMARY)
 	@! grep -q FAILED $(SUMMARY) && printf '\n== all passed\n'
 
@@ -107,7 +107,7 @@ setup: ## Finds or installs libclang; builds RocksDB, once per user.
 test-programs: ## Installs the outside programs that some tests need, if they are missing.
 	$(call step,test programs,deploy/setup.sh tests)
 
-check: format tidy lint lean doc ## Formatting, house rules, licences, lints, documentation.
+check: format tidy lint lint-script lean doc ## Formatting, house rules, licences, lints, documentation.
 
 format:
 	$(call step,format,cargo fmt --all --check)
@@ -119,6 +119,9 @@ tidy: setup ## The numbered rules of CONTRIBUTING.md, and the licences of all de
 
 lint: setup
 	$(call step,lint,$(ASIDE) cargo clippy --workspace --all-targets --locked -- -D warnings)
+
+lint-script: test-programs
+	$(call step,script of the dashboard,deploy/lint_script.sh)
 
 lean: setup
 	$(call step,lint without rocksdb,$(ASIDE) cargo clippy --workspace --lib --bins --locked \

@@ -136,7 +136,8 @@ install_libclang() {
 
 install_test_programs() {
     local missing=() pair PATH="$PATH:/usr/sbin:/sbin"
-    for pair in ip:iproute2 nft:nftables dpkg-shlibdeps:dpkg-dev systemd-analyze:systemd; do
+    for pair in ip:iproute2 nft:nftables dpkg-shlibdeps:dpkg-dev systemd-analyze:systemd \
+        curl:curl chromedriver:chromium-driver; do
         command -v "${pair%:*}" >/dev/null || missing+=("${pair#*:}")
     done
     compgen -G '/usr/lib/*/faketime/libfaketime*' >/dev/null || missing+=(libfaketime)
@@ -149,7 +150,7 @@ install_test_programs() {
 # Debian does not have these, so they come from conda-forge, into $cache/programs.
 install_test_servers() {
     local missing=() pair prefix="$cache/programs" verb=create
-    for pair in minio:minio-server; do
+    for pair in minio:minio-server deno:deno; do
         PATH="$prefix/bin:$PATH" command -v "${pair%:*}" >/dev/null || missing+=("${pair#*:}")
     done
     if [ "${#missing[@]}" = 0 ]; then return 0; fi

@@ -8,6 +8,7 @@ mod cluster_basic;
 mod cluster_kill_loop;
 mod commands;
 mod examples;
+mod gateway;
 mod import;
 mod membership;
 mod real_data;

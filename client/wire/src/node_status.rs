@@ -1,5 +1,7 @@
 //! The state of a node as it sees itself, without asking others.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use super::Status;
@@ -19,9 +21,52 @@ pub struct NodeStatus {
     /// Its formats. `None` from older nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub formats: Option<Formats>,
+    /// Its version, certificates and traffic. Every node with `formats` sends them, as it must:
+    /// a field is known by its position, so only the last ones can be left out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub vitals: Option<Vitals>,
     /// Whether it enforces the access rules. Only a node with `formats` can.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub enforces_access: bool,
+}
+
+/// What a node tells about itself beside its health.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Vitals {
+    /// The version of its program.
+    pub version: String,
+    /// Each certificate that it depends on, and when that expires in seconds since the Unix epoch.
+    pub certificates: Vec<(String, u64)>,
+    /// The free bytes of its disk. `None` if its store is in memory.
+    pub free_bytes: Option<u64>,
+    /// How many reads and writes have failed since it started.
+    pub failures: u64,
+    /// How many reads and writes it has answered since then, by [latency](Self::bucket_of).
+    pub latencies: Vec<u64>,
+    /// The settings that all nodes should share, with their values.
+    pub settings: Vec<(String, String)>,
+}
+
+impl Vitals {
+    /// The number of buckets of latencies.
+    pub const BUCKETS: usize = 96;
+
+    /// Returns the bucket of a latency. Each doubling has four.
+    #[must_use]
+    pub fn bucket_of(latency: Duration) -> usize {
+        let micros = u32::try_from(latency.as_micros())
+            .unwrap_or(u32::MAX)
+            .max(4);
+        let shift = micros.ilog2().saturating_sub(2);
+        ((shift << 2 | (micros >> shift) & 3) as usize).min(Self::BUCKETS - 1)
+    }
+
+    /// Returns the latency at which a bucket ends.
+    #[must_use]
+    pub fn end_of(bucket: usize) -> Duration {
+        let bucket = bucket.min(Self::BUCKETS - 1) as u64;
+        Duration::from_micros((bucket & 3).saturating_add(5) << (bucket / 4))
+    }
 }
 
 /// The format that a node uses, and the newest one that it could use.
@@ -62,4 +107,19 @@ pub struct Overdue {
     /// How many events the member lacks that the answering node has had for many seconds, in the
     /// vnodes that both own.
     pub events: u64,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Duration, Vitals};
+
+    #[test]
+    fn each_bucket_of_latencies_ends_where_the_next_begins() {
+        for bucket in 0..Vitals::BUCKETS - 1 {
+            let end = Vitals::end_of(bucket);
+            assert_eq!(Vitals::bucket_of(end - Duration::from_nanos(1)), bucket);
+            assert_eq!(Vitals::bucket_of(end), bucket + 1);
+        }
+        assert_eq!(Vitals::bucket_of(Duration::MAX), Vitals::BUCKETS - 1);
+    }
 }

@@ -88,6 +88,11 @@ impl GlobalOptions {
 
     /// Connects to the cluster.
     pub async fn connect(&self) -> anyhow::Result<Client> {
+        Ok(self.builder()?.connect().await?)
+    }
+
+    /// Returns the settings of the client, and warns of certificates that expire soon.
+    pub fn builder(&self) -> anyhow::Result<ClientBuilder> {
         let seeds: Vec<String> = self
             .seeds
             .iter()
@@ -100,9 +105,9 @@ impl GlobalOptions {
         let Some(url) = first.strip_prefix(SCHEME) else {
             // Parsing it as a URL explains what is wrong with another scheme, or with quotes.
             if let Some(not_a_node) = seeds.iter().find(|seed| seed.contains(NEVER_IN_ADDRESS)) {
-                return self.connect_by(Client::builder_of_url(not_a_node)?).await;
+                return Ok(self.adjust(Client::builder_of_url(not_a_node)?));
             }
-            return self.connect_to(seeds).await;
+            return self.builder_for(seeds);
         };
         if !others.is_empty() {
             bail!(UsageError(
@@ -112,16 +117,16 @@ impl GlobalOptions {
         }
         match url.split_once('?') {
             Some((_, query)) if !query.is_empty() => {
-                self.connect_by(Client::builder_of_url(first)?).await
+                Ok(self.adjust(Client::builder_of_url(first)?))
             }
             _ => {
                 let seeds = url.trim_end_matches(['/', '?']).split(',');
-                self.connect_to(seeds.map(str::to_owned).collect()).await
+                self.builder_for(seeds.map(str::to_owned).collect())
             }
         }
     }
 
-    async fn connect_to(&self, seeds: Vec<String>) -> anyhow::Result<Client> {
+    fn builder_for(&self, seeds: Vec<String>) -> anyhow::Result<ClientBuilder> {
         let Some(ca) = &self.ca else {
             bail!(UsageError(NO_CA.to_owned()))
         };
@@ -134,10 +139,10 @@ impl GlobalOptions {
             .seeds(seeds)
             .tls(tls)
             .app_name("starling command");
-        self.connect_by(builder).await
+        Ok(self.adjust(builder))
     }
 
-    async fn connect_by(&self, builder: ClientBuilder) -> anyhow::Result<Client> {
+    fn adjust(&self, builder: ClientBuilder) -> ClientBuilder {
         let builder = match self.request.timeout {
             Some(timeout) => builder.timeout(timeout),
             None => builder,
@@ -148,7 +153,7 @@ impl GlobalOptions {
             self.output()
                 .note(format_args!("warning: {what}. Next: {next}"));
         }
-        Ok(builder.connect().await?)
+        builder
     }
 }
 

@@ -1,21 +1,22 @@
 //! `starling status`: the state of the cluster, and the next command to type.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use serde_json::Value;
+
 use crate::exit::Exit;
-use crate::output::Output;
+use crate::output::{Output, Style};
 use crate::report::ClusterReport;
-use crate::ring::under_way;
-use protocol::health::Verdict;
+use crate::ring::{destination, under_way};
+use protocol::health::{Assessment, Verdict};
+use ring::Layout;
 use starling::Client;
+use starling::wire::{MemberStatus, Vitals};
 
 /// Prints the state of the cluster. The exit code tells its health.
 pub async fn run(client: &Client, output: Output) -> anyhow::Result<Exit> {
-    let mut cluster = ClusterReport::collect(client).await?;
-    if cluster.may_be_outdated() {
-        tokio::time::sleep(STATISTICS_AGE).await;
-        cluster = ClusterReport::collect(client).await?;
-    }
+    let cluster = collect(client).await?;
     let change = under_way(&cluster);
     if output.is_json() {
         output.json(&cluster.to_json(change.as_deref()))?;
@@ -27,6 +28,98 @@ pub async fn run(client: &Client, output: Output) -> anyhow::Result<Exit> {
         Verdict::Degraded => Exit::Degraded,
         Verdict::Unavailable => Exit::Unavailable,
     })
+}
+
+async fn collect(client: &Client) -> anyhow::Result<ClusterReport> {
+    let cluster = ClusterReport::collect(client).await?;
+    if !cluster.may_be_outdated() {
+        return Ok(cluster);
+    }
+    tokio::time::sleep(STATISTICS_AGE).await;
+    ClusterReport::collect(client).await
+}
+
+/// What `status` says, for a program that shows it in another way.
+#[derive(Debug)]
+pub struct Summary {
+    /// The verdict, and the state of each partition.
+    pub health: Assessment,
+    /// A paragraph for each problem, with what to do about it.
+    pub advice: Vec<String>,
+    /// What is worth knowing, and is no problem.
+    pub notes: Vec<String>,
+    /// The members by their names.
+    pub members: Vec<MemberSummary>,
+    /// The layout whose owners have the data.
+    pub layout: Arc<Layout>,
+    /// The layout after the applied and the staged changes.
+    pub destination: Arc<Layout>,
+    /// Whether changes are staged.
+    pub has_plan: bool,
+    /// What a change of the ring waits for.
+    pub change: Option<String>,
+    /// The output of `status --json`.
+    pub json: Value,
+}
+
+/// What `status` says of one member.
+#[derive(Debug)]
+pub struct MemberSummary {
+    /// Its numbers.
+    pub status: MemberStatus,
+    /// Its state in a word or two.
+    pub state: String,
+    /// How bad that is.
+    pub style: Style,
+    /// The highest phi that another node has for it, in hundredths.
+    pub phi: Option<u32>,
+    /// The most writes that another node has and it lacks.
+    pub lag: u64,
+    /// `None` if it has not answered, or is too old.
+    pub vitals: Option<Vitals>,
+}
+
+impl Summary {
+    /// Asks all nodes.
+    pub async fn collect(client: &Client) -> anyhow::Result<Self> {
+        let cluster = collect(client).await?;
+        let member = |status: &MemberStatus| {
+            let (style, state) = cluster.state_of(status);
+            let others = cluster
+                .reports
+                .iter()
+                .filter(|&(&node, _)| node != status.node);
+            let views = others.filter_map(|(_, report)| report.member(status.node));
+            MemberSummary {
+                status: status.clone(),
+                state,
+                style,
+                phi: views.clone().filter_map(|it| it.view.phi_hundredths).max(),
+                lag: views.map(|it| it.missing_there).max().unwrap_or(0),
+                vitals: cluster
+                    .reports
+                    .get(&status.node)
+                    .and_then(|it| it.vitals.clone()),
+            }
+        };
+        let mut members: Vec<_> = cluster.members().iter().map(member).collect();
+        members.sort_by_cached_key(|it| (it.status.name.len(), it.status.name.clone()));
+        let (layout, change) = (Arc::clone(cluster.ring.oldest()), under_way(&cluster));
+        let destination = destination(&cluster);
+        Ok(Self {
+            advice: cluster.advice(),
+            notes: cluster.notes(),
+            json: cluster.to_json(change.as_deref()),
+            has_plan: destination
+                .as_ref()
+                .is_some_and(|(_, is_staged)| *is_staged),
+            destination: destination.map_or_else(|| Arc::clone(&layout), |(it, _)| Arc::new(it)),
+            health: cluster.health,
+            members,
+            layout,
+            change,
+        })
+    }
 }
 
 /// Longer than a node keeps its statistics while vnodes catch up.

@@ -38,12 +38,12 @@ pub(crate) fn bytes_json(bytes: &[u8]) -> Value {
 }
 
 /// Formats bytes as lower-case hexadecimal digits.
-pub(crate) fn hex(bytes: &[u8]) -> String {
+pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Parses hexadecimal digits, two for each byte. Returns `None` for anything else.
-pub(crate) fn parse_hex(text: &str) -> Option<Vec<u8>> {
+pub fn parse_hex(text: &str) -> Option<Vec<u8>> {
     let (pairs, []) = text.as_bytes().as_chunks::<2>() else {
         return None;
     };
@@ -100,7 +100,7 @@ pub fn per_second(count: u64, elapsed: Duration) -> String {
 }
 
 /// Formats an age in its largest unit.
-pub(crate) fn format_age(ms: u64) -> String {
+pub fn format_age(ms: u64) -> String {
     match ms {
         0..1_000 => format!("{ms} ms"),
         1_000..120_000 => format!("{} s", ms / 1_000),

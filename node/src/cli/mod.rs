@@ -59,6 +59,11 @@ enum Command {
     /// notified when the node is listening, while it is responsive, and when it stops
     /// (`Type=notify`, `WatchdogSec=`).
     Server(server::ServerOptions),
+    /// Serve an HTTP API and a dashboard.
+    ///
+    /// It is a client of the cluster, and its token carries all rights of its certificate. The API
+    /// is described at /v1/openapi.json.
+    Gateway(gateway::GatewayOptions),
     /// Form a cluster from running nodes.
     Init(init::InitOptions),
     /// Check a node's configuration, or print an example.
@@ -227,6 +232,7 @@ fn execute(cli: Cli, output: Output) -> anyhow::Result<ExitCode> {
         }
         Command::Demo(options) => demo::run(&options, &global),
         Command::Server(options) => server::run(&options, output),
+        Command::Gateway(options) => block_on(gateway::run(options, &global))?,
         Command::Init(options) => block_on(init::run(options, output))?,
         Command::Config(command) => command.run(output),
         Command::Cert(command) => command.run(&global, output),

@@ -4,7 +4,7 @@
 
 mod demo;
 mod manual;
-mod page;
+pub mod page;
 mod readme;
 mod terminal;
 

@@ -89,6 +89,7 @@ const FAMILY: &[&str] = &[
     "runtime",
     "backup",
     "starling_cli",
+    "gateway",
     "starling_node",
     "starling_tests",
     "simulator",

@@ -198,6 +198,11 @@ const CRATES: &[(&str, Names, Names)] = &[
         &["ring", "crdt", "starling", "protocol", "store", "backup"],
         &["rocksdb", "axum"],
     ),
+    (
+        "node/gateway",
+        &["ring", "starling", "protocol", "starling-cli"],
+        &["rocksdb"],
+    ),
     ("node", FAMILY, &["rocksdb"]),
     ("tests", FAMILY, &["rocksdb"]),
     (
@@ -238,6 +243,7 @@ const FAMILY: &[&str] = &[
     "runtime",
     "backup",
     "starling-cli",
+    "gateway",
     "starling-node",
 ];
 const RUNTIME: &[&str] = &[

@@ -16,7 +16,8 @@ pub enum BucketKind {
 }
 
 impl BucketKind {
-    pub(crate) fn of(bucket: &BucketProperties) -> Self {
+    /// Returns the kind of a bucket.
+    pub fn of(bucket: &BucketProperties) -> Self {
         if bucket.is_strong() {
             Self::Strong
         } else {

@@ -13,8 +13,9 @@ use super::confirmation::{explain_older_node, report_change};
 use super::exit::{Exit, UsageError};
 use super::output::Output;
 use defaults::DefaultOptions;
-pub(crate) use kind::BucketKind;
+pub use kind::BucketKind;
 use ring::ReplicaCount;
+pub use show::to_json;
 use starling::{
     AdminRequest, BucketDetails, BucketProperties, BucketSetting, Client, Confirmation, NewBucket,
     Siblings,

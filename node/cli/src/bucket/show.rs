@@ -90,7 +90,8 @@ fn cells(bucket: &BucketProperties) -> [String; HEADINGS.len()] {
     ]
 }
 
-fn to_json(bucket: &BucketProperties) -> Value {
+/// Returns the JSON form of a bucket.
+pub fn to_json(bucket: &BucketProperties) -> Value {
     json!({
         "name": bucket.name,
         "kind": BucketKind::of(bucket).to_string(),

@@ -87,7 +87,7 @@ pub(crate) fn name_text(name: &[u8]) -> String {
 }
 
 /// Formats names as a path.
-pub(crate) fn path_text<N: AsRef<[u8]>>(names: &[N]) -> String {
+pub fn path_text<N: AsRef<[u8]>>(names: &[N]) -> String {
     let names = names.iter().map(|name| name_text(name.as_ref()));
     names.collect::<Vec<_>>().join(".")
 }

@@ -35,16 +35,31 @@ impl ClusterReport {
         if let Some(change) = change {
             output.line(format_args!("the ring is changing: {change}"))?;
         }
-        let settings = [self.upgrade_note(), self.access_note()]
-            .into_iter()
-            .flatten();
-        for note in settings.chain(bucket_notes(&self.health)) {
+        for note in self.notes() {
             output.line(note)?;
         }
         for advice in advice(self) {
             output.line(output.styled(Style::Warning, advice))?;
         }
         Ok(())
+    }
+
+    /// Returns what is worth knowing, and is no problem.
+    pub(crate) fn notes(&self) -> Vec<String> {
+        let settings = [self.upgrade_note(), self.access_note()]
+            .into_iter()
+            .flatten();
+        settings.chain(bucket_notes(&self.health)).collect()
+    }
+
+    /// Returns a paragraph for each problem, with what to do about it.
+    pub(crate) fn advice(&self) -> Vec<String> {
+        advice(self)
+    }
+
+    /// Returns the state of a member in a word or two.
+    pub(crate) fn state_of(&self, member: &MemberStatus) -> (Style, String) {
+        state(member, self.reasons(member.node))
     }
 
     fn print_partitions(&self, output: Output) -> anyhow::Result<()> {
@@ -151,12 +166,13 @@ fn reason(reason: &Reason) -> Value {
 
 fn row(member: &MemberStatus, viewer: u64, reasons: &[Reason]) -> Vec<TableCell> {
     let id = format!("{:016x}", member.node);
+    let (style, state) = state(member, reasons);
     let mut row = vec![
         format!("{}…", id.get(..6).unwrap_or(&id)).into(),
         member.name.clone().into(),
         member.zone.clone().into(),
         member.address.clone().into(),
-        state(member, reasons),
+        TableCell::styled(style, state),
         phi(&member.view, member.node == viewer).into(),
         member.vnodes.to_string().into(),
     ];
@@ -181,37 +197,35 @@ fn row(member: &MemberStatus, viewer: u64, reasons: &[Reason]) -> Vec<TableCell>
     row
 }
 
-fn state(member: &MemberStatus, reasons: &[Reason]) -> TableCell {
+fn state(member: &MemberStatus, reasons: &[Reason]) -> (Style, String) {
     let MemberView {
         state,
         is_quarantined,
         ..
     } = member.view;
     match (state, member.reachable) {
-        (MemberState::Removed, _) => TableCell::styled(Style::Dim, "removed"),
-        (MemberState::Down, _) => TableCell::styled(Style::Error, "down"),
+        (MemberState::Removed, _) => (Style::Dim, "removed".to_owned()),
+        (MemberState::Down, _) => (Style::Error, "down".to_owned()),
         (MemberState::Alive | MemberState::Suspect, false) => {
-            TableCell::styled(Style::Error, "unreachable")
+            (Style::Error, "unreachable".to_owned())
         }
-        (MemberState::Suspect, true) => TableCell::styled(Style::Warning, "suspect"),
+        (MemberState::Suspect, true) => (Style::Warning, "suspect".to_owned()),
         (MemberState::Alive, true) if reasons.iter().any(is_urgent) => {
             let worst = reasons.first().map_or("", |reason| reason.code.as_str());
             match worst {
                 "damaged" => {
                     let count = member.vnodes_quarantined;
-                    TableCell::styled(Style::Error, format!("damaged ({count})"))
+                    (Style::Error, format!("damaged ({count})"))
                 }
                 "catching_up" => {
                     let count = member.catching_up;
-                    TableCell::styled(Style::Warning, format!("catching up ({count})"))
+                    (Style::Warning, format!("catching up ({count})"))
                 }
-                other => TableCell::styled(Style::Error, other.replace('_', " ")),
+                other => (Style::Error, other.replace('_', " ")),
             }
         }
-        (MemberState::Alive, true) if is_quarantined => {
-            TableCell::styled(Style::Warning, "flapping")
-        }
-        (MemberState::Alive, true) => TableCell::styled(Style::Good, "up"),
+        (MemberState::Alive, true) if is_quarantined => (Style::Warning, "flapping".to_owned()),
+        (MemberState::Alive, true) => (Style::Good, "up".to_owned()),
     }
 }
 

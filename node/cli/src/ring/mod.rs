@@ -23,6 +23,7 @@ use super::report::ClusterReport;
 use apply::{AcceptOptions, Change};
 use starling::Client;
 use starling::wire::{RingRequest, RoleChange};
+pub(crate) use transfers::destination;
 pub use transfers::under_way;
 use view::{RingView, Wanted};
 

@@ -13,7 +13,7 @@ use crate::output::{Output, TableCell};
 use crate::report::ClusterReport;
 use protocol::health::codes;
 use ring::change::{Moves, Share};
-use ring::{NodeId, NodeRole};
+use ring::{Layout, NodeId, NodeRole};
 use starling::Client;
 use starling::wire::Reason;
 
@@ -112,6 +112,12 @@ pub fn under_way(cluster: &ClusterReport) -> Option<String> {
     let view = RingView::of(cluster).ok()?;
     let waiting = waiting(&view).ok()?;
     (waiting != Waiting::Nothing).then(|| explain(&view, &waiting))
+}
+
+/// Returns the layout that the applied and the staged changes lead to, and whether any are staged.
+pub(crate) fn destination(cluster: &ClusterReport) -> Option<(Layout, bool)> {
+    let view = RingView::of(cluster).ok()?;
+    Some((view.target(true).ok()?, view.staged.iter().next().is_some()))
 }
 
 /// Says what the ring waits for, and what to do about it.

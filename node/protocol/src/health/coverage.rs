@@ -30,10 +30,14 @@ pub struct Coverage {
 
 /// The state of a partition, from worst to best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum PartitionState {
+pub enum PartitionState {
+    /// No owner serves clients.
     Unavailable,
+    /// Reads or writes do not reach their quorum.
     BelowQuorum,
+    /// They reach their quorums, but not all owners.
     BelowN,
+    /// All owners take part.
     Complete,
 }
 

@@ -40,6 +40,7 @@ pub fn reports(of: &[u64], nodes: u64) -> MemberReports {
         let report = MemberReport {
             formats: None,
             enforces_access: false,
+            vitals: None,
             status: status(node, nodes),
             ready: Some(true),
             reasons: Vec::new(),

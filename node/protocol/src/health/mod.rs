@@ -23,8 +23,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use buckets::{BucketGroup, Fraction};
 pub use condition::{Condition, Conditions, Impairment};
-pub use coverage::Coverage;
 use coverage::Quorums;
+pub use coverage::{Coverage, PartitionState};
 pub use problem::Problem;
 pub use report::{MemberReport, MemberReports, codes, is_urgent, overdue, unreached_members};
 use ring::{Layout, NodeId, NodeRole, ReplicaCount, RingState};
@@ -49,6 +49,8 @@ pub struct Assessment {
     /// The partitions, each in the worst state that it has for any bucket. Without buckets, in the
     /// state that it would have for one with the default n.
     pub partitions: Coverage,
+    /// The same for each partition.
+    pub states: Vec<PartitionState>,
     /// The buckets.
     pub buckets: Vec<BucketHealth>,
 }
@@ -96,7 +98,8 @@ impl Assessment {
                 lacks_nodes,
             }));
         }
-        let partitions: Coverage = worst.into_values().collect();
+        let states: Vec<_> = worst.into_values().collect();
+        let partitions: Coverage = states.iter().copied().collect();
         let verdict = if partitions.failing().is_some() {
             Verdict::Unavailable
         } else if partitions.below_n > 0 || has_troubled_member(ring, groups, reports) {
@@ -106,6 +109,7 @@ impl Assessment {
         };
         Self {
             verdict,
+            states,
             partitions,
             buckets: assessed,
         }

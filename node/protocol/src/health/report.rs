@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::condition::{Condition, Impairment};
 use ring::{Layout, MemberState, NodeId, RingState, VnodeId};
-use wire::{Formats, MemberStatus, Reason, Status};
+use wire::{Formats, MemberStatus, Reason, Status, Vitals};
 
 /// The codes of the problems that affect the verdict in a way of their own.
 pub mod codes {
@@ -49,6 +49,8 @@ pub struct MemberReport {
     pub formats: Option<Formats>,
     /// Whether it enforces the access rules.
     pub enforces_access: bool,
+    /// Its version, certificates and traffic. Older nodes do not report them.
+    pub vitals: Option<Vitals>,
     /// The node's own problems, the worst first.
     pub reasons: Vec<Reason>,
     /// For each member, how many writes it lacks that this node has had for long. Older nodes do

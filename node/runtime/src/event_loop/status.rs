@@ -10,7 +10,7 @@ use protocol::control::{Reports, Subject};
 use protocol::health::{Condition, Impairment};
 use protocol::time::Time;
 use ring::VnodeId;
-use wire::{Formats, HintStatus, NodeStatus, Overdue, Response, ScrubStatus, VnodeStatus};
+use wire::{Formats, HintStatus, NodeStatus, Overdue, Response, ScrubStatus, Vitals, VnodeStatus};
 
 impl EventLoop {
     /// Returns the response to a client that wants something described.
@@ -94,6 +94,14 @@ impl EventLoop {
                 supported: Gate::SUPPORTED,
             }),
             enforces_access: state.is_some_and(|state| state.access.is_enforced()),
+            vitals: Some(Vitals {
+                version: env!("CARGO_PKG_VERSION").to_owned(),
+                certificates: self.health.expiries(),
+                free_bytes: statistics.free_bytes,
+                failures: self.metrics.requests.failures(),
+                latencies: self.metrics.requests.latencies(),
+                settings: Vec::new(),
+            }),
             status,
             ready: readiness.is_ready,
             reasons: readiness.problems.iter().map(Into::into).collect(),

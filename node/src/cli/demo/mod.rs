@@ -10,6 +10,7 @@
 
 mod check;
 mod cluster;
+mod dashboard;
 mod directory;
 mod packages;
 mod ports;
@@ -28,6 +29,7 @@ use anyhow::{Context, bail};
 use clap::{Args, ValueEnum};
 
 use cluster::DemoCluster;
+use dashboard::{Dashboard, obey};
 use packages::{PACKAGES, SECTIONS, SIZES};
 use ready_file::ReadyFile;
 use starling::Client;
@@ -127,7 +129,7 @@ async fn run_on(
 ) -> anyhow::Result<Exit> {
     let after_job = options.after_job();
     let steps = Steps::new(output, after_job == AfterJob::Serve);
-    let (client, exit) = tokio::select! {
+    let (client, mut dashboard, exit) = tokio::select! {
         started = start(options, cluster, &steps) => started?,
         () = stop.next() => {
             output.note("interrupted; stopping the nodes");
@@ -143,15 +145,24 @@ async fn run_on(
         }
         if after_job == AfterJob::Shell {
             tokio::select! {
-                result = shell::run(&client, cluster, output) => result?,
+                result = shell::run(&client, cluster, &mut dashboard, output) => result?,
                 // The prompt has no line feed.
                 () = stop.next() => output.note("\nstopping the nodes"),
             }
         } else {
             output.line(line)?;
-            stop.next().await;
+            let serve = async {
+                loop {
+                    obey(dashboard.next().await, &client, cluster).await;
+                }
+            };
+            tokio::select! {
+                () = serve => {}
+                () = stop.next() => {}
+            }
         }
     }
+    drop(dashboard);
     client.close().await;
     Ok(exit)
 }
@@ -161,7 +172,7 @@ async fn start(
     options: &DemoOptions,
     cluster: &mut DemoCluster,
     steps: &Steps,
-) -> anyhow::Result<(Client, Exit)> {
+) -> anyhow::Result<(Client, Dashboard, Exit)> {
     steps.title("A cluster of child processes")?;
     cluster.start_all(steps).await?;
     let client = Client::connect_url(&cluster.url()).await?;
@@ -169,6 +180,8 @@ async fn start(
         "  files     {}",
         cluster.directory().display()
     ))?;
+    // Before the job, so that its plots show the node that is killed.
+    let dashboard = Dashboard::start(&client, cluster).await?;
     let mut exit = Exit::Done;
     if options.job == DemoJob::Main && !options.skip_job {
         if was_job_started(&client) {
@@ -183,7 +196,10 @@ async fn start(
         let line = ready_file::line(&cluster.url(), false);
         steps.plain(format_args!("  connect   {line}"))?;
     }
-    Ok((client, exit))
+    if options.after_job() != AfterJob::Stop {
+        dashboard.announce(steps)?;
+    }
+    Ok((client, dashboard, exit))
 }
 
 /// Whether an earlier demo has started the job. Running it again would count every word twice.

@@ -14,6 +14,7 @@ use rustix::termios::{OptionalActions, Termios, tcgetattr, tcsetattr};
 use tokio::sync::mpsc;
 
 use super::cluster::DemoCluster;
+use super::dashboard::{Dashboard, obey};
 use super::packages::SECTIONS;
 use super::ring_changes;
 use super::word_count::WORDS;
@@ -119,15 +120,19 @@ enum NodesCommand {
 pub(super) async fn run(
     client: &Client,
     cluster: &mut DemoCluster,
+    dashboard: &mut Dashboard,
     output: Output,
 ) -> anyhow::Result<()> {
     output.line(introduction(&suggestions(client, cluster.len()), output))?;
     let _mode = TerminalMode::save();
     let (mut lines, next_line) = read_lines();
     while next_line.send(()).is_ok() {
-        let line = tokio::select! {
-            line = lines.recv() => line,
-            () = terminal_closed() => None,
+        let line = loop {
+            tokio::select! {
+                line = lines.recv() => break line,
+                () = terminal_closed() => break None,
+                pressed = dashboard.next() => obey(pressed, client, cluster).await,
+            }
         };
         let Some(line) = line else {
             break;

@@ -32,6 +32,7 @@ impl StepCluster {
         MemberReport {
             formats: None,
             enforces_access: false,
+            vitals: None,
             status: Status {
                 cluster: Vec::new().into(),
                 node: id.0,

@@ -165,6 +165,7 @@ fn node_status() -> Response {
     Response::NodeStatus(NodeStatus {
         formats: None,
         enforces_access: false,
+        vitals: None,
         status: Status {
             cluster: ByteBuf::from([7]),
             node: 1,

@@ -9,6 +9,7 @@ mod hints;
 mod large_values;
 mod outcome;
 mod register;
+mod requests;
 mod strong;
 mod vnodes;
 mod watches;
@@ -35,6 +36,7 @@ use large_values::LargeValueMetrics;
 pub(crate) use outcome::outcome;
 use protocol::replica::Lag;
 use register::set;
+use requests::RequestCounts;
 use ring::{MemberState, NodeId};
 use strong::StrongMetrics;
 use vnodes::VnodeMetrics;
@@ -50,6 +52,7 @@ pub struct Metrics {
     /// The series of these two metrics for successful reads and for writes. They are cached,
     /// because the lookup costs more than the update.
     frequent: [OnceLock<(Counter, Histogram)>; 2],
+    pub(crate) requests: RequestCounts,
     commits: Counter,
     batch_inputs: Histogram,
     written_bytes: Counter,
@@ -148,6 +151,7 @@ impl Metrics {
             operations: Family::default(),
             latency: Family::new_with_constructor(latency_histogram),
             frequent: Default::default(),
+            requests: RequestCounts::default(),
             commits: Counter::default(),
             batch_inputs: Histogram::new(exponential_buckets(1.0, 2.0, 10)),
             written_bytes: Counter::default(),
@@ -217,6 +221,10 @@ impl Metrics {
         };
         count.inc();
         latency.observe(took.as_secs_f64());
+        if matches!(kind, RequestKind::Read | RequestKind::Write) {
+            self.requests
+                .count(matches!(response, Response::Failed(_)), took);
+        }
     }
 
     /// Counts a batch that was written.

@@ -57,6 +57,14 @@ impl Health {
         *lock(&self.certificates) = state;
     }
 
+    /// Returns the certificates that the node depends on, each with the second of its expiry.
+    pub(crate) fn expiries(&self) -> Vec<(String, u64)> {
+        let own = &lock(&self.certificates).own;
+        own.iter()
+            .map(|it| (it.certificate.to_string(), it.at.as_secs()))
+            .collect()
+    }
+
     /// Records the names of the other members.
     pub(crate) fn set_names(&self, names: BTreeMap<NodeId, String>) {
         *lock(&self.names) = names;

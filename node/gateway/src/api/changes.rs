@@ -1,0 +1,173 @@
+//! The changes that a `POST` makes to a key.
+
+use serde::Deserialize;
+use serde_bytes::ByteBuf;
+use utoipa::ToSchema;
+
+use crate::forms::{Bytes, Encoding};
+use crate::problem::Problem;
+use starling::Kind;
+use starling::wire::{Edit, Mutation};
+
+/// Changes of one key, which are applied together or not at all.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Changes {
+    #[schema(min_items = 1, max_items = 1_000)]
+    pub(super) changes: Vec<Change>,
+}
+
+/// A change of a key, or of a field of a map.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Change {
+    op: Operation,
+    /// The names that lead to a field of a map, outermost first.
+    path: Option<Vec<Bytes>>,
+    /// The kind of that field, such as `counter`.
+    kind: Option<String>,
+    /// For `put`.
+    value: Option<Bytes>,
+    /// For `add`, `remove`, `append` and `insert`.
+    values: Option<Vec<Bytes>>,
+    /// For `increment` and `offer`.
+    number: Option<Number>,
+    /// For `remove_items`.
+    positions: Option<Vec<String>>,
+    /// For `insert`: the position of the item before. None at the start of the list.
+    after: Option<String>,
+    /// For `insert`: the position of the item behind. None at the end of the list.
+    before: Option<String>,
+}
+
+/// `put`: values and registers. `increment`: counters; a bounded one spends a negative number.
+/// `add`: sets and sketches. `remove`: sets. `offer`: maxima and minima. `enable`, `disable`:
+/// flags. `append`, `insert`, `remove_items`: lists.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum Operation {
+    Put,
+    Delete,
+    Increment,
+    Add,
+    Remove,
+    Offer,
+    Enable,
+    Disable,
+    Append,
+    Insert,
+    RemoveItems,
+}
+
+/// An integer of 64 bits. JavaScript must send large ones as strings.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(untagged)]
+enum Number {
+    Integer(i64),
+    Text(String),
+}
+
+impl Change {
+    /// Returns the edit, and whether it has to be moved to the end of its list.
+    pub(super) fn into_edit(mut self, of_bucket: Kind) -> Result<(Edit, bool), Problem> {
+        let path = all_bytes(self.path.take().unwrap_or_default())?;
+        let kind = match self.kind.take() {
+            Some(name) => name.parse().map_err(Problem::bad_request)?,
+            None if path.is_empty() => of_bucket,
+            None => return Err(missing("kind")),
+        };
+        let mutation = self.take_mutation()?;
+        let Self {
+            value,
+            values,
+            number,
+            positions,
+            after,
+            before,
+            op,
+            ..
+        } = self;
+        if value.is_some()
+            || values.is_some()
+            || number.is_some()
+            || positions.is_some()
+            || after.or(before).is_some()
+        {
+            return Err(Problem::bad_request(
+                "a change has a property that its op does not use",
+            ));
+        } else if (op == Operation::Remove && kind == Kind::List)
+            || (op == Operation::RemoveItems && kind != Kind::List)
+        {
+            return Err(Problem::bad_request(
+                "`remove` is for sets, and `remove_items` for lists",
+            ));
+        }
+        Ok((
+            Edit {
+                path,
+                kind,
+                mutation,
+            },
+            op == Operation::Append,
+        ))
+    }
+
+    fn take_mutation(&mut self) -> Result<Mutation, Problem> {
+        let mut values = || all_bytes(self.values.take().ok_or_else(|| missing("values"))?);
+        let mut number = || match self.number.take().ok_or_else(|| missing("number"))? {
+            Number::Integer(number) => Ok(number),
+            Number::Text(text) => text
+                .parse()
+                .ok()
+                .ok_or_else(|| Problem::bad_request("`number` is no integer of 64 bits")),
+        };
+        let position = |text: String| Encoding::Hex.decode(&text).map(ByteBuf::from);
+        Ok(match self.op {
+            Operation::Put => Mutation::Put(
+                self.value
+                    .take()
+                    .ok_or_else(|| missing("value"))?
+                    .decode()?
+                    .into(),
+            ),
+            Operation::Delete => Mutation::Delete,
+            Operation::Increment => Mutation::Increment(number()?),
+            Operation::Offer => Mutation::Offer(number()?),
+            Operation::Add => Mutation::Add(values()?),
+            Operation::Remove => Mutation::Remove(values()?),
+            Operation::Enable | Operation::Disable => {
+                Mutation::Switch(self.op == Operation::Enable)
+            }
+            Operation::Append => Mutation::Insert {
+                after: None,
+                before: None,
+                items: values()?,
+            },
+            Operation::Insert => Mutation::Insert {
+                after: self.after.take().map(position).transpose()?,
+                before: self.before.take().map(position).transpose()?,
+                items: values()?,
+            },
+            Operation::RemoveItems => {
+                let positions = self.positions.take().ok_or_else(|| missing("positions"))?;
+                Mutation::Remove(
+                    positions
+                        .into_iter()
+                        .map(position)
+                        .collect::<Result<_, _>>()?,
+                )
+            }
+        })
+    }
+}
+
+fn all_bytes(all: Vec<Bytes>) -> Result<Vec<ByteBuf>, Problem> {
+    all.into_iter()
+        .map(|it| it.decode().map(ByteBuf::from))
+        .collect()
+}
+
+fn missing(property: &str) -> Problem {
+    Problem::bad_request(format_args!("a change lacks `{property}`"))
+}

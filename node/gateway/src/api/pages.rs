@@ -1,0 +1,261 @@
+//! Pages of a bucket's keys, of the keys with one partition key, and of a large key.
+
+use std::ops::Bound;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::{Path, Query, State};
+use axum::http::StatusCode;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use super::read::Entry;
+use super::{BucketPath, KeyPath};
+use crate::forms::{Bytes, Contents, Encoding, Field, Item, KeyName};
+use crate::problem::Problem;
+use crate::state::Shared;
+use starling::{Bucket, Key, Kind, Scan};
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ListOptions {
+    /// `next` of the page before.
+    cursor: Option<String>,
+    /// The page ends soon after so many keys; 100 by default.
+    #[param(minimum = 1, maximum = 1_000)]
+    limit: Option<u16>,
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ScanOptions {
+    /// For `entries`: the sort key.
+    sort: Option<String>,
+    encoding: Option<Encoding>,
+    /// Only those that begin with this.
+    prefix: Option<String>,
+    /// The first one to include.
+    from: Option<String>,
+    /// The first one to exclude.
+    to: Option<String>,
+    reverse: Option<bool>,
+    /// `next` of the page before, which had the same other parameters.
+    cursor: Option<String>,
+    /// The most that the page may have; 100 by default.
+    #[param(minimum = 1, maximum = 1_000)]
+    limit: Option<u16>,
+    /// How many replicas must answer.
+    #[param(minimum = 1, maximum = 7)]
+    r: Option<u8>,
+}
+
+/// Some keys, in no particular order. A page may be empty without being the last.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct KeyPage {
+    keys: Vec<KeyName>,
+    /// The cursor of the next page; null at the end.
+    next: Option<String>,
+}
+
+/// Some keys, in the order of their sort keys.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct ScanPage {
+    entries: Vec<Entry>,
+    /// The cursor of the next page; null at the end.
+    next: Option<String>,
+}
+
+/// Some elements, items or fields of a key.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct EntryPage {
+    contents: Contents,
+    /// The cursor of the next page; null at the end.
+    next: Option<String>,
+}
+
+/// Lists the keys of a bucket.
+#[utoipa::path(
+    get,
+    path = "/v1/buckets/{bucket}/keys",
+    params(BucketPath, ListOptions),
+    responses((status = 200, description = "A page.", body = KeyPage)),
+)]
+pub(super) async fn get_keys(
+    State(gateway): Shared,
+    Path(path): Path<BucketPath>,
+    Query(options): Query<ListOptions>,
+) -> Result<Json<KeyPage>, Problem> {
+    let bucket = gateway.client.bucket(path.bucket);
+    let (keys, next) = list_keys(&bucket, options.cursor.as_deref(), limit(options.limit)?).await?;
+    Ok(Json(KeyPage {
+        keys: keys.iter().map(KeyName::from).collect(),
+        next,
+    }))
+}
+
+/// Returns about `limit` keys, and the cursor after them. A cursor exists only between the pages of
+/// nodes, and a small bucket beside a large one has many empty ones.
+pub(crate) async fn list_keys(
+    bucket: &Bucket,
+    cursor: Option<&str>,
+    limit: usize,
+) -> Result<(Vec<Key>, Option<String>), Problem> {
+    let mut listing = cursor
+        .into_iter()
+        .fold(bucket.keys(), |keys, it| keys.resume(it));
+    let mut keys = Vec::new();
+    let fill = async {
+        while (keys.len() < limit || !listing.is_between_pages())
+            && let Some(key) = listing.try_next().await?
+        {
+            keys.push(key);
+        }
+        Ok::<_, Problem>(())
+    };
+    tokio::time::timeout(LISTING_TIME, fill)
+        .await
+        .unwrap_or(Ok(()))?;
+    Ok((keys, listing.cursor()))
+}
+
+/// Reads the keys with one partition key.
+#[utoipa::path(
+    get,
+    path = "/v1/buckets/{bucket}/keys/{key}/scan",
+    params(KeyPath, ScanOptions),
+    responses((status = 200, description = "A page.", body = ScanPage)),
+)]
+pub(super) async fn scan(
+    State(gateway): Shared,
+    Path(path): Path<KeyPath>,
+    Query(options): Query<ScanOptions>,
+) -> Result<Json<ScanPage>, Problem> {
+    if options.sort.is_some() {
+        return Err(Problem::bad_request(
+            "a scan reads many sort keys: use prefix, from and to",
+        ));
+    }
+    let partition_key = options.encoding.unwrap_or_default().decode(&path.key)?;
+    let kind = gateway.bucket(&path.bucket).await?.kind;
+    let scan = gateway
+        .client
+        .bucket(path.bucket)
+        .scan_states(partition_key, kind);
+    let (entries, next) = options
+        .page(scan, |it| {
+            let context = it.read.context().to_token();
+            Entry::new(&it.key, it.read.into_value(), Some(context))
+        })
+        .await?;
+    Ok(Json(ScanPage { entries, next }))
+}
+
+/// Reads a set, a list or a map by pages.
+#[utoipa::path(
+    get,
+    path = "/v1/buckets/{bucket}/keys/{key}/entries",
+    params(KeyPath, ScanOptions),
+    responses((status = 200, description = "A page.", body = EntryPage)),
+)]
+pub(super) async fn get_entries(
+    State(gateway): Shared,
+    Path(path): Path<KeyPath>,
+    Query(options): Query<ScanOptions>,
+) -> Result<Json<EntryPage>, Problem> {
+    let key = options
+        .encoding
+        .unwrap_or_default()
+        .key(&path.key, options.sort.as_deref())?;
+    let (bucket, mut contents) = (gateway.client.bucket(&path.bucket), Contents::default());
+    let elements = match gateway.bucket(&path.bucket).await?.kind {
+        Kind::Set => bucket.set(key).scan(),
+        Kind::GrowSet => bucket.grow_set(key).scan(),
+        Kind::RemoveSet => bucket.remove_set(key).scan(),
+        Kind::List => {
+            let (items, next) = options
+                .page(bucket.list(key).scan(), |it| Item::from(&it))
+                .await?;
+            contents.items = Some(items);
+            return Ok(Json(EntryPage { contents, next }));
+        }
+        Kind::Map => {
+            let (fields, next) = options
+                .page(bucket.map(key).scan(), |it| Field::all_of(&it.fields))
+                .await?;
+            contents.fields = Some(fields.into_iter().flatten().collect());
+            return Ok(Json(EntryPage { contents, next }));
+        }
+        _ => {
+            return Err(Problem::new(
+                StatusCode::CONFLICT,
+                "wrong_kind",
+                "only sets, lists and maps have entries: read the key whole",
+            ));
+        }
+    };
+    let (elements, next) = options.page(elements, Bytes::of).await?;
+    contents.elements = Some(elements);
+    Ok(Json(EntryPage { contents, next }))
+}
+
+impl ScanOptions {
+    async fn page<T, U: Serialize>(
+        &self,
+        mut scan: Scan<T>,
+        convert: impl Fn(T) -> U,
+    ) -> Result<(Vec<U>, Option<String>), Problem> {
+        let decode = |text: &Option<String>| {
+            text.as_deref()
+                .map(|it| self.encoding.unwrap_or_default().decode(it))
+                .transpose()
+        };
+        scan = match (
+            decode(&self.prefix)?,
+            decode(&self.from)?,
+            decode(&self.to)?,
+        ) {
+            (Some(prefix), None, None) => scan.prefix(prefix),
+            (Some(_), _, _) => {
+                return Err(Problem::bad_request(
+                    "give prefix, or from and to, but not both",
+                ));
+            }
+            (None, from, to) => scan.range::<Vec<u8>>((
+                from.map_or(Bound::Unbounded, Bound::Included),
+                to.map_or(Bound::Unbounded, Bound::Excluded),
+            )),
+        };
+        if self.reverse == Some(true) {
+            scan = scan.reverse();
+        }
+        let limit = limit(self.limit)?;
+        scan = self.r.into_iter().fold(
+            scan.page_size(self.limit.unwrap_or(100).into()),
+            |scan, r| scan.r(r),
+        );
+        scan = self.cursor.iter().fold(scan, |scan, it| scan.resume(it));
+        let (mut page, mut bytes) = (Vec::new(), 0);
+        while page.len() < limit
+            && bytes < PAGE_BYTES
+            && let Some(next) = scan.try_next().await?
+        {
+            let next = convert(next);
+            bytes += serde_json::to_vec(&next).map_or(0, |it| it.len());
+            page.push(next);
+        }
+        Ok((page, scan.cursor()))
+    }
+}
+
+fn limit(asked: Option<u16>) -> Result<usize, Problem> {
+    let limit = Some(asked.unwrap_or(100)).filter(|it| (1..=1_000).contains(it));
+    limit
+        .map(usize::from)
+        .ok_or_else(|| Problem::bad_request("limit is 1 to 1000"))
+}
+
+const PAGE_BYTES: usize = 4 << 20;
+/// Longer than a request may take by default, so that an outage is an error and no empty page.
+const LISTING_TIME: Duration = Duration::from_secs(10);

@@ -1,0 +1,329 @@
+//! Watches as server-sent events.
+//!
+//! The gateway never saves a checkpoint by itself. It knows only that an event is in a socket, and
+//! a consumer that crashed then would miss it.
+
+use std::convert::Infallible;
+use std::ops::Bound;
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use axum::Json;
+use axum::extract::{Path, Query, State};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::sse::{self, KeepAlive, Sse};
+use axum::response::{IntoResponse, Response};
+use futures_util::{StreamExt, stream};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use utoipa::{IntoParams, ToSchema};
+
+use super::{BucketPath, header};
+use crate::forms::{Bytes, Contents, Encoding};
+use crate::problem::Problem;
+use crate::state::{Gateway, Shared};
+use starling::{Changes, Event, Kind, Watch};
+use starling_cli::text::hex;
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub(super) struct WatchOptions {
+    /// Only the keys with this partition key.
+    key: Option<String>,
+    /// Only the one with this sort key.
+    sort: Option<String>,
+    /// The first sort key to include.
+    from: Option<String>,
+    /// The first sort key to exclude.
+    to: Option<String>,
+    encoding: Option<Encoding>,
+    /// `BUCKET/NAME` of the checkpoint to continue from. Not with `key`.
+    checkpoint: Option<String>,
+    /// Skip the first snapshot.
+    from_now: Option<bool>,
+    /// How many owners must hold a change before it is sent.
+    #[param(minimum = 1, maximum = 7)]
+    r: Option<u8>,
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub(super) struct CheckpointPath {
+    /// A bucket of registers, and not the watched one.
+    bucket: String,
+    name: String,
+}
+
+/// The cursors of some `position` events.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Checkpoint {
+    #[schema(max_items = 4_096)]
+    cursors: Vec<String>,
+}
+
+/// The data of an event. What does not apply to it is null.
+#[derive(Debug, Default, Serialize, ToSchema)]
+pub(super) struct WatchEvent {
+    /// The partition of the ring, whose keys a `reset` makes you forget.
+    partition: u32,
+    key: Option<Bytes>,
+    sort: Option<Bytes>,
+    contents: Option<Contents>,
+    /// For a write that is based on these contents.
+    context: Option<String>,
+    /// When all of the key expires, in milliseconds since the Unix epoch.
+    expires_ms: Option<u64>,
+    /// The `path`, the `kind`, and the `element` or `position` of a part of a large key.
+    #[schema(value_type = Option<Object>)]
+    part: Option<Value>,
+    /// Why the key is `unreadable`.
+    error: Option<String>,
+}
+
+/// Follows a key, a range or a bucket: a snapshot, and then the changes.
+///
+/// The events are `changed`, `removed`, `part_changed`, `part_removed`, `cleared`, `unreadable` and
+/// `reset`, whose data is a `WatchEvent`. `position` follows each batch, with `cursor`, `must_save`
+/// and `caught_up`. `problem` ends the stream.
+#[utoipa::path(
+    get,
+    path = "/v1/buckets/{bucket}/watch",
+    params(BucketPath, WatchOptions, ("Last-Event-ID" = Option<String>, Header, nullable = false)),
+    responses((
+        status = 200,
+        description = "Events.",
+        body = String,
+        content_type = "text/event-stream",
+    )),
+)]
+pub(super) async fn watch(
+    State(gateway): Shared,
+    Path(path): Path<BucketPath>,
+    Query(options): Query<WatchOptions>,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    let full = || {
+        Problem::new(
+            StatusCode::TOO_MANY_REQUESTS,
+            "overloaded",
+            "the gateway has 256 watches: use another one",
+        )
+    };
+    let permit = Arc::clone(&gateway.watches)
+        .try_acquire_owned()
+        .ok()
+        .ok_or_else(full)?;
+    let mut watch = options
+        .watch(&gateway, &path.bucket, header(&headers, "last-event-id")?)
+        .await?;
+    // So most refusals have a status. During an outage, the stream begins and waits.
+    let first = tokio::time::timeout(Duration::from_secs(5), watch.try_next())
+        .await
+        .ok();
+    let first = first.transpose()?.flatten();
+    let has_ids = options.key.is_some();
+    let first = first.map(|it| events(it, watch.is_caught_up(), has_ids));
+    let rest = stream::unfold((watch, permit), move |(mut watch, permit)| async move {
+        let next = match watch.try_next().await.transpose()? {
+            Ok(changes) => events(changes, watch.is_caught_up(), has_ids),
+            Err(error) => {
+                let mut problem = Problem::from(error);
+                problem.applied = None;
+                vec![event("problem", &problem)]
+            }
+        };
+        Some((next, (watch, permit)))
+    });
+    let all = stream::iter(first)
+        .chain(rest)
+        .flat_map(stream::iter)
+        .map(Ok::<_, Infallible>);
+    Ok(Sse::new(all)
+        .keep_alive(KeepAlive::default())
+        .into_response())
+}
+
+/// Saves how far a consumer of a bucket has come.
+///
+/// Send the cursor of a `position` after you have applied the events before it. You may skip some,
+/// but not one with `must_save`.
+#[utoipa::path(
+    post,
+    path = "/v1/buckets/{bucket}/checkpoints/{name}",
+    params(CheckpointPath),
+    request_body = Checkpoint,
+    responses((status = 204, description = "They are saved.")),
+)]
+pub(super) async fn save_checkpoint(
+    State(gateway): Shared,
+    Path(path): Path<CheckpointPath>,
+    Json(body): Json<Checkpoint>,
+) -> Result<StatusCode, Problem> {
+    let partitions = gateway.client.topology().partitions();
+    let numbered = body.cursors.into_iter().map(|cursor| {
+        let partition = cursor
+            .split_once(':')
+            .and_then(|(it, _)| it.parse::<u32>().ok());
+        Some((partition.filter(|&it| it < partitions)?, cursor))
+    });
+    let last: Option<std::collections::BTreeMap<_, _>> = numbered.collect();
+    let bucket = gateway.client.bucket(path.bucket);
+    for (partition, cursor) in
+        last.ok_or_else(|| Problem::bad_request("this is no cursor of a `position`"))?
+    {
+        let register = bucket.register((&path.name, partition.to_string()));
+        // With the context, it overwrites the last one whatever the clocks of the nodes say.
+        register
+            .set(cursor)
+            .context(register.read().await?.context())
+            .await?;
+    }
+    Ok(StatusCode::NO_CONTENT)
+}
+
+impl WatchOptions {
+    async fn watch(
+        &self,
+        gateway: &Gateway,
+        name: &str,
+        last_id: Option<&str>,
+    ) -> Result<Watch, Problem> {
+        let (bucket, encoding) = (
+            gateway.client.bucket(name),
+            self.encoding.unwrap_or_default(),
+        );
+        let decode =
+            |text: &Option<String>| text.as_deref().map(|it| encoding.decode(it)).transpose();
+        let watch = match (
+            &self.key,
+            &self.sort,
+            decode(&self.from)?,
+            decode(&self.to)?,
+            &self.checkpoint,
+        ) {
+            (Some(key), Some(sort), None, None, None) => bucket
+                .watch_key(encoding.key(key, Some(sort))?)
+                .resume(last_id),
+            (Some(key), None, from, to, None) => {
+                let range = (
+                    Bound::Included(from.unwrap_or_default()),
+                    to.map_or(Bound::Unbounded, Bound::Excluded),
+                );
+                bucket
+                    .watch_range::<Vec<u8>>(encoding.decode(key)?, range)
+                    .resume(last_id)
+            }
+            (None, None, None, None, Some(checkpoint)) if last_id.is_none() => bucket
+                .watch()
+                .resume(saved(gateway, name, checkpoint).await?),
+            (None, None, None, None, None) if last_id.is_none() => {
+                bucket.watch().keep(Duration::from_secs(600))
+            }
+            _ => return Err(Problem::bad_request(COMBINATIONS)),
+        };
+        let watch = if self.from_now == Some(true) {
+            watch.from_now()
+        } else {
+            watch
+        };
+        Ok(self.r.into_iter().fold(watch, Watch::r))
+    }
+}
+
+/// Returns the cursors of a checkpoint, which a Rust program could have saved as well.
+async fn saved(gateway: &Gateway, watched: &str, checkpoint: &str) -> Result<Vec<String>, Problem> {
+    let named = checkpoint
+        .split_once('/')
+        .filter(|(bucket, _)| *bucket != watched);
+    let (bucket, name) = named.ok_or_else(|| {
+        Problem::bad_request("a checkpoint is BUCKET/NAME, in another bucket of registers")
+    })?;
+    let registers = gateway
+        .client
+        .bucket(bucket)
+        .scan_states(name, Kind::Register);
+    let registers = registers
+        .limit(gateway.client.topology().partitions() as usize)
+        .collect()
+        .await?;
+    let cursors = registers
+        .into_iter()
+        .filter_map(|it| match it.read.into_value() {
+            starling::State::Register(Some(cursor)) => {
+                Some(String::from_utf8_lossy(&cursor).into_owned())
+            }
+            _ => None,
+        });
+    Ok(cursors.collect())
+}
+
+fn events(changes: Changes, is_caught_up: bool, has_ids: bool) -> Vec<sse::Event> {
+    let (partition, cursor) = (changes.partition(), changes.cursor());
+    let position =
+        json!({ "cursor": cursor, "must_save": changes.must_save(), "caught_up": is_caught_up });
+    let position = event("position", &position);
+    let position = if has_ids {
+        position.id(cursor)
+    } else {
+        position
+    };
+    let events = changes.into_events().into_iter();
+    events
+        .map(|it| convert(partition, it))
+        .chain([position])
+        .collect()
+}
+
+fn convert(partition: u32, change: Event) -> sse::Event {
+    let mut data = WatchEvent {
+        partition,
+        ..WatchEvent::default()
+    };
+    let (name, key, part, state) = match change {
+        Event::Changed {
+            key,
+            value,
+            context,
+            expires,
+        } => {
+            let since = expires.and_then(|it| it.duration_since(UNIX_EPOCH).ok());
+            data.expires_ms = since.and_then(|it| it.as_millis().try_into().ok());
+            data.context = context.map(|it| it.to_token());
+            ("changed", key, None, Some(value))
+        }
+        Event::Removed { key } => ("removed", key, None, None),
+        Event::PartChanged { key, part, value } => ("part_changed", key, Some(part), Some(value)),
+        Event::PartRemoved { key, part } => ("part_removed", key, Some(part), None),
+        Event::Cleared { key } => ("cleared", key, None, None),
+        Event::Unreadable { key, error } => {
+            data.error = Some(error.to_string());
+            ("unreadable", key, None, None)
+        }
+        _ => return event("reset", &data),
+    };
+    (data.key, data.sort) = (Some(Bytes::of(&key.partition)), Some(Bytes::of(&key.sort)));
+    data.contents = state.map(Contents::from);
+    data.part = part.map(|part| {
+        let mut json = json!({
+            "path": Vec::from_iter(part.path.iter().map(Bytes::of)),
+            "kind": part.kind.name(),
+        });
+        match part.element {
+            Some(position) if part.kind == Kind::List => json["position"] = json!(hex(&position)),
+            element => json["element"] = json!(element.map(Bytes::of)),
+        }
+        json
+    });
+    event(name, &data)
+}
+
+fn event(name: &str, data: &impl Serialize) -> sse::Event {
+    sse::Event::default()
+        .event(name)
+        .data(serde_json::to_string(data).unwrap_or_default())
+}
+
+const COMBINATIONS: &str = "watch a key with key and sort, a range with key, from and to, or the \
+                            bucket; a bucket resumes from checkpoint, the others by Last-Event-ID";

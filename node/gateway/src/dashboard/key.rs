@@ -1,0 +1,162 @@
+//! One key: what a reader sees, and what each replica has.
+
+use maud::{Markup, html};
+
+use super::layout::{badge, count, prose};
+use crate::forms::{Bytes, Contents};
+use crate::problem::Problem;
+use crate::state::Gateway;
+use starling::wire::{ReplicaState, RowState};
+use starling::{Inspection, Key, State};
+use starling_cli::bucket::BucketKind;
+use starling_cli::clock::wall;
+use starling_cli::data::path_text;
+use starling_cli::output::Style;
+use starling_cli::text::{excerpt, format_age};
+
+pub(super) async fn show(
+    gateway: &Gateway,
+    bucket: &str,
+    key: &Key,
+    on_ring: &str,
+) -> Result<Markup, Problem> {
+    let inspection = gateway.client.inspect(bucket, key).await?;
+    let Inspection {
+        bucket, replicas, ..
+    } = &inspection;
+    let state = if bucket.is_strong() {
+        let found = gateway.client.strong(&bucket.name).get(key).await;
+        found.map(|it| State::Register(it.map(|it| it.value.to_vec().into())))
+    } else {
+        // With the replicas that answer, so that the page also works below the quorum.
+        let answering = replicas
+            .iter()
+            .filter(|it| it.error.is_empty() && !it.catching_up)
+            .count();
+        let r = u8::try_from(answering)
+            .unwrap_or(u8::MAX)
+            .clamp(1, bucket.r);
+        gateway
+            .client
+            .bucket(&bucket.name)
+            .state(key, bucket.kind)
+            .r(r)
+            .await
+            .map(|it| it.into_value())
+    };
+    Ok(html! {
+        section.card {
+            div.heading {
+                h2.name {
+                    bdi { (excerpt(&key.partition, WIDTH)) }
+                    @if !key.sort.is_empty() { " › " bdi { (excerpt(&key.sort, WIDTH)) } }
+                }
+                span.muted {
+                    (BucketKind::of(bucket)) " · " a href=(on_ring) {
+                        "partition " (inspection.partition)
+                    }
+                }
+            }
+            @match state {
+                Ok(state) => (contents(&state.into())),
+                Err(error) => p.banner { (prose(&error.to_string())) },
+            }
+        }
+        h2 { "Replicas" }
+        p.muted { (prose(&inspection.verdict)) }
+        div.columns { @for it in replicas { (replica(it)) } }
+    })
+}
+
+fn contents(it: &Contents) -> Markup {
+    let items = it.items.iter().flatten().map(|it| &it.item);
+    let entries: Vec<_> = it.elements.iter().flatten().chain(items).collect();
+    let (values, fields) = (
+        it.values.as_deref().unwrap_or_default(),
+        it.fields.as_deref().unwrap_or_default(),
+    );
+    let number = it
+        .number
+        .clone()
+        .or_else(|| Some(if it.enabled? { "on" } else { "off" }.to_owned()));
+    let all = entries.len() + values.len() + fields.len();
+    html! {
+        @if values.len() > 1 { p { (badge(Style::Warning, &count(values.len(), "sibling"))) } }
+        @if !values.is_empty() {
+            div.siblings { @for value in values.iter().take(SHOWN) { pre { (text(value)) } } }
+        }
+        @if !entries.is_empty() {
+            ul.entries { @for entry in entries.iter().take(SHOWN) { li { (text(entry)) } } }
+        }
+        @if !fields.is_empty() {
+            dl.map {
+                @for field in fields.iter().take(SHOWN) {
+                    dt { (text(&field.name)) " " span.muted { (field.kind) } }
+                    dd { (contents(&field.contents)) }
+                }
+            }
+        }
+        @if all > SHOWN { p.muted { "and " (all - SHOWN) " more" } }
+        @match number {
+            Some(number) => p.number { (number) },
+            None if all == 0 => p.muted { "It holds nothing." },
+            None => {}
+        }
+    }
+}
+
+fn replica(it: &ReplicaState) -> Markup {
+    let (style, state) = match it {
+        _ if !it.error.is_empty() => (Style::Error, "no answer".to_owned()),
+        _ if it.catching_up => (Style::Warning, "catching up".to_owned()),
+        _ if !it.lacks.is_empty() => (Style::Warning, "behind".to_owned()),
+        _ => (Style::Good, "up to date".to_owned()),
+    };
+    html! {
+        section.card.replica {
+            div.heading { h3 { (it.name) } (badge(style, &state)) }
+            @if !it.error.is_empty() { p.muted { (it.error) } }
+            @if !it.lacks.is_empty() {
+                p { "Lacks " (excerpt(it.lacks.join(", ").as_bytes(), WIDTH)) }
+            }
+            @for one in it.rows.iter().take(ROWS) { (row(one)) }
+            @if it.rows.len() > ROWS {
+                p.muted { "and " (count(it.rows.len() - ROWS, "more row")) }
+            }
+        }
+    }
+}
+
+fn row(row: &RowState) -> Markup {
+    let now_ms = u64::try_from(wall().as_millis()).unwrap_or(u64::MAX);
+    html! {
+        @if !row.path.is_empty() || !row.part.is_empty() {
+            p.name {
+                bdi { (path_text(&row.path)) } " " (row.leaf) " " bdi { (excerpt(&row.part, 80)) }
+            }
+        }
+        div.siblings {
+            @for version in row.versions.iter().take(SHOWN) {
+                div {
+                    @if !version.body.is_empty() { pre { (excerpt(&version.body, WIDTH)) } }
+                    small.muted {
+                        (version.dot) " · " (format_age(now_ms.saturating_sub(version.hlc_ms))) " \
+                            ago"
+                        @if let Some(at) = version.expires_ms {
+                            " · expires in " (format_age(at.saturating_sub(now_ms)))
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn text(bytes: &Bytes) -> Markup {
+    html! { bdi { (excerpt(&bytes.decode().unwrap_or_default(), WIDTH)) } }
+}
+
+/// The most characters of a key or a value, entries of a key, and rows of a replica.
+const WIDTH: usize = 600;
+const SHOWN: usize = 100;
+const ROWS: usize = 20;

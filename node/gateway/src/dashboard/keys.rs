@@ -1,0 +1,167 @@
+//! Browses the buckets and their keys.
+
+use axum::extract::{Query, State};
+use axum::response::Response;
+use maud::{Markup, html};
+use serde::{Deserialize, Serialize};
+
+use super::key;
+use super::layout::{self, prose};
+use crate::api::list_keys;
+use crate::forms::Encoding;
+use crate::problem::Problem;
+use crate::state::{Gateway, Shared};
+use starling::{ClusterMap, Key};
+use starling_cli::bucket::BucketKind;
+use starling_cli::text::{excerpt, hex};
+
+/// What the parameters of a page choose.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Choice {
+    pub(super) bucket: Option<String>,
+    pub(super) key: Option<String>,
+    sort: Option<String>,
+    encoding: Option<Encoding>,
+    cursor: Option<String>,
+}
+
+impl Choice {
+    fn of(bucket: &str, key: Option<&Key>) -> Self {
+        let mut choice = Self {
+            bucket: Some(bucket.to_owned()),
+            ..Self::default()
+        };
+        if let Some(key) = key {
+            let text = |bytes| str::from_utf8(bytes).ok().map(str::to_owned);
+            (choice.key, choice.sort) = (text(&key.partition), text(&key.sort));
+            if choice.key.is_none() || choice.sort.is_none() {
+                (choice.key, choice.sort) = (Some(hex(&key.partition)), Some(hex(&key.sort)));
+                choice.encoding = Some(Encoding::Hex);
+            }
+        }
+        choice
+    }
+
+    /// An empty field of a form chooses no key.
+    pub(super) fn key(&self) -> Result<Option<Key>, Problem> {
+        let partition = self.key.as_deref().filter(|it| !it.is_empty());
+        partition
+            .map(|it| {
+                self.encoding
+                    .unwrap_or_default()
+                    .key(it, self.sort.as_deref())
+            })
+            .transpose()
+    }
+
+    fn link(&self, path: &str) -> String {
+        format!(
+            "{path}?{}",
+            serde_urlencoded::to_string(self).unwrap_or_default()
+        )
+    }
+}
+
+pub(super) async fn page(State(gateway): Shared, Query(choice): Query<Choice>) -> Response {
+    if choice.bucket.is_none() {
+        // Without an answer, the buckets that are known will do.
+        gateway.client.refresh().await.ok();
+    }
+    let (map, is_text) = (
+        gateway.client.topology(),
+        choice.encoding != Some(Encoding::Hex),
+    );
+    let shown = match (&choice.bucket, choice.key()) {
+        (None, _) => buckets(&map),
+        (Some(_), Err(problem)) => failure(&problem),
+        (Some(bucket), Ok(None)) => listing(&gateway, bucket, choice.cursor.as_deref())
+            .await
+            .unwrap_or_else(|it| failure(&it)),
+        (Some(bucket), Ok(Some(key))) => {
+            let shown = key::show(&gateway, bucket, &key, &choice.link("/ring")).await;
+            html! { div #key data-live { (shown.unwrap_or_else(|it| failure(&it))) } }
+        }
+    };
+    let main = html! {
+        h1 { "Keys" }
+        form.card.fields action="/keys" {
+            (bucket_field(&map, choice.bucket.as_deref()))
+            label.grow {
+                "Key"
+                input name="key" value=[choice.key.as_ref().filter(|_| is_text)] placeholder="All \
+                    keys";
+            }
+            label { "Sort key" input name="sort" value=[choice.sort.as_ref().filter(|_| is_text)]; }
+            button.primary { "Show" }
+        }
+        (shown)
+    };
+    layout::page("Keys", &gateway.monitor.view(), &main)
+}
+
+pub(super) fn bucket_field(map: &ClusterMap, chosen: Option<&str>) -> Markup {
+    html! {
+        label {
+            "Bucket"
+            select name="bucket" {
+                @for bucket in map.buckets() {
+                    option selected[chosen == Some(&bucket.name)] { (bucket.name) }
+                }
+            }
+        }
+    }
+}
+
+fn buckets(map: &ClusterMap) -> Markup {
+    html! {
+        section.card {
+            h2 { "Buckets" }
+            @if map.buckets().next().is_none() {
+                p.muted { (prose("There is none yet. Create one with `starling bucket create`.")) }
+            }
+            ul.tiles {
+                @for bucket in map.buckets() {
+                    li {
+                        a href=(Choice::of(&bucket.name, None).link("/keys")) { (bucket.name) }
+                        span.muted { (BucketKind::of(bucket)) ", n = " (bucket.n) }
+                    }
+                }
+            }
+        }
+    }
+}
+
+async fn listing(gateway: &Gateway, bucket: &str, cursor: Option<&str>) -> Result<Markup, Problem> {
+    let (mut keys, cursor) = list_keys(&gateway.client.bucket(bucket), cursor, 60).await?;
+    keys.sort();
+    Ok(html! {
+        section.card {
+            h2 { "Some keys of " (bucket) }
+            @if keys.is_empty() { p.muted { "No keys were found." } }
+            ul.names {
+                @for key in &keys {
+                    li {
+                        a href=(Choice::of(bucket, Some(key)).link("/keys")) {
+                            bdi {
+                                @if key.partition.is_empty() { "(empty)" }
+                                (excerpt(&key.partition, 80))
+                            }
+                            @if !key.sort.is_empty() {
+                                span.muted { " › " bdi { (excerpt(&key.sort, 80)) } }
+                            }
+                        }
+                    }
+                }
+            }
+            @if cursor.is_some() {
+                a.button href=(Choice { cursor, ..Choice::of(bucket, None) }.link("/keys")) {
+                    "More keys"
+                }
+            }
+        }
+    })
+}
+
+fn failure(problem: &Problem) -> Markup {
+    html! { p.banner role="alert" { (prose(&problem.detail)) } }
+}

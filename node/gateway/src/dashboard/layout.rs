@@ -1,0 +1,120 @@
+//! What all pages have in common.
+
+use axum::http::StatusCode;
+use axum::response::{Html, IntoResponse, Response};
+use maud::{DOCTYPE, Markup, html};
+
+use crate::monitor::View;
+use protocol::health::Verdict;
+use starling_cli::output::Style;
+use starling_cli::status::Summary;
+
+/// Returns a whole page.
+pub(super) fn document(
+    status: StatusCode,
+    title: &str,
+    header: &Markup,
+    main: &Markup,
+) -> Response {
+    let page = html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                title { (title) " · Starling" }
+                link rel="icon" href="/assets/icon.svg";
+                link rel="stylesheet" href="/assets/style.css";
+                script type="module" src="/assets/live.js" {}
+            }
+            body {
+                a.skip href="#main" { "Skip to the content" }
+                header {
+                    span.brand { img src="/assets/icon.svg" alt=""; "Starling" }
+                    (header)
+                }
+                p #offline .banner role="alert" hidden {
+                    "This page is out of date: the gateway does not answer, or the session has \
+                     ended."
+                }
+                main #main { (main) }
+            }
+        }
+    };
+    (status, Html(page.into_string())).into_response()
+}
+
+/// Returns a page with the navigation, and the verdict beside it.
+pub(super) fn page(title: &str, view: &View, main: &Markup) -> Response {
+    let (style, word) = verdict(view);
+    let header = html! {
+        nav aria-label="Pages" {
+            @for (name, path) in PAGES {
+                a href=(path) aria-current=[(name == title).then_some("page")] { (name) }
+            }
+        }
+        div #verdict data-live role="status" { (badge(style, word)) }
+    };
+    document(StatusCode::OK, title, &header, main)
+}
+
+pub(super) fn verdict(view: &View) -> (Style, &'static str) {
+    match (
+        &view.error,
+        view.summary.as_ref().map(|it| it.health.verdict),
+    ) {
+        (Some(_), _) | (None, None) => (Style::Dim, "Unknown"),
+        (None, Some(Verdict::Healthy)) => (Style::Good, "OK"),
+        (None, Some(Verdict::Degraded)) => (Style::Warning, "Degraded"),
+        (None, Some(Verdict::Unavailable)) => (Style::Error, "Unavailable"),
+    }
+}
+
+/// Shows what needs the status, or why that is missing or old.
+pub(super) fn with_summary(view: &View, show: impl FnOnce(&Summary) -> Markup) -> Markup {
+    html! {
+        @if let Some(error) = &view.error {
+            p.banner { "The status cannot be had: " (prose(error)) }
+        }
+        @match &view.summary {
+            Some(summary) => (show(summary)),
+            None if view.error.is_none() => p.muted { "Asking the nodes…" },
+            None => {}
+        }
+    }
+}
+
+/// A state has a shape and a word beside its colour.
+pub(super) fn badge(style: Style, text: &str) -> Markup {
+    html! { span class={ "badge " (tone(style)) } { (text) } }
+}
+
+pub(super) fn tone(style: Style) -> &'static str {
+    match style {
+        Style::Good => "good",
+        Style::Warning => "warning",
+        Style::Error => "error",
+        Style::Bold | Style::Dim => "neutral",
+    }
+}
+
+/// Shows a message of the commands, in which code stands between backticks.
+pub(super) fn prose(text: &str) -> Markup {
+    html! {
+        @for (at, piece) in text.trim_start_matches("→ ").split('`').enumerate() {
+            @if at % 2 == 1 { code { (piece) } } @else { (piece) }
+        }
+    }
+}
+
+/// Returns `1 node` or `2 nodes`.
+pub(super) fn count(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
+const PAGES: [(&str, &str); 4] = [
+    ("Overview", "/"),
+    ("Ring", "/ring"),
+    ("Nodes", "/nodes"),
+    ("Keys", "/keys"),
+];

@@ -1,0 +1,92 @@
+//! The first page: the verdict, the advice, and the traffic.
+
+use axum::extract::State;
+use axum::response::Response;
+use maud::{Markup, html};
+
+use super::layout::{self, badge, count, prose, tone, verdict, with_summary};
+use super::{demo, plot};
+use crate::monitor::View;
+use crate::state::Shared;
+use protocol::health::Verdict;
+use starling_cli::output::Style;
+use starling_cli::status::Summary;
+
+pub(super) async fn page(State(gateway): Shared) -> Response {
+    let view = gateway.monitor.view();
+    let main = html! {
+        div #health data-live { (with_summary(&view, |it| health(&view, it))) }
+        div #plots .columns data-live {
+            (plot::card(&view, "Requests", "per second", &[
+                ("reads", &|it| Some(it.reads)),
+                ("writes", &|it| Some(it.writes)),
+            ]))
+            (plot::card(&view, "Latency at the nodes", "ms", &[
+                ("median", &|it| it.median),
+                ("p99", &|it| it.p99),
+            ]))
+            (plot::card(&view, "Errors", "per second", &[("failed", &|it| Some(it.failures))]))
+        }
+        section.card {
+            h2 { "Nodes" }
+            ul #members .tiles data-live {
+                @for member in view.summary.iter().flat_map(|it| &it.members) {
+                    li id={ "node-" (member.status.node) } {
+                        div {
+                            a href={ "/nodes#node-" (member.status.node) } { (member.status.name) }
+                            span.muted { "zone " (member.status.zone) }
+                        }
+                        (badge(member.style, &member.state))
+                        @if gateway.settings.demo.is_some() { (demo::node_button(member)) }
+                    }
+                }
+            }
+            @if let Some(demo) = &gateway.settings.demo { (demo::controls(demo)) }
+        }
+    };
+    layout::page("Overview", &view, &main)
+}
+
+fn health(view: &View, summary: &Summary) -> Markup {
+    html! {
+        section class={ "card hero " (tone(verdict(view).0)) } {
+            h1 { (sentence(summary)) }
+            @if !summary.advice.is_empty() {
+                ul.advice { @for advice in &summary.advice { li { (prose(advice)) } } }
+            }
+            @if let Some(change) = &summary.change {
+                p { a href="/ring" { "The ring is changing" } ": " (prose(change)) }
+            }
+            @for note in &summary.notes { p.muted { (prose(note)) } }
+        }
+    }
+}
+
+fn sentence(summary: &Summary) -> String {
+    let present = summary.members.iter().filter(|it| it.state != "removed");
+    let (all, partitions) = (present.clone().count(), summary.health.partitions);
+    let troubled = present.filter(|it| it.style != Style::Good);
+    let troubled: Vec<_> = troubled
+        .map(|it| format!("{} is {}", it.status.name, it.state))
+        .collect();
+    let trouble = match troubled.len() {
+        0 => "some replicas lag or cannot be reached".to_owned(),
+        1 | 2 => troubled.join(" and "),
+        many => format!("{many} of {all} nodes need attention"),
+    };
+    match summary.health.verdict {
+        Verdict::Healthy => format!(
+            "The cluster is healthy, with {} and {} partitions.",
+            count(all, "node"),
+            partitions.all
+        ),
+        Verdict::Degraded => format!("Every request succeeds, but {trouble}."),
+        Verdict::Unavailable => {
+            let failing = partitions.unavailable + partitions.below_quorum;
+            format!(
+                "Requests fail in {failing} of {} partitions: {trouble}.",
+                partitions.all
+            )
+        }
+    }
+}

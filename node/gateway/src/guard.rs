@@ -1,0 +1,145 @@
+//! What every request passes: who may ask, from where, and with how large a body.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use axum::body::{Body, to_bytes};
+use axum::extract::{Request, State};
+use axum::http::uri::Authority;
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+
+use crate::dashboard;
+use crate::problem::Problem;
+use crate::state::{Gateway, Shared};
+
+pub(crate) async fn guard(State(gateway): Shared, request: Request, next: Next) -> Response {
+    let is_change = !request.method().is_safe();
+    let mut response = match admit(&gateway, request).await {
+        Ok(request) => Problem::of_rejection(next.run(request).await).await,
+        Err(refusal) => *refusal,
+    };
+    if let Some(mut problem) = response.extensions_mut().remove::<Problem>() {
+        problem.applied.take_if(|_| !is_change);
+        problem.fill(&mut response);
+    }
+    for (name, value) in HEADERS {
+        response
+            .headers_mut()
+            .insert(name, HeaderValue::from_static(value));
+    }
+    response
+}
+
+/// Returns the request with its whole body, or the answer that refuses it.
+async fn admit(gateway: &Gateway, request: Request) -> Result<Request, Box<Response>> {
+    let refuse =
+        |status, kind, detail: &str| Box::new(Problem::new(status, kind, detail).into_response());
+    let (head, body) = request.into_parts();
+    let (path, headers, is_change) = (head.uri.path(), &head.headers, !head.method.is_safe());
+    let is_api = path.starts_with("/v1/");
+    let addressee = text(headers, header::HOST).unwrap_or_default();
+    // A page elsewhere can make its own name resolve to this address.
+    if path != "/livez" && !is_own_name(addressee, &gateway.settings.hosts) {
+        return Err(refuse(
+            StatusCode::MISDIRECTED_REQUEST,
+            "unknown_host",
+            UNKNOWN_NAME,
+        ));
+    }
+    let is_foreign = match headers.get(header::ORIGIN) {
+        // Behind a proxy that ends TLS, the scheme differs.
+        Some(origin) => origin
+            .to_str()
+            .ok()
+            .and_then(|it| it.split_once("://"))
+            .is_none_or(|(_, it)| it != addressee),
+        None => is_change && !is_api,
+    };
+    if is_foreign {
+        return Err(refuse(StatusCode::FORBIDDEN, "foreign_origin", FOREIGN));
+    } else if is_api && !has_token(gateway, headers) {
+        return Err(refuse(StatusCode::UNAUTHORIZED, "no_token", NO_TOKEN));
+    } else if !is_api && !is_public(path) && !has_session(gateway, headers) {
+        return Err(Box::new(dashboard::login_page(None)));
+    } else if is_change && gateway.settings.is_read_only && path != "/login" {
+        return Err(refuse(StatusCode::FORBIDDEN, "read_only", READ_ONLY));
+    }
+    let limit = if is_api { MAX_BODY } else { 8 << 10 };
+    match tokio::time::timeout(PATIENCE, to_bytes(body, limit)).await {
+        Ok(Ok(bytes)) => Ok(Request::from_parts(head, Body::from(bytes))),
+        Ok(Err(_)) => Err(refuse(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            "too_large",
+            TOO_LARGE,
+        )),
+        Err(_) => Err(refuse(
+            StatusCode::REQUEST_TIMEOUT,
+            "slow_request",
+            TOO_SLOW,
+        )),
+    }
+}
+
+fn is_own_name(header: &str, names: &[String]) -> bool {
+    let authority = header
+        .parse::<Authority>()
+        .ok()
+        .filter(|_| !header.contains('@'));
+    authority.is_some_and(|authority| {
+        let name = authority.host();
+        let mut names = names.iter().map(String::as_str).chain(["localhost"]);
+        name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+            || names.any(|it| it.eq_ignore_ascii_case(name))
+    })
+}
+
+fn is_public(path: &str) -> bool {
+    ["/login", "/livez"].contains(&path) || path.starts_with("/assets/")
+}
+
+fn has_token(gateway: &Gateway, headers: &HeaderMap) -> bool {
+    let credentials = text(headers, header::AUTHORIZATION).and_then(|it| it.split_once(' '));
+    credentials.is_some_and(|(scheme, token)| {
+        scheme.eq_ignore_ascii_case("bearer") && gateway.secrets.is_token(token.trim())
+    })
+}
+
+/// A session opens only the dashboard: other servers on this host get the cookie too.
+fn has_session(gateway: &Gateway, headers: &HeaderMap) -> bool {
+    let lines = headers
+        .get_all(header::COOKIE)
+        .iter()
+        .filter_map(|it| it.to_str().ok());
+    let mut cookies = lines
+        .flat_map(|it| it.split(';'))
+        .filter_map(|it| it.trim().split_once('='));
+    cookies.any(|(name, id)| name == gateway.cookie && gateway.secrets.is_session(id))
+}
+
+fn text(headers: &HeaderMap, name: header::HeaderName) -> Option<&str> {
+    headers.get(name)?.to_str().ok()
+}
+
+/// How long a client may take for a header or a body, stay idle, or not read.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+/// Enough for the largest value in hexadecimal digits.
+const MAX_BODY: usize = 4 << 20;
+const HEADERS: [(&str, &str); 5] = [
+    (
+        "content-security-policy",
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src \
+         'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
+    ),
+    ("x-content-type-options", "nosniff"),
+    ("cross-origin-resource-policy", "same-origin"),
+    ("referrer-policy", "same-origin"),
+    ("cache-control", "no-store"),
+];
+const UNKNOWN_NAME: &str = "the gateway does not know this host name: start it with --host NAME";
+const FOREIGN: &str = "pages of other sites cannot use the gateway: call it from your server";
+const NO_TOKEN: &str = "the token is missing or wrong: send `Authorization: Bearer TOKEN`";
+const READ_ONLY: &str = "the gateway was started with --read-only: use another one for changes";
+const TOO_LARGE: &str = "the body is cut off, or has more than 4 MiB: send less";
+const TOO_SLOW: &str = "the body did not arrive within 30 seconds: send it again";

@@ -1,0 +1,31 @@
+//! `starling gateway`: an HTTP API for other languages, and a dashboard.
+//!
+//! It is an ordinary client of the cluster, and keeps nothing but the sessions of browsers and a
+//! few minutes of figures.
+//!
+//! ```text
+//!   server ──> guard ──> api        /v1, for programs with the token
+//!                   └──> dashboard  pages, for browsers with a session
+//! ```
+
+#![deny(clippy::expect_used)]
+#![expect(
+    clippy::missing_errors_doc,
+    reason = "every error is a message for the user, and the caller only prints it"
+)]
+
+mod api;
+mod command;
+mod dashboard;
+mod forms;
+mod guard;
+mod monitor;
+mod problem;
+mod secrets;
+mod server;
+mod state;
+
+pub use command::{GatewayOptions, run};
+pub use secrets::new_secret;
+pub use server::Server;
+pub use state::{Control, Demo, Pressed, Settings};

@@ -1,0 +1,140 @@
+//! Asks the cluster for its status again and again, and keeps the figures of the last minutes.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::sync::Notify;
+
+use crate::secrets::lock;
+use starling::wire::Vitals;
+use starling::{Client, ErrorKind};
+use starling_cli::clock::Stopwatch;
+use starling_cli::status::Summary;
+
+/// How far back the plots go.
+pub(crate) const WINDOW: Duration = Duration::from_secs(300);
+
+#[derive(Debug, Default)]
+pub(crate) struct Monitor {
+    view: Mutex<View>,
+    /// Somebody looks at a page.
+    viewer: Notify,
+}
+
+/// What is known about the cluster.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct View {
+    /// The last status that could be had.
+    pub(crate) summary: Option<Arc<Summary>>,
+    /// Why there is no newer one.
+    pub(crate) error: Option<String>,
+    /// The oldest one first.
+    pub(crate) samples: VecDeque<Arc<Sample>>,
+}
+
+/// What happened between two statuses. Rates are per second, and latencies in milliseconds.
+#[derive(Debug)]
+pub(crate) struct Sample {
+    pub(crate) age: Stopwatch,
+    pub(crate) reads: f64,
+    pub(crate) writes: f64,
+    pub(crate) failures: f64,
+    pub(crate) median: Option<f64>,
+    pub(crate) p99: Option<f64>,
+    pub(crate) phi: BTreeMap<u64, f64>,
+}
+
+impl Monitor {
+    pub(crate) fn view(&self) -> View {
+        self.viewer.notify_one();
+        lock(&self.view).clone()
+    }
+
+    /// Never returns. It asks each second while somebody looks, and rarely otherwise.
+    pub(crate) async fn run(&self, client: &Client) {
+        let mut since = Stopwatch::start();
+        loop {
+            let mut pause = Duration::from_secs(4);
+            match Summary::collect(client).await {
+                Ok(summary) => self.add(
+                    summary,
+                    std::mem::replace(&mut since, Stopwatch::start()).elapsed(),
+                ),
+                Err(error) => {
+                    // Each refusal is a line in the audit log.
+                    if error
+                        .downcast_ref::<starling::Error>()
+                        .is_some_and(|it| it.kind() == ErrorKind::Denied)
+                    {
+                        pause = Duration::from_secs(3_600);
+                    }
+                    lock(&self.view).error = Some(error.to_string());
+                }
+            }
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            tokio::time::timeout(pause, self.viewer.notified())
+                .await
+                .ok();
+        }
+    }
+
+    fn add(&self, summary: Summary, elapsed: Duration) {
+        let mut view = lock(&self.view);
+        let sample = view
+            .summary
+            .as_ref()
+            .map(|before| Sample::between(before, &summary, elapsed));
+        view.samples.retain(|it| it.age.elapsed() < WINDOW);
+        view.samples.extend(sample.map(Arc::new));
+        (view.summary, view.error) = (Some(Arc::new(summary)), None);
+    }
+}
+
+impl Sample {
+    fn between(before: &Summary, after: &Summary, elapsed: Duration) -> Self {
+        let (mut counts, mut latencies) = ([0; 3], [0; Vitals::BUCKETS]);
+        for new in after.members.iter().filter(|it| it.status.reachable) {
+            let mut old = before.members.iter().filter(|it| it.status.reachable);
+            let Some(old) = old.find(|it| it.status.node == new.status.node) else {
+                continue;
+            };
+            // The counters of a node that has restarted begin again.
+            counts[0] += new.status.reads.saturating_sub(old.status.reads);
+            counts[1] += new.status.writes.saturating_sub(old.status.writes);
+            if let Some((old, new)) = old.vitals.as_ref().zip(new.vitals.as_ref()) {
+                counts[2] += new.failures.saturating_sub(old.failures);
+                for (sum, (old, new)) in latencies
+                    .iter_mut()
+                    .zip(old.latencies.iter().zip(&new.latencies))
+                {
+                    *sum += new.saturating_sub(*old);
+                }
+            }
+        }
+        let [reads, writes, failures] =
+            counts.map(|it| it as f64 / elapsed.as_secs_f64().max(0.001));
+        let phi = after
+            .members
+            .iter()
+            .filter_map(|it| Some((it.status.node, f64::from(it.phi?) / 100.0)));
+        Self {
+            age: Stopwatch::start(),
+            reads,
+            writes,
+            failures,
+            median: percentile(&latencies, 50),
+            p99: percentile(&latencies, 99),
+            phi: phi.collect(),
+        }
+    }
+}
+
+fn percentile(buckets: &[u64], percent: u64) -> Option<f64> {
+    let (all, mut below) = (buckets.iter().sum::<u64>(), 0);
+    let bucket = buckets.iter().position(|count| {
+        below += count;
+        below > 0 && below * 100 >= all * percent
+    });
+    Some(Vitals::end_of(bucket?).as_secs_f64() * 1_000.0)
+}

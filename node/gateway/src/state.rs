@@ -1,0 +1,69 @@
+//! What all requests share.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use tokio::sync::{Semaphore, mpsc, oneshot};
+
+use crate::monitor::Monitor;
+use crate::secrets::Secrets;
+use starling::{BucketProperties, Client};
+
+/// How a gateway behaves.
+#[derive(Debug, Default)]
+pub struct Settings {
+    /// Whether it refuses every change.
+    pub is_read_only: bool,
+    /// The names under which it is reached, beside `localhost` and any IP address.
+    pub hosts: Vec<String>,
+    /// The controls of a demo.
+    pub demo: Option<Demo>,
+}
+
+/// Lets the dashboard of a demo change its cluster.
+#[derive(Debug)]
+pub struct Demo {
+    /// Takes the controls that are pressed.
+    pub controls: mpsc::Sender<Pressed>,
+    /// Whether the demo keeps its cluster busy.
+    pub has_load: Arc<AtomicBool>,
+}
+
+/// A control, and the channel for its result.
+pub type Pressed = (Control, oneshot::Sender<anyhow::Result<()>>);
+
+/// A change of the nodes of a demo.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Control {
+    /// Kills the node with this name.
+    Kill(String),
+    /// Starts it again.
+    Start(String),
+    /// Starts a new node, and gives it a share of the data.
+    Add,
+}
+
+#[derive(Debug)]
+pub(crate) struct Gateway {
+    pub(crate) client: Client,
+    pub(crate) settings: Settings,
+    pub(crate) uses_tls: bool,
+    /// Browsers share cookies between the ports of a host, so the name has the port in it.
+    pub(crate) cookie: String,
+    pub(crate) secrets: Secrets,
+    pub(crate) monitor: Monitor,
+    pub(crate) watches: Arc<Semaphore>,
+}
+
+pub(crate) type Shared = axum::extract::State<Arc<Gateway>>;
+
+impl Gateway {
+    /// Returns the properties of a bucket, also of one that is newer than the client's map.
+    pub(crate) async fn bucket(&self, name: &str) -> Result<BucketProperties, starling::Error> {
+        if let Some(known) = self.client.topology().bucket(name) {
+            return Ok(known.clone());
+        }
+        let details = self.client.bucket_details(name).await?;
+        self.client.refresh().await.map(|()| details.properties)
+    }
+}

@@ -1,0 +1,143 @@
+//! The dashboard of the demo: a gateway in this process, its controls, and a load to watch.
+
+use std::fs::File;
+use std::io::{self, IsTerminal, Write};
+use std::net::Ipv4Addr;
+use std::os::unix::fs::OpenOptionsExt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+use anyhow::ensure;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+
+use super::cluster::DemoCluster;
+use super::ring_changes;
+use super::steps::Steps;
+use gateway::{Control, Demo, Pressed, Server, Settings, new_secret};
+use starling::{Client, ErrorKind, Kind};
+
+/// A gateway that runs until this is dropped.
+#[derive(Debug)]
+pub(super) struct Dashboard {
+    /// Its address, or on a terminal the link that signs in.
+    link: String,
+    token_file: String,
+    controls: mpsc::Receiver<Pressed>,
+    _tasks: JoinSet<()>,
+}
+
+impl Dashboard {
+    pub(super) async fn start(client: &Client, cluster: &DemoCluster) -> anyhow::Result<Self> {
+        let (token, file) = (new_secret()?, cluster.directory().join("gateway.token"));
+        let mut options = File::options();
+        writeln!(
+            options
+                .write(true)
+                .create(true)
+                .truncate(true)
+                .mode(0o600)
+                .open(&file)?,
+            "{token}"
+        )?;
+        let ((sender, controls), has_load) = (mpsc::channel(1), Arc::<AtomicBool>::default());
+        let demo = Some(Demo {
+            controls: sender,
+            has_load: Arc::clone(&has_load),
+        });
+        let settings = Settings {
+            demo,
+            ..Settings::default()
+        };
+        let server = Server::bind(
+            (Ipv4Addr::LOCALHOST, 0).into(),
+            None,
+            client.clone(),
+            &token,
+            settings,
+        )
+        .await?;
+        let is_terminal = io::stdout().is_terminal() && io::stderr().is_terminal();
+        let link = if is_terminal {
+            server.new_link()?
+        } else {
+            server.url()
+        };
+        let mut tasks = JoinSet::new();
+        tasks.spawn(server.serve(std::future::pending()));
+        tasks.spawn(load(client.clone(), has_load));
+        Ok(Self {
+            link,
+            token_file: file.display().to_string(),
+            controls,
+            _tasks: tasks,
+        })
+    }
+
+    pub(super) fn announce(&self, steps: &Steps) -> anyhow::Result<()> {
+        steps.plain(format_args!("  dashboard {}", self.link))?;
+        steps.plain(format_args!("  token     {}", self.token_file))
+    }
+
+    /// Waits for the next control. If the future is dropped, none is lost.
+    pub(super) async fn next(&mut self) -> Pressed {
+        match self.controls.recv().await {
+            Some(pressed) => pressed,
+            None => std::future::pending().await,
+        }
+    }
+}
+
+/// Carries out a control.
+pub(super) async fn obey((control, result): Pressed, client: &Client, cluster: &mut DemoCluster) {
+    let done = async {
+        match control {
+            Control::Kill(name) => cluster.kill(cluster.find(&name)?).await,
+            Control::Start(name) => cluster.start(cluster.find(&name)?).await,
+            Control::Add => {
+                ensure!(
+                    cluster.len() < MAX_NODES,
+                    "a demo has {MAX_NODES} nodes at most"
+                );
+                ring_changes::join(client, cluster).await.map(drop)
+            }
+        }
+    };
+    // The browser may have left.
+    result.send(done.await).ok();
+}
+
+/// Counts visits of a thousand pages, and reads them, while the switch is on.
+async fn load(client: Client, has_load: Arc<AtomicBool>) {
+    let mut requests = JoinSet::new();
+    loop {
+        let is_on = has_load.load(Relaxed);
+        tokio::time::sleep(Duration::from_millis(if is_on { 10 } else { 200 })).await;
+        while requests.try_join_next().is_some() {}
+        if is_on && requests.len() < 64 {
+            requests.spawn(visit(client.clone()));
+        }
+    }
+}
+
+async fn visit(client: Client) -> Result<(), starling::Error> {
+    let page = || {
+        client
+            .bucket(LOAD)
+            .counter(format!("page-{}", fastrand::u32(..1_000)))
+    };
+    match page().add(1).await {
+        Err(error) if error.kind() == ErrorKind::UnknownBucket => client
+            .create_bucket(LOAD)
+            .kind(Kind::Counter)
+            .await
+            .map(drop)?,
+        added => added.map(drop)?,
+    }
+    page().read().await?;
+    page().read().await.map(drop)
+}
+
+const LOAD: &str = "demo-load";
+const MAX_NODES: usize = 16;

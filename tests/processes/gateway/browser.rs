@@ -1,0 +1,143 @@
+//! Headless Chromium, driven by WebDriver.
+
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command, Stdio};
+
+use anyhow::{Context, ensure};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use starling_tests::cluster::{Port, outside_program, until};
+
+pub(super) struct Browser {
+    driver: Child,
+    url: String,
+    http: reqwest::Client,
+    _held: (Port, TempDir),
+}
+
+impl Browser {
+    /// `None` if it is not installed.
+    pub(super) async fn start() -> anyhow::Result<Option<Self>> {
+        let Some(program) = outside_program("chromedriver")? else {
+            return Ok(None);
+        };
+        let (port, profile) = (Port::reserve()?, tempfile::tempdir()?);
+        let address = port.address();
+        let mut command = Command::new(program);
+        command
+            .arg(format!("--port={}", address.port()))
+            .env("TMPDIR", profile.path());
+        let driver = command
+            .process_group(0)
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()?;
+        let mut browser = Self {
+            driver,
+            url: format!("http://{address}/session"),
+            http: super::http()?,
+            _held: (port, profile),
+        };
+        until("the driver answers", async || {
+            browser
+                .http
+                .get(format!("http://{address}/status"))
+                .send()
+                .await
+                .ok()
+        })
+        .await?;
+        // It resolves no name, so that it reaches nothing but loopback.
+        let args = [
+            "--headless=new",
+            "--no-sandbox",
+            "--no-proxy-server",
+            "--disable-dev-shm-usage",
+            "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+        ];
+        let wanted = json!({
+            "goog:chromeOptions": { "args": args }, "goog:loggingPrefs": { "browser": "WARNING" },
+        });
+        let session = browser
+            .call("", json!({ "capabilities": { "alwaysMatch": wanted } }))
+            .await?;
+        browser.url += &format!("/{}", session["sessionId"].as_str().context("no session")?);
+        Ok(Some(browser))
+    }
+
+    pub(super) async fn open(&self, url: &str) -> anyhow::Result<()> {
+        self.call("/url", json!({ "url": url })).await.map(drop)
+    }
+
+    pub(super) async fn evaluate(&self, expression: &str) -> anyhow::Result<Value> {
+        self.call(
+            "/execute/sync",
+            json!({ "script": format!("return {expression}"), "args": [] }),
+        )
+        .await
+    }
+
+    /// Waits until the elements that a selector finds have a text.
+    pub(super) async fn shows(&self, selector: &str, text: &str) -> anyhow::Result<()> {
+        let all = format!(
+            "[...document.querySelectorAll({selector:?})].map(it => it.textContent).join('|')"
+        );
+        until(&format!("{selector} shows {text}"), async || {
+            self.evaluate(&all)
+                .await
+                .ok()?
+                .as_str()?
+                .contains(text)
+                .then_some(())
+        })
+        .await
+    }
+
+    /// Types into an element. `\n` is Enter, which also presses a button.
+    pub(super) async fn press(&self, selector: &str, keys: &str) -> anyhow::Result<()> {
+        let found = self
+            .call(
+                "/element",
+                json!({ "using": "css selector", "value": selector }),
+            )
+            .await?;
+        let id = found
+            .as_object()
+            .and_then(|it| it.values().next()?.as_str())
+            .context("no element")?;
+        self.call(&format!("/element/{id}/value"), json!({ "text": keys }))
+            .await
+            .map(drop)
+    }
+
+    /// Returns the warnings and errors of the console since the last call.
+    pub(super) async fn console(&self) -> anyhow::Result<Value> {
+        self.call("/se/log", json!({ "type": "browser" })).await
+    }
+
+    pub(super) async fn call(&self, path: &str, body: Value) -> anyhow::Result<Value> {
+        let response = self
+            .http
+            .post(format!("{}{path}", self.url))
+            .body(body.to_string())
+            .send()
+            .await?;
+        let status = response.status();
+        let mut answer: Value = serde_json::from_slice(&response.bytes().await?)?;
+        ensure!(
+            status.is_success(),
+            "{path} {body}: {}",
+            answer["value"]["message"]
+        );
+        Ok(answer["value"].take())
+    }
+}
+
+impl Drop for Browser {
+    fn drop(&mut self) {
+        let group = format!("kill -KILL -{}", self.driver.id());
+        Command::new("sh").args(["-c", &group]).status().ok();
+        self.driver.wait().ok();
+    }
+}

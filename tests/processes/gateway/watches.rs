@@ -1,0 +1,100 @@
+//! Watches as server-sent events.
+
+use anyhow::{Context, ensure};
+use reqwest::{RequestBuilder, Response};
+use serde_json::{Value, json};
+
+use super::start;
+use starling_tests::cluster::PATIENCE;
+
+struct Events {
+    response: Response,
+    text: String,
+    last_id: String,
+    cursors: Vec<Value>,
+}
+
+impl Events {
+    async fn open(request: RequestBuilder) -> anyhow::Result<Self> {
+        let response = request.timeout(PATIENCE).send().await?.error_for_status()?;
+        Ok(Self {
+            response,
+            text: String::new(),
+            last_id: String::new(),
+            cursors: Vec::new(),
+        })
+    }
+
+    /// Returns the events until the watch has caught up or ended, without resets.
+    async fn catch_up(&mut self) -> anyhow::Result<Vec<String>> {
+        let mut events = Vec::new();
+        loop {
+            let Some(end) = self.text.find("\n\n") else {
+                self.text +=
+                    str::from_utf8(&self.response.chunk().await?.context("it has ended")?)?;
+                continue;
+            };
+            let block: String = self.text.drain(..end + 2).collect();
+            let field = |name| block.lines().find_map(|it| it.strip_prefix(name));
+            let data: Value = serde_json::from_str(field("data: ").unwrap_or("null"))?;
+            field("id: ").inspect(|id| self.last_id = id.to_string());
+            match field("event: ") {
+                Some("position") => self.cursors.push(data["cursor"].clone()),
+                Some("problem") => return Ok(vec![data["type"].to_string()]),
+                Some("reset") | None => {}
+                Some(name) => events.push(format!("{name} {}", data["sort"].as_str().unwrap())),
+            }
+            if data["caught_up"] == true {
+                return Ok(events);
+            }
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_range_resumes_by_its_id_and_a_bucket_by_its_checkpoint() -> anyhow::Result<()> {
+    let (cluster, api) = start(1).await?;
+    api.create("b", "register").await?;
+    api.create("cursors", "register").await?;
+    api.send("PUT b/keys/k?sort=1", &[], "x", 200).await?;
+    let (range, bucket) = (
+        "GET b/watch?key=k&to=5",
+        "GET b/watch?checkpoint=cursors/index",
+    );
+    let (mut of_range, mut of_bucket) = (
+        Events::open(api.request(range)).await?,
+        Events::open(api.request(bucket)).await?,
+    );
+    ensure!(
+        of_range.catch_up().await? == ["changed 1"] && of_bucket.catch_up().await? == ["changed 1"]
+    );
+    api.send(
+        "POST cursors/checkpoints/index",
+        &[],
+        json!({ "cursors": of_bucket.cursors }),
+        204,
+    )
+    .await?;
+
+    api.send("DELETE b/keys/k?sort=1", &[], "", 200).await?;
+    // The first watch is sent the removal too, and does not save that.
+    while of_bucket.catch_up().await?.is_empty() {}
+    ensure!(Events::open(api.request(bucket)).await?.catch_up().await? == ["removed 1"]);
+    api.send("PUT b/keys/k?sort=7", &[], "x", 200).await?;
+    let mut resumed = Events::open(
+        api.request(range)
+            .header("last-event-id", &of_range.last_id),
+    )
+    .await?;
+    ensure!(resumed.catch_up().await? == ["removed 1"]);
+    for line in ["GET b/watch?key=other", "GET b/watch"] {
+        api.send(line, &[("last-event-id", &of_range.last_id)], "", 400)
+            .await?;
+    }
+    cluster
+        .run_line("bucket drop b --accept-data-loss")
+        .await?
+        .expect(0, &[])?;
+    ensure!(resumed.catch_up().await? == ["\"urn:starling:unknown_bucket\""]);
+    cluster.finish()
+}
