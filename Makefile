@@ -67,7 +67,7 @@ all_of = +@STARLING_SUMMARY=$(SUMMARY) $(MAKE) --no-print-directory --keep-going
 
 .PHONY: help demo install package test setup test-programs check format tidy lint lint-script lean doc items \
 	build unit units pure-tests other-tests doctests mutants sim chaos release-check crates newest upgrade \
-	fuzz fix reference bench-help clean $(RELEASED)
+	chart fuzz fix reference bench-help clean $(RELEASED)
 
 # These compile whole crates once. Incremental data would only cost them time and gigabytes.
 test demo: export CARGO_INCREMENTAL ?= 0
@@ -169,10 +169,13 @@ chaos: setup test-programs ## Five real nodes under cuts, kills, full disks, wro
 fuzz: setup ## Feeds each parser with bytes that coverage guides, for MINUTES=n; TARGETS=...
 	$(call step,fuzz,deploy/fuzz.sh $(MINUTES) $(TARGETS))
 
-release-check: crates newest upgrade ## What must pass before a release, besides `make test`.
+release-check: crates newest upgrade chart ## What must pass before a release, besides `make test`.
 
 crates: setup ## Packages each crate and compiles it from its package alone.
 	$(call step,crates,deploy/crates.sh)
+
+chart: test-programs ## Checks the Helm chart against the schemas of Kubernetes.
+	$(call step,chart,deploy/check_chart.sh)
 
 newest: setup ## Lints with the newest versions of all dependencies.
 	$(call step,newest dependencies,deploy/newest.sh)

@@ -13,12 +13,23 @@ x-starling: &starling
   build:
     context: ..
     dockerfile: deploy/Containerfile
-  environment:
-    STARLING_URL: "starling://kv-1:7401,kv-2:7401,kv-3:7401/\
-      ?ca=/etc/starling/ca.pem&cert=/etc/starling/client.pem&key=/etc/starling/client.key"
+
+x-environment: &environment
+  STARLING_CLUSTER_EXPECT: 3
+  STARLING_NODE_SEEDS: kv-1:7401,kv-2:7401,kv-3:7401
+  STARLING_LISTEN_HTTP: 0.0.0.0:7480
+  STARLING_URL: "starling://kv-1:7401,kv-2:7401,kv-3:7401/\
+    ?ca=/etc/starling/ca.pem&cert=/etc/starling/client.pem&key=/etc/starling/client.key"
 
 x-node: &node
   <<: *starling
+  environment: *environment
+  entrypoint: [sh, -euc]
+  command:
+    - >-
+      STARLING_NODE_NAME=$$HOSTNAME STARLING_NODE_ZONE=$$HOSTNAME
+      STARLING_TLS_CERT=/etc/starling/$$HOSTNAME.pem STARLING_TLS_KEY=/etc/starling/$$HOSTNAME.key
+      exec starling server
   restart: unless-stopped
   # Time for limits.drain, and for syncing the store.
   stop_grace_period: 1m
@@ -35,7 +46,7 @@ x-node: &node
       condition: service_completed_successfully
 
 services:
-  # Creates an authority, certificates and configurations, once.
+  # Creates an authority and certificates, once.
   certificates:
     <<: *starling
     user: root
@@ -48,49 +59,22 @@ services:
         rm -f *.pem *.key
         starling cert ca --directory .
         starling cert node --directory . kv-1 kv-2 kv-3
-        for node in kv-1 kv-2 kv-3; do
-          cat >$$node.toml <<END
-        [node]
-        name = "$$node"
-        zone = "$$node"
-        [listen]
-        http = "0.0.0.0:7480"
-        [tls]
-        ca = "ca.pem"
-        cert = "$$node.pem"
-        key = "$$node.key"
-        END
-        done
         starling cert client --directory . client
         chown starling *.key
         touch complete
 
   kv-1:
     <<: *node
-    command: [server, --config, /etc/starling/kv-1.toml]
+    hostname: kv-1
     volumes: [etc:/etc/starling:ro, kv-1:/var/lib/starling]
   kv-2:
     <<: *node
-    command: [server, --config, /etc/starling/kv-2.toml]
+    hostname: kv-2
     volumes: [etc:/etc/starling:ro, kv-2:/var/lib/starling]
   kv-3:
     <<: *node
-    command: [server, --config, /etc/starling/kv-3.toml]
+    hostname: kv-3
     volumes: [etc:/etc/starling:ro, kv-3:/var/lib/starling]
-
-  # Forms a cluster from the nodes, as soon as one of them listens. Another run changes nothing.
-  init:
-    <<: *starling
-    restart: on-failure
-    depends_on: [kv-1, kv-2, kv-3]
-    volumes: [etc:/etc/starling:ro]
-    working_dir: /etc/starling
-    command:
-      - init
-      - --config=kv-1.toml
-      - --member=name=kv-1,cert=kv-1.pem,addr=kv-1:7401,zone=kv-1
-      - --member=name=kv-2,cert=kv-2.pem,addr=kv-2:7401,zone=kv-2
-      - --member=name=kv-3,cert=kv-3.pem,addr=kv-3:7401,zone=kv-3
 
 volumes:
   etc:

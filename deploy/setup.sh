@@ -30,6 +30,7 @@ main() {
         tests)
             install_test_programs
             install_test_servers
+            install_promtool
             return
             ;;
         *) fail "Usage: deploy/setup.sh [toolchain|tests]. Without one it sets up a build." ;;
@@ -150,7 +151,7 @@ install_test_programs() {
 # Debian does not have these, so they come from conda-forge, into $cache/programs.
 install_test_servers() {
     local missing=() pair prefix="$cache/programs" verb=create
-    for pair in minio:minio-server deno:deno; do
+    for pair in minio:minio-server deno:deno helm:kubernetes-helm prometheus:prometheus; do
         PATH="$prefix/bin:$PATH" command -v "${pair%:*}" >/dev/null || missing+=("${pair#*:}")
     done
     if [ "${#missing[@]}" = 0 ]; then return 0; fi
@@ -162,6 +163,19 @@ install_test_servers() {
             "${missing[@]}" >"$cache/micromamba.log" 2>&1 ||
         say "note: that failed (see the logs in $cache), so some tests will not run. Install" \
             "micromamba, or put these programs on the PATH."
+}
+
+# Debian 12 has it only in the package of the server, which would start a service if installed.
+install_promtool() {
+    local bin="$cache/programs/bin" scratch
+    if PATH="$bin:$PATH" command -v promtool >/dev/null; then return 0; fi
+    say "unpacking promtool from Debian's package, for the tests"
+    scratch=$(mktemp -d)
+    (cd "$scratch" && { apt-get download promtool || apt-get download prometheus; } &&
+        dpkg-deb --extract ./*.deb . && install -D usr/bin/promtool "$bin/promtool") \
+        >"$cache/apt.log" 2>&1 ||
+        say "note: that failed (see $cache/apt.log), so the alerts will not be tested."
+    rm -rf "$scratch"
 }
 
 # Installs Debian packages, and writes what apt-get prints to $cache/apt.log.

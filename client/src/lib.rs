@@ -240,6 +240,7 @@ pub use context::{BadContextToken, Context};
 pub use error::{Error, ErrorKind, FailedAttempt};
 pub use observer::{Observation, Observer, OperationEnd};
 pub use routing::{ClusterMap, NodeInfo};
+pub use wire::trace::TraceParent;
 pub use wire::{
     AccessAudit, AccessCheck, AccessList, BadDuration, BadOperationId, Bucket as BucketProperties,
     BucketDetails, BucketPattern, BucketSetting, Confirmation, Durability, Grant, Inspection, Key,

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::error::Error;
 use ring::{NodeId, Token};
+use wire::trace::TraceParent;
 
 /// A hook that is called when an operation of a client ends, for example to count it in metrics.
 /// See [`ClientBuilder::observer`](crate::ClientBuilder::observer).
@@ -31,6 +32,20 @@ pub trait Observer: Send + Sync + 'static {
     /// Called when an operation has ended, in the task that awaits the operation. It should
     /// return quickly.
     fn operation_ended(&self, operation: &Observation<'_>);
+
+    /// Returns the caller's current span, if its trace is sampled. The nodes add their spans to it.
+    /// Called before each request for data, in the task that awaits the operation.
+    fn trace_parent(&self) -> Option<TraceParent> {
+        None
+    }
+
+    /// Returns whether the nodes are to explain where the time of each request for data went.
+    fn wants_explanations(&self) -> bool {
+        false
+    }
+
+    /// Called with such an explanation, which is text for people.
+    fn explained(&self, _explanation: &str) {}
 }
 
 /// An operation that has ended. Scans, updates and others that send several requests count as

@@ -2,10 +2,9 @@
 
 #![deny(clippy::expect_used)]
 
-pub mod authority;
 pub mod cli;
 pub mod protocol;
 
 pub use ::protocol::{api as server, mutants};
 pub use runtime::{config, http as admin};
-pub use {runtime, store};
+pub use {authority, runtime, store};

@@ -11,6 +11,7 @@ mod examples;
 mod gateway;
 mod import;
 mod membership;
+mod platform;
 mod real_data;
 mod reference;
 mod ring_under_load;

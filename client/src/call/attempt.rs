@@ -14,7 +14,8 @@ use crate::retry::{self, Access, AttemptReport, AttemptTiming, Cause};
 use ring::NodeId;
 use ring::latency::SentRequest;
 use transport::Connection;
-use wire::{Outcome, Request, Response};
+use wire::trace::{Envelope, take_explanation};
+use wire::{FailureKind, Outcome, Request, Response};
 
 impl ClientCore {
     /// Sends a request to a node, and records the node's health, latency and load. The first
@@ -139,7 +140,25 @@ impl ClientCore {
             timeout,
             Some(age).filter(|_| timing.may_be_applied),
         );
-        self.transmit(node, connection, request, timeout).await
+        let mut envelope = self.envelope(node, request);
+        let mut was_refused = false;
+        loop {
+            let result = self
+                .transmit(node, connection, request, envelope, timeout)
+                .await;
+            let is_refused = result.as_ref().is_err_and(|error| {
+                error.report.cause == Cause::Failed(FailureKind::BadRequest)
+                    && error.report.outcome == Outcome::NotApplied
+            });
+            if was_refused && !is_refused {
+                self.pause_tracing(node);
+            }
+            // A node of an earlier release refuses the envelope, and has done nothing.
+            was_refused = is_refused && !std::mem::take(&mut envelope).is_empty();
+            if !was_refused {
+                return result;
+            }
+        }
     }
 
     /// Sends a request as it is, and decodes the response.
@@ -148,19 +167,20 @@ impl ClientCore {
         node: NodeId,
         connection: &Connection,
         request: &Request,
+        envelope: Envelope,
         timeout: Duration,
     ) -> Result<Response, AttemptError> {
         let failed = |cause, outcome, message| AttemptError::new(node, cause, outcome, message);
         let mut body = BytesMut::new();
         wire::encode(request, &mut body)
             .map_err(|error| failed(Cause::TooLarge, Outcome::NotApplied, error.to_string()))?;
-        let reply = connection.call(body.freeze(), timeout);
+        let reply = connection.call(envelope.wrap(body.freeze()), timeout);
         let reply = if is_large(request) {
             self.while_moving(node, connection, reply).await
         } else {
             reply.await
         };
-        let reply = reply.map_err(|error| {
+        let mut reply = reply.map_err(|error| {
             let outcome = if error.request_may_have_arrived() {
                 Outcome::MaybeApplied
             } else {
@@ -168,6 +188,9 @@ impl ClientCore {
             };
             failed(Cause::of(&error), outcome, error.to_string())
         })?;
+        if let (Some(text), Some(observer)) = (take_explanation(&mut reply), &self.observer.0) {
+            observer.explained(&text);
+        }
         match wire::decode_response(&reply) {
             Ok(Response::Failed(failure)) => Err(AttemptError {
                 report: AttemptReport {

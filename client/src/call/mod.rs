@@ -17,6 +17,7 @@ mod progress;
 mod request;
 mod run;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
@@ -35,6 +36,7 @@ use crate::routing::{ClusterMap, Ranking};
 use connections::Connections;
 use map_refresh::{first_map, refresh_regularly};
 use poll::PollLanes;
+use ring::NodeId;
 use transport::EndpointConfig;
 use wire::OperationId;
 
@@ -53,6 +55,8 @@ pub(crate) struct ClientCore {
     budget: Mutex<Budget>,
     profile: Profile,
     observer: OptionalObserver,
+    /// The nodes that cannot trace, and when to try again.
+    untraced: Mutex<BTreeMap<NodeId, Duration>>,
     app_name: String,
     seeds: Vec<String>,
     /// When the map was last refreshed.
@@ -95,6 +99,7 @@ impl ClientCore {
             budget: Mutex::new(Budget::new(clock.now())),
             profile,
             observer,
+            untraced: Mutex::default(),
             app_name,
             seeds,
             refreshed: Mutex::new(None),

@@ -12,6 +12,7 @@ use crate::lock::lock;
 use crate::retry::{self, Access, Cause};
 use ring::NodeId;
 use transport::EndpointConfig;
+use wire::trace::Envelope;
 use wire::{FailureKind, Outcome, Request, Response, WatchRequest, WatchResponse};
 
 /// All connections for polls.
@@ -89,7 +90,10 @@ impl ClientCore {
             .connection(map.cluster(), node, addresses, CONNECT)
             .await
         {
-            Ok(connection) => match self.transmit(node, &connection, &request, timeout).await {
+            Ok(connection) => match self
+                .transmit(node, &connection, &request, Envelope::default(), timeout)
+                .await
+            {
                 Ok(Response::Watch(response)) => return Ok(response),
                 Ok(_) => return Err(Error::unexpected(node, Outcome::NotApplied)),
                 Err(error) => (error.report.cause, error.message),

@@ -160,7 +160,13 @@ impl fmt::Display for Error {
             tried,
             ..
         } = &*self.details;
-        f.write_str(message)?;
+        match outcome {
+            Outcome::NotApplied => f.write_str(message)?,
+            // The message is that of the last attempt, and an earlier one may have had an effect.
+            _ => f.write_str(
+                &message.replace("; nothing was ", "; in the last attempt, nothing was "),
+            )?,
+        }
         match (outcome, operation) {
             (Outcome::NotApplied, _) => {}
             (Outcome::MaybeApplied, None) => write!(f, " [it may have been applied]")?,

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use crate::api::fake::{Action, FakeCluster, failed, read, written};
 use ring::NodeId;
-use starling::wire::{FailureKind, Request, State};
+use starling::wire::{FailureKind, Request, Response, State};
 use starling::{ErrorKind, Outcome, Profile};
 
 /// Starts nodes that react to the first `count` requests with `trouble`.
@@ -262,6 +262,29 @@ async fn a_write_below_its_quorum_reports_how_many_replicas_have_it() {
         .filter(|(node, _)| *node == first)
         .count();
     assert!(at_first > 1, "the same coordinator is asked again");
+}
+
+#[tokio::test]
+async fn an_error_does_not_say_that_nothing_was_done_after_an_attempt_that_was_applied() {
+    let fake = troubled(usize::MAX, |_| {
+        let Action::Reply(Response::Failed(mut failure)) =
+            failed(FailureKind::Storage, Outcome::MaybeApplied)
+        else {
+            unreachable!()
+        };
+        failure.message = "too few owners; nothing was done: wait".to_owned();
+        Action::Reply(Response::Failed(failure))
+    });
+    let put = fake.client().await.bucket("values").put("ada", "x");
+    let error = put
+        .timeout(Duration::from_secs(1))
+        .await
+        .unwrap_err()
+        .to_string();
+    assert!(
+        error.contains("owners; in the last attempt, nothing was done"),
+        "{error}"
+    );
 }
 
 #[tokio::test]

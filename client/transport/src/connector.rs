@@ -120,11 +120,7 @@ impl Connector {
         alpn: Alpn,
         expect: Option<Expect>,
     ) -> Result<Connection, ConnectError> {
-        let found = self.resolver.resolve(address).await;
-        let found = found.map_err(|reason| ConnectError::Unresolved {
-            address: address.to_owned(),
-            reason,
-        })?;
+        let found = self.resolve(address).await?;
         let tries = found.into_iter().map(|socket| async move {
             let endpoint = self.endpoint(socket)?;
             endpoint.connect(socket, alpn, expect).await
@@ -142,6 +138,18 @@ impl Connector {
                 others,
             }),
         )
+    }
+
+    /// Returns all addresses of a `host:port`.
+    ///
+    /// # Errors
+    /// If it has none, or no name server answers.
+    pub async fn resolve(&self, address: &str) -> Result<Vec<SocketAddr>, ConnectError> {
+        let found = self.resolver.resolve(address).await;
+        found.map_err(|reason| ConnectError::Unresolved {
+            address: address.to_owned(),
+            reason,
+        })
     }
 
     /// Connects to a node with several `host:port` addresses, the best one first.

@@ -36,6 +36,7 @@ mod ring;
 mod session;
 mod siblings;
 mod strong;
+pub mod trace;
 mod watch;
 
 pub use access::{

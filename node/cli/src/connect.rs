@@ -9,7 +9,7 @@ use super::clock;
 use super::exit::UsageError;
 use super::output::{Color, Output};
 use ring::NodeId;
-use starling::{Client, ClientBuilder, Tls};
+use starling::{Client, ClientBuilder, Observation, Observer, Tls, TraceParent};
 
 /// Options of all commands.
 #[derive(Debug, Clone, clap::Args)]
@@ -45,6 +45,10 @@ pub struct GlobalOptions {
     #[expect(missing_docs, reason = "what is flattened has its own help")]
     #[command(flatten)]
     pub request: RequestOptions,
+    /// Print where the time of each request for data went: in the queue of the node, in its store,
+    /// and at each peer.
+    #[arg(long, global = true)]
+    pub explain: bool,
     /// When to use colour. The variable `NO_COLOR` turns it off, too.
     #[arg(
         long,
@@ -147,6 +151,15 @@ impl GlobalOptions {
             Some(timeout) => builder.timeout(timeout),
             None => builder,
         };
+        let header = std::env::var("TRACEPARENT").unwrap_or_default();
+        let (parent, output) = (
+            TraceParent::parse(&header),
+            self.explain.then(|| self.output()),
+        );
+        let builder = match (parent, output) {
+            (None, None) => builder,
+            _ => builder.observer(Tracing { parent, output }),
+        };
         let (expiries, now) = (builder.certificate_expiries(), clock::wall());
         for expiry in expiries.iter().filter(|expiry| expiry.is_near(now)) {
             let (what, next) = (expiry.describe(now), expiry.remedy());
@@ -154,6 +167,28 @@ impl GlobalOptions {
                 .note(format_args!("warning: {what}. Next: {next}"));
         }
         builder
+    }
+}
+
+/// Passes the trace of the calling program on, and prints explanations.
+struct Tracing {
+    parent: Option<TraceParent>,
+    output: Option<Output>,
+}
+
+impl Observer for Tracing {
+    fn operation_ended(&self, _: &Observation<'_>) {}
+
+    fn trace_parent(&self) -> Option<TraceParent> {
+        self.parent
+    }
+
+    fn wants_explanations(&self) -> bool {
+        self.output.is_some()
+    }
+
+    fn explained(&self, explanation: &str) {
+        self.output.inspect(|output| output.note(explanation));
     }
 }
 

@@ -17,6 +17,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::secrets::new_secret;
 use crate::server::Server;
 use crate::state::Settings;
+use crate::trace::Propagation;
 use starling::transport::{ChainPart, Role};
 use starling_cli::connect::GlobalOptions;
 use starling_cli::exit::{Exit, UsageError};
@@ -80,7 +81,7 @@ pub async fn run(options: GatewayOptions, global: &GlobalOptions) -> anyhow::Res
         signal(SignalKind::interrupt())?,
         signal(SignalKind::terminate())?,
     );
-    let client = builder.connect().await?;
+    let client = builder.observer(Propagation).connect().await?;
     let settings = Settings {
         is_read_only: options.read_only,
         hosts: options.hosts,

@@ -9,7 +9,7 @@ use starling_cli::text::{hex, parse_hex};
 
 /// Any bytes: a string if they are UTF-8.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
-#[serde(untagged)]
+#[serde(untagged, expecting = "expected a string, or an object with `hex`")]
 pub(crate) enum Bytes {
     Text(String),
     Binary(Hex),
@@ -107,7 +107,9 @@ impl Encoding {
         match self {
             Self::Text => Ok(text.as_bytes().to_vec()),
             Self::Hex => parse_hex(text).ok_or_else(|| {
-                Problem::bad_request("expected two hexadecimal digits for each byte")
+                Problem::bad_request(format_args!(
+                    "{text:.40} is not two hexadecimal digits for each byte"
+                ))
             }),
         }
     }

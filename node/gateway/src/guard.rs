@@ -9,15 +9,17 @@ use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use percent_encoding::percent_decode_str;
 
 use crate::dashboard;
 use crate::problem::Problem;
 use crate::state::{Gateway, Shared};
+use crate::trace::run_in_trace;
 
 pub(crate) async fn guard(State(gateway): Shared, request: Request, next: Next) -> Response {
     let is_change = !request.method().is_safe();
     let mut response = match admit(&gateway, request).await {
-        Ok(request) => Problem::of_rejection(next.run(request).await).await,
+        Ok(request) => Problem::of_rejection(run_in_trace(request, next).await).await,
         Err(refusal) => *refusal,
     };
     if let Some(mut problem) = response.extensions_mut().remove::<Problem>() {
@@ -65,6 +67,17 @@ async fn admit(gateway: &Gateway, request: Request) -> Result<Request, Box<Respo
         return Err(Box::new(dashboard::login_page(None)));
     } else if is_change && gateway.settings.is_read_only && path != "/login" {
         return Err(refuse(StatusCode::FORBIDDEN, "read_only", READ_ONLY));
+    }
+    // The parser of parameters would replace such bytes, and make two keys one.
+    if percent_decode_str(head.uri.query().unwrap_or_default())
+        .decode_utf8()
+        .is_err()
+    {
+        return Err(refuse(
+            StatusCode::BAD_REQUEST,
+            "bad_request",
+            "a parameter is not UTF-8: send it with encoding=hex",
+        ));
     }
     let limit = if is_api { MAX_BODY } else { 8 << 10 };
     match tokio::time::timeout(PATIENCE, to_bytes(body, limit)).await {

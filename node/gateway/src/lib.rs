@@ -24,6 +24,7 @@ mod problem;
 mod secrets;
 mod server;
 mod state;
+mod trace;
 
 pub use command::{GatewayOptions, run};
 pub use secrets::new_secret;

@@ -74,7 +74,7 @@ impl Problem {
             StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED => Self::new(
                 status,
                 "no_route",
-                "there is no such route: see /v1/openapi.json",
+                "there is no route with this method and path: see /v1/openapi.json",
             ),
             _ => Self::new(status, "bad_request", String::from_utf8_lossy(&text)),
         };

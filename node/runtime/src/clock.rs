@@ -81,6 +81,14 @@ impl Clock {
         }
     }
 
+    /// The uncorrected wall clock at an earlier time, since the Unix epoch and not rounded.
+    pub(crate) fn wall_at(&self, time: Time) -> Duration {
+        let wall = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default();
+        wall.saturating_sub(self.time().since(time))
+    }
+
     /// The steady clock.
     pub(crate) fn time(&self) -> Time {
         self.steady.time()

@@ -23,7 +23,7 @@
 //! | folder | job |
 //! |---|---|
 //! | `config`, `http` | the configuration file; readiness and metrics |
-//! | `audit` | the audit log |
+//! | `audit`, `spans` | the audit log; the export of traces |
 //! | `cluster_file` | the file `cluster.state`, and the thread that writes it |
 //! | `commit` | the threads that use the store: committer, syncer and readers |
 //! | `net` | connections to clients and peers, and the events that they produce |
@@ -46,6 +46,7 @@ pub mod http;
 pub mod net;
 pub mod peer_transport;
 mod shard;
+mod spans;
 mod start;
 #[cfg(test)]
 mod tests;
@@ -53,6 +54,6 @@ mod tests;
 pub use audit::AUDIT_TARGET;
 pub use clock::Clock;
 pub use start::{
-    Checked, InitAnswer, InitError, InitReport, Node, StartError, StopError, Stopper, check,
-    send_init,
+    Checked, FILES_NEEDED, InitAnswer, InitError, InitReport, Node, Paused, StartError, StopError,
+    Stopper, check, send_init,
 };

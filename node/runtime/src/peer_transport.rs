@@ -209,7 +209,10 @@ impl PeerTransport {
                 send_reply(reply, &NodeReply::Cluster(welcome));
                 None
             }
-            NodeRequest::Cluster(_) | NodeRequest::Report | NodeRequest::Gossip(_) => None,
+            NodeRequest::Cluster(_)
+            | NodeRequest::Report
+            | NodeRequest::Gossip(_)
+            | NodeRequest::Introduce => None,
         }
     }
 }

@@ -7,9 +7,7 @@ use clap::Subcommand;
 use serde_json::json;
 
 use super::with_client;
-use crate::authority::{
-    Authority, AuthorityError, CA_CERTIFICATE, CertificateFiles, Issued, Validity,
-};
+use authority::{Authority, AuthorityError, CA_CERTIFICATE, CertificateFiles, Issued, Validity};
 use ring::NodeId;
 use starling::transport::{IdentityError, Pem, Principal, certified_key};
 use starling_cli::access::RevokeOptions;

@@ -1,25 +1,60 @@
 //! `starling config`: checks a node's configuration, or prints an example.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 
 use runtime::check;
-use runtime::config::Config;
+use runtime::config::{Config, ConfigError};
 use starling_cli::exit::Exit;
 use starling_cli::output::Output;
 
 /// The option that names a node's configuration file.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ConfigPath {
-    /// The node's configuration file; `starling config example` prints one.
+    /// The node's configuration file; `starling config example` prints one. Variables such as
+    /// `STARLING_NODE_NAME` override its keys.
     #[arg(
         short,
         long,
-        default_value = "/etc/starling/starling.toml",
+        default_value = DEFAULT_FILE,
         value_name = "FILE"
     )]
     pub(crate) config: PathBuf,
+}
+
+impl ConfigPath {
+    /// Returns whether a file or a variable configures a node.
+    pub(crate) fn exists(&self) -> bool {
+        !self.is_absent() || !Config::variables().is_empty()
+    }
+
+    /// Reads the file and the variables. Returns warnings too.
+    pub(crate) fn load(&self) -> Result<(Config, Vec<String>), ConfigError> {
+        let mut variables = Config::variables();
+        let config = if self.is_absent() && !variables.is_empty() {
+            Config::default()
+        } else {
+            Config::load(&self.config)?
+        };
+        let config = config.with_variables(&mut variables)?;
+        let mut warnings = config.storage.warnings();
+        // Not an error: Kubernetes sets variables that are named after services.
+        warnings.extend(
+            variables
+                .keys()
+                .map(|name| format!("the variable {name} names no key, and is ignored")),
+        );
+        if config.cluster.expect > 0 && config.node.seeds.is_empty() {
+            warnings
+                .push("cluster.expect needs node.seeds; without them no cluster forms".to_owned());
+        }
+        Ok((config, warnings))
+    }
+
+    fn is_absent(&self) -> bool {
+        self.config == Path::new(DEFAULT_FILE) && matches!(self.config.try_exists(), Ok(false))
+    }
 }
 
 /// Check a node's configuration, or print an example.
@@ -35,15 +70,19 @@ pub(crate) enum ConfigCommand {
 impl ConfigCommand {
     pub(crate) fn run(self, output: Output) -> anyhow::Result<Exit> {
         match self {
-            Self::Check(ConfigPath { config: path }) => {
-                let config = Config::load(&path)?;
+            Self::Check(file) => {
+                let (config, warnings) = file.load()?;
                 let checked = check(&config)?;
-                for warning in config.storage.warnings() {
+                for warning in warnings {
                     output.note(warning);
                 }
                 output.line(format_args!(
                     "{} is valid: node {} in zone {}, QUIC {}, HTTP {}, data in {}{}",
-                    path.display(),
+                    if file.is_absent() {
+                        "the environment".into()
+                    } else {
+                        file.config.to_string_lossy()
+                    },
                     config.node.name,
                     config.node.zone,
                     config.listen.quic,
@@ -58,4 +97,5 @@ impl ConfigCommand {
     }
 }
 
+const DEFAULT_FILE: &str = "/etc/starling/starling.toml";
 const IS_RUNNING: &str = "; the node is running, so its ports were not checked";

@@ -140,6 +140,8 @@ pub const GROUPS: &[Group] = &[
         title: "Operate a cluster",
         examples: &[
             "status",
+            "doctor",
+            "doctor --backups s3://backups/shop --bundle report.json",
             "node info kv-1",
             "node drain kv-1",
             "ring owners users ada",

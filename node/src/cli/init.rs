@@ -5,12 +5,12 @@
 //! enough if one node accepts the plan, because nodes pass it on. Running the command again changes
 //! nothing.
 
-use std::path::PathBuf;
 use std::str::FromStr;
 
 use clap::Args;
 
 use super::cert::principal_of;
+use super::config::ConfigPath;
 use protocol::cluster::{InitGate, InitMember, InitPlan, Secret};
 use ring::{Address, MemberName, NodeId, QBits, ReplicaCount, Zone};
 use runtime::config::Config;
@@ -22,9 +22,8 @@ use starling_cli::text::randomness_error;
 /// How to form the cluster.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct InitOptions {
-    /// Configuration of a node on this machine. Its certificate authorises the command.
-    #[arg(short, long, value_name = "FILE")]
-    config: PathBuf,
+    #[command(flatten)]
+    file: ConfigPath,
     /// An initial member: name=..,addr=HOST:PORT and cert=FILE or id=HEX. Optional: more addresses,
     /// zone=.. (the name if omitted), weight=100. Zone and weight decide where data is placed, and
     /// override the node's configuration. Repeat the option for each member.
@@ -48,7 +47,7 @@ pub(crate) struct MemberOption(InitMember);
 
 /// Forms the cluster, and prints which nodes have accepted the plan.
 pub(crate) async fn run(options: InitOptions, output: Output) -> anyhow::Result<Exit> {
-    let config = Config::load(&options.config)?;
+    let (config, _) = options.file.load()?;
     let q_bits = QBits::new(options.partition_bits)?;
     let n = ReplicaCount::new(options.n)?;
     let members = options.members.into_iter().map(|member| member.0).collect();

@@ -6,6 +6,7 @@
 mod cert;
 mod config;
 mod demo;
+mod doctor;
 mod examples;
 mod init;
 mod manual;
@@ -65,6 +66,9 @@ enum Command {
     /// is described at /v1/openapi.json.
     Gateway(gateway::GatewayOptions),
     /// Form a cluster from running nodes.
+    ///
+    /// Run it on one of them, whose certificate authorises it. With `cluster.expect` in their
+    /// configuration, nodes do this by themselves.
     Init(init::InitOptions),
     /// Check a node's configuration, or print an example.
     #[command(subcommand)]
@@ -76,6 +80,11 @@ enum Command {
     ///
     /// Exit code 0: healthy, 2: degraded, 3: unavailable.
     Status,
+    /// Check this machine and the cluster, and print what mends each finding.
+    ///
+    /// The machine is checked if it has the configuration of a node. Without --seed, that node is
+    /// asked about the cluster, with its own certificate. Exit code 2 if anything was found.
+    Doctor(doctor::DoctorOptions),
     /// Show how the cluster sees a node, or drain a node.
     #[command(subcommand)]
     Node(node::NodeCommand),
@@ -234,6 +243,7 @@ fn execute(cli: Cli, output: Output) -> anyhow::Result<ExitCode> {
         Command::Server(options) => server::run(&options, output),
         Command::Gateway(options) => block_on(gateway::run(options, &global))?,
         Command::Init(options) => block_on(init::run(options, output))?,
+        Command::Doctor(options) => doctor::run(&options, &global),
         Command::Config(command) => command.run(output),
         Command::Cert(command) => command.run(&global, output),
         Command::Backup(backup::BackupCommand::Repository(command)) => {

@@ -1,14 +1,13 @@
 //! `starling server`: runs a node until it is told to stop.
 //!
 //! The first SIGTERM or SIGINT shuts the node down gracefully. The second one stops it immediately,
-//! which only makes the next start slower. SIGHUP reloads the certificates. With
+//! which only makes the next start slower. SIGHUP reloads what can change. With
 //! `--exit-with-parent`, the node also shuts down when its standard input is closed; `starling
 //! demo` starts its nodes in this way. A service manager such as systemd is told when the node
 //! listens, that it still answers, and when it begins to stop.
 
 use std::io::Read;
 use std::net::SocketAddr;
-use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
@@ -21,10 +20,10 @@ use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::{FilterExt, Targets, filter_fn};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
-use tracing_subscriber::{EnvFilter, Layer, fmt};
+use tracing_subscriber::{EnvFilter, Layer, fmt, reload};
 
 use super::config::ConfigPath;
-use runtime::config::{Config, LogFormat, LogLevel, LogSection};
+use runtime::config::{LogFormat, LogLevel, LogSection};
 use runtime::{AUDIT_TARGET, Node, Stopper};
 use starling_cli::exit::Exit;
 use starling_cli::http;
@@ -53,9 +52,9 @@ struct Signals {
 
 /// Runs a node.
 pub(crate) fn run(options: &ServerOptions, output: Output) -> anyhow::Result<Exit> {
-    let config = Config::load(&options.file.config)?;
-    start_log(&config.log)?;
-    for warning in config.storage.warnings() {
+    let (config, warnings) = options.file.load()?;
+    let set_level = start_log(&config.log)?;
+    for warning in warnings {
         tracing::warn!("{warning}");
     }
     let runtime = Builder::new_current_thread().enable_all().build();
@@ -64,7 +63,7 @@ pub(crate) fn run(options: &ServerOptions, output: Output) -> anyhow::Result<Exi
     let hangup = listen(&runtime, SignalKind::hangup())?;
     let user_1 = listen(&runtime, SignalKind::user_defined1())?;
     let user_2 = listen(&runtime, SignalKind::user_defined2())?;
-    let node = Node::start(config.clone())?;
+    let node = Node::start(config)?;
     let signals = Signals {
         terminate: listen(&runtime, SignalKind::terminate())?,
         interrupt: listen(&runtime, SignalKind::interrupt())?,
@@ -73,11 +72,15 @@ pub(crate) fn run(options: &ServerOptions, output: Output) -> anyhow::Result<Exi
         user_2,
     };
     let (stopper, reloader) = (node.stopper(), node.reloader());
-    let file = options.file.config.clone();
+    let file = options.file.clone();
     let reload = move || {
-        tracing::info!("SIGHUP: reloading the certificates");
-        reloader();
-        warn_of_changes(&file, &config);
+        tracing::info!("SIGHUP: reloading the certificates and the configuration");
+        let loaded = file
+            .load()
+            .inspect_err(|error| tracing::warn!(%error, "{KEEPS_CONFIGURATION}"));
+        let config = loaded.ok().map(|(config, _)| config);
+        reloader(config.as_ref());
+        config.inspect(|it| set_level(it.log.level));
     };
     thread::Builder::new()
         .name("signals".to_owned())
@@ -112,9 +115,9 @@ pub(crate) fn run(options: &ServerOptions, output: Output) -> anyhow::Result<Exi
     Ok(Exit::Done)
 }
 
-/// Starts the log on stderr. `STARLING_LOG` can set another level, also for single modules.
-fn start_log(section: &LogSection) -> anyhow::Result<()> {
-    let level = match section.level {
+/// Returns the filter of the log. `STARLING_LOG` can set another level, also for single modules.
+fn log_filter(level: LogLevel) -> anyhow::Result<EnvFilter> {
+    let level = match level {
         LogLevel::Error => LevelFilter::ERROR,
         LogLevel::Warn => LevelFilter::WARN,
         LogLevel::Info => LevelFilter::INFO,
@@ -122,10 +125,15 @@ fn start_log(section: &LogSection) -> anyhow::Result<()> {
         LogLevel::Trace => LevelFilter::TRACE,
     };
     let directives = std::env::var("STARLING_LOG").unwrap_or_default();
-    let filter = EnvFilter::builder()
+    EnvFilter::builder()
         .with_default_directive(level.into())
         .parse(with_all_crates(&directives))
-        .context("the variable STARLING_LOG is not a log filter; nothing was started")?;
+        .context("the variable STARLING_LOG is not a log filter; nothing was started")
+}
+
+/// Starts the log on stderr. Returns a function that changes its level.
+fn start_log(section: &LogSection) -> anyhow::Result<impl Fn(LogLevel) + use<>> {
+    let (filter, handle) = reload::Layer::new(log_filter(section.level)?);
     // Errors can quote text that a client has sent.
     let stderr = |content| {
         fmt::layer()
@@ -145,7 +153,13 @@ fn start_log(section: &LogSection) -> anyhow::Result<()> {
     let started = tracing_subscriber::registry()
         .with(log.and_then(audit))
         .try_init();
-    started.map_err(|error| anyhow::anyhow!("logging cannot be set up: {error}"))
+    started.map_err(|error| anyhow::anyhow!("logging cannot be set up: {error}"))?;
+    Ok(move |level| {
+        // The variable was valid at the start, and the log lasts as long as the process.
+        if let Ok(filter) = log_filter(level) {
+            handle.reload(filter).ok();
+        }
+    })
 }
 
 impl Signals {
@@ -175,18 +189,6 @@ impl Signals {
 fn listen(runtime: &Runtime, kind: SignalKind) -> anyhow::Result<Signal> {
     let _entered = runtime.enter();
     signal(kind).context(NO_HANDLERS)
-}
-
-/// Warns an operator who has edited the configuration that a reload does not apply it.
-fn warn_of_changes(file: &Path, running: &Config) {
-    match Config::load(file) {
-        Ok(config) if config == *running => {}
-        Ok(_) => tracing::warn!("the configuration has changed; restart the node to apply it"),
-        Err(error) => tracing::warn!(
-            %error,
-            "the node keeps its configuration; correct the file before the next start"
-        ),
-    }
 }
 
 fn stop(stopper: &Stopper) {
@@ -244,6 +246,8 @@ pub(crate) fn wait_until_stdin_closes() {
     while input.read(&mut buffer).is_ok_and(|length| length > 0) {}
 }
 
+const KEEPS_CONFIGURATION: &str =
+    "the node keeps its configuration; correct the file before the next start";
 const NO_HANDLERS: &str = "signal handlers cannot be installed, so the node cannot run";
 
 #[cfg(test)]

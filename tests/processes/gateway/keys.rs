@@ -80,6 +80,7 @@ async fn takes_any_bytes_and_refuses_bad_requests(
     for (line, status) in [
         ("GET b/keys/k?tll=1", 400),
         ("GET b/keys/%ff", 400),
+        ("PUT b/keys/k?sort=%ff", 400),
         ("GET no/keys/k", 404),
         ("PUT b/keys/k?ttl=soon", 400),
         ("POST b/keys/k", 400),
@@ -300,7 +301,7 @@ async fn pages_have_each_key_and_item_once() -> anyhow::Result<()> {
     ensure!(all("l/keys/k/entries?", "/contents/items", "item").await == Vec::from_iter(10..35));
     let position = api.get("l/keys/k").await?["contents"]["items"][0]["position"].take();
     let changes = json!([
-        { "op": "insert", "before": position, "values": ["9"] },
+        { "op": "insert", "after": "", "before": position, "values": ["9"] },
         { "op": "remove_items", "positions": [position] },
     ]);
     api.send("POST l/keys/k", &[], json!({ "changes": changes }), 200)

@@ -13,7 +13,7 @@ pub fn page() -> anyhow::Result<String> {
 const INTRODUCTION: &str = "\
 # Configuration
 
-A node reads its configuration once, when it starts: `starling server -c starling.toml`. \
+A node reads its configuration when it starts: `starling server -c starling.toml`. \
 `starling config example` prints the file below. `starling config check -c starling.toml` says \
 whether a node would start with yours.
 ";

@@ -90,6 +90,8 @@ const FAMILY: &[&str] = &[
     "backup",
     "starling_cli",
     "gateway",
+    "authority",
+    "starling_testing",
     "starling_node",
     "starling_tests",
     "simulator",

@@ -203,6 +203,16 @@ const CRATES: &[(&str, Names, Names)] = &[
         &["ring", "starling", "protocol", "starling-cli"],
         &["rocksdb"],
     ),
+    (
+        "node/authority",
+        &["ring", "transport", "store"],
+        &["rocksdb", "axum"],
+    ),
+    (
+        "node/testing",
+        &["starling", "store", "runtime", "authority"],
+        &["rocksdb"],
+    ),
     ("node", FAMILY, &["rocksdb"]),
     ("tests", FAMILY, &["rocksdb"]),
     (
@@ -244,6 +254,7 @@ const FAMILY: &[&str] = &[
     "backup",
     "starling-cli",
     "gateway",
+    "authority",
     "starling-node",
 ];
 const RUNTIME: &[&str] = &[

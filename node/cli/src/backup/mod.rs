@@ -17,6 +17,7 @@ use crate::output::{Output, Style, TableCell};
 use crate::text::{format_age, group_digits};
 use backup::{BackupId, Manifest, Repository, Retention};
 use repository::RepositoryOptions;
+pub use repository::newest_age;
 
 /// The commands for backups.
 #[derive(Debug, Clone, Subcommand)]

@@ -1,11 +1,12 @@
 //! The options that name a repository, and a backup in it.
 
 use std::path::PathBuf;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::bail;
 use clap::Args;
 
+use crate::clock::wall;
 use crate::exit::UsageError;
 use backup::{BackupId, Credentials, EncryptionKey, Location, Manifest, Repository};
 
@@ -50,6 +51,25 @@ impl RepositoryOptions {
         }
         Ok(Repository::open(&location, &credentials, key)?)
     }
+}
+
+/// Returns how long ago the newest backup of a repository began, if it has one. Credentials come
+/// from the environment.
+pub async fn newest_age(repository: &str) -> anyhow::Result<Option<Duration>> {
+    let options = RepositoryOptions {
+        repository: repository.to_owned(),
+        key_file: std::env::var_os("STARLING_BACKUP_KEY_FILE").map(PathBuf::from),
+        credentials: None,
+        instance_credentials: false,
+    };
+    let newest = options
+        .open(false)?
+        .backups()
+        .await?
+        .into_iter()
+        .map(BackupId::began_ms)
+        .max();
+    Ok(newest.map(|ms| wall().saturating_sub(Duration::from_millis(ms))))
 }
 
 /// Returns the manifest of the backup with this name, or says which there are.

@@ -34,9 +34,9 @@ pub(super) struct Change {
     number: Option<Number>,
     /// For `remove_items`.
     positions: Option<Vec<String>>,
-    /// For `insert`: the position of the item before. None at the start of the list.
+    /// For `insert`: the position of the item before, or "" at the start of the list.
     after: Option<String>,
-    /// For `insert`: the position of the item behind. None at the end of the list.
+    /// For `insert`: the position of the item behind, or "" at the end of the list.
     before: Option<String>,
 }
 
@@ -61,7 +61,10 @@ enum Operation {
 
 /// An integer of 64 bits. JavaScript must send large ones as strings.
 #[derive(Debug, Deserialize, ToSchema)]
-#[serde(untagged)]
+#[serde(
+    untagged,
+    expecting = "expected an integer of 64 bits, or a string with one"
+)]
 enum Number {
     Integer(i64),
     Text(String),
@@ -123,6 +126,14 @@ impl Change {
                 .ok_or_else(|| Problem::bad_request("`number` is no integer of 64 bits")),
         };
         let position = |text: String| Encoding::Hex.decode(&text).map(ByteBuf::from);
+        // With only one neighbour, the item would land anywhere on the other side.
+        let neighbour = |text: Option<String>, name| {
+            let text = text.ok_or_else(|| missing(name))?;
+            Some(text)
+                .filter(|it| !it.is_empty())
+                .map(position)
+                .transpose()
+        };
         Ok(match self.op {
             Operation::Put => Mutation::Put(
                 self.value
@@ -145,8 +156,8 @@ impl Change {
                 items: values()?,
             },
             Operation::Insert => Mutation::Insert {
-                after: self.after.take().map(position).transpose()?,
-                before: self.before.take().map(position).transpose()?,
+                after: neighbour(self.after.take(), "after")?,
+                before: neighbour(self.before.take(), "before")?,
                 items: values()?,
             },
             Operation::RemoveItems => {

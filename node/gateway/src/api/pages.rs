@@ -174,6 +174,11 @@ pub(super) async fn get_entries(
         Kind::GrowSet => bucket.grow_set(key).scan(),
         Kind::RemoveSet => bucket.remove_set(key).scan(),
         Kind::List => {
+            // Positions are hexadecimal, whatever the encoding of the key.
+            let options = ScanOptions {
+                encoding: Some(Encoding::Hex),
+                ..options
+            };
             let (items, next) = options
                 .page(bucket.list(key).scan(), |it| Item::from(&it))
                 .await?;

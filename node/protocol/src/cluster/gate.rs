@@ -37,6 +37,8 @@ pub enum Feature {
     StrongKeys,
     /// Watches and backups, and the journals that they keep.
     Watches,
+    /// The context of a trace in the requests between nodes.
+    Traces,
 }
 
 impl Gate {
@@ -56,7 +58,8 @@ impl Gate {
             | Feature::BucketChanges
             | Feature::BoundedGrowth
             | Feature::StrongKeys
-            | Feature::Watches => 3,
+            | Feature::Watches
+            | Feature::Traces => 3,
         };
         self.format >= since
     }

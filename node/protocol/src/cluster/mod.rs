@@ -16,6 +16,7 @@
 
 mod buckets;
 mod exchange;
+mod formation;
 mod gate;
 mod harm;
 mod holders;
@@ -37,6 +38,7 @@ pub use buckets::{
     MAX_BUCKETS,
 };
 pub use exchange::{Event, Exchange, ExchangeConfig, Transmit};
+pub use formation::{Introduction, Obstacle, Shape, founders};
 pub use gate::{Feature, Gate};
 pub use harm::{Harm, Harms, Survey};
 pub use holders::Holders;

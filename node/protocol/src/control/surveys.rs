@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::{Control, Effect, Subject};
 use crate::api::NodeReport;
 use crate::cluster::Survey;
-use crate::health::{BucketGroup, Conditions};
+use crate::health::{BucketGroup, Conditions, Coverage, PartitionState};
 use crate::time::{Moment, Time};
 use ring::NodeId;
 use wire::{AcceptedHarm, CertifiedKey, Role};
@@ -130,6 +130,32 @@ impl Control {
                 Purpose::Retire => self.remove_retired(now, reports),
             }
         }
+    }
+
+    /// Counts the partitions by how many of their owners gossip considers up, each for the bucket
+    /// that is worst off. It asks nobody, so it does not know the condition of those owners.
+    #[must_use]
+    pub fn coverage(&self, now: Time) -> Coverage {
+        let Some(layout) = self.ring.used.as_ref().map(|ring| ring.layout()) else {
+            return Coverage::default();
+        };
+        let mut absent: BTreeSet<NodeId> = self.other_members().collect();
+        absent.retain(|&node| !self.is_up(now, node));
+        let groups = BucketGroup::all(&self.all_buckets());
+        let mut counts: BTreeSet<_> = groups.iter().map(|group| group.n).collect();
+        counts.extend(counts.is_empty().then(|| layout.n()));
+        let state = |partition| {
+            let lists = counts
+                .iter()
+                .filter(|_| !absent.is_empty())
+                .filter_map(|&n| layout.owners(n, partition));
+            let states = lists.map(|owners| {
+                let up = owners.iter().filter(|it| !absent.contains(it)).count();
+                PartitionState::with_owners(up, owners.len())
+            });
+            states.min().unwrap_or(PartitionState::Complete)
+        };
+        layout.q_bits().partitions().map(state).collect()
     }
 
     /// Calls `judge` with the reports and what this node knows. `None` before it knows the ring.

@@ -153,7 +153,7 @@ impl InFlight {
             let confirmation = Confirmation::new(now, ticket, answer, out);
             *self = Self::Confirmation(Box::new(confirmation));
         } else {
-            repair(now, read, repair_after, out);
+            repair(now, ticket, read, repair_after, out);
         }
     }
 
@@ -184,13 +184,19 @@ impl InFlight {
 
 /// Lets each owner that lacks a version of the key pull it. Versions younger than `repair_after`
 /// are still on their way.
-fn repair(now: Moment, read: &Read, repair_after: Duration, out: &mut Outbox) {
+fn repair(now: Moment, ticket: u64, read: &Read, repair_after: Duration, out: &mut Outbox) {
     let repair_after_ms = u64::try_from(repair_after.as_millis()).unwrap_or(u64::MAX);
     let young_ms = now.wall_ms.saturating_sub(repair_after_ms);
     for (peer, side) in read.poll_repairs(out.node(), young_ms) {
         let Some((vnode, prefix)) = read.key() else {
             continue;
         };
+        let owner = if matches!(side, Stale::Here) {
+            out.node()
+        } else {
+            peer
+        };
+        out.announce_repair(ticket, owner);
         match side {
             Stale::Here => out.submit(Input::Repair {
                 from: peer,

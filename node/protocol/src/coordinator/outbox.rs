@@ -28,6 +28,13 @@ pub enum Effect {
         /// The time until which the coordinator waits for the replies.
         until: Time,
     },
+    /// Nothing: the next effect is a repair that this read has caused. For traces.
+    Repairs {
+        /// The event loop's number of the read, which may have been answered.
+        ticket: u64,
+        /// The owner that lacks a version.
+        owner: NodeId,
+    },
     /// Answer the client of an operation.
     Finished {
         /// The event loop's number of the operation.
@@ -161,6 +168,11 @@ impl Outbox {
     pub(crate) fn ignore_replies(&mut self, ticket: u64) {
         let calls = self.calls.values_mut().filter(|call| call.ticket == ticket);
         calls.for_each(|call| call.ticket = NO_OPERATION);
+    }
+
+    /// Says which read causes the repair that follows.
+    pub(crate) fn announce_repair(&mut self, ticket: u64, owner: NodeId) {
+        self.effects.push_back(Effect::Repairs { ticket, owner });
     }
 
     /// Answers the client of an operation.

@@ -56,6 +56,19 @@ struct Reach {
     nodes: BTreeSet<NodeId>,
 }
 
+impl PartitionState {
+    /// Returns the state of a partition in which `up` of `all` owners work.
+    #[must_use]
+    pub fn with_owners(up: usize, all: usize) -> Self {
+        match up {
+            0 => Self::Unavailable,
+            _ if up == all => Self::Complete,
+            _ if up > all / 2 => Self::BelowN,
+            _ => Self::BelowQuorum,
+        }
+    }
+}
+
 impl Coverage {
     /// Returns the share of the partitions in which requests fail, if there are any.
     #[must_use]

@@ -72,7 +72,8 @@ pub enum Problem {
 
 impl Problem {
     /// Returns the code for programs.
-    fn code(&self) -> &'static str {
+    #[must_use]
+    pub fn code(&self) -> &'static str {
         match self {
             Self::Stopping => codes::STOPPING,
             Self::Duplicate => codes::DUPLICATE,

@@ -26,6 +26,13 @@ pub enum ConfigError {
         /// The most similar known key, if there is one.
         meant: Option<String>,
     },
+    /// An environment variable has an invalid value.
+    Variable {
+        /// Its name.
+        name: String,
+        /// What is wrong.
+        reason: String,
+    },
     /// A value is invalid, or the file is not TOML. The message names the line.
     Invalid {
         /// The file, if the text came from one.
@@ -73,6 +80,7 @@ impl ConfigError {
         match &mut self {
             Self::Unreadable { file, .. } => *file = path,
             Self::UnknownKey { file, .. } | Self::Invalid { file, .. } => *file = Some(path),
+            Self::Variable { .. } => {}
         }
         self
     }
@@ -106,6 +114,12 @@ impl fmt::Display for ConfigError {
                      keys)",
                 )
             }
+            Self::Variable { name, reason } => write!(
+                f,
+                "{name}: {}; nothing was started: correct the variable (`starling config example` \
+                 explains each key)",
+                reason.trim_end()
+            ),
             Self::Invalid { file, line, reason } => write!(
                 f,
                 "{}: {}; nothing was started: correct the file (`starling config example` explains \

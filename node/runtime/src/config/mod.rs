@@ -1,10 +1,12 @@
-//! The configuration of a node, which is read once from a TOML file.
+//! The configuration of a node, from a TOML file and the environment.
 //!
 //! Every key has a default. The file `starling.toml` next to this one documents keys and defaults,
 //! and a test compares it with the code. An unknown key is refused, with a suggestion.
 
+mod environment;
 mod error;
 mod memory;
+mod reload;
 mod units;
 
 use std::net::{Ipv4Addr, SocketAddr};
@@ -14,7 +16,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use protocol::retries::RetryWindow;
-use ring::{Address, MemberName, Zone};
+use ring::{Address, MemberName, QBits, ReplicaCount, Zone};
 
 pub use error::ConfigError;
 pub use units::{DiskShare, RowCount, ShardCount, Size, TimeSpan};
@@ -25,6 +27,8 @@ pub use units::{DiskShare, RowCount, ShardCount, Size, TimeSpan};
 pub struct Config {
     /// The identity of the node.
     pub node: NodeSection,
+    /// The cluster to form.
+    pub cluster: ClusterSection,
     /// The node's addresses.
     pub listen: ListenSection,
     /// The node's certificates.
@@ -35,6 +39,8 @@ pub struct Config {
     pub limits: LimitsSection,
     /// Log settings.
     pub log: LogSection,
+    /// Where spans go.
+    pub traces: TracesSection,
 }
 
 /// The identity of the node.
@@ -54,6 +60,31 @@ pub struct NodeSection {
     pub seeds: Vec<Address>,
     /// The number of shards among which the node divides its vnodes, to use more cores.
     pub shards: ShardCount,
+}
+
+/// The cluster that empty nodes form by themselves. It means nothing once there is one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct ClusterSection {
+    /// The number of nodes behind the seeds. With 0, the node waits for `starling init`.
+    pub expect: u8,
+    /// The default number of replicas.
+    #[serde(deserialize_with = "units::checked::<_, ReplicaCount>")]
+    pub n: u8,
+    /// The number of partitions, as a power of two.
+    #[serde(deserialize_with = "units::checked::<_, QBits>")]
+    pub partition_bits: u8,
+    /// Whether the access rules are enforced from the start.
+    pub enforce_access: bool,
+}
+
+/// Where spans go.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct TracesSection {
+    /// The URL of a collector for OTLP over HTTP. If it is empty, no spans are recorded.
+    #[serde(deserialize_with = "units::url")]
+    pub endpoint: String,
 }
 
 /// The node's addresses.
@@ -240,6 +271,17 @@ impl Default for NodeSection {
     }
 }
 
+impl Default for ClusterSection {
+    fn default() -> Self {
+        Self {
+            expect: 0,
+            n: 3,
+            partition_bits: 8,
+            enforce_access: false,
+        }
+    }
+}
+
 impl Default for ListenSection {
     fn default() -> Self {
         Self {
@@ -357,6 +399,9 @@ mod tests {
             "[limits]\nevent_log = \"0%\"\n",
             "[limits]\nevent_log = \"10\"\n",
             "[node]\nshards = 0\n",
+            "[cluster]\nn = 0\n",
+            "[cluster]\npartition_bits = 40\n",
+            "[traces]\nendpoint = \"collector:4318\"\n",
             "[node]\nshards = 65\n",
             "[storage]\ncache = \"much\"\n",
             "[listen]\nquic = \"here\"\n",

@@ -150,6 +150,27 @@ impl From<RowCount> for u32 {
     }
 }
 
+/// Reads a number that is valid as a `T`.
+pub(super) fn checked<'de, D, T>(deserializer: D) -> Result<u8, D::Error>
+where
+    D: Deserializer<'de>,
+    T: Deserialize<'de> + Into<u8>,
+{
+    T::deserialize(deserializer).map(Into::into)
+}
+
+/// Reads the URL of an HTTP server, or nothing.
+pub(super) fn url<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+    let text = String::deserialize(deserializer)?;
+    let is_http = |url: reqwest::Url| ["http", "https"].contains(&url.scheme());
+    if text.is_empty() || text.parse().is_ok_and(is_http) {
+        return Ok(text);
+    }
+    Err(Error::custom(
+        "expected a URL such as \"http://localhost:4318\"",
+    ))
+}
+
 /// Keeps the events of one operation below [`MAX_SPAN`](protocol::event::MAX_SPAN).
 const MAX_ROWS: u32 = 100_000;
 

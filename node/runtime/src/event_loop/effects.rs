@@ -23,6 +23,9 @@ impl EventLoop {
             Effect::Update(update) => {
                 if let Update::Cluster(state) = &update {
                     self.endpoint.set_revoked(state.access.revoked_keys());
+                    self.introduction.send_modify(|own| own.is_empty = false);
+                    self.metrics.verdict.show_cluster(state);
+                    self.count_connections();
                 }
                 self.handler.apply(&update);
                 self.others.tell(&update);
@@ -107,6 +110,9 @@ impl EventLoop {
             } => {
                 members.iter().for_each(|member| metrics.show(member));
                 metrics.health.set(local_health.into());
+                self.metrics
+                    .verdict
+                    .show_partitions(self.control.coverage(self.clock.time()));
                 let names = members.into_iter().map(|member| (member.id, member.name));
                 self.health.set_names(names.collect());
             }

@@ -30,7 +30,7 @@ use crate::net::{
     Caller, Closing, GossipMessage, MAX_QUEUED, NetEvent, NodeReply, NodeRequest, Seeds, send_reply,
 };
 use crate::shard::{Account, LoopEvent, MAX_EVENTS, RequestHandler, Secondaries};
-use protocol::cluster::{ClusterRefusal, ClusterReply, ClusterRequest};
+use protocol::cluster::{ClusterRefusal, ClusterReply, ClusterRequest, Introduction};
 use protocol::control::Control;
 use protocol::messages::codec::MessageError;
 use ring::NodeId;
@@ -39,7 +39,9 @@ use transport::{Endpoint, ReplyTo};
 /// The event loop of the first shard, which also drives the control machine.
 pub(crate) struct EventLoop {
     pub(crate) node: NodeId,
-    pub(crate) config: Arc<Config>,
+    pub(crate) config: watch::Receiver<Arc<Config>>,
+    /// What this node tells those that want to form a cluster.
+    pub(crate) introduction: watch::Sender<Introduction>,
     pub(crate) clock: Clock,
     pub(crate) control: Control,
     pub(crate) handler: RequestHandler,
@@ -110,6 +112,9 @@ impl EventLoop {
             }
             for event in events.drain(..) {
                 if let Some(event) = self.handler.handle(event) {
+                    if let LoopEvent::Kill = event {
+                        return self;
+                    }
                     self.handle(event, closing);
                     // The next event may be a request that depends on the effects of this one.
                     self.drain_control();
@@ -181,11 +186,18 @@ impl EventLoop {
             LoopEvent::Drained => self.others.handle_drained(),
             LoopEvent::Stop => {
                 closing.send_replace(Closing::Newcomers);
-                let within = self.config.limits.drain.duration();
+                let within = self.config.borrow().limits.drain.duration();
                 self.control.handle_stop(now, within);
             }
-            // The handler has taken the first two, and only the other shards get updates.
-            LoopEvent::Outputs { .. } | LoopEvent::Read(_) | LoopEvent::Update(_) => {}
+            LoopEvent::Pause { paused, resumed } => {
+                paused.send(()).ok();
+                resumed.recv().ok();
+            }
+            // These were taken before, and only the other shards get updates.
+            LoopEvent::Outputs { .. }
+            | LoopEvent::Read(_)
+            | LoopEvent::Kill
+            | LoopEvent::Update(_) => {}
         }
     }
 
@@ -244,6 +256,14 @@ impl EventLoop {
                 let (now, ticket) = (self.clock.now(), self.tickets.issue(reply, sender));
                 self.control.handle_request(now, ticket, from, request);
             }
+            Ok(NodeRequest::Introduce) => {
+                let shape = self.config.borrow().shape();
+                let own = Introduction {
+                    shape,
+                    ..self.introduction.borrow().clone()
+                };
+                send_reply(reply, &NodeReply::Introduction(own));
+            }
             Ok(NodeRequest::Report) if is_removed => {}
             Ok(NodeRequest::Report) => send_reply(reply, &NodeReply::Report(self.report())),
             // The request handler takes those between replicas, and the gossip inbox takes gossip.
@@ -277,7 +297,9 @@ impl EventLoop {
 
     fn count_connections(&self) {
         let reachable = self.handler.peers.reachable();
-        self.seeds.set_isolated(reachable == 0);
+        // Two new nodes may have found only each other.
+        self.seeds
+            .set_isolated(reachable == 0 || self.control.state().is_none());
         let reachable = i64::try_from(reachable).unwrap_or(i64::MAX);
         self.metrics.peers_reachable.set(reachable);
     }

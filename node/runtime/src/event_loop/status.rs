@@ -100,7 +100,7 @@ impl EventLoop {
                 free_bytes: statistics.free_bytes,
                 failures: self.metrics.requests.failures(),
                 latencies: self.metrics.requests.latencies(),
-                settings: Vec::new(),
+                settings: self.config.borrow().shared_settings(),
             }),
             status,
             ready: readiness.is_ready,

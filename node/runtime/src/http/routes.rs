@@ -13,20 +13,21 @@ use super::listener::BoundedListener;
 use super::metrics::Metrics;
 use super::readiness::Health;
 
+type Shared = State<(Arc<Health>, Arc<Metrics>)>;
+
 /// Serves until the future is dropped.
 pub(crate) async fn serve(listener: TcpListener, health: Arc<Health>, metrics: Arc<Metrics>) {
-    let ready = move || async move { readiness(&health) };
     let router = Router::new()
         .route("/livez", get(|| async { "alive\n" }))
-        .route("/readyz", get(ready))
+        .route("/readyz", get(readiness))
         .route("/metrics", get(exposition))
-        .with_state(metrics);
+        .with_state((health, metrics));
     if let Err(error) = axum::serve(BoundedListener::new(listener), router).await {
         tracing::error!(%error, "the HTTP server failed; clients are not affected");
     }
 }
 
-fn readiness(health: &Health) -> impl IntoResponse + use<> {
+async fn readiness(State((health, _)): Shared) -> impl IntoResponse {
     let readiness = health.readiness();
     let status = if readiness.is_ready {
         StatusCode::OK
@@ -36,7 +37,11 @@ fn readiness(health: &Health) -> impl IntoResponse + use<> {
     (status, format!("{readiness}\n"))
 }
 
-async fn exposition(State(metrics): State<Arc<Metrics>>) -> impl IntoResponse {
+async fn exposition(State((health, metrics)): Shared) -> impl IntoResponse {
+    let readiness = health.readiness();
+    metrics
+        .verdict
+        .show_readiness(readiness.is_ready, &readiness.problems);
     ([(header::CONTENT_TYPE, OPEN_METRICS)], metrics.encode())
 }
 

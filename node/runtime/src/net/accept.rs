@@ -18,6 +18,7 @@ use protocol::access::Requester;
 use protocol::cluster::ClusterRequest;
 use ring::NodeId;
 use transport::{Acceptor, Alpn, CloseCode, Connection, Incoming, Principal};
+use wire::trace::Envelope;
 
 /// The stage of a node's shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -137,7 +138,8 @@ fn serve_peer(
     let (inbox, gossip, link) = (inbox.clone(), gossip.clone(), connection.clone());
     let (clock, address) = (clock.clone(), connection.peer_address());
     connection.serve(move |incoming| {
-        let Incoming { body, reply } = incoming;
+        let Incoming { mut body, reply } = incoming;
+        let parent = Envelope::open(&mut body).parent.map(Box::new);
         let request = NodeRequest::decode(&body);
         match (&request, greeted.get()) {
             (Ok(NodeRequest::Gossip(bytes)), Some(&instance)) => {
@@ -148,7 +150,8 @@ fn serve_peer(
                     bytes,
                 });
             }
-            (_, Some(_)) | (Ok(NodeRequest::Cluster(ClusterRequest::Init(_))), None) => {}
+            (_, Some(_))
+            | (Ok(NodeRequest::Cluster(ClusterRequest::Init(_)) | NodeRequest::Introduce), _) => {}
             (Ok(NodeRequest::Cluster(ClusterRequest::Hello(hello))), None) => {
                 greeted.get_or_init(|| hello.instance);
             }
@@ -163,6 +166,7 @@ fn serve_peer(
             address,
             arrived: clock.time(),
             request,
+            parent,
             bytes,
             reply,
         });

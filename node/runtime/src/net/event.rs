@@ -15,6 +15,7 @@ use protocol::messages::codec::MessageError;
 use protocol::time::{Moment, Time};
 use ring::{Address, NodeId};
 use transport::{Connection, Incoming, ReplyTo};
+use wire::trace::TraceParent;
 
 /// Something that has happened on a connection.
 #[derive(Debug)]
@@ -38,6 +39,8 @@ pub enum NetEvent {
         arrived: Time,
         /// The request, or why it could not be decoded.
         request: Result<NodeRequest, MessageError>,
+        /// The span that has caused it, if it is traced.
+        parent: Option<Box<TraceParent>>,
         /// The size of the frame.
         bytes: usize,
         /// Where the answer goes.

@@ -6,6 +6,7 @@
 //!   lane 2   about the cluster           ClusterRequest, ClusterReply
 //!   lane 3   a report, for `status`      empty, NodeReport
 //!   lane 4   gossip, one way             a message of `ring::gossip`, which has no reply
+//!   lane 5   for forming a cluster       empty, Introduction
 //! ```
 //!
 //! The time left says how long the caller waits for the reply, in milliseconds and big endian. It
@@ -14,7 +15,8 @@
 //! A gossip message that fits into a datagram is sent as one, without a lane.
 //!
 //! A message is a version byte and MessagePack ([`codec`]). The first request on a connection is a
-//! hello, or the plan of `starling init`. Any bytes can be decoded: invalid ones give an error.
+//! hello, or is about creating a cluster. A request may be in an [envelope](wire::trace). Any bytes
+//! can be decoded: invalid ones give an error.
 
 use std::time::Duration;
 
@@ -22,7 +24,7 @@ use bytes::Bytes;
 use serde::Serialize;
 
 use protocol::api::NodeReport;
-use protocol::cluster::{ClusterReply, ClusterRequest};
+use protocol::cluster::{ClusterReply, ClusterRequest, Introduction};
 use protocol::messages::codec::{self, MessageError};
 use protocol::messages::{PeerReply, PeerRequest};
 use transport::ReplyTo;
@@ -43,6 +45,8 @@ pub enum NodeRequest {
     Report,
     /// A gossip message, which has no reply.
     Gossip(Bytes),
+    /// Asks whether the node is ready to form a cluster.
+    Introduce,
 }
 
 /// The reply to a [`NodeRequest`].
@@ -54,6 +58,8 @@ pub enum NodeReply {
     Cluster(ClusterReply),
     /// The reply to [`NodeRequest::Report`].
     Report(NodeReport),
+    /// The reply to [`NodeRequest::Introduce`].
+    Introduction(Introduction),
 }
 
 impl NodeRequest {
@@ -67,6 +73,7 @@ impl NodeRequest {
             }
             Self::Cluster(request) => frame(&[CLUSTER], request),
             Self::Report => Ok(Bytes::from_static(&[REPORT])),
+            Self::Introduce => Ok(Bytes::from_static(&[INTRODUCE])),
             Self::Gossip(message) => Ok([&[GOSSIP], &message[..]].concat().into()),
         }
     }
@@ -85,6 +92,7 @@ impl NodeRequest {
             }
             Some((&CLUSTER, message)) => codec::decode(message).map(Self::Cluster),
             Some((&REPORT, [])) => Ok(Self::Report),
+            Some((&INTRODUCE, [])) => Ok(Self::Introduce),
             Some((&GOSSIP, message)) => Ok(Self::Gossip(Bytes::copy_from_slice(message))),
             other => Err(unknown_lane(other)),
         }
@@ -96,7 +104,7 @@ impl NodeReply {
     pub fn into_replica(self) -> Option<PeerReply> {
         match self {
             Self::Replica(reply) => Some(reply),
-            Self::Cluster(_) | Self::Report(_) => None,
+            Self::Cluster(_) | Self::Report(_) | Self::Introduction(_) => None,
         }
     }
 
@@ -104,7 +112,7 @@ impl NodeReply {
     pub(crate) fn into_cluster(self) -> Option<ClusterReply> {
         match self {
             Self::Cluster(reply) => Some(reply),
-            Self::Replica(_) | Self::Report(_) => None,
+            Self::Replica(_) | Self::Report(_) | Self::Introduction(_) => None,
         }
     }
 
@@ -112,7 +120,7 @@ impl NodeReply {
     pub(crate) fn into_report(self) -> Option<NodeReport> {
         match self {
             Self::Report(report) => Some(report),
-            Self::Replica(_) | Self::Cluster(_) => None,
+            Self::Replica(_) | Self::Cluster(_) | Self::Introduction(_) => None,
         }
     }
 
@@ -122,6 +130,7 @@ impl NodeReply {
             Self::Replica(reply) => frame(&[REPLICA], reply),
             Self::Cluster(reply) => frame(&[CLUSTER], reply),
             Self::Report(report) => frame(&[REPORT], report),
+            Self::Introduction(reply) => frame(&[INTRODUCE], reply),
         }
     }
 
@@ -134,6 +143,7 @@ impl NodeReply {
             Some((&REPLICA, message)) => codec::decode_reply(message).map(Self::Replica),
             Some((&CLUSTER, message)) => codec::decode_reply(message).map(Self::Cluster),
             Some((&REPORT, message)) => codec::decode_reply(message).map(Self::Report),
+            Some((&INTRODUCE, message)) => codec::decode_reply(message).map(Self::Introduction),
             other => Err(unknown_lane(other)),
         }
     }
@@ -165,6 +175,7 @@ const REPLICA: u8 = 1;
 const CLUSTER: u8 = 2;
 const REPORT: u8 = 3;
 const GOSSIP: u8 = 4;
+const INTRODUCE: u8 = 5;
 
 #[cfg(test)]
 mod tests {
@@ -235,7 +246,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_give_a_message_or_an_error(lane in 0_u8..5, rest in any::<Vec<u8>>()) {
+        fn any_bytes_give_a_message_or_an_error(lane in 0_u8..6, rest in any::<Vec<u8>>()) {
             let frame = [&[lane][..], &rest].concat();
             drop(NodeRequest::decode(&frame));
             drop(NodeReply::decode(&frame));

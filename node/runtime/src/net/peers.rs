@@ -18,6 +18,7 @@ use super::node_message::NodeRequest;
 use ring::gossip::Delivery;
 use ring::{Address, ClusterId, MemberMap, MemberState, NodeId};
 use transport::{Alpn, CloseCode, Connection, Connector, Expect, TransportError};
+use wire::trace::{Envelope, TraceParent};
 
 /// The peers of a node.
 #[derive(Debug)]
@@ -98,7 +99,21 @@ impl Peers {
     /// Sends one request to some peers. For each of them an [`NetEvent::Reply`] follows, with the
     /// reply or with `None`.
     pub fn call(&self, request: &NodeRequest, calls: impl IntoIterator<Item = (NodeId, Caller)>) {
-        let frame = request.encode();
+        self.call_in_trace(None, request, calls);
+    }
+
+    /// Does the same, and tells the peers the span that their work belongs to.
+    pub(crate) fn call_in_trace(
+        &self,
+        parent: Option<TraceParent>,
+        request: &NodeRequest,
+        calls: impl IntoIterator<Item = (NodeId, Caller)>,
+    ) {
+        let envelope = Envelope {
+            parent,
+            explains: false,
+        };
+        let frame = request.encode().map(|frame| envelope.wrap(frame));
         if let Err(error) = &frame {
             tracing::error!(%error, "a request could not be encoded");
         }

@@ -1,10 +1,11 @@
-//! Finds the cluster through its seeds while this node reaches no peer.
+//! Finds the cluster through its seeds while this node reaches no peer, or knows no cluster.
 //!
 //! A node needs seeds for the first contact, and if all addresses that it knew have changed. One
 //! task resolves their names each time it tries, because the nodes behind a name may change, and
 //! dials the addresses. The pause between two tries doubles from a second to about a minute, with
-//! jitter. The task does nothing while any peer can be reached.
+//! jitter. Otherwise the task does nothing.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -12,8 +13,9 @@ use tokio::task::JoinHandle;
 
 use super::event::NetEvent;
 use super::peers::Dialler;
+use crate::config::Config;
 use ring::{Address, NodeId};
-use transport::{Alpn, ConnectError, Expect};
+use transport::{Alpn, Expect, race};
 
 /// The task that looks for the cluster. It ends when this is dropped.
 #[derive(Debug)]
@@ -24,13 +26,13 @@ pub(crate) struct Seeds {
 
 impl Seeds {
     /// Starts the task. Must run inside of a tokio runtime.
-    pub(crate) fn start(dialler: Dialler, seeds: Vec<Address>) -> Self {
+    pub(crate) fn start(dialler: Dialler, config: watch::Receiver<Arc<Config>>) -> Self {
         let (is_isolated, watched) = watch::channel(true);
-        let task = tokio::spawn(seek(dialler, seeds, watched));
+        let task = tokio::spawn(seek(dialler, config, watched));
         Self { is_isolated, task }
     }
 
-    /// Sets whether this node reaches no peer.
+    /// Sets whether this node needs its seeds.
     pub(crate) fn set_isolated(&self, is_isolated: bool) {
         self.is_isolated.send_replace(is_isolated);
     }
@@ -42,10 +44,11 @@ impl Drop for Seeds {
     }
 }
 
-async fn seek(dialler: Dialler, mut seeds: Vec<Address>, mut isolated: watch::Receiver<bool>) {
-    if seeds.is_empty() {
-        return;
-    }
+async fn seek(
+    dialler: Dialler,
+    mut config: watch::Receiver<Arc<Config>>,
+    mut isolated: watch::Receiver<bool>,
+) {
     let mut pause = SHORTEST_PAUSE;
     loop {
         if !*isolated.borrow_and_update() {
@@ -54,43 +57,46 @@ async fn seek(dialler: Dialler, mut seeds: Vec<Address>, mut isolated: watch::Re
         if isolated.wait_for(|isolated| *isolated).await.is_err() {
             return;
         }
-        // Nodes that start together should not all dial the first seed.
-        fastrand::shuffle(&mut seeds);
+        let seeds = config.borrow_and_update().node.seeds.clone();
         if let Some((peer, address)) = find(&dialler, &seeds).await {
             tracing::info!(%peer, %address, "a seed has answered");
             if !dialler.inbox.send(NetEvent::SeedFound { peer, address }) {
                 return;
             }
         }
-        tokio::time::sleep(pause.mul_f64(0.75 + fastrand::f64() / 2.0)).await;
+        tokio::select! {
+            () = tokio::time::sleep(pause.mul_f64(0.75 + fastrand::f64() / 2.0)) => {}
+            Ok(()) = config.changed() => {}
+        }
         pause = (pause * 2).min(LONGEST_PAUSE);
     }
 }
 
-/// Returns the first seed that answers and belongs to this cluster, with its address.
+/// Returns the first other node of this cluster that answers, with its address.
 async fn find(dialler: &Dialler, seeds: &[Address]) -> Option<(NodeId, Address)> {
-    let expect = Expect {
+    let expect = Some(Expect {
         cluster: dialler.cluster,
         node: None,
-    };
+    });
+    let mut addresses = Vec::new();
     for seed in seeds {
-        let connecting = dialler
-            .connector
-            .connect(seed.as_str(), Alpn::Peer, Some(expect));
-        match connecting.await {
-            Ok(connection) => {
-                let node = connection.peer().and_then(|peer| peer.node());
-                // The text of a socket address is always a valid address.
-                let address = Address::new(connection.peer_address().to_string()).ok();
-                return node.zip(address);
-            }
-            Err(error @ ConnectError::Unresolved { .. }) => {
+        match dialler.connector.resolve(seed.as_str()).await {
+            Ok(found) => addresses.extend(found.iter().map(ToString::to_string)),
+            Err(error) => {
                 tracing::warn!(%seed, %error, "a seed's name cannot be resolved; trying again");
             }
-            Err(error) => tracing::info!(%seed, %error, "a seed does not answer"),
         }
     }
-    None
+    // Nodes that start together should not all dial the first seed.
+    fastrand::shuffle(&mut addresses);
+    let attempts = addresses.into_iter().map(|seed| async move {
+        let connection = dialler.connector.connect(&seed, Alpn::Peer, expect).await;
+        let connection =
+            connection.map_err(|error| tracing::info!(%seed, %error, "a seed does not answer"))?;
+        let node = connection.peer().and_then(|peer| peer.node());
+        node.zip(Address::new(seed).ok()).ok_or(())
+    });
+    race::first_success(attempts.collect::<Vec<_>>()).await.ok()
 }
 
 const SHORTEST_PAUSE: Duration = Duration::from_secs(1);

@@ -4,6 +4,8 @@
 //! 8,192 of its requests are unanswered, the calls of this node are limited, and the committer only
 //! answers its inputs.
 
+use std::sync::mpsc::{Receiver, Sender};
+
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::handler::Account;
@@ -48,6 +50,15 @@ pub(crate) enum LoopEvent {
     Drained,
     /// The request to stop.
     Stop,
+    /// The request to stop without finishing anything.
+    Kill,
+    /// The request to block the network thread.
+    Pause {
+        /// Is told when it blocks.
+        paused: Sender<()>,
+        /// Is closed when it may go on.
+        resumed: Receiver<()>,
+    },
 }
 
 impl From<NetEvent> for LoopEvent {

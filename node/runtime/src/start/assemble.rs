@@ -1,6 +1,7 @@
 //! Assembles a node from what was opened: its state machines, a committer and a request handler for
 //! each shard, and a network thread for each secondary shard.
 
+use std::collections::BTreeSet;
 use std::iter;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -10,6 +11,7 @@ use tokio::task::JoinHandle;
 
 use super::certificates::CertificateWatch;
 use super::error::StartError;
+use super::formation::form;
 use super::open::{Opened, Ports};
 use crate::audit::Audit;
 use crate::clock::Clock;
@@ -26,11 +28,12 @@ use crate::net::{
 };
 use crate::shard::{
     Accounting, HandlerState, LoopEvent, NetworkThread, Outlets, RequestHandler, Secondaries,
-    ShardParts, ShardThread, Traffic,
+    ShardParts, ShardThread, Tracer, Traffic,
 };
+use crate::spans::Exporter;
 use protocol::access::{Lack, Quotas};
 use protocol::api::ClientApi;
-use protocol::cluster::{Hello, InitMember};
+use protocol::cluster::{Hello, InitMember, Introduction};
 use protocol::control::{Control, ControlSetup};
 use protocol::coordinator::{Coordinator, CoordinatorConfig};
 use protocol::repair::hints::HintConfig;
@@ -62,6 +65,8 @@ pub(super) struct Started {
     pub(super) inbox: mpsc::UnboundedSender<LoopEvent>,
     /// Makes the node read its certificates at once.
     pub(super) reload: Arc<Notify>,
+    /// The configuration in use, of which a reload changes some keys.
+    pub(super) config: watch::Sender<Arc<Config>>,
 }
 
 /// Opens the ports, assembles the node, and starts to accept connections.
@@ -88,6 +93,7 @@ pub(super) async fn assemble(opened: Opened) -> Result<(Assembled, Started), Sta
         http,
         inbox,
         reload: Arc::default(),
+        config: watch::Sender::new(Arc::new(opened.config.clone())),
     };
     let settings = opened.endpoint.clone();
     let (event_loop, directory) = build(opened, &started, &connector, metrics, &accepting)?;
@@ -98,7 +104,7 @@ pub(super) async fn assemble(opened: Opened) -> Result<(Assembled, Started), Sta
     let certificates = CertificateWatch {
         endpoint: Arc::clone(&accepting.endpoint),
         settings,
-        config: Arc::clone(&event_loop.config),
+        config: Arc::clone(&started.config.borrow()),
         health: Arc::clone(health),
         metrics: Arc::clone(metrics),
         clock: event_loop.clock.clone(),
@@ -131,21 +137,40 @@ fn build(
     let clock = Clock::start();
     let here = opened.here;
     tracing::info!(node = %here.node, cluster = %here.cluster, quic = %started.quic, "started");
-    let control = Control::new(clock.now(), control_setup(&opened, started))
+    let setup = control_setup(&opened, started);
+    let introduction = watch::Sender::new(Introduction {
+        member: setup.member.clone(),
+        is_empty: opened.is_empty,
+        shape: opened.config.shape(),
+        found: BTreeSet::new(),
+    });
+    let control = Control::new(clock.now(), setup)
         .map_err(|error| StartError::cluster_state(opened.directory.path(), &error))?;
     let shards = opened.config.node.shards.get();
     let others: Vec<Queue> = (1..shards).map(|_| mpsc::unbounded_channel()).collect();
     let inboxes = iter::once(&started.inbox).chain(others.iter().map(|(inbox, _)| inbox));
     let outlets = Outlets(inboxes.cloned().collect());
-    let common = Common::start(&opened, clock, metrics, &outlets)?;
+    let common = Common::start(
+        &opened,
+        started.config.subscribe(),
+        clock,
+        metrics,
+        &outlets,
+    )?;
     guard(&accepting.endpoint, &control, &common.audit);
     let dialler = common.dialler(Arc::clone(connector), started.inbox.clone());
+    tokio::spawn(form(
+        dialler.clone(),
+        common.config.clone(),
+        introduction.clone(),
+    ));
     let first = Shard::all(shards).next().unwrap_or(Shard::ONLY);
     let event_loop = EventLoop {
         handler: common.handler(first, dialler.clone()),
         others: Secondaries::new(common.start_others(others, &started.inbox, accepting)?),
         node: here.node,
-        seeds: Seeds::start(dialler, opened.config.node.seeds),
+        seeds: Seeds::start(dialler, common.config.clone()),
+        introduction,
         endpoint: Arc::clone(&accepting.endpoint),
         tickets: Tickets::default(),
         state_writer: start_state_writer(started, &opened.directory)?,
@@ -215,7 +240,8 @@ type Queue = (
 
 /// What all shards use.
 struct Common {
-    config: Arc<Config>,
+    config: watch::Receiver<Arc<Config>>,
+    exporter: Option<Exporter>,
     here: Hello,
     clock: Clock,
     metrics: Arc<Metrics>,
@@ -242,12 +268,12 @@ impl Common {
     /// Starts the readers and committers, whose outputs go to the event loops behind `outlets`.
     fn start(
         opened: &Opened,
+        running: watch::Receiver<Arc<Config>>,
         clock: Clock,
         metrics: Arc<Metrics>,
         outlets: &Outlets,
     ) -> Result<Self, StartError> {
-        let config = Arc::new(opened.config.clone());
-        let limits = limits(&config);
+        let (config, limits) = (&opened.config, limits(&opened.config));
         let views: Arc<Views> = Arc::default();
         let shards = config.node.shards.get();
         let statistics = SharedStatistics::new(shards);
@@ -267,7 +293,7 @@ impl Common {
             readers.push(Arc::clone(&pool));
             let replica = Replica::new(
                 opened.here.node,
-                replica_config(&config, shard, limits.clone()),
+                replica_config(config, shard, limits.clone()),
                 opened.last.may_have_lost_wal(),
                 seeds.u64(..),
                 opened.past,
@@ -275,7 +301,7 @@ impl Common {
             let parts = CommitterParts {
                 replica,
                 store: opened.store.clone(),
-                disk: disk(&config, &opened.directory),
+                disk: disk(config, &opened.directory),
                 readers: pool,
                 views: Arc::clone(&views),
                 clock: clock.clone(),
@@ -290,7 +316,8 @@ impl Common {
         Ok(Self {
             audit: Arc::new(Audit::new(Arc::clone(&metrics), clock.clone())),
             quotas: Arc::default(),
-            config,
+            config: running,
+            exporter: Exporter::start(config, &metrics, &clock).map_err(StartError::system)?,
             here: opened.here,
             clock,
             metrics,
@@ -324,7 +351,13 @@ impl Common {
         let thread = NetworkThread::new(shard.index(), self.outlets.clone(), self.clock.clone());
         let node = self.here.node;
         RequestHandler {
-            config: Arc::clone(&self.config),
+            node,
+            config: self.config.clone(),
+            tracer: Tracer::new(
+                self.exporter.clone(),
+                self.config.borrow().log.slow_request.duration(),
+                shard,
+            ),
             clock: self.clock.clone(),
             limits: self.limits.clone(),
             store: self.store.clone(),
@@ -332,7 +365,7 @@ impl Common {
             committers: Arc::clone(&self.committers),
             thread: Arc::new(thread),
             readers: Arc::clone(&self.readers[shard.index()]),
-            coordinator: Coordinator::new(node, coordinator_config(&self.config, shard)),
+            coordinator: Coordinator::new(node, coordinator_config(&self.config.borrow(), shard)),
             api: ClientApi::new(node).with_limits(self.limits.clone()),
             accounting: Accounting::new(
                 Arc::clone(&self.audit),

@@ -262,7 +262,7 @@ async fn ask(connection: &Connection, frame: &Bytes) -> Result<ClusterReply, Str
     let reply = reply.map_err(|error| error.to_string())?;
     match NodeReply::decode(&reply) {
         Ok(NodeReply::Cluster(reply)) => Ok(reply),
-        Ok(NodeReply::Replica(_) | NodeReply::Report(_)) => {
+        Ok(NodeReply::Replica(_) | NodeReply::Report(_) | NodeReply::Introduction(_)) => {
             Err("its answer does not fit the request".to_owned())
         }
         Err(error) => Err(error.to_string()),
@@ -270,4 +270,4 @@ async fn ask(connection: &Connection, frame: &Bytes) -> Result<ClusterReply, Str
 }
 
 /// How long to wait for the answer of a node.
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(5);

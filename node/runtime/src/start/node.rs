@@ -11,7 +11,7 @@ use std::sync::{Arc, mpsc as threads};
 use std::thread::{self, JoinHandle};
 
 use tokio::runtime::{Builder, Runtime};
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{Notify, mpsc, watch};
 
 use super::assemble::{Assembled, Started, assemble};
 use super::error::StartError;
@@ -21,7 +21,7 @@ use crate::config::Config;
 use crate::net::{CLOSE_TIMEOUT, Closing};
 use crate::shard::LoopEvent;
 use ring::NodeId;
-use store::{DirectoryError, StoreError};
+use store::{DirectoryError, MemoryEngine, StoreError};
 use transport::CloseCode;
 
 /// A running node. Dropping the handle stops it like [`Node::shutdown`].
@@ -32,6 +32,7 @@ pub struct Node {
     http: SocketAddr,
     stopper: Stopper,
     reload: Arc<Notify>,
+    config: watch::Sender<Arc<Config>>,
     thread: Option<JoinHandle<Result<(), StopError>>>,
 }
 
@@ -39,6 +40,12 @@ pub struct Node {
 #[derive(Clone, Debug)]
 pub struct Stopper {
     inbox: mpsc::UnboundedSender<LoopEvent>,
+}
+
+/// Keeps a node paused.
+#[derive(Debug)]
+pub struct Paused {
+    _resume: threads::Sender<()>,
 }
 
 /// Why the shutdown of a node was not clean. Writes that were acknowledged as `wal` or `synced` are
@@ -59,7 +66,16 @@ impl Node {
     /// # Errors
     /// When something that the configuration names cannot be used. No part of the node runs then.
     pub fn start(config: Config) -> Result<Self, StartError> {
-        let opened = Opened::new(config)?;
+        Self::start_with(config, Arc::new(MemoryEngine::new()))
+    }
+
+    /// Starts a node that uses `memory` if its store is in memory. So a test can restart a node
+    /// without losing its data.
+    ///
+    /// # Errors
+    /// As for [`Node::start`].
+    pub fn start_with(config: Config, memory: Arc<MemoryEngine>) -> Result<Self, StartError> {
+        let opened = Opened::new(config, memory)?;
         let id = opened.node();
         let (ready, started) = threads::sync_channel(1);
         let thread = thread::Builder::new().name("network".to_owned());
@@ -72,6 +88,7 @@ impl Node {
                 http,
                 inbox,
                 reload,
+                config,
             })) => {
                 let stopper = Stopper { inbox };
                 Ok(Self {
@@ -80,6 +97,7 @@ impl Node {
                     http,
                     stopper,
                     reload,
+                    config,
                     thread: Some(thread),
                 })
             }
@@ -118,11 +136,42 @@ impl Node {
         self.stopper.clone()
     }
 
-    /// Returns a function that makes this node read its certificates at once, for a signal handler.
-    /// The node logs the result.
-    pub fn reloader(&self) -> impl Fn() + Send + use<> {
-        let reload = Arc::clone(&self.reload);
-        move || reload.notify_one()
+    /// Returns a function for a signal handler. It makes this node read its certificates at once,
+    /// and apply what it can of a new configuration. The node logs the results.
+    pub fn reloader(&self) -> impl Fn(Option<&Config>) + Send + use<> {
+        let (reload, running) = (Arc::clone(&self.reload), self.config.clone());
+        move |new| {
+            reload.notify_one();
+            let Some(new) = new else { return };
+            let config = Arc::new(running.borrow().reloaded(new));
+            let old = running.send_replace(Arc::clone(&config));
+            for key in old.differences(&config) {
+                tracing::info!("{key} has changed, and applies from now on");
+            }
+            for key in config.differences(new) {
+                tracing::warn!("{key} has changed; restart the node to apply it");
+            }
+        }
+    }
+
+    /// Makes a node with one shard silent until the result is dropped, as SIGSTOP would. Drop that
+    /// before the node.
+    #[must_use]
+    pub fn pause(&self) -> Paused {
+        let ((paused, is_paused), (resume, resumed)) = (threads::channel(), threads::channel());
+        // Neither fails unless the node has ended, and then it is silent too.
+        self.stopper
+            .inbox
+            .send(LoopEvent::Pause { paused, resumed })
+            .ok();
+        is_paused.recv().ok();
+        Paused { _resume: resume }
+    }
+
+    /// Stops the node at once. Requests in progress get no answer.
+    pub fn kill(self) {
+        // Dropping the node waits for its end.
+        self.stopper.inbox.send(LoopEvent::Kill).ok();
     }
 
     /// Stops the node: it is no longer ready, refuses new connections and requests, finishes the

@@ -2,6 +2,7 @@
 //! Each is opened only if the one before it is valid, so a wrong configuration changes nothing.
 
 use std::net::SocketAddr;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -16,6 +17,7 @@ use crate::config::{Config, EngineKind};
 use protocol::cluster::Hello;
 use protocol::control::StoredState;
 use protocol::replica::Past;
+use protocol::storage::{KeyRange, Table};
 use protocol::vnode::{forget_votes, mark_all_catching_up};
 use ring::NodeId;
 use store::{DataDirectory, Engine, LastShutdown, MemoryEngine, StoreError};
@@ -32,6 +34,8 @@ pub(super) struct Opened {
     pub(super) last: LastShutdown,
     pub(super) store: SharedStore,
     pub(super) stored: Option<StoredState>,
+    /// The node has neither a cluster nor data.
+    pub(super) is_empty: bool,
     /// What the node knew of the time before it restarted.
     pub(super) past: Past,
     /// The random seed for the nonces of actors, and for jitter.
@@ -39,8 +43,8 @@ pub(super) struct Opened {
 }
 
 impl Opened {
-    /// Opens what the configuration names.
-    pub(super) fn new(config: Config) -> Result<Self, StartError> {
+    /// Opens what the configuration names. `memory` is the store if that is in memory.
+    pub(super) fn new(config: Config, memory: Arc<MemoryEngine>) -> Result<Self, StartError> {
         let Certified { owner, endpoint } = Certified::read(&config)?;
         has_engine(&config)?;
         raise_file_limit()?;
@@ -51,7 +55,10 @@ impl Opened {
         };
         let opened = DataDirectory::open(&config.node.data_dir, owner);
         let (directory, last) = opened.map_err(StartError::Directory)?;
-        let store = open_store(&config, &directory, last)?;
+        let store = match config.storage.engine {
+            EngineKind::Memory => SharedStore::fixed(memory),
+            EngineKind::Rocksdb => open_rocksdb(&config, &directory, last)?,
+        };
         let engine = store.borrow();
         // The recovery of the vnodes treats everything in the store as durable.
         engine
@@ -60,6 +67,7 @@ impl Opened {
         let past = commit::past(&*engine).map_err(StartError::Read)?;
         let stored = cluster_file::read(directory.path(), here.cluster)
             .map_err(|reason| StartError::cluster_state(directory.path(), &reason))?;
+        let is_empty = stored.is_none() && !has_rows(&*engine)?;
         let seed = random()?;
         if last == LastShutdown::Restored {
             let marks = forget_votes(&*engine).map_err(StartError::Read)?;
@@ -78,6 +86,7 @@ impl Opened {
             last,
             store,
             stored,
+            is_empty,
             past,
             seed,
         })
@@ -99,15 +108,14 @@ pub(super) fn has_engine(config: &Config) -> Result<(), StartError> {
     }
 }
 
-fn open_store(
-    config: &Config,
-    directory: &DataDirectory,
-    last: LastShutdown,
-) -> Result<SharedStore, StartError> {
-    match config.storage.engine {
-        EngineKind::Memory => Ok(SharedStore::fixed(Arc::new(MemoryEngine::new()))),
-        EngineKind::Rocksdb => open_rocksdb(config, directory, last),
-    }
+/// Returns whether the store has rows. It may, although `cluster.state` was removed.
+fn has_rows(engine: &dyn Engine) -> Result<bool, StartError> {
+    let mut has_rows = false;
+    let scanned = engine.scan_range(Table::Data, KeyRange::ALL, &mut |_, _| {
+        has_rows = true;
+        ControlFlow::Break(())
+    });
+    scanned.map(|()| has_rows).map_err(StartError::Read)
 }
 
 #[cfg(feature = "rocksdb")]
@@ -233,6 +241,6 @@ impl Ports {
     }
 }
 
-/// 512 for tables, 64 for HTTP connections, the rest for logs, files that are being written and the
-/// node's other files.
-const FILES_NEEDED: u64 = 768;
+/// How many files a node must be allowed to open: 512 for tables, 64 for HTTP connections, the rest
+/// for logs, files that are being written and its other files.
+pub const FILES_NEEDED: u64 = 768;

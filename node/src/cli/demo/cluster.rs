@@ -17,6 +17,7 @@ use super::ports::ReservedPorts;
 use super::steps::Steps;
 use crate::cli::init::initialise;
 use ring::{NodeId, QBits, ReplicaCount};
+use runtime::config::Config;
 use starling_cli::clock::Stopwatch;
 use starling_cli::http;
 
@@ -119,6 +120,10 @@ impl DemoCluster {
             .stdin(Stdio::piped())
             .stdout(output.try_clone()?)
             .stderr(output);
+        // They are meant for another node on this machine.
+        for name in Config::variables().keys() {
+            command.env_remove(name);
+        }
         node.child = Some(command.spawn().context("starting a node")?);
         match node.wait_for("/livez").await {
             Err(error) => Err(error.context(log_tail(&name, &log))),

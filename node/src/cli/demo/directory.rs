@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 
 use super::ports::ReservedPorts;
-use crate::authority::{Authority, CA_CERTIFICATE, CertificateFiles, Validity};
+use authority::{Authority, CA_CERTIFICATE, CertificateFiles, Validity};
 use protocol::cluster::InitMember;
 use ring::{Address, MemberName, NodeId, Zone};
 use runtime::config::{Config, EngineKind, ListenSection, NodeSection, StorageSection, TlsSection};

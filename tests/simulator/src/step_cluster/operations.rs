@@ -196,6 +196,7 @@ impl StepCluster {
         coordinator.handle_operation(now, ticket, operation);
         while let Some(effect) = self.node_mut(at).coordinator.poll_effect() {
             match effect {
+                Effect::Repairs { .. } => {}
                 Effect::Submit(input) => {
                     for output in self.handle(at, input) {
                         self.node_mut(at).coordinator.handle_output(now, output);

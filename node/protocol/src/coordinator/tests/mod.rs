@@ -162,6 +162,7 @@ impl Harness {
     fn drain(&mut self, ms: u64) {
         while let Some(effect) = self.coordinator.poll_effect() {
             match effect {
+                Effect::Repairs { .. } => {}
                 Effect::Submit(Input::Read { ticket, .. }) => {
                     let result = match self.serving {
                         Serving::Prompt => Ok(self.held(HERE)),

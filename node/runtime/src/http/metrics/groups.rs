@@ -10,7 +10,10 @@ use super::register::register;
 pub(super) type Register = fn(&Metrics, &mut Registry);
 
 /// The heading of each group, and what registers it.
-pub(super) const GROUPS: [(&str, Register); 7] = [
+pub(super) const GROUPS: [(&str, Register); 8] = [
+    ("Health", |metrics, registry| {
+        metrics.verdict.register(registry);
+    }),
     ("Clients", clients),
     ("By client and bucket", |metrics, registry| {
         metrics.access.register(registry);
@@ -36,6 +39,8 @@ fn clients(metrics: &Metrics, registry: &mut Registry) {
     registry.register("operations", all, metrics.operations.clone());
     let latency = "Seconds from a client's request to its answer, by `kind`";
     registry.register("operation_seconds", latency, metrics.latency.clone());
+    let dropped = "Spans that were lost, because the collector failed or was too slow";
+    registry.register("dropped_spans", dropped, metrics.dropped_spans.clone());
     let counters = [
         (
             "received_bytes",
@@ -165,8 +170,7 @@ fn replication(metrics: &Metrics, registry: &mut Registry) {
         ),
         (
             "clock_ahead_milliseconds",
-            "How far the wall clock is ahead of the cluster's median time; negative if it is \
-             behind, 0 within half a second. If it is not 0, correct this clock",
+            "`starling_clock_ahead_seconds` in milliseconds",
             &metrics.clock_ahead,
         ),
     ];

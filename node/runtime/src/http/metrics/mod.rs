@@ -11,6 +11,7 @@ mod outcome;
 mod register;
 mod requests;
 mod strong;
+mod verdict;
 mod vnodes;
 mod watches;
 
@@ -34,11 +35,13 @@ use groups::{GROUPS, Register};
 use hints::HintMetrics;
 use large_values::LargeValueMetrics;
 pub(crate) use outcome::outcome;
+use protocol::health::{Coverage, Problem};
 use protocol::replica::Lag;
 use register::set;
 use requests::RequestCounts;
 use ring::{MemberState, NodeId};
 use strong::StrongMetrics;
+use verdict::VerdictMetrics;
 use vnodes::VnodeMetrics;
 use watches::WatchMetrics;
 use wire::{Response, Role};
@@ -73,6 +76,10 @@ pub struct Metrics {
     vnodes: VnodeMetrics,
     strong: StrongMetrics,
     watches: WatchMetrics,
+    /// What `starling status` says.
+    pub(crate) verdict: VerdictMetrics,
+    /// The spans that did not reach the collector.
+    pub(crate) dropped_spans: Counter,
     /// Gossip and membership.
     pub(crate) gossip: GossipMetrics,
     /// The batches that were aborted because the store failed.
@@ -170,6 +177,8 @@ impl Metrics {
             vnodes: VnodeMetrics::default(),
             strong: StrongMetrics::default(),
             watches: WatchMetrics::default(),
+            verdict: VerdictMetrics::default(),
+            dropped_spans: Counter::default(),
             gossip: GossipMetrics::default(),
             pulled_but_equal: Counter::default(),
             trimmed: Counter::default(),
@@ -250,6 +259,7 @@ impl Metrics {
             (&self.stamps_ahead, statistics.stamps_ahead),
         ]);
         self.clock_ahead.set(statistics.clock_ahead_ms);
+        self.verdict.show(statistics);
         self.disk.show(statistics);
         self.hints.show(statistics);
         self.vnodes.show(statistics);
@@ -273,6 +283,8 @@ pub fn metric_groups() -> Vec<(&'static str, String)> {
     metrics.operations.get_or_create(&labels).inc();
     metrics.latency.get_or_create(&[kind]).observe(0.0);
     metrics.access.client(&Role::Client("shop".to_owned()));
+    metrics.verdict.show_readiness(false, &[Problem::NoCluster]);
+    metrics.verdict.show_partitions(Coverage::default());
     metrics.access.bucket("carts");
     metrics.gossip.show(&protocol::control::MemberGauge {
         is_former: false,

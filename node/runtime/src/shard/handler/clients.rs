@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 
 use super::read_memory::{Client, SMALL_RESPONSE};
-use super::slow_requests::RequestTrace;
+use super::record::RequestTrace;
 use super::{Account, PendingOperation, RequestHandler, Traffic};
 use crate::http::RequestKind;
 use crate::net::ConnectedClient;
@@ -16,6 +16,7 @@ use protocol::coordinator::{ClientOperation, OperationError, OperationResult};
 use protocol::messages::Selection;
 use protocol::time::Moment;
 use transport::{Incoming, ReplyTo};
+use wire::trace::Envelope;
 use wire::{FailureKind, Response, StrongAction};
 
 impl RequestHandler {
@@ -26,7 +27,8 @@ impl RequestHandler {
         arrived: Moment,
         incoming: Incoming,
     ) -> Option<LoopEvent> {
-        let Incoming { body, reply } = incoming;
+        let Incoming { mut body, reply } = incoming;
+        let envelope = self.open_envelope(&mut body);
         let bytes = u64::try_from(body.len()).unwrap_or(u64::MAX);
         self.metrics.received_bytes.inc_by(bytes);
         client.series.received.inc_by(bytes);
@@ -35,9 +37,9 @@ impl RequestHandler {
         // The timeout counts from the arrival, so it includes the wait in the event queue.
         let mut account = Account::new(Arc::clone(client), arrived.time);
         let mut summary = None;
-        let (logs_slow, api) = (self.logs_slow_requests(), &self.api);
+        let api = &self.api;
         let accepted = api.accept_with(arrived, &client.requester, &body, |request, decision| {
-            summary = logs_slow.then(|| RequestSummary::of(request)).flatten();
+            summary = envelope.and_then(|it| Some((RequestSummary::of(request)?, it)));
             self.accounting
                 .admit(&mut account, request, body.len(), decision, api)
         });
@@ -79,13 +81,15 @@ impl RequestHandler {
         operation: ClientOperation,
         format: ResponseFormat,
         reply: ReplyTo,
-        summary: Option<RequestSummary>,
+        summary: Option<(RequestSummary, Envelope)>,
     ) {
         let kind = self.count(&operation);
         let ticket = self.state.next_number();
         let (now, client) = (self.clock.now(), connection_of(&account));
         let pending = PendingOperation {
-            trace: summary.map(|summary| RequestTrace::new(summary, account.since, now.time)),
+            trace: summary.map(|(summary, envelope)| {
+                RequestTrace::new(summary, envelope, account.since, now.time)
+            }),
             account,
             reply,
             format,
@@ -140,10 +144,10 @@ impl RequestHandler {
         };
         self.state.read_memory.handle_end(ticket);
         let response = self.api.respond(&pending.format, result);
+        let mut bytes = self.encode(pending.kind, &pending.account, &response);
         if let Some(trace) = &pending.trace {
-            self.log_if_slow(trace, &response);
+            bytes = self.report(ticket, trace, &response, bytes);
         }
-        let bytes = self.encode(pending.kind, &pending.account, &response);
         let bytes = self.state.read_memory.count_response(
             self.clock.time(),
             connection_of(&pending.account),

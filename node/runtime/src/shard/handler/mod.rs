@@ -12,13 +12,15 @@ mod accounting;
 mod clients;
 mod read_memory;
 mod reads;
+mod record;
 mod replicas;
-mod slow_requests;
+mod tracer;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use rustc_hash::FxHashMap;
+use tokio::sync::watch;
 
 use super::event::LoopEvent;
 use super::network_thread::NetworkThread;
@@ -29,6 +31,7 @@ use crate::http::{Metrics, RequestKind};
 use crate::net::{Caller, NetEvent, NodeReply, NodeRequest, Peers, send_reply};
 pub(crate) use accounting::{Account, Accounting};
 use protocol::api::{ClientApi, ResponseFormat};
+use protocol::cluster::Feature;
 use protocol::control::Update;
 use protocol::coordinator::{ClientOperation, Coordinator, Effect};
 use protocol::messages::{PeerReply, Refusal};
@@ -36,14 +39,17 @@ use protocol::shards::{Dispatcher, Shard};
 use protocol::time::Time;
 use protocol::vnode::Limits;
 use read_memory::ReadMemory;
-use ring::Ring;
+use record::RequestTrace;
 use ring::change::Phase;
-use slow_requests::{LogQuota, MAX_PER_SECOND, RequestTrace};
+use ring::{NodeId, Ring};
+pub(crate) use tracer::Tracer;
 use transport::ReplyTo;
 
 /// Serves the requests that arrive at one shard.
 pub(crate) struct RequestHandler {
-    pub(crate) config: Arc<Config>,
+    pub(crate) node: NodeId,
+    pub(crate) config: watch::Receiver<Arc<Config>>,
+    pub(crate) tracer: Tracer,
     pub(crate) clock: Clock,
     pub(crate) limits: Limits,
     pub(crate) store: SharedStore,
@@ -88,7 +94,6 @@ pub(crate) struct HandlerState {
     done_phase: Option<Phase>,
     /// What was added to the metrics of hedged reads and of values that were fetched later.
     counted: [u64; 2],
-    slow_log: LogQuota,
 }
 
 /// A client that waits for the result of its operation.
@@ -98,7 +103,7 @@ struct PendingOperation {
     reply: ReplyTo,
     format: ResponseFormat,
     kind: RequestKind,
-    /// `None` if slow requests are not logged.
+    /// `None` if nothing needs a record.
     trace: Option<RequestTrace>,
 }
 
@@ -116,7 +121,6 @@ impl HandlerState {
             ring: None,
             done_phase: None,
             counted: [0; 2],
-            slow_log: LogQuota::new(shard.part_of(MAX_PER_SECOND)),
         }
     }
 
@@ -142,6 +146,7 @@ impl RequestHandler {
                 address,
                 arrived,
                 request: Ok(NodeRequest::Replica { left, request }),
+                parent,
                 bytes,
                 reply,
             }) => {
@@ -149,7 +154,12 @@ impl RequestHandler {
                     let refused = PeerReply::Refused(Refusal::NotOwner);
                     send_reply(reply, &NodeReply::Replica(refused));
                 } else {
-                    self.handle_request(from, arrived.after(left), request, bytes, reply);
+                    let call = self.state.next_number();
+                    self.state.requests.insert(call, reply);
+                    if let Some(parent) = parent {
+                        self.tracer.begin_serving(call, *parent, &request, arrived);
+                    }
+                    self.handle_request(from, call, arrived.after(left), request, bytes);
                 }
             }
             LoopEvent::Net(NetEvent::Reply {
@@ -169,13 +179,15 @@ impl RequestHandler {
     pub(crate) fn drain(&mut self) {
         loop {
             while let Some(effect) = self.poll_effect() {
+                let repair = self.tracer.repair.take();
                 match effect {
+                    Effect::Repairs { ticket, owner } => self.trace_repair(ticket, owner),
                     Effect::Submit(input) => self.submit(input),
                     Effect::Call {
                         calls,
                         request,
                         until,
-                    } => self.call_replicas(&calls, request, until),
+                    } => self.call_replicas(&calls, request, until, repair),
                     Effect::Finished { ticket, result } => self.finish(ticket, result),
                 }
             }
@@ -231,7 +243,8 @@ impl RequestHandler {
             Update::Members(members) => self.peers.set_members(members),
             Update::Hello { peer, instance } => self.peers.handle_hello(*peer, *instance),
             Update::Ring { ring, .. } => self.state.ring = Some(Ring::clone(ring)),
-            Update::Cluster(_) | Update::Health(..) | Update::Serving(_) | Update::Stop => {}
+            Update::Cluster(state) => self.tracer.propagates = state.gate.has(Feature::Traces),
+            Update::Health(..) | Update::Serving(_) | Update::Stop => {}
         }
     }
 

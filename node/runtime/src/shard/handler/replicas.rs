@@ -14,7 +14,8 @@ use protocol::replica::{Input, Output};
 use protocol::time::Time;
 use protocol::vnode::{Command, Target};
 use ring::NodeId;
-use transport::{ReplyTo, Role};
+use transport::Role;
+use wire::trace::TraceParent;
 
 impl RequestHandler {
     /// Hands an input to this node's replicas.
@@ -83,6 +84,7 @@ impl RequestHandler {
             }
             Output::PhaseDone(phase) => self.state.done_phase = Some(phase),
             Output::Answer { to: _, call, reply } => {
+                self.trace_answer(call, &reply);
                 if let Some(to) = self.state.requests.remove(&call) {
                     send_reply(to, &NodeReply::Replica(reply));
                 }
@@ -109,20 +111,22 @@ impl RequestHandler {
         calls: &[(NodeId, u64)],
         request: PeerRequest,
         until: Time,
+        mut parent: Option<TraceParent>,
     ) {
         for &(peer, call) in calls {
             if let PeerRequest::Repair { .. } = request {
                 self.metrics.repairs.inc();
             }
             if let Some(ticket) = self.coordinator.operation_of(call) {
-                self.trace_begin(ticket, Some(peer));
+                parent = self.trace_begin(ticket, Some(peer)).or(parent);
             }
         }
         let left = until.since(self.clock.time());
         let request = NodeRequest::Replica { left, request };
         let calls = calls.iter();
         let calls = calls.map(|&(peer, call)| (peer, Caller::Coordinator(call)));
-        self.peers.call(&request, calls);
+        self.peers
+            .call_in_trace(parent.filter(|_| self.tracer.propagates), &request, calls);
     }
 
     /// Handles the reply to a call of this node's coordinator or replicas. `None` if there is none.
@@ -184,19 +188,17 @@ impl RequestHandler {
     pub(super) fn handle_request(
         &mut self,
         from: NodeId,
+        call: u64,
         until: Time,
         request: PeerRequest,
         bytes: usize,
-        reply: ReplyTo,
     ) {
-        let call = self.state.next_number();
         let input = Input::Request {
             from,
             call,
             request,
             until,
         };
-        self.state.requests.insert(call, reply);
         if input.as_read().is_some() {
             return self.begin_read(input);
         }

@@ -67,6 +67,7 @@ impl Simulation {
                 break;
             };
             match effect {
+                Effect::Repairs { .. } => {}
                 Effect::Submit(input) => self.submit(node, input),
                 Effect::Call {
                     calls,

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use thiserror::Error;
 
-use starling::transport::IdentityError;
+use transport::IdentityError;
 
 /// Why a certificate could not be created.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]

@@ -1,71 +1,13 @@
-//! Logs the clients' requests that were slow, and where their time went.
+//! The record of where the time of a request went, and the quota for logging such records.
 
+use std::fmt::Write;
 use std::time::Duration;
 
-use super::RequestHandler;
-use crate::http::outcome;
+use crate::spans::{Span, SpanKind};
 use protocol::api::RequestSummary;
 use protocol::time::Time;
 use ring::NodeId;
-use wire::Response;
-
-impl RequestHandler {
-    /// Records that an operation begins to wait for a peer, or for this node's store (`None`).
-    pub(super) fn trace_begin(&mut self, ticket: u64, peer: Option<NodeId>) {
-        let now = self.clock.time();
-        if let Some(trace) = self.trace(ticket) {
-            trace.begin_wait(now, peer);
-        }
-    }
-
-    /// Records that the wait has ended.
-    pub(super) fn trace_end(&mut self, ticket: u64, peer: Option<NodeId>) {
-        let now = self.clock.time();
-        if let Some(trace) = self.trace(ticket) {
-            trace.end_wait(now, peer);
-        }
-    }
-
-    fn trace(&mut self, ticket: u64) -> Option<&mut RequestTrace> {
-        self.state.operations.get_mut(&ticket)?.trace.as_mut()
-    }
-
-    /// Returns whether slow requests are logged.
-    pub(super) fn logs_slow_requests(&self) -> bool {
-        !self.config.log.slow_request.duration().is_zero()
-    }
-
-    /// Logs a request that is answered now, if it was slow.
-    pub(super) fn log_if_slow(&mut self, trace: &RequestTrace, response: &Response) {
-        let now = self.clock.time();
-        let took = now.since(trace.arrived);
-        if took < self.config.log.slow_request.duration() || !self.state.slow_log.admits(now) {
-            return;
-        }
-        tracing::warn!(
-            request = trace.summary.operation,
-            bucket = %trace.summary.bucket,
-            key = %trace.summary.key(),
-            outcome = outcome(response),
-            took_ms = milliseconds(took),
-            queue_ms = milliseconds(trace.begun.since(trace.arrived)),
-            store_ms = milliseconds(trace.store(now)),
-            peers = trace.peers(now, |peer| self.api.name_of(peer)),
-            "a slow request"
-        );
-    }
-
-    /// Logs how many slow requests of the last second were not logged.
-    pub(super) fn log_left_out(&mut self, now: Time) {
-        if let Some(count) = self.state.slow_log.poll_left_out(now) {
-            tracing::warn!(count, "more slow requests were not logged");
-        }
-    }
-}
-
-fn milliseconds(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
-}
+use wire::trace::{Envelope, TraceParent};
 
 /// A client's request, and what it has waited for.
 #[derive(Debug)]
@@ -75,6 +17,10 @@ pub(super) struct RequestTrace {
     pub(super) arrived: Time,
     /// When the event loop handled it.
     pub(super) begun: Time,
+    /// What the client wants traced.
+    pub(super) envelope: Envelope,
+    /// The id of the coordinator's span.
+    span: u64,
     waits: Vec<Wait>,
 }
 
@@ -99,13 +45,105 @@ pub(super) struct LogQuota {
 }
 
 impl RequestTrace {
-    pub(super) fn new(summary: RequestSummary, arrived: Time, begun: Time) -> Self {
+    pub(super) fn new(
+        summary: RequestSummary,
+        envelope: Envelope,
+        arrived: Time,
+        begun: Time,
+    ) -> Self {
         Self {
             summary,
             arrived,
             begun,
+            envelope,
+            span: envelope.parent.map_or(0, |_| fastrand::u64(1..)),
             waits: Vec::new(),
         }
+    }
+
+    /// Returns the coordinator's span, if the request is traced.
+    pub(super) fn context(&self) -> Option<TraceParent> {
+        self.envelope.parent.map(|parent| TraceParent {
+            span: self.span,
+            ..parent
+        })
+    }
+
+    /// Returns the coordinator's span and those of its waits, if the request is traced.
+    pub(super) fn spans(
+        &self,
+        now: Time,
+        outcome: &str,
+        name_of: impl Fn(NodeId) -> String,
+    ) -> Vec<Span> {
+        let Some((parent, own)) = self.envelope.parent.zip(self.context()) else {
+            return Vec::new();
+        };
+        let RequestSummary {
+            operation, bucket, ..
+        } = &self.summary;
+        let coordinator = Span {
+            id: self.span,
+            kind: SpanKind::Server,
+            attributes: vec![
+                ("db.system.name", "starling".to_owned()),
+                ("db.collection.name", bucket.to_string()),
+                ("starling.outcome", outcome.to_owned()),
+            ],
+            has_failed: outcome != "ok",
+            ..Span::new(parent, format!("coordinate {operation}"), self.arrived, now)
+        };
+        let waits = self.waits.iter().map(|wait| {
+            let (name, kind) = match wait.peer {
+                Some(peer) => (format!("call {}", name_of(peer)), SpanKind::Client),
+                None => ("store".to_owned(), SpanKind::Internal),
+            };
+            let attributes = vec![("starling.answered", wait.answered.is_some().to_string())];
+            Span {
+                kind,
+                attributes,
+                ..Span::new(own, name, wait.since, wait.answered.unwrap_or(now))
+            }
+        });
+        let queue = Span::new(own, "queue", self.arrived, self.begun);
+        [coordinator, queue].into_iter().chain(waits).collect()
+    }
+
+    /// Returns the record as text: a line for each wait, with its beginning and its length.
+    pub(super) fn explain(
+        &self,
+        now: Time,
+        here: NodeId,
+        name_of: impl Fn(NodeId) -> String,
+    ) -> String {
+        let ms = |from: Time, to: Time| format!("{:.3} ms", to.since(from).as_secs_f64() * 1e3);
+        let RequestSummary {
+            operation, bucket, ..
+        } = &self.summary;
+        let (here, took) = (name_of(here), ms(self.arrived, now));
+        let mut text = format!(
+            "{operation} of {bucket} {} at {here}: {took}",
+            self.summary.key()
+        );
+        let queue = ("queue".to_owned(), self.arrived, Some(self.begun));
+        let waits = self.waits.iter().map(|wait| {
+            (
+                wait.peer.map_or_else(|| "store".to_owned(), &name_of),
+                wait.since,
+                wait.answered,
+            )
+        });
+        for (what, since, answered) in [queue].into_iter().chain(waits) {
+            let length = answered.map_or_else(|| "no answer yet".to_owned(), |it| ms(since, it));
+            // Writing to a string does not fail.
+            write!(
+                text,
+                "\n  +{:>10}  {what:<12} {length}",
+                ms(self.arrived, since)
+            )
+            .unwrap_or_default();
+        }
+        text
     }
 
     /// Records that the request begins to wait.
@@ -184,7 +222,7 @@ pub(super) const MAX_PER_SECOND: u64 = 10;
 mod tests {
     use std::time::Duration;
 
-    use super::{LogQuota, MAX_PER_SECOND, NodeId, RequestSummary, RequestTrace, Time};
+    use super::{Envelope, LogQuota, MAX_PER_SECOND, NodeId, RequestSummary, RequestTrace, Time};
     use wire::{InspectRequest, Key, Request};
 
     fn at(milliseconds: u64) -> Time {
@@ -198,7 +236,12 @@ mod tests {
             key: Key::from("ada"),
             timeout_ms: 1,
         }));
-        let mut trace = RequestTrace::new(summary.expect("it has a key"), at(0), at(5));
+        let mut trace = RequestTrace::new(
+            summary.expect("it has a key"),
+            Envelope::default(),
+            at(0),
+            at(5),
+        );
         let [quick, silent] = [NodeId(2), NodeId(3)].map(Some);
         trace.begin_wait(at(5), None);
         trace.end_wait(at(25), None);

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use rcgen::KeyPair;
 
 use super::{Authority, AuthorityError, Issued, Validity, new_key};
-use starling::transport::{Identity, IdentityError, Pem, Principal};
 use store::{FileAccess, replace_file};
+use transport::{Identity, IdentityError, Pem, Principal};
 
 /// File name of an authority's certificate.
 pub const CA_CERTIFICATE: &str = "ca.pem";

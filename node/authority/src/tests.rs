@@ -6,7 +6,7 @@ use std::time::Duration;
 use rcgen::{BasicConstraints, IsCa, KeyPair, PKCS_ED25519};
 
 use super::{AUTHORITY, Authority, AuthorityError, CertificateFiles, DAY, Validity, named};
-use starling::transport::{Identity, Pem, Principal, Role, TrustRoots};
+use transport::{Identity, Pem, Principal, Role, TrustRoots};
 
 const NOW: Duration = Duration::from_secs(1_800_000_000);
 

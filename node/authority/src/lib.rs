@@ -29,7 +29,7 @@ use rcgen::{
 pub use error::AuthorityError;
 pub use files::{CA_CERTIFICATE, CA_KEY, CertificateFiles};
 use ring::{ClusterId, NodeId};
-use starling::transport::{IdentityError, Pem, Principal, Role, SERVER_NAME};
+use transport::{IdentityError, Pem, Principal, Role, SERVER_NAME};
 
 /// Signs the certificates of one cluster.
 pub struct Authority {

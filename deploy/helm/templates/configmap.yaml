@@ -1,0 +1,19 @@
+# A file and no variables, so that a change of `replicas` restarts no pod.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ .Release.Name }}
+data:
+  starling.toml: |
+    [node]
+    data_dir = "/var/lib/starling/data"
+    seeds = ["{{ include "starling.nodes" . }}:7401"]
+    [cluster]
+    expect = {{ .Values.replicas }}
+    n = {{ .Values.cluster.replication }}
+    partition_bits = {{ .Values.cluster.partitionBits }}
+    enforce_access = {{ .Values.cluster.enforceAccess }}
+    [listen]
+    http = "0.0.0.0:7480"
+    [tls]
+    ca = "/etc/starling/tls/ca.pem"

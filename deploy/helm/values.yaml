@@ -1,0 +1,43 @@
+# The image of deploy/Containerfile, in a registry of yours.
+image: starling:0.1.0
+# The nodes form a cluster when so many answer. Further ones need `starling ring join`.
+replicas: 3
+# The secret with ca.pem, and POD.pem and POD.key for each pod. RELEASE-tls if it is empty.
+tlsSecret: ""
+clusterDomain: cluster.local
+
+# These matter only when the cluster forms.
+cluster:
+  replication: 3 # n, the default number of replicas
+  partitionBits: 8
+  enforceAccess: true
+
+# Further keys of the configuration, such as `storage.cache: 1GiB`.
+settings: {}
+
+storage:
+  size: 10Gi
+  className: ""
+resources:
+  requests: {cpu: "1", memory: 1Gi}
+  limits: {memory: 1Gi}
+# Set it to false to allow several nodes on one machine, for trying it out.
+separateMachines: true
+
+gateway:
+  enabled: false
+  replicas: 2
+  # The secret with ca.pem, client.pem, client.key and token.
+  secret: starling-gateway
+  # Further arguments, such as --read-only or --host=kv.example.
+  args: []
+
+backup:
+  enabled: false
+  schedule: "17 3 * * *"
+  repository: s3://backups/starling
+  keepDaily: 14
+  # The secret with ca.pem, client.pem and client.key.
+  secret: starling-backup
+  # The secret with AWS_ACCESS_KEY_ID and the other variables for S3.
+  credentialsSecret: starling-s3

@@ -1,0 +1,145 @@
+# Alerts for the nodes of a Starling cluster: docs/observe.md.
+groups:
+  - name: starling
+    rules:
+      - alert: StarlingNodeUnreachable
+        expr: up{job=~".*starling.*"} == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Prometheus cannot scrape {{ $labels.instance }}."
+          runbook_url: docs/troubleshoot.md#a-node-does-not-start
+      - alert: StarlingMemberDown
+        expr: starling_member_state == 2
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} considers {{ $labels.name }} down."
+          runbook_url: docs/troubleshoot.md#read-starling-status
+      - alert: StarlingQuorumLost
+        expr: starling_partitions{state=~"below_quorum|unavailable"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} reaches no majority of the owners of some keys."
+          runbook_url: docs/troubleshoot.md#read-starling-status
+      - alert: StarlingNotReady
+        expr: starling_ready == 0 unless on (instance) starling_problem{code=~"guest|left"}
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is not ready; its /readyz says why."
+          runbook_url: docs/troubleshoot.md#it-is-3-am
+      - alert: StarlingNodeProblem
+        expr: starling_problem{code=~"store_failed|duplicate|certificate_expired"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} reports {{ $labels.code }}."
+          runbook_url: docs/troubleshoot.md#it-is-3-am
+      - alert: StarlingRequestsFail
+        expr: |-
+          sum by (instance) (rate(starling_operations_total{
+          outcome=~"unavailable|timeout|quorum_not_reached|overloaded|storage|disk_full"
+          }[5m]))
+          / sum by (instance) (rate(starling_operations_total[5m])) > 0.01
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "More than 1 % of the requests at {{ $labels.instance }} fail."
+          runbook_url: docs/troubleshoot.md#it-is-3-am
+      - alert: StarlingDiskFull
+        expr: starling_disk_full > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} refuses writes for lack of space."
+          runbook_url: docs/troubleshoot.md#the-disk-is-full
+      - alert: StarlingDiskFilling
+        expr: starling_disk_free_bytes < starling_store_bytes / 2
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has less than half as much free as it stores."
+          runbook_url: docs/troubleshoot.md#the-disk-is-full
+      - alert: StarlingDiskDamaged
+        expr: |-
+          starling_vnodes_quarantined > 0 or starling_hints_damaged > 0
+          or increase(starling_corruptions_total[1h]) > 0
+          or delta(starling_scrub_restored[1h]) > 0 or delta(starling_scrub_alarms[1h]) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has found damaged data."
+          runbook_url: docs/troubleshoot.md#the-disk-is-damaged
+      - alert: StarlingDiskFails
+        expr: increase(starling_failed_commits_total[10m]) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write to its disk."
+          runbook_url: docs/troubleshoot.md#the-disk-hangs-or-fails
+      - alert: StarlingOwnerLags
+        expr: |-
+          starling_overdue_there_dots > 0
+          unless on (instance) starling_partitions{state!="complete"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A peer of {{ $labels.instance }} is up, and does not store its writes."
+          runbook_url: docs/troubleshoot.md#the-disk-hangs-or-fails
+      - alert: StarlingCatchingUp
+        expr: |-
+          starling_vnodes_catching_up + starling_vnodes_recovering_votes > 0
+          unless on (instance) starling_ring_layouts > 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Vnodes of {{ $labels.instance }} do not catch up."
+          runbook_url: docs/troubleshoot.md#it-is-3-am
+      - alert: StarlingEventLogFilling
+        expr: starling_event_log_bytes > starling_event_log_limit_bytes / 4
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "An owner will soon have to copy whole vnodes from {{ $labels.instance }}."
+          runbook_url: docs/troubleshoot.md#the-disk-is-full
+      - alert: StarlingHintsKept
+        expr: starling_hints > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps writes for an owner that stays down."
+          runbook_url: docs/troubleshoot.md#read-starling-status
+      - alert: StarlingOverloaded
+        expr: |-
+          starling_store_pressure > 0 or rate(starling_expired_requests_total[5m]) > 1
+          or increase(starling_pauses_total[15m]) > 3
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is short of CPU, memory or disk bandwidth."
+          runbook_url: docs/troubleshoot.md#it-is-3-am
+      - alert: StarlingClientsRefused
+        expr: rate(starling_refusals_total[5m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps refusing a client; its audit log says which."
+          runbook_url: docs/troubleshoot.md#it-is-3-am
+      - alert: StarlingClockWrong
+        expr: starling_clock_ahead_seconds != 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} is wrong."
+          runbook_url: docs/troubleshoot.md#it-is-3-am
+      - alert: StarlingCertificateExpires
+        expr: |-
+          starling_certificate_end_seconds - time() < 30 * 86400
+          or starling_client_certificate_end_seconds - time() < 30 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} or of its clients expires within 30 days."
+          runbook_url: docs/troubleshoot.md#it-is-3-am

@@ -1,0 +1,224 @@
+# Each alert is silent at first, and fires once its cause has lasted: promtool test rules FILE
+rule_files: [alerts.yaml]
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="starling",instance="a"}', values: 1 0x80}
+    alert_rule_test:
+      - {alertname: StarlingNodeUnreachable, eval_time: 0m}
+      - alertname: StarlingNodeUnreachable
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {instance: a, job: starling, severity: warning}
+            exp_annotations:
+              summary: Prometheus cannot scrape a.
+              runbook_url: docs/troubleshoot.md#a-node-does-not-start
+  - interval: 1m
+    input_series:
+      - {series: 'starling_member_state{instance="a",name="kv-2"}', values: 0 2x80}
+    alert_rule_test:
+      - {alertname: StarlingMemberDown, eval_time: 0m}
+      - alertname: StarlingMemberDown
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {instance: a, name: kv-2, severity: warning}
+            exp_annotations:
+              summary: a considers kv-2 down.
+              runbook_url: docs/troubleshoot.md#read-starling-status
+  - interval: 1m
+    input_series:
+      - {series: 'starling_partitions{instance="a",state="below_quorum"}', values: 0 9x80}
+    alert_rule_test:
+      - {alertname: StarlingQuorumLost, eval_time: 0m}
+      - alertname: StarlingQuorumLost
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {instance: a, state: below_quorum, severity: critical}
+            exp_annotations:
+              summary: a reaches no majority of the owners of some keys.
+              runbook_url: docs/troubleshoot.md#read-starling-status
+  - interval: 1m
+    input_series:
+      - {series: 'starling_ready{instance="a"}', values: 1 0x80}
+    alert_rule_test:
+      - {alertname: StarlingNotReady, eval_time: 0m}
+      - alertname: StarlingNotReady
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {instance: a, severity: warning}
+            exp_annotations:
+              summary: a is not ready; its /readyz says why.
+              runbook_url: docs/troubleshoot.md#it-is-3-am
+  - interval: 1m
+    input_series:
+      - {series: 'starling_problem{instance="a",code="duplicate"}', values: _ 1x80}
+    alert_rule_test:
+      - {alertname: StarlingNodeProblem, eval_time: 0m}
+      - alertname: StarlingNodeProblem
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {instance: a, code: duplicate, severity: critical}
+            exp_annotations:
+              summary: a reports duplicate.
+              runbook_url: docs/troubleshoot.md#it-is-3-am
+  - interval: 1m
+    input_series:
+      - {series: 'starling_operations_total{instance="a",outcome="timeout"}', values: 0+5x80}
+      - {series: 'starling_operations_total{instance="a",outcome="ok"}', values: 0+95x80}
+    alert_rule_test:
+      - {alertname: StarlingRequestsFail, eval_time: 0m}
+      - alertname: StarlingRequestsFail
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {instance: a, severity: critical}
+            exp_annotations:
+              summary: More than 1 % of the requests at a fail.
+              runbook_url: docs/troubleshoot.md#it-is-3-am
+  - interval: 1m
+    input_series:
+      - {series: 'starling_disk_full{instance="a"}', values: 0 1x80}
+    alert_rule_test:
+      - {alertname: StarlingDiskFull, eval_time: 0m}
+      - alertname: StarlingDiskFull
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {instance: a, severity: critical}
+            exp_annotations:
+              summary: a refuses writes for lack of space.
+              runbook_url: docs/troubleshoot.md#the-disk-is-full
+  - interval: 1m
+    input_series:
+      - {series: 'starling_disk_free_bytes{instance="a"}', values: 90 40x80}
+      - {series: 'starling_store_bytes{instance="a"}', values: 100x81}
+    alert_rule_test:
+      - {alertname: StarlingDiskFilling, eval_time: 0m}
+      - alertname: StarlingDiskFilling
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {instance: a, severity: warning}
+            exp_annotations:
+              summary: a has less than half as much free as it stores.
+              runbook_url: docs/troubleshoot.md#the-disk-is-full
+  - interval: 1m
+    input_series:
+      - {series: 'starling_corruptions_total{instance="a"}', values: 0x20 1x60}
+    alert_rule_test:
+      - {alertname: StarlingDiskDamaged, eval_time: 0m}
+      - alertname: StarlingDiskDamaged
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {instance: a, severity: warning}
+            exp_annotations:
+              summary: a has found damaged data.
+              runbook_url: docs/troubleshoot.md#the-disk-is-damaged
+  - interval: 1m
+    input_series:
+      - {series: 'starling_failed_commits_total{instance="a"}', values: 0+1x80}
+    alert_rule_test:
+      - {alertname: StarlingDiskFails, eval_time: 0m}
+      - alertname: StarlingDiskFails
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {instance: a, severity: critical}
+            exp_annotations:
+              summary: a cannot write to its disk.
+              runbook_url: docs/troubleshoot.md#the-disk-hangs-or-fails
+  - interval: 1m
+    input_series:
+      - {series: 'starling_overdue_there_dots{instance="a"}', values: 0 7x80}
+      - {series: 'starling_partitions{instance="a",state="below_n"}', values: 0x81}
+    alert_rule_test:
+      - {alertname: StarlingOwnerLags, eval_time: 0m}
+      - alertname: StarlingOwnerLags
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {instance: a, severity: warning}
+            exp_annotations:
+              summary: A peer of a is up, and does not store its writes.
+              runbook_url: docs/troubleshoot.md#the-disk-hangs-or-fails
+  - interval: 1m
+    input_series:
+      - {series: 'starling_vnodes_catching_up{instance="a"}', values: 0 3x80}
+      - {series: 'starling_vnodes_recovering_votes{instance="a"}', values: 0x81}
+    alert_rule_test:
+      - {alertname: StarlingCatchingUp, eval_time: 0m}
+      - alertname: StarlingCatchingUp
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {instance: a, severity: warning}
+            exp_annotations:
+              summary: Vnodes of a do not catch up.
+              runbook_url: docs/troubleshoot.md#it-is-3-am
+  - interval: 1m
+    input_series:
+      - {series: 'starling_event_log_bytes{instance="a"}', values: 0 30x80}
+      - {series: 'starling_event_log_limit_bytes{instance="a"}', values: 100x81}
+    alert_rule_test:
+      - {alertname: StarlingEventLogFilling, eval_time: 0m}
+      - alertname: StarlingEventLogFilling
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {instance: a, severity: warning}
+            exp_annotations:
+              summary: An owner will soon have to copy whole vnodes from a.
+              runbook_url: docs/troubleshoot.md#the-disk-is-full
+  - interval: 1m
+    input_series:
+      - {series: 'starling_hints{instance="a"}', values: 0 5x80}
+    alert_rule_test:
+      - {alertname: StarlingHintsKept, eval_time: 0m}
+      - alertname: StarlingHintsKept
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {instance: a, severity: warning}
+            exp_annotations:
+              summary: a keeps writes for an owner that stays down.
+              runbook_url: docs/troubleshoot.md#read-starling-status
+  - interval: 1m
+    input_series:
+      - {series: 'starling_pauses_total{instance="a"}', values: 0+1x80}
+    alert_rule_test:
+      - {alertname: StarlingOverloaded, eval_time: 0m}
+      - alertname: StarlingOverloaded
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {instance: a, severity: warning}
+            exp_annotations:
+              summary: a is short of CPU, memory or disk bandwidth.
+              runbook_url: docs/troubleshoot.md#it-is-3-am
+  - interval: 1m
+    input_series:
+      - {series: 'starling_refusals_total{instance="a"}', values: 0+1x80}
+    alert_rule_test:
+      - {alertname: StarlingClientsRefused, eval_time: 0m}
+      - alertname: StarlingClientsRefused
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {instance: a, severity: warning}
+            exp_annotations:
+              summary: a keeps refusing a client; its audit log says which.
+              runbook_url: docs/troubleshoot.md#it-is-3-am
+  - interval: 1m
+    input_series:
+      - {series: 'starling_clock_ahead_seconds{instance="a"}', values: 0 -2+0x80}
+    alert_rule_test:
+      - {alertname: StarlingClockWrong, eval_time: 0m}
+      - alertname: StarlingClockWrong
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {instance: a, severity: warning}
+            exp_annotations:
+              summary: The clock of a is wrong.
+              runbook_url: docs/troubleshoot.md#it-is-3-am
+  - interval: 1m
+    input_series:
+      - {series: 'starling_certificate_end_seconds{instance="a"}', values: 9000000 2000000x80}
+    alert_rule_test:
+      - {alertname: StarlingCertificateExpires, eval_time: 0m}
+      - alertname: StarlingCertificateExpires
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {instance: a, severity: warning}
+            exp_annotations:
+              summary: A certificate of a or of its clients expires within 30 days.
+              runbook_url: docs/troubleshoot.md#it-is-3-am

@@ -1,0 +1,187 @@
+//! Sends spans to a collector, by OTLP over HTTP in its JSON encoding.
+//!
+//! A thread of its own does that, so a collector that is slow or down costs requests nothing. What
+//! does not fit into its queue is dropped and counted.
+
+use std::io;
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tokio::runtime::Builder;
+use tokio::sync::mpsc;
+
+use crate::clock::Clock;
+use crate::config::Config;
+use crate::http::Metrics;
+use protocol::time::Time;
+use wire::trace::TraceParent;
+
+/// A piece of work that has ended.
+#[derive(Debug)]
+pub(crate) struct Span {
+    pub(crate) parent: TraceParent,
+    pub(crate) id: u64,
+    pub(crate) name: String,
+    pub(crate) kind: SpanKind,
+    pub(crate) begun: Time,
+    pub(crate) ended: Time,
+    pub(crate) attributes: Vec<(&'static str, String)>,
+    pub(crate) has_failed: bool,
+}
+
+/// The kinds of spans, with their numbers in OTLP.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum SpanKind {
+    Internal = 1,
+    Server = 2,
+    Client = 3,
+}
+
+/// The queue of the thread, which ends with the last clone of this.
+#[derive(Clone, Debug)]
+pub(crate) struct Exporter {
+    queue: mpsc::Sender<Span>,
+    metrics: Arc<Metrics>,
+}
+
+impl Span {
+    /// Returns an internal span with a new id.
+    pub(crate) fn new(
+        parent: TraceParent,
+        name: impl Into<String>,
+        begun: Time,
+        ended: Time,
+    ) -> Self {
+        Self {
+            parent,
+            id: fastrand::u64(1..),
+            name: name.into(),
+            kind: SpanKind::Internal,
+            begun,
+            ended,
+            attributes: Vec::new(),
+            has_failed: false,
+        }
+    }
+
+    fn to_json(&self, started: Duration) -> Value {
+        let nanos = |time: Time| {
+            started
+                .saturating_add(time.since_start())
+                .as_nanos()
+                .to_string()
+        };
+        json!({
+            "traceId": format!("{:032x}", self.parent.trace),
+            "parentSpanId": format!("{:016x}", self.parent.span),
+            "spanId": format!("{:016x}", self.id),
+            "name": self.name,
+            "kind": self.kind as u8,
+            "startTimeUnixNano": nanos(self.begun),
+            "endTimeUnixNano": nanos(self.ended),
+            "attributes": attributes(&self.attributes),
+            "status": { "code": if self.has_failed { 2 } else { 0 } },
+        })
+    }
+}
+
+impl Exporter {
+    /// Starts the thread, if the configuration names a collector.
+    pub(crate) fn start(
+        config: &Config,
+        metrics: &Arc<Metrics>,
+        clock: &Clock,
+    ) -> io::Result<Option<Self>> {
+        let endpoint = config
+            .traces
+            .endpoint
+            .trim_end_matches('/')
+            .trim_end_matches(PATH);
+        if endpoint.is_empty() {
+            return Ok(None);
+        }
+        let http = reqwest::Client::builder()
+            .no_proxy()
+            .timeout(TIMEOUT)
+            .build();
+        let request = http
+            .map_err(io::Error::other)?
+            .post(format!("{endpoint}{PATH}"));
+        let request = request.header("content-type", "application/json");
+        let resource = attributes(&[
+            ("service.name", "starling".to_owned()),
+            ("service.version", env!("CARGO_PKG_VERSION").to_owned()),
+            ("service.instance.id", config.node.name.to_string()),
+        ]);
+        let (queue, spans) = mpsc::channel(MAX_QUEUED);
+        let sending = send_all(spans, request, resource, Arc::clone(metrics), clock.clone());
+        let runtime = Builder::new_current_thread().enable_all().build()?;
+        thread::Builder::new()
+            .name("spans".to_owned())
+            .spawn(move || runtime.block_on(sending))?;
+        Ok(Some(Self {
+            queue,
+            metrics: Arc::clone(metrics),
+        }))
+    }
+
+    pub(crate) fn export(&self, span: Span) {
+        if self.queue.try_send(span).is_err() {
+            self.metrics.dropped_spans.inc();
+        }
+    }
+}
+
+async fn send_all(
+    mut queue: mpsc::Receiver<Span>,
+    request: reqwest::RequestBuilder,
+    resource: Value,
+    metrics: Arc<Metrics>,
+    clock: Clock,
+) {
+    let (mut batch, mut is_failing) = (Vec::new(), false);
+    while let count @ 1.. = queue.recv_many(&mut batch, MAX_BATCH).await
+        && let Some(request) = request.try_clone()
+    {
+        let started = clock.wall_at(Time::default());
+        let spans: Vec<_> = batch.drain(..).map(|span| span.to_json(started)).collect();
+        let scopes = json!([{ "scope": { "name": "starling" }, "spans": spans }]);
+        let own = json!({ "resource": { "attributes": resource }, "scopeSpans": scopes });
+        let sent = request
+            .body(json!({ "resourceSpans": [own] }).to_string())
+            .send()
+            .await;
+        // The URL may contain a password.
+        let error = sent
+            .and_then(reqwest::Response::error_for_status)
+            .err()
+            .map(reqwest::Error::without_url);
+        if let Some(error) = &error {
+            metrics.dropped_spans.inc_by(count as u64);
+            if !is_failing {
+                tracing::warn!(%error, "spans are dropped until the collector takes them; \
+                    requests are not affected: check traces.endpoint");
+            }
+        }
+        is_failing = error.is_some();
+        if count < MAX_BATCH {
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+}
+
+fn attributes(pairs: &[(&str, String)]) -> Value {
+    pairs
+        .iter()
+        .map(|(key, it)| json!({ "key": key, "value": { "stringValue": it } }))
+        .collect()
+}
+
+const PATH: &str = "/v1/traces";
+const MAX_QUEUED: usize = 8_192;
+const MAX_BATCH: usize = 512;
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// Lets spans gather between two small batches.
+const PAUSE: Duration = Duration::from_millis(200);

@@ -1,0 +1,132 @@
+//! Forms a cluster from the nodes behind the seeds. [`founders`] decides whether that is safe.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use super::init::{ANSWER_WITHIN, send_init};
+use crate::config::Config;
+use crate::net::{Dialler, NodeReply, NodeRequest};
+use protocol::cluster::{InitGate, InitMember, InitPlan, Introduction, Secret, founders};
+use ring::{Address, NodeId, QBits, ReplicaCount};
+use transport::{Alpn, Expect, race};
+
+/// What went wrong in one round. It is only logged.
+type Failure = Box<dyn std::error::Error + Send + Sync>;
+
+/// Runs until this node belongs to a cluster. `own` is what the node tells others.
+pub(super) async fn form(
+    dialler: Dialler,
+    config: watch::Receiver<Arc<Config>>,
+    own: watch::Sender<Introduction>,
+) {
+    let (mut logged, mut pause) = (String::new(), SHORTEST_PAUSE);
+    while own.borrow().is_empty {
+        let config = Arc::clone(&config.borrow());
+        if config.cluster.expect > 0
+            && let Err(obstacle) = try_once(&dialler, &config, &own).await
+        {
+            let obstacle = obstacle.to_string();
+            if obstacle != logged && own.borrow().is_empty {
+                tracing::info!("no cluster is formed yet: {obstacle}");
+                (logged, pause) = (obstacle, SHORTEST_PAUSE);
+            }
+        }
+        tokio::time::sleep(pause).await;
+        pause = (pause * 2).min(LONGEST_PAUSE);
+    }
+}
+
+async fn try_once(
+    dialler: &Dialler,
+    config: &Config,
+    own: &watch::Sender<Introduction>,
+) -> Result<(), Failure> {
+    let answers = ask_seeds(dialler, config).await;
+    own.send_modify(|own| own.found = answers.iter().flat_map(BTreeMap::keys).copied().collect());
+    let members = founders(dialler.node, &answers?).map_err(|it| it.to_string())?;
+    if members
+        .first()
+        .is_some_and(|first| first.node == dialler.node)
+    {
+        let report = send_init(config, plan(dialler, config, members)?).await?;
+        tracing::info!(%report, "a cluster was formed");
+    }
+    Ok(())
+}
+
+fn plan(dialler: &Dialler, config: &Config, members: Vec<InitMember>) -> Result<InitPlan, Failure> {
+    let mut secret = [0; 16];
+    getrandom::fill(&mut secret)?;
+    Ok(InitPlan {
+        cluster: dialler.cluster,
+        secret: Secret::new(secret),
+        members,
+        q_bits: QBits::new(config.cluster.partition_bits)?,
+        n: ReplicaCount::new(config.cluster.n)?,
+        gate: Some(InitGate::newest(config.cluster.enforce_access)),
+    })
+}
+
+/// Asks every address of every seed. Fails unless all of them answer.
+async fn ask_seeds(
+    dialler: &Dialler,
+    config: &Config,
+) -> Result<BTreeMap<NodeId, Introduction>, Failure> {
+    let mut asking = JoinSet::new();
+    for seed in &config.node.seeds {
+        let mut addresses = dialler.connector.resolve(seed.as_str()).await?;
+        // Nodes that listen on IPv4 cannot answer at the IPv6 addresses of their names.
+        addresses.retain(|it| it.is_ipv4() || config.listen.quic.is_ipv6());
+        let name = Some(seed).filter(|_| addresses.len() == 1);
+        for address in addresses {
+            asking.spawn(ask(dialler.clone(), address, name.cloned()));
+        }
+    }
+    asking.join_all().await.into_iter().collect()
+}
+
+/// `name` is a seed that has only this address, and so stays valid if that changes.
+async fn ask(
+    dialler: Dialler,
+    address: SocketAddr,
+    name: Option<Address>,
+) -> Result<(NodeId, Introduction), Failure> {
+    let address = Address::new(address.to_string())?;
+    // A node connects to itself only if it expects to.
+    let attempts = [None, Some(dialler.node)].map(|node| {
+        let expect = Expect {
+            cluster: dialler.cluster,
+            node,
+        };
+        dialler
+            .connector
+            .connect(address.as_str(), Alpn::Peer, Some(expect))
+    });
+    let connection = race::first_success(attempts)
+        .await
+        .map_err(|mut errors| errors.remove(0))?;
+    let reply = connection
+        .call(NodeRequest::Introduce.encode()?, ANSWER_WITHIN)
+        .await;
+    let node = connection.peer().and_then(|peer| peer.node());
+    match reply.ok().and_then(|it| NodeReply::decode(&it).ok()) {
+        Some(NodeReply::Introduction(mut answer)) if node == Some(answer.member.node) => {
+            if answer.member.addresses.is_empty() {
+                answer.member.addresses.push(name.unwrap_or(address));
+            }
+            Ok((answer.member.node, answer))
+        }
+        _ => Err(format!(
+            "{address} has not said whether it is empty; it may run an earlier release"
+        )
+        .into()),
+    }
+}
+
+const SHORTEST_PAUSE: Duration = Duration::from_millis(50);
+const LONGEST_PAUSE: Duration = Duration::from_secs(2);

@@ -1,0 +1,52 @@
+//! Writes what a bug report needs into one JSON file. The log is left out: it has the keys of slow
+//! requests.
+
+use std::fs::File;
+use std::path::Path;
+
+use anyhow::Context;
+use serde_json::{Value, json};
+
+use super::{Report, reachable};
+use runtime::config::Config;
+use starling_cli::{clock, http};
+
+pub(super) async fn write(
+    file: &Path,
+    report: &Report,
+    config: Option<&Config>,
+    status: Option<Value>,
+) -> anyhow::Result<()> {
+    let mut bundle = json!({
+        "v": 1,
+        "version": env!("CARGO_PKG_VERSION"),
+        "time": clock::wall().as_secs(),
+        "kernel": std::fs::read_to_string("/proc/version").ok(),
+        "cores": std::thread::available_parallelism().ok(),
+        "doctor": report.to_json(),
+        "status": status,
+    });
+    if let Some(config) = config {
+        let mut values = config.values();
+        // A URL may contain a password.
+        values.remove("traces.endpoint");
+        bundle["configuration"] = json!(values);
+        for page in ["readyz", "metrics"] {
+            let answer = http::get(reachable(config.listen.http), &format!("/{page}")).await;
+            bundle[page] = json!(
+                answer
+                    .as_ref()
+                    .ok()
+                    .map(|it| it.body.lines().collect::<Vec<_>>())
+            );
+        }
+    }
+    let written =
+        File::create_new(file).and_then(|it| Ok(serde_json::to_writer_pretty(it, &bundle)?));
+    written.with_context(|| {
+        format!(
+            "the bundle was not written to {}; name a new file",
+            file.display()
+        )
+    })
+}

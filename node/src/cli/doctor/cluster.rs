@@ -1,0 +1,232 @@
+//! Checks a cluster by what its nodes say of themselves.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::{DAY, Finding, Report};
+use protocol::health::{PartitionState, Verdict};
+use ring::{NodeId, ReplicaCount};
+use starling::{Client, ClientBuilder};
+use starling_cli::clock;
+use starling_cli::status::{MemberSummary, Summary};
+
+/// Returns the output of `status --json`, if the cluster answers.
+pub(super) async fn check(builder: ClientBuilder, report: &mut Report) -> Option<Value> {
+    let collected = async {
+        let client = builder.connect().await?;
+        let summary = Summary::collect(&client).await?;
+        anyhow::Ok((client, summary))
+    };
+    let (client, summary) = match collected.await {
+        Ok(collected) => collected,
+        Err(error) => {
+            report.add(
+                "connection",
+                [Finding::new(format!("{error:#}"), NO_ANSWER)],
+            );
+            return None;
+        }
+    };
+    let members = &summary.members;
+    let advice = summary
+        .advice
+        .iter()
+        .filter(|_| summary.health.verdict != Verdict::Healthy);
+    report.add(
+        "health",
+        advice.map(|text| {
+            let (what, next) = text
+                .split_once("Next: ")
+                .unwrap_or((text, "starling status"));
+            Finding::new(what.trim(), next)
+        }),
+    );
+    report.add("UDP ports", udp_ports(&client, members).await);
+    report.add("clocks", members.iter().filter_map(wrong_clock));
+    report.add("certificates", members.iter().flat_map(certificates));
+    report.add("space", members.iter().filter_map(space));
+    report.add("versions", versions(&client, members).await);
+    report.add("settings", settings(members));
+    report.add("zones", zones(&summary));
+    let is_open = summary.json["access_enforced"] != true;
+    report.add(
+        "access",
+        is_open.then(|| {
+            Finding::new(
+                "the cluster is open: every client may do everything",
+                "starling access audit, then starling access enforce",
+            )
+        }),
+    );
+    client.close().await;
+    Some(summary.json)
+}
+
+/// Finds the nodes that their peers hear, and this machine does not.
+async fn udp_ports(client: &Client, members: &[MemberSummary]) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for member in members
+        .iter()
+        .filter(|it| it.status.reachable && it.vitals.is_none())
+    {
+        let (name, address) = (&member.status.name, &member.status.address);
+        if client
+            .status()
+            .on_node(NodeId(member.status.node))
+            .await
+            .is_err()
+        {
+            let port = address.rsplit(':').next().unwrap_or_default();
+            findings.push(Finding::new(
+                format!("other nodes reach {name}, but this machine gets no answer from {address}"),
+                format!(
+                    "allow UDP in each firewall on the way, such as by `sudo ufw allow \
+                     {port}/udp`; check listen.advertise"
+                ),
+            ));
+        }
+    }
+    findings
+}
+
+fn wrong_clock(member: &MemberSummary) -> Option<Finding> {
+    let (name, ahead) = (&member.status.name, member.status.clock_ahead_ms);
+    let side = if ahead > 0 { "ahead" } else { "behind" };
+    (ahead != 0).then(|| {
+        Finding::new(
+            format!("the clock of {name} is {} ms {side}", ahead.unsigned_abs()),
+            format!("on {name}: sudo timedatectl set-ntp true"),
+        )
+    })
+}
+
+fn certificates(member: &MemberSummary) -> impl Iterator<Item = Finding> {
+    let (name, now) = (&member.status.name, clock::wall().as_secs());
+    let all = member.vitals.iter().flat_map(|it| &it.certificates);
+    all.filter(move |(_, at)| *at < now + 30 * DAY)
+        .map(move |(what, at)| {
+            Finding::new(
+                format!(
+                    "{name} depends on {what}, which has {} days left",
+                    at.saturating_sub(now) / DAY
+                ),
+                format!(
+                    "starling cert node {name} --renew; for an authority, first starling cert ca \
+                     --renew"
+                ),
+            )
+        })
+}
+
+fn space(member: &MemberSummary) -> Option<Finding> {
+    let (name, used) = (&member.status.name, member.status.disk_bytes);
+    let free = member
+        .vitals
+        .as_ref()?
+        .free_bytes
+        .filter(|&it| it < used / 2)?;
+    Some(Finding::new(
+        format!(
+            "{name} stores {} MiB, and has only {} MiB free",
+            used >> 20,
+            free >> 20
+        ),
+        format!("enlarge the disk of {name}, or add a node with starling ring join"),
+    ))
+}
+
+async fn versions(client: &Client, members: &[MemberSummary]) -> Option<Finding> {
+    let (mut versions, mut is_unfinished) = (Vec::new(), false);
+    for member in members.iter().filter(|it| it.status.reachable) {
+        let asked = client.node_status().on_node(NodeId(member.status.node));
+        let Ok(status) = asked.await else { continue };
+        is_unfinished |= status.formats.is_some_and(|it| it.in_use < it.supported);
+        versions.push((
+            status
+                .vitals
+                .map_or_else(|| "an earlier release".to_owned(), |it| it.version),
+            member,
+        ));
+    }
+    match differences(versions) {
+        Some(what) => Some(Finding::new(what, "upgrade the older nodes, one at a time")),
+        None => is_unfinished.then(|| {
+            Finding::new(
+                "the cluster does not use its newest format yet",
+                "starling upgrade finish, once you will not roll back",
+            )
+        }),
+    }
+}
+
+fn settings(members: &[MemberSummary]) -> Vec<Finding> {
+    let mut values: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for member in members {
+        for (key, value) in member.vitals.iter().flat_map(|it| &it.settings) {
+            values.entry(key).or_default().push((value.clone(), member));
+        }
+    }
+    let finding = |(key, values)| {
+        let what = format!("{key} is {}", differences(values)?);
+        Some(Finding::new(
+            what,
+            format!("give {key} one value everywhere, and restart those nodes"),
+        ))
+    };
+    values.into_iter().filter_map(finding).collect()
+}
+
+/// Says which members have which value, unless all have the same.
+fn differences(values: Vec<(String, &MemberSummary)>) -> Option<String> {
+    let mut names: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for (value, member) in values {
+        names.entry(value).or_default().push(&member.status.name);
+    }
+    let groups: Vec<_> = names
+        .iter()
+        .map(|(it, names)| format!("{it} at {}", names.join(", ")))
+        .collect();
+    (groups.len() > 1).then(|| groups.join("; "))
+}
+
+/// Finds the zones without which some partition has no majority, although it survives one node.
+fn zones(summary: &Summary) -> Vec<Finding> {
+    let (layout, members) = (&summary.layout, &summary.members);
+    let counts: BTreeSet<ReplicaCount> = summary
+        .health
+        .buckets
+        .iter()
+        .map(|it| it.group.n)
+        .chain([layout.n()])
+        .collect();
+    let lists = counts.iter().flat_map(|&n| {
+        layout
+            .q_bits()
+            .partitions()
+            .filter_map(move |it| layout.owners(n, it))
+    });
+    let lists: Vec<_> = lists.filter(|it| it.len() > 2).collect();
+    let mut zones: BTreeMap<&str, Vec<&MemberSummary>> = BTreeMap::new();
+    for member in members {
+        zones.entry(&member.status.zone).or_default().push(member);
+    }
+    let finding =
+        |(zone, inside): (&str, Vec<&MemberSummary>)| {
+            let is_outside = |node: &NodeId| inside.iter().all(|it| it.status.node != node.0);
+            let mut states = lists.iter().map(|it| {
+                PartitionState::with_owners(it.iter().filter(is_outside).count(), it.len())
+            });
+            let name = &inside.last()?.status.name;
+            states.any(|it| it <= PartitionState::BelowQuorum).then(|| Finding::new(
+            format!("requests fail if zone {zone} does, because it has half of some keys' owners \
+                or more"),
+            format!("put the nodes into three failure domains: starling ring zone {name} ZONE \
+                --apply"),
+        ))
+        };
+    zones.into_iter().filter_map(finding).collect()
+}
+
+const NO_ANSWER: &str = "if the node runs and has a cluster (curl localhost:7480/readyz on its \
+    machine), allow its port for UDP, not only for TCP: sudo ufw allow 7401/udp";

@@ -1,0 +1,105 @@
+//! Checks the machine of a node, which need not run.
+
+use std::fs;
+
+use rustix::process::{Resource, getrlimit};
+
+use super::{DAY, Finding, Report, as_node};
+use crate::cli::config::ConfigPath;
+use runtime::FILES_NEEDED;
+use runtime::config::Config;
+use starling_cli::clock;
+
+/// Returns the configuration, if it can be read.
+pub(super) fn check(file: &ConfigPath, report: &mut Report) -> Option<Config> {
+    let invalid =
+        |what: String| Finding::new(what, "correct that, and run `starling config check`");
+    report.add(
+        "UDP buffers",
+        udp_buffers(|name| fs::read_to_string(format!("/proc/sys/net/core/{name}")).ok()),
+    );
+    report.add("open files", open_files());
+    let (config, mut problems) = match file.load() {
+        Ok(loaded) => loaded,
+        Err(error) => {
+            report.add("configuration", [invalid(error.to_string())]);
+            return None;
+        }
+    };
+    problems.extend(runtime::check(&config).err().map(|it| it.to_string()));
+    report.add("configuration", problems.into_iter().map(invalid));
+    let (now, expiries) = (clock::wall(), as_node(&config).certificate_expiries());
+    let near = expiries
+        .iter()
+        .filter(|it| it.at.as_secs() < now.as_secs() + 30 * DAY);
+    report.add(
+        "certificates here",
+        near.map(|it| Finding::new(it.describe(now), it.remedy())),
+    );
+    report.add("space here", space(&config));
+    Some(config)
+}
+
+fn udp_buffers(read: impl Fn(&str) -> Option<String>) -> Option<Finding> {
+    let limits = ["rmem_max", "wmem_max"].map(|name| read(name)?.trim().parse::<u64>().ok());
+    let least = limits
+        .into_iter()
+        .flatten()
+        .min()
+        .filter(|&it| it < UDP_BUFFER)?;
+    Some(Finding::new(
+        format!(
+            "the kernel allows {} KiB, so bursts lose packets",
+            least >> 10
+        ),
+        format!(
+            "sudo sysctl -w net.core.rmem_max={UDP_BUFFER} net.core.wmem_max={UDP_BUFFER}, and \
+             restart the node"
+        ),
+    ))
+}
+
+fn open_files() -> Option<Finding> {
+    let allowed = getrlimit(Resource::Nofile)
+        .maximum
+        .filter(|&it| it < FILES_NEEDED)?;
+    Some(Finding::new(
+        format!("a process may open {allowed}, and a node needs {FILES_NEEDED}"),
+        "ulimit -n 65536 as root, or LimitNOFILE=65536 in `sudo systemctl edit starling`",
+    ))
+}
+
+fn space(config: &Config) -> Option<Finding> {
+    let directory = config.node.data_dir.ancestors().find(|it| it.exists())?;
+    let wanted = 2 * config.storage.reserve.bytes() as u64;
+    let free = store::free_bytes(directory)
+        .ok()
+        .filter(|&it| it < wanted)?;
+    Some(Finding::new(
+        format!(
+            "{} MiB are free, and writes stop at storage.reserve, {}",
+            free >> 20,
+            config.storage.reserve
+        ),
+        format!(
+            "df -h {}, and free up space there or enlarge the disk",
+            directory.display()
+        ),
+    ))
+}
+
+const UDP_BUFFER: u64 = 4 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::udp_buffers;
+
+    #[test]
+    fn the_smaller_limit_of_udp_buffers_counts() {
+        let sending = |limit: &str| {
+            udp_buffers(|it| Some(if it == "wmem_max" { limit } else { "4194304\n" }.to_owned()))
+        };
+        assert!(sending("212992\n").unwrap().what.contains("208 KiB"));
+        assert!(sending("4194304\n").is_none());
+    }
+}

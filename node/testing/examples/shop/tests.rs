@@ -1,0 +1,52 @@
+//! The shop on a real cluster.
+
+use reqwest::{Method, RequestBuilder, StatusCode};
+use tokio::net::TcpListener;
+
+use super::{SESSION, shop};
+use starling_testing::TestCluster;
+
+/// Starts an instance of the shop. Returns a function that makes requests to it.
+async fn open(cluster: &TestCluster) -> impl Fn(Method, &str) -> RequestBuilder + use<> {
+    let router = shop(cluster.client().await.unwrap()).await.unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(axum::serve(listener, router).into_future());
+    let http = reqwest::Client::builder().no_proxy().build().unwrap();
+    move |method, path| http.request(method, format!("http://{address}{path}"))
+}
+
+#[tokio::test]
+async fn nothing_is_oversold_and_a_cart_is_seen_at_another_instance_with_a_node_down() {
+    let mut cluster = TestCluster::start(3).await.unwrap();
+    let (first, second) = (open(&cluster).await, open(&cluster).await);
+    let post = async |path| first(Method::POST, path).send().await.unwrap();
+    assert_eq!(post("/stock/tea/3").await.status(), StatusCode::OK);
+    let reserved = post("/carts/ada/tea/2").await;
+    assert_eq!(reserved.status(), StatusCode::OK);
+    assert_eq!(
+        post("/carts/eve/tea/2").await.status(),
+        StatusCode::CONFLICT
+    );
+
+    cluster.kill(0);
+    let request = second(Method::GET, "/carts/ada").header(SESSION, &reserved.headers()[SESSION]);
+    assert_eq!(
+        request.send().await.unwrap().text().await.unwrap(),
+        r#"{"tea":2}"#
+    );
+}
+
+#[tokio::test]
+async fn a_forged_token_is_refused_and_an_outage_is_reported() {
+    let mut cluster = TestCluster::start(1).await.unwrap();
+    let shop = open(&cluster).await;
+    let forged = shop(Method::GET, "/carts/ada").header(SESSION, "forged");
+    assert_eq!(
+        forged.send().await.unwrap().status(),
+        StatusCode::BAD_REQUEST
+    );
+    cluster.pause(0);
+    let response = shop(Method::GET, "/carts/ada").send().await.unwrap();
+    assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE);
+}

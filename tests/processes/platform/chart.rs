@@ -1,0 +1,275 @@
+//! Runs the commands of the chart's pods in network namespaces, with `/etc/hosts` as the DNS of
+//! Kubernetes and directories as its volumes.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::{env, fs};
+
+use anyhow::{Context, ensure};
+use serde_json::Value;
+use tokio::process::{Child, Command};
+
+use super::output_of;
+use crate::examples::page::root;
+use starling_tests::cluster::{fetch, outside_program, print_notice, starling, until};
+use starling_tests::netns::{Network, Sandbox, enter};
+
+const NODES: &str = "kv.default.svc.cluster.local";
+
+struct Kubernetes {
+    helm: PathBuf,
+    directory: PathBuf,
+    network: Network,
+    /// By ordinal: the namespace and the process.
+    pods: BTreeMap<usize, (usize, Child)>,
+    used_namespaces: usize,
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn its_pods_form_a_cluster_restart_with_new_addresses_and_scale_up() -> anyhow::Result<()> {
+    let Some(helm) = outside_program("helm")? else {
+        return Ok(());
+    };
+    match enter("platform::chart::its_pods_form_a_cluster_restart_with_new_addresses_and_scale_up")?
+    {
+        Sandbox::Inside => {}
+        Sandbox::Done => return Ok(()),
+        Sandbox::Unavailable(reason) => {
+            return print_notice(&format!("SKIPPED the chart: {reason}"));
+        }
+    }
+    let mut cluster = Kubernetes::new(helm, env::temp_dir()).await?;
+    cluster.scale(3).await?;
+    cluster.wait_until_healthy().await?;
+    cluster
+        .kv("bucket create carts && kv put carts ada tea")
+        .await?;
+    for ordinal in (0..3).rev() {
+        let (_, mut pod) = cluster.pods.remove(&ordinal).context("no pod")?;
+        cluster
+            .shell(&format!("kill {}", pod.id().context("it has ended")?))
+            .await?;
+        ensure!(pod.wait().await?.success());
+        cluster.scale(3).await?;
+        cluster.wait_until_healthy().await?;
+    }
+    cluster.scale(5).await?;
+    for name in ["kv-3", "kv-4"] {
+        let join = format!("ring join {name}");
+        until(&join, async || cluster.kv(&join).await.ok()).await?;
+    }
+    cluster.kv("ring apply").await?;
+    cluster.wait_until_healthy().await?;
+    ensure!(cluster.kv("get carts ada").await?.trim() == "tea");
+    let status = cluster.kv("status").await?;
+    ensure!(
+        status.contains("zone-0") && status.contains("5 nodes"),
+        "{status}"
+    );
+
+    cluster.kv("access grant client backup,monitor").await?;
+    let job = cluster.render("backup", 5).await?;
+    let mut backup = cluster.command(&job["spec"]["jobTemplate"], 0, 8)?;
+    output_of(&mut backup).await?;
+    ensure!(
+        cluster
+            .kv("backup list repository --max-age 1h")
+            .await
+            .is_ok()
+    );
+    let _gateway = cluster
+        .command(&cluster.render("gateway", 5).await?, 0, 8)?
+        .spawn()?;
+    let address = SocketAddr::new(cluster.network.address(8), 7490);
+    until("the gateway answers", async || {
+        fetch(address, "/livez").await.ok()
+    })
+    .await?;
+    Ok(())
+}
+
+impl Kubernetes {
+    async fn new(helm: PathBuf, directory: PathBuf) -> anyhow::Result<Self> {
+        let chart = root().join("deploy/helm");
+        output_of(Command::new(&helm).args(["lint", "--strict"]).arg(&chart)).await?;
+        let cluster = Self {
+            helm,
+            directory,
+            network: Network::make(9)?,
+            pods: BTreeMap::new(),
+            used_namespaces: 0,
+        };
+        cluster
+            .shell(&format!("cp -r {} chart\n{SET_UP}", chart.display()))
+            .await?;
+        Ok(cluster)
+    }
+
+    /// Returns one template of the chart as JSON, which Helm itself converts it to.
+    async fn render(&self, template: &str, replicas: usize) -> anyhow::Result<Value> {
+        let include = format!(r#"include "starling/templates/{template}.yaml" ."#);
+        fs::write(
+            self.directory.join("chart/templates/json.yaml"),
+            format!("{{{{ {include} | fromYaml | toJson }}}}"),
+        )?;
+        let values = format!("replicas={replicas},{VALUES}");
+        let mut command = Command::new(&self.helm);
+        command.args([
+            "template",
+            "kv",
+            "chart",
+            "-n",
+            "default",
+            "-s",
+            "templates/json.yaml",
+            "--set",
+            &values,
+        ]);
+        let text = output_of(command.current_dir(&self.directory)).await?;
+        Ok(serde_json::from_str(
+            text.lines()
+                .find(|it| it.starts_with('{'))
+                .context("no JSON")?,
+        )?)
+    }
+
+    /// Starts the pods that are missing, each with a new address.
+    async fn scale(&mut self, replicas: usize) -> anyhow::Result<()> {
+        let (map, set) = (
+            self.render("configmap", replicas).await?,
+            self.render("statefulset", replicas).await?,
+        );
+        for ordinal in 0..replicas {
+            if self.pods.contains_key(&ordinal) {
+                continue;
+            }
+            let config = self.directory.join(format!("kv-{ordinal}/config"));
+            fs::create_dir_all(&config)?;
+            let text = map["data"]["starling.toml"]
+                .as_str()
+                .context("no configuration")?;
+            fs::write(config.join("starling.toml"), self.mounted(text, ordinal))?;
+            let pod = self.command(&set, ordinal, self.used_namespaces)?.spawn()?;
+            self.pods.insert(ordinal, (self.used_namespaces, pod));
+            self.used_namespaces += 1;
+        }
+        let line = |(ordinal, (at, _)): (_, &(usize, _))| {
+            format!(
+                "{} {NODES} kv-{ordinal}.{NODES}\n",
+                self.network.address(*at)
+            )
+        };
+        Ok(fs::write(
+            self.directory.join("hosts"),
+            self.pods.iter().map(line).collect::<String>(),
+        )?)
+    }
+
+    /// Returns the command of a workload's container, with its environment.
+    fn command(
+        &self,
+        workload: &Value,
+        ordinal: usize,
+        namespace: usize,
+    ) -> anyhow::Result<Command> {
+        let container = &workload["spec"]["template"]["spec"]["containers"][0];
+        let (launcher, pod) = (self.network.launcher(namespace), format!("kv-{ordinal}"));
+        let mut command = self.program(&launcher[0])?;
+        let words = container["command"]
+            .as_array()
+            .context("no command")?
+            .iter();
+        command
+            .args(&launcher[1..])
+            .args(words.filter_map(|it| Some(self.mounted(it.as_str()?, ordinal))));
+        for variable in container["env"].as_array().context("no environment")? {
+            let value = match variable["valueFrom"]["fieldRef"]["fieldPath"].as_str() {
+                Some("metadata.name") => pod.clone(),
+                // Only the first pod has a zone.
+                Some(_) if ordinal == 0 => "zone-0".to_owned(),
+                Some(_) => String::new(),
+                None => variable["value"]
+                    .as_str()
+                    .context("no value")?
+                    .replace("$(POD)", &pod),
+            };
+            command.env(
+                variable["name"].as_str().context("no name")?,
+                self.mounted(&value, ordinal),
+            );
+        }
+        Ok(command)
+    }
+
+    fn mounted(&self, text: &str, ordinal: usize) -> String {
+        let directory = self.directory.display();
+        text.replace("/etc/starling/tls", &format!("{directory}/certs"))
+            .replace(
+                "/etc/starling/config",
+                &format!("{directory}/kv-{ordinal}/config"),
+            )
+            .replace("/var/lib/starling", &format!("{directory}/kv-{ordinal}"))
+    }
+
+    async fn wait_until_healthy(&self) -> anyhow::Result<()> {
+        for (at, _) in self.pods.values() {
+            let address = SocketAddr::new(self.network.address(*at), 7480);
+            let is_ready = async || {
+                fetch(address, "/readyz")
+                    .await
+                    .ok()
+                    .filter(|it| it.0 == 200)
+            };
+            until("the pod is ready", is_ready).await?;
+        }
+        until("the cluster is healthy", async || {
+            self.kv("status").await.ok().map(drop)
+        })
+        .await
+    }
+
+    async fn kv(&self, line: &str) -> anyhow::Result<String> {
+        let url = format!(
+            "starling://{NODES}:7401/?ca=certs/ca.pem&cert=certs/ops.pem\
+             &key=certs/ops.key&timeout=60s"
+        );
+        self.shell(&format!(
+            "kv() {{ starling -s '{url}' \"$@\"; }}; kv {line}"
+        ))
+        .await
+    }
+
+    async fn shell(&self, script: &str) -> anyhow::Result<String> {
+        output_of(self.program("sh")?.args(["-ec", script])).await
+    }
+
+    fn program(&self, name: impl AsRef<Path>) -> anyhow::Result<Command> {
+        let binary = starling()?;
+        let path = format!(
+            "{}:{}",
+            binary.parent().context("no directory")?.display(),
+            env::var("PATH")?
+        );
+        let mut command = Command::new(name.as_ref());
+        // Otherwise a name has only its first address in `/etc/hosts`.
+        command
+            .env("PATH", path)
+            .env("RESOLV_MULTI", "on")
+            .current_dir(&self.directory);
+        Ok(command)
+    }
+}
+
+const VALUES: &str = "cluster.partitionBits=5,gateway.enabled=true,backup.enabled=true,\
+    backup.repository=repository,settings.storage\\.cache=4MiB";
+const SET_UP: &str = "
+    starling cert ca
+    starling cert node kv-0 kv-1 kv-2 kv-3 kv-4
+    starling cert client ops --admin
+    starling cert client client
+    echo the-token-of-the-tests >certs/token
+    chmod 440 certs/*
+    touch hosts
+    mount --bind hosts /etc/hosts
+";

@@ -1,0 +1,87 @@
+//! Nodes form a cluster once, and follow their configuration on SIGHUP.
+
+use anyhow::ensure;
+
+use super::logs;
+use starling_tests::cluster::{Cluster, Options, Signal, fetch};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_forms_when_all_seeds_answer_and_not_again_after_disks_are_lost()
+-> anyhow::Result<()> {
+    let mut cluster = Cluster::start_uninitialised(Options::default()).await?;
+    let seeds: Vec<_> = cluster
+        .nodes()
+        .iter()
+        .map(|it| it.quic().to_string())
+        .collect();
+    let section =
+        |nodes| format!("[cluster]\nexpect = {nodes}\npartition_bits = 4\nenforce_access = true\n");
+    cluster.node(2).kill()?;
+    for at in 0..3 {
+        cluster.node(at).set_seeds(seeds.clone())?;
+        cluster.node(at).configure(&section(2))?;
+    }
+    // Two nodes answer, as expected, but a third seed does not.
+    (0..2).try_for_each(|at| cluster.node(at).signal(Signal::Hangup))?;
+    logs(
+        cluster.node(0),
+        "cluster.expect has changed, and applies from now on",
+    )
+    .await?;
+    logs(cluster.node(0), "no cluster is formed yet").await?;
+    cluster.node(2).start()?;
+    logs(
+        cluster.node(2),
+        "the seeds lead to 3 nodes, and cluster.expect is 2",
+    )
+    .await?;
+    for at in 0..3 {
+        cluster.node(at).configure(&section(3))?;
+        cluster.node(at).signal(Signal::Hangup)?;
+    }
+    cluster.wait_ready().await?;
+    let admin = cluster.client().await?;
+    admin.create_bucket("users").await?;
+    admin.bucket("users").put("ada", "Ada").w(3).await?;
+    let shop = cluster.certificates().client("shop")?;
+    cluster
+        .run_line_as(&shop, "get users ada")
+        .await?
+        .expect(1, &["lacks `read`"])?;
+
+    for at in 0..3 {
+        cluster.node(at).kill()?;
+    }
+    for at in 0..2 {
+        cluster.node(at).wipe()?;
+        cluster.node(at).start()?;
+        cluster.node(at).wait_alive().await?;
+        ensure!(fetch(cluster.node(at).http(), "/readyz").await?.0 == 503);
+    }
+    cluster.node(2).start()?;
+    cluster.wait_ready().await?;
+    cluster
+        .run_line("get users ada --timeout 60s")
+        .await?
+        .expect(0, &["Ada"])?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sighup_applies_what_it_can_and_names_the_rest() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(Options {
+        nodes: 1,
+        ..Options::default()
+    })
+    .await?;
+    let node = cluster.node(0);
+    node.configure("[log]\nlevel = \"loud\"\n")?;
+    node.signal(Signal::Hangup)?;
+    logs(node, "the node keeps its configuration").await?;
+    node.configure("[log]\nlevel = \"trace\"\n[limits]\nsiblings = 5\n")?;
+    node.signal(Signal::Hangup)?;
+    logs(node, "limits.siblings has changed; restart the node").await?;
+    cluster.run_line("bucket create users").await?;
+    logs(cluster.node(0), " TRACE ").await?;
+    cluster.finish()
+}

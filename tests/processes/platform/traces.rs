@@ -1,0 +1,107 @@
+//! One trace through three nodes, and `--explain`.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
+
+use anyhow::ensure;
+use axum::routing::post;
+use axum::{Json, Router};
+use serde_json::Value;
+use tokio::net::TcpListener;
+use tokio::process::Command;
+
+use super::output_of;
+use starling_tests::cluster::{Cluster, Options, starling, until};
+
+const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
+const CALLER: &str = "b7ad6b7169203331";
+
+/// Starts a collector. Returns its URL, and the spans that it gets, each with its `node`.
+async fn collector() -> anyhow::Result<(String, Arc<Mutex<Vec<Value>>>)> {
+    let (listener, spans) = (
+        TcpListener::bind("127.0.0.1:0").await?,
+        Arc::<Mutex<Vec<_>>>::default(),
+    );
+    let (url, all) = (
+        format!("http://{}", listener.local_addr()?),
+        Arc::clone(&spans),
+    );
+    let receive = move |Json(mut body): Json<Value>| async move {
+        let mut own = body["resourceSpans"][0].take();
+        let node = own["resource"]["attributes"][2]["value"]["stringValue"].take();
+        for span in own["scopeSpans"][0]["spans"].as_array_mut().unwrap() {
+            span["node"] = node.clone();
+            all.lock().unwrap().push(span.take());
+        }
+    };
+    tokio::spawn(
+        axum::serve(listener, Router::new().route("/v1/traces", post(receive))).into_future(),
+    );
+    Ok((url, spans))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_sampled_write_has_spans_at_all_owners_and_others_have_none() -> anyhow::Result<()> {
+    let (url, spans) = collector().await?;
+    let mut cluster = Cluster::start(Options::default()).await?;
+    for at in 0..3 {
+        cluster.node(at).stop().await?;
+        cluster
+            .node(at)
+            .configure(&format!("[traces]\nendpoint = \"{url}\"\n"))?;
+        cluster.node(at).start()?;
+    }
+    cluster.wait_ready().await?;
+    let client = cluster.client().await?;
+    client.create_bucket("carts").await?;
+    until("all owners answer", async || {
+        client.bucket("carts").get("ada").r(3).await.ok().map(drop)
+    })
+    .await?;
+    for flags in ["00", "01"] {
+        let mut command = Command::new(starling()?);
+        command.args([
+            "--seed",
+            &cluster.url(),
+            "put",
+            "carts",
+            "secret",
+            flags,
+            "-w",
+            "3",
+        ]);
+        output_of(command.env("TRACEPARENT", format!("00-{TRACE}-{CALLER}-{flags}"))).await?;
+    }
+    let spans = until("all nodes have reported", async || {
+        let spans = spans.lock().unwrap().clone();
+        let writers = spans
+            .iter()
+            .filter(|it| it["name"].as_str().unwrap().ends_with(" write"));
+        let nodes: BTreeSet<_> = writers.map(|it| it["node"].as_str()).collect();
+        (nodes.len() == 3).then(|| spans.clone())
+    })
+    .await?;
+    for span in &spans {
+        let has_parent = spans.iter().any(|it| it["spanId"] == span["parentSpanId"]);
+        ensure!(
+            span["traceId"] == TRACE && (has_parent || span["parentSpanId"] == CALLER),
+            "{span}"
+        );
+        ensure!(!span.to_string().contains("secret"));
+    }
+    ensure!(spans.iter().any(|it| it["name"] == "store"));
+
+    let explained = cluster.run_line("get carts secret -r 3 --explain").await?;
+    explained.expect(
+        4,
+        &[
+            "read of carts secret at n",
+            "queue",
+            "store",
+            "n1",
+            "n2",
+            "n3",
+        ],
+    )?;
+    cluster.finish()
+}
