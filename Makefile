@@ -67,7 +67,7 @@ all_of = +@STARLING_SUMMARY=$(SUMMARY) $(MAKE) --no-print-directory --keep-going
 
 .PHONY: help demo install package test setup test-programs check format tidy lint lint-script lean doc items \
 	build unit units pure-tests other-tests doctests mutants sim chaos release-check crates newest upgrade \
-	chart fuzz fix reference bench-help clean $(RELEASED)
+	chart fuzz fix reference bench bench-help clean $(RELEASED)
 
 # These compile whole crates once. Incremental data would only cost them time and gigabytes.
 test demo: export CARGO_INCREMENTAL ?= 0
@@ -195,6 +195,9 @@ fix: setup ## Applies what clippy and rustfmt can repair.
 reference: setup ## Generates docs/reference from the code; `make test` checks that it is current.
 	$(call step,reference,STARLING_WRITE_REFERENCE=yes cargo test --workspace --locked --quiet \
 		--test processes reference::)
+
+bench: $(BINARY) ## Starts three nodes, and prints the first tables of docs/performance.md.
+	$(call step,bench,mkdir -p target && deploy/bench.sh $(BINARY) target/latency.svg)
 
 bench-help: setup ## How to measure a cluster.
 	@$(STARLING) bench --help $(ARGS)

@@ -12,7 +12,7 @@ cluster:
   partitionBits: 8
   enforceAccess: true
 
-# Further keys of the configuration, such as `storage.cache: 1GiB`.
+# Further keys of the configuration, such as `storage.cache: 1GiB`. With --set, escape their dot.
 settings: {}
 
 storage:

@@ -52,6 +52,9 @@ spec:
             - {name: STARLING_TLS_CERT, value: /etc/starling/tls/$(POD).pem}
             - {name: STARLING_TLS_KEY, value: /etc/starling/tls/$(POD).key}
             {{- range $key, $value := .Values.settings }}
+            {{- if or (kindIs "map" $value) (kindIs "slice" $value) }}
+            {{- fail (print "settings." $key ": write keys such as storage.cache whole, with lists as text") }}
+            {{- end }}
             - name: STARLING_{{ $key | replace "." "_" | upper }}
               value: {{ kindIs "float64" $value | ternary (int64 $value) $value | quote }}
             {{- end }}

@@ -64,6 +64,9 @@ pub enum Error {
     /// A node cannot start.
     #[error(transparent)]
     Start(#[from] runtime::StartError),
+    /// The nodes run, and did not accept the plan of the cluster.
+    #[error(transparent)]
+    Init(Box<dyn std::error::Error + Send + Sync>),
     /// The node with this number has started, and does not become ready.
     #[error("node {0} was not ready within a minute; a `tracing` subscriber shows its log")]
     NotReady(usize),
@@ -99,10 +102,9 @@ impl TestCluster {
             authority.issue_node(validity)?.save(path, &name)?;
             cluster.nodes.push(TestNode::start(path, &name)?);
         }
-        let seeds = cluster.addresses();
-        for node in &mut cluster.nodes {
-            node.form(&seeds);
-        }
+        TestNode::init(authority.cluster(), &cluster.nodes)
+            .await
+            .map_err(Error::Init)?;
         for number in 0..nodes {
             cluster.wait_until_ready(number).await?;
         }

@@ -9,12 +9,15 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::Error;
+use protocol::cluster::{InitGate, InitMember, InitPlan, Secret};
+use ring::{Address, ClusterId, NodeId, QBits, ReplicaCount};
 use runtime::config::Config;
-use runtime::{Node, Paused};
+use runtime::{Node, Paused, send_init};
 use store::MemoryEngine;
 
 #[derive(Debug)]
 pub(crate) struct TestNode {
+    id: NodeId,
     config: Config,
     memory: Arc<MemoryEngine>,
     paused: Option<Paused>,
@@ -32,6 +35,7 @@ impl TestNode {
         let node = Node::start_with(config.clone(), Arc::clone(&memory))?;
         config.listen.quic = node.quic_address();
         Ok(Self {
+            id: node.node_id(),
             config,
             memory,
             paused: None,
@@ -40,20 +44,32 @@ impl TestNode {
         })
     }
 
-    /// Tells the node with which others to form a cluster.
-    pub(crate) fn form(&mut self, all: &[SocketAddr]) {
-        let count = u8::try_from(all.len()).unwrap_or(u8::MAX);
-        let config = &mut self.config;
-        (config.cluster.expect, config.cluster.n) = (count, count.min(3));
-        config.node.seeds = all
-            .iter()
-            .filter_map(|it| it.to_string().try_into().ok())
-            .collect();
-        if let Some(node) = &self.running {
-            let mut started = config.clone();
-            started.listen.quic.set_port(0);
-            node.reloader()(Some(&started));
+    /// Creates a cluster of these nodes. That is quicker than letting them form one.
+    pub(crate) async fn init(
+        cluster: ClusterId,
+        nodes: &[Self],
+    ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        let mut members = Vec::new();
+        for Self { config, id, .. } in nodes {
+            members.push(InitMember {
+                node: *id,
+                name: config.node.name.clone(),
+                addresses: vec![Address::new(config.listen.quic.to_string())?],
+                zone: config.node.zone.clone(),
+                weight: config.node.weight,
+            });
         }
+        let plan = InitPlan {
+            cluster,
+            // It protects tokens from being forged, which no test needs.
+            secret: Secret::new(cluster.0.to_be_bytes()),
+            members,
+            q_bits: QBits::new(4)?,
+            n: ReplicaCount::new(nodes.len().min(3).try_into()?)?,
+            gate: Some(InitGate::newest(false)),
+        };
+        send_init(&nodes[0].config, plan).await?;
+        Ok(())
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
@@ -110,7 +126,6 @@ impl Drop for TestNode {
 
 const CONFIG: &str = r#"
 node = { name = "NAME", zone = "NAME", data_dir = "NAME" }
-cluster = { partition_bits = 4 }
 listen = { quic = "127.0.0.1:0", http = "127.0.0.1:0" }
 tls = { ca = "ca.pem", cert = "NAME.pem", key = "NAME.key" }
 storage = { engine = "memory" }

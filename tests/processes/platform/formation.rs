@@ -3,7 +3,7 @@
 use anyhow::ensure;
 
 use super::logs;
-use starling_tests::cluster::{Cluster, Options, Signal, fetch};
+use starling_tests::cluster::{Cluster, Options, Signal, fetch, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_forms_when_all_seeds_answer_and_not_again_after_disks_are_lost()
@@ -68,6 +68,36 @@ async fn a_cluster_forms_when_all_seeds_answer_and_not_again_after_disks_are_los
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn seeds_that_have_lost_their_disks_get_the_cluster_from_a_member_that_is_no_seed()
+-> anyhow::Result<()> {
+    let mut cluster = Cluster::start(Options::default()).await?;
+    cluster
+        .run_line("bucket create users")
+        .await?
+        .expect(0, &[])?;
+    let seeds: Vec<_> = cluster.nodes()[..2]
+        .iter()
+        .map(|it| it.quic().to_string())
+        .collect();
+    for at in 0..2 {
+        cluster.node(at).kill()?;
+        cluster.node(at).wipe()?;
+        cluster.node(at).set_seeds(seeds.clone())?;
+        cluster.node(at).configure("[cluster]\nexpect = 2\n")?;
+    }
+    // The member is silent until the seeds have found nothing that speaks against a new cluster.
+    cluster.node(2).signal(Signal::Stop)?;
+    (0..2).try_for_each(|at| cluster.node(at).start())?;
+    logs(cluster.node(0), "all nodes are there").await?;
+    cluster.node(2).signal(Signal::Continue)?;
+    cluster.wait_ready().await?;
+    for node in cluster.nodes() {
+        ensure!(!node.log()?.contains("a cluster was formed"));
+    }
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sighup_applies_what_it_can_and_names_the_rest() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(Options {
         nodes: 1,
@@ -78,10 +108,18 @@ async fn sighup_applies_what_it_can_and_names_the_rest() -> anyhow::Result<()> {
     node.configure("[log]\nlevel = \"loud\"\n")?;
     node.signal(Signal::Hangup)?;
     logs(node, "the node keeps its configuration").await?;
-    node.configure("[log]\nlevel = \"trace\"\n[limits]\nsiblings = 5\n")?;
+    node.configure("[log]\nlevel = \"debug\"\n[limits]\nsiblings = 5\n")?;
     node.signal(Signal::Hangup)?;
     logs(node, "limits.siblings has changed; restart the node").await?;
     cluster.run_line("bucket create users").await?;
-    logs(cluster.node(0), " TRACE ").await?;
+    until("the level is debug", async || {
+        cluster.run_line("get users ada -r 7").await.ok()?;
+        cluster.nodes()[0]
+            .log()
+            .ok()?
+            .contains(" DEBUG ")
+            .then_some(())
+    })
+    .await?;
     cluster.finish()
 }

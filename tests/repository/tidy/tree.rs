@@ -210,7 +210,14 @@ const CRATES: &[(&str, Names, Names)] = &[
     ),
     (
         "node/testing",
-        &["starling", "store", "runtime", "authority"],
+        &[
+            "ring",
+            "starling",
+            "protocol",
+            "store",
+            "runtime",
+            "authority",
+        ],
         &["rocksdb"],
     ),
     ("node", FAMILY, &["rocksdb"]),

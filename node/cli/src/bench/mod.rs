@@ -9,9 +9,10 @@
 //! Files: `workload` the kinds of operations · `operations` running one · `worker` the loop ·
 //! `preload` the data they need · `schedule` when operations start · `cpu` CPU time and memory of
 //! processes · `report` the result · `latency_log` the single latencies · `other_data` keys that
-//! a benchmark must not change.
+//! a benchmark must not change · `distribution` the choice of keys · `ycsb` its workloads.
 
 mod cpu;
+mod distribution;
 mod latency_log;
 mod operations;
 mod other_data;
@@ -20,6 +21,7 @@ mod report;
 mod schedule;
 mod worker;
 mod workload;
+mod ycsb;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -40,6 +42,7 @@ use super::output::Output;
 use super::progress_bar;
 pub use cpu::PortIn;
 use cpu::ProcessMonitor;
+use distribution::Distribution;
 use latency_log::LatencyLog;
 use report::BenchReport;
 use schedule::StopAfter;
@@ -58,6 +61,10 @@ pub struct BenchOptions {
     #[arg(long, default_value_t = 50, value_name = "PERCENT",
           value_parser = clap::value_parser!(u8).range(0..=100))]
     reads: u8,
+    /// How keys are chosen; `uniform` if omitted, and as YCSB says for its workloads. Where each
+    /// worker has its own keys, that many keys share each popularity.
+    #[arg(long, value_enum)]
+    distribution: Option<Distribution>,
     /// How long to measure.
     #[arg(long, value_parser = starling::parse_duration, default_value = "10s",
           value_name = "DURATION")]

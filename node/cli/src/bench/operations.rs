@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use super::worker::Benchmark;
-use super::workload::Workload;
+use super::workload::{Workload, ycsb};
 use starling::{Bucket, Client, Context, Error, Key, Query, Scan, StrongBucket, Write};
 
 /// Runs single operations of a benchmark.
@@ -29,6 +29,7 @@ impl OperationRunner<'_> {
     /// Runs one read.
     pub(super) async fn read(&mut self, key: String) -> Result<OperationResult, Error> {
         match self.benchmark.workload {
+            ycsb!() => self.run_ycsb(true).await,
             Workload::SetContains => self.contains(key).await,
             Workload::MapGet => self.read_field(key).await,
             Workload::Scan => self.scan_page(key).await,
@@ -102,6 +103,7 @@ impl OperationRunner<'_> {
                 list.push_back(self.benchmark.value.clone()).await?;
                 Ok(OperationResult::default())
             }
+            ycsb!() => self.run_ycsb(false).await,
             Workload::Queue => self.work(key).await,
             Workload::Watch => self.put_watched(key, context).await,
             Workload::Put
@@ -205,6 +207,7 @@ impl OperationRunner<'_> {
             | Workload::StrongPut
             | Workload::StrongGet
             | Workload::Watch
+            | ycsb!()
             | Workload::Lock => {
                 self.bucket.set(key).add_all(numbers.map(element)).await?;
             }
@@ -311,19 +314,22 @@ impl OperationRunner<'_> {
         Ok(OperationResult::default())
     }
 
-    async fn send<M: Send + 'static>(&self, write: Write<M>) -> Result<OperationResult, Error> {
+    pub(super) async fn send<M: Send + 'static>(
+        &self,
+        write: Write<M>,
+    ) -> Result<OperationResult, Error> {
         self.with_options(write).await?;
         Ok(OperationResult::default())
     }
 
-    fn with_r<T>(&self, query: Query<T>) -> Query<T> {
+    pub(super) fn with_r<T>(&self, query: Query<T>) -> Query<T> {
         match self.benchmark.r {
             Some(r) => query.r(r),
             None => query,
         }
     }
 
-    fn scan_with_r<T>(&self, scan: Scan<T>) -> Scan<T> {
+    pub(super) fn scan_with_r<T>(&self, scan: Scan<T>) -> Scan<T> {
         match self.benchmark.r {
             Some(r) => scan.r(r),
             None => scan,

@@ -27,6 +27,12 @@ pub(super) async fn check(
     if !is_named || only_reads || only_adds || options.overwrite {
         return Ok(());
     }
+    // These write more keys than can be named beforehand.
+    ensure!(
+        !matches!(workload, Workload::YcsbD | Workload::YcsbE),
+        "this workload inserts keys, which may replace others; nothing was changed: leave out \
+         --prefix or --bucket, or pass --overwrite"
+    );
     let benchmark = Benchmark::new(options, bucket.to_owned())?;
     let mut keys = (0..benchmark.keys).map(|number| benchmark.key(number));
     let mut reads = JoinSet::new();

@@ -103,6 +103,8 @@ async fn write(
         let from = number % writes_per_key(benchmark) * ELEMENTS_PER_WRITE;
         let key = benchmark.key(number / writes_per_key(benchmark));
         runner.preload(key, from).await
+    } else if benchmark.workload.is_ycsb() {
+        runner.write_record(number).await
     } else {
         runner.write(benchmark.key(number), None).await
     }

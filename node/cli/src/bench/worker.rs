@@ -16,6 +16,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use hdrhistogram::Histogram;
 
 use super::BenchOptions;
+use super::distribution::Distribution;
 use super::latency_log::LatencyLog;
 use super::operations::{OperationResult, OperationRunner};
 use super::schedule::{Schedule, ScheduledOperation};
@@ -38,13 +39,16 @@ pub(super) struct Benchmark {
     pub(super) bucket: String,
     prefix: String,
     pub(super) keys: u64,
+    pub(super) distribution: Distribution,
     reads: u8,
     pub(super) schedule: Schedule,
     stopped: AtomicBool,
     /// Operations finished, or elements preloaded, for the progress bar.
     pub(super) done: AtomicU64,
-    /// Jobs that were appended to queues.
+    /// Jobs that were appended to queues, or records whose inserts have begun.
     pub(super) appended: AtomicU64,
+    /// Records whose inserts have ended.
+    pub(super) inserted: AtomicU64,
     /// For `watch`: a copy of each key.
     pub(super) watched: BTreeMap<String, tokio::sync::Mutex<Live>>,
     tally: Mutex<OperationTally>,
@@ -100,11 +104,15 @@ impl Benchmark {
                 .clone()
                 .unwrap_or_else(|| random_prefix().to_owned()),
             keys: options.keys(),
+            distribution: options
+                .distribution
+                .unwrap_or_else(|| workload.distribution()),
             reads: options.reads,
             schedule: Schedule::new(options.rate, options.stop_after()),
             stopped: AtomicBool::new(false),
             done: AtomicU64::new(0),
             appended: AtomicU64::new(0),
+            inserted: AtomicU64::new(0),
             watched: BTreeMap::new(),
             tally: Mutex::new(OperationTally::new()?),
         })
@@ -204,7 +212,7 @@ impl BenchWorker {
     async fn run(mut self) {
         while let Some(operation) = self.benchmark.next() {
             let overdue = self.benchmark.wait_for(operation).await;
-            let key = self.random.u64(..self.key_count);
+            let key = self.draw_key();
             let percentile = self.random.u8(..100);
             let is_read = self
                 .benchmark
@@ -230,6 +238,15 @@ impl BenchWorker {
             }
             self.benchmark.done.fetch_add(1, Ordering::Relaxed);
         }
+    }
+
+    /// Returns the index of one of this worker's keys: the one beside a key drawn from all.
+    fn draw_key(&mut self) -> u64 {
+        let number = self
+            .benchmark
+            .distribution
+            .draw(self.benchmark.keys, &mut self.random);
+        (number / self.step).min(self.key_count - 1)
     }
 
     /// Runs an operation for as long as the schedule allows. Returns the message of its error.

@@ -2,6 +2,7 @@
 
 use clap::ValueEnum;
 
+use super::distribution::Distribution;
 use crate::bucket::BucketKind;
 use starling::Kind;
 
@@ -53,7 +54,32 @@ pub(super) enum Workload {
     Lock,
     /// Watch every key, write values, and wait until the watch has shown each.
     Watch,
+    /// YCSB A: half reads, half updates.
+    YcsbA,
+    /// YCSB B: 95 % reads, and updates.
+    YcsbB,
+    /// YCSB C: only reads.
+    YcsbC,
+    /// YCSB D: 95 % reads of the latest records, and inserts.
+    YcsbD,
+    /// YCSB E: 95 % scans of up to 100 records, and inserts.
+    YcsbE,
+    /// YCSB F: half reads, half reads followed by an update.
+    YcsbF,
 }
+
+/// The pattern of YCSB's workloads.
+macro_rules! ycsb {
+    () => {
+        Workload::YcsbA
+            | Workload::YcsbB
+            | Workload::YcsbC
+            | Workload::YcsbD
+            | Workload::YcsbE
+            | Workload::YcsbF
+    };
+}
+pub(super) use ycsb;
 
 impl Workload {
     /// Returns the kind of bucket that the workload needs.
@@ -73,6 +99,7 @@ impl Workload {
             Self::MapUpdate | Self::MapIncrement | Self::MapGet | Self::MapRemove => Kind::Map,
             Self::HllAdd => Kind::Sketch,
             Self::ListPush => Kind::List,
+            ycsb!() => Kind::Register,
         })
     }
 
@@ -96,6 +123,10 @@ impl Workload {
             Self::Members => ("members", "sadd"),
             Self::Length => ("length", "sadd"),
             Self::Estimate => ("estimate", "sadd"),
+            Self::YcsbA | Self::YcsbB | Self::YcsbC => ("read", "update"),
+            Self::YcsbD => ("read", "insert"),
+            Self::YcsbE => ("scan", "insert"),
+            Self::YcsbF => ("read", "modify"),
         };
         OperationNames { read, write }
     }
@@ -111,7 +142,10 @@ impl Workload {
             | Self::Members
             | Self::Length
             | Self::Estimate
+            | Self::YcsbC
             | Self::StrongGet => true,
+            Self::YcsbA | Self::YcsbF => percentile < 50,
+            Self::YcsbB | Self::YcsbD | Self::YcsbE => percentile < 95,
             Self::Mixed | Self::Queue => percentile < reads,
             Self::Put
             | Self::Counter
@@ -160,13 +194,14 @@ impl Workload {
             | Self::StrongPut
             | Self::StrongGet
             | Self::Watch
+            | ycsb!()
             | Self::Lock => KeyElements::default(),
         }
     }
 
     /// Whether all workers use all keys. Otherwise each worker has its own.
     pub(super) fn shares_keys(self) -> bool {
-        self.elements(None) != KeyElements::default()
+        self.is_ycsb() || self.elements(None) != KeyElements::default()
     }
 
     /// Whether concurrent writers of a key leave siblings.
@@ -176,7 +211,20 @@ impl Workload {
 
     /// Whether every key must be written before the measurement.
     pub(super) fn loads_keys(self) -> bool {
-        matches!(self, Self::Get | Self::Mixed | Self::StrongGet)
+        matches!(self, Self::Get | Self::Mixed | Self::StrongGet | ycsb!())
+    }
+
+    pub(super) fn is_ycsb(self) -> bool {
+        matches!(self, ycsb!())
+    }
+
+    /// Returns how keys are chosen by default.
+    pub(super) fn distribution(self) -> Distribution {
+        match self {
+            Self::YcsbD => Distribution::Latest,
+            _ if self.is_ycsb() => Distribution::Zipf,
+            _ => Distribution::Uniform,
+        }
     }
 
     /// Returns the name on the command line.

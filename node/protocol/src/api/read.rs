@@ -59,7 +59,7 @@ impl ClientApi {
         let (vnode, r) = (location.vnode, quorum(&location, read)?);
         let operation = ReadOperation {
             local: read.local,
-            is_large: matches!(read.part, Part::Count(_)),
+            is_costly: matches!(read.part, Part::Count(_)),
             // The samples of two replicas have different rows, which says nothing of the replicas.
             repair: (read.part != Part::Estimate).then_some(location.prefix),
             monotonic: read.monotonic.then_some(Durability::Wal),

@@ -151,7 +151,10 @@ impl Control {
             control.publish_strong_scope();
             control.follow_ring(now);
         } else {
-            tracing::info!("this node has not joined a cluster yet; `starling init` creates one");
+            tracing::info!(
+                "this node has not joined a cluster yet; cluster.expect or `starling init` \
+                 creates one"
+            );
         }
         control.announce(now.time);
         Ok(control)

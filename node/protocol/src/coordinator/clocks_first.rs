@@ -1,4 +1,4 @@
-//! A read of many rows that asks the other owners only for their clocks.
+//! A costly read that asks the other owners only for their clocks.
 //!
 //! ```text
 //!   the clocks of r - 1 peers ──> this node's rows ── it has seen all they have ──> the answer
@@ -11,14 +11,12 @@
 
 use std::collections::BTreeMap;
 
-use serde_bytes::ByteBuf;
-
 use crate::coordinator::answer::answer;
 use crate::coordinator::node_set::NodeSet;
 use crate::coordinator::outbox::Outbox;
 use crate::coordinator::read::Read;
 use crate::coordinator::{OperationError, ReadDone, ReadOperation};
-use crate::messages::{Range, ReadRows, RowsRead, Selection};
+use crate::messages::{ReadRows, RowsRead, Selection};
 use crate::time::Time;
 use crdt::Clock;
 use ring::NodeId;
@@ -38,6 +36,8 @@ pub(crate) struct ClocksFirst {
     own: Option<RowsRead>,
     /// An owner has failed, is catching up, takes too long, or has seen more.
     has_failed: bool,
+    /// When the clocks must have arrived.
+    clocks_until: Time,
     until: Time,
 }
 
@@ -53,24 +53,26 @@ impl ClocksFirst {
     ) -> Self {
         let peers = fallback.outstanding().filter(|&node| node != out.node());
         let awaited: NodeSet = peers.collect();
-        let nothing = Range {
-            from: ByteBuf::new(),
-            to: ByteBuf::new(),
-            reverse: false,
-            limit: None,
-        };
         let request = ReadRows {
-            selection: Selection::Range(nothing),
+            selection: Selection::nothing(),
             whole_clock: true,
             ..operation.request(None)
         };
         for peer in awaited.iter() {
             out.read(now, ticket, peer, request.clone(), operation.deadline);
         }
+        // A hung peer must not delay the read of a row for longer than it would delay the fallback.
+        let is_of_row = matches!(operation.selection, Selection::Row(_) | Selection::Key(_));
+        let until = until.min(operation.deadline);
         Self {
+            clocks_until: if is_of_row {
+                until.min(now.after(out.pace.hedge_delay()))
+            } else {
+                until
+            },
             ticket,
             here: out.node(),
-            until: until.min(operation.deadline),
+            until,
             operation,
             fallback: Some(fallback),
             has_failed: awaited.is_empty(),
@@ -112,7 +114,7 @@ impl ClocksFirst {
 
     /// Handles the time that [`ClocksFirst::poll_timeout`] named.
     pub(super) fn handle_timeout(&mut self, now: Time) {
-        self.has_failed |= self.until <= now;
+        self.has_failed |= self.poll_timeout() <= now;
     }
 
     /// Returns the read that takes over, if the clocks do not help.
@@ -144,6 +146,10 @@ impl ClocksFirst {
 
     /// Returns when to call [`ClocksFirst::handle_timeout`].
     pub(super) fn poll_timeout(&self) -> Time {
-        self.until
+        if self.awaited.is_empty() {
+            self.until
+        } else {
+            self.clocks_until
+        }
     }
 }

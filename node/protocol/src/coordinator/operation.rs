@@ -101,8 +101,9 @@ pub struct ReadOperation {
     pub r: u8,
     /// Reads this node's replica and no other.
     pub local: bool,
-    /// The selection may have many rows, so it pays to compare clocks before peers send theirs.
-    pub is_large: bool,
+    /// The selection may have many rows, or its row is not in memory. So it pays to compare clocks
+    /// before peers read theirs.
+    pub is_costly: bool,
     /// The key that read repair pulls where replicas differ. `None` leaves that to anti-entropy.
     pub repair: Option<KeyPrefix>,
     /// The events of the vnode that the session has seen. The answer must include them.
@@ -123,7 +124,7 @@ impl ReadOperation {
             selection,
             r,
             local: false,
-            is_large: false,
+            is_costly: false,
             repair: None,
             session: None,
             monotonic: None,
@@ -133,7 +134,7 @@ impl ReadOperation {
 
     /// Does the read compare clocks first? Sessions and monotonic reads need the rows of all.
     pub(super) fn asks_clocks_first(&self) -> bool {
-        self.is_large && self.session.is_none() && self.monotonic.is_none()
+        self.is_costly && self.session.is_none() && self.monotonic.is_none()
     }
 
     /// Returns the request for one owner. The owner leaves out values that are longer than

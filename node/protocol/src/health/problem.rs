@@ -162,7 +162,10 @@ impl Problem {
             Self::Duplicate => {
                 "stop the process that should not be running; the other one resumes within seconds"
             }
-            Self::NoCluster => "run `starling init` once, on any of the nodes",
+            Self::NoCluster => {
+                "if the cluster exists, start its other nodes; for a new one, see the log if \
+                 cluster.expect is set, and otherwise run `starling init` once"
+            }
             Self::StoreFailed(_) => {
                 "check its log, its disk and its limit on open files; if it does not recover, \
                  restart it"

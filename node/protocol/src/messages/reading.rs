@@ -42,6 +42,17 @@ pub enum Selection {
 }
 
 impl Selection {
+    /// No rows, for a read of the clock alone.
+    #[must_use]
+    pub fn nothing() -> Self {
+        Self::Range(Range {
+            from: ByteBuf::new(),
+            to: ByteBuf::new(),
+            reverse: false,
+            limit: None,
+        })
+    }
+
     /// Returns the bucket of the rows. `None` for a range that spans buckets.
     pub(crate) fn bucket(&self) -> Option<BucketId> {
         match self {

@@ -12,6 +12,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
 use super::Queued;
 use super::shared_store::SharedStore;
@@ -65,6 +66,8 @@ struct Pool {
 struct Jobs {
     reads: VecDeque<PendingRead>,
     ranges: VecDeque<ReadAhead>,
+    /// The last read took as long as one from a disk.
+    has_waited: bool,
     is_reading_ahead: bool,
     is_stopped: bool,
 }
@@ -94,16 +97,29 @@ impl Readers {
         Ok(readers)
     }
 
-    /// Submits a read. Returns its refusal if too many reads are already waiting.
+    /// Queues a read for [`Readers::wake`]. Returns its refusal if too many reads are already
+    /// waiting.
     pub(crate) fn submit(&self, read: PendingRead) -> Option<Output> {
         let mut jobs = self.pool.lock();
         if jobs.reads.len() >= MAX_WAITING {
             return read.queued.input.refused();
         }
         jobs.reads.push_back(read);
-        drop(jobs);
-        self.pool.changed.notify_one();
         None
+    }
+
+    /// Has the queued reads begin. Rows in the page cache take less time than it takes to wake a
+    /// thread, so one thread reads them all. Reads that wait for the disk get a thread each.
+    pub(crate) fn wake(&self) {
+        let jobs = self.pool.lock();
+        let most = if jobs.has_waited {
+            self.threads.len()
+        } else {
+            1
+        };
+        let count = jobs.reads.len().min(most);
+        drop(jobs);
+        (0..count).for_each(|_| self.pool.changed.notify_one());
     }
 
     /// Preloads a range for background work, unless the disk is so slow that several are waiting.
@@ -144,9 +160,15 @@ impl Pool {
                 jobs.is_reading_ahead = false;
             } else if let Some(read) = jobs.reads.pop_front() {
                 drop(jobs);
+                let begun = parts.clock.time();
                 let (rows, queued) = (parts.read(&read), read.queued);
+                let has_waited = parts.clock.time().since(begun) > FROM_DISK;
                 finish(FinishedRead { queued, rows });
                 jobs = self.lock();
+                jobs.has_waited = has_waited;
+                if has_waited && jobs.reads.len() > 1 {
+                    self.changed.notify_one();
+                }
             } else if jobs.is_stopped {
                 return;
             } else {
@@ -187,6 +209,8 @@ impl ReaderParts {
 const READERS: u64 = 8;
 /// The most reads that wait for the disk. More are refused as overload, and other owners are asked.
 const MAX_WAITING: usize = 4_096;
+/// A read that takes longer has probably waited for the disk.
+const FROM_DISK: Duration = Duration::from_micros(100);
 const MAX_WAITING_RANGES: usize = 4;
 
 #[cfg(test)]
@@ -238,6 +262,7 @@ mod tests {
             }
             let (queued, range) = (Queued::small(input), None);
             assert!(readers.submit(PendingRead { queued, range }).is_none());
+            readers.wake();
             assert!(finished.recv_timeout(Duration::from_secs(60)).is_ok());
         });
         assert_eq!(reopened, Ok(()));

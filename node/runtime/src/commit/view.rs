@@ -48,6 +48,8 @@ struct VnodeView {
 #[derive(Clone, Debug, Default)]
 struct Shown {
     bases: Clock,
+    /// The clock has events beyond its bases.
+    has_gaps: bool,
     clears: Arc<Clears>,
     catching_up: bool,
 }
@@ -101,6 +103,7 @@ impl Views {
         self.show(
             vnode.id(),
             Shown {
+                has_gaps: !bases.covers(vnode.clock()),
                 bases,
                 clears: Arc::clone(vnode.clears()),
                 catching_up: vnode.is_catching_up(),
@@ -133,13 +136,22 @@ impl Views {
     }
 
     /// Reads rows and the clock that belongs to them. Returns `None` if a write came between, the
-    /// vnode has no view, or the request wants the whole clock or a durable answer.
+    /// vnode has no view, or the request wants more of the clock than that has, or a durable
+    /// answer.
     pub(crate) fn read(
         &self,
         read: &ReadRows,
         limits: &Limits,
         source: &dyn Source,
     ) -> Option<RowsWithClock> {
+        if read.whole_clock && read.durable.is_none() && read.selection == Selection::nothing() {
+            // Without rows, nothing has to belong to the clock. But a commit may be adding to it.
+            let (_, shown) = self
+                .view_of(read.vnode)?
+                .look()
+                .filter(|(_, it)| !it.has_gaps)?;
+            return Some(shown.read(read, limits, source));
+        }
         let view = self.view_for(read)?;
         for (number, shown) in (0..ATTEMPTS).filter_map(|_| view.look()) {
             let rows = shown.read(read, limits, source);
@@ -195,16 +207,16 @@ impl Views {
         if read.whole_clock || read.durable.is_some() {
             return None;
         }
+        self.view_of(read.vnode)
+    }
+
+    fn view_of(&self, id: VnodeId) -> Option<Arc<VnodeView>> {
         let views = self.vnodes.read().unwrap_or_else(PoisonError::into_inner);
-        views.get(&read.vnode).map(Arc::clone)
+        views.get(&id).map(Arc::clone)
     }
 
     fn show(&self, id: VnodeId, shown: Shown) {
-        let known = {
-            let views = self.vnodes.read().unwrap_or_else(PoisonError::into_inner);
-            views.get(&id).map(Arc::clone)
-        };
-        match known {
+        match self.view_of(id) {
             Some(view) => {
                 let number = view.number.load(Ordering::SeqCst);
                 *view.shown.lock().unwrap_or_else(PoisonError::into_inner) = shown;

@@ -15,7 +15,7 @@ use super::event::NetEvent;
 use super::peers::Dialler;
 use crate::config::Config;
 use ring::{Address, NodeId};
-use transport::{Alpn, Expect, race};
+use transport::{Alpn, ConnectError, Expect, race};
 
 /// The task that looks for the cluster. It ends when this is dropped.
 #[derive(Debug)]
@@ -49,17 +49,19 @@ async fn seek(
     mut config: watch::Receiver<Arc<Config>>,
     mut isolated: watch::Receiver<bool>,
 ) {
-    let mut pause = SHORTEST_PAUSE;
+    let (mut pause, mut has_answered) = (SHORTEST_PAUSE, false);
     loop {
         if !*isolated.borrow_and_update() {
-            pause = SHORTEST_PAUSE;
+            (pause, has_answered) = (SHORTEST_PAUSE, false);
         }
         if isolated.wait_for(|isolated| *isolated).await.is_err() {
             return;
         }
         let seeds = config.borrow_and_update().node.seeds.clone();
         if let Some((peer, address)) = find(&dialler, &seeds).await {
-            tracing::info!(%peer, %address, "a seed has answered");
+            if !std::mem::replace(&mut has_answered, true) {
+                tracing::info!(%peer, %address, "a seed has answered");
+            }
             if !dialler.inbox.send(NetEvent::SeedFound { peer, address }) {
                 return;
             }
@@ -91,12 +93,16 @@ async fn find(dialler: &Dialler, seeds: &[Address]) -> Option<(NodeId, Address)>
     fastrand::shuffle(&mut addresses);
     let attempts = addresses.into_iter().map(|seed| async move {
         let connection = dialler.connector.connect(&seed, Alpn::Peer, expect).await;
-        let connection =
-            connection.map_err(|error| tracing::info!(%seed, %error, "a seed does not answer"))?;
+        let connection = connection.map_err(Some)?;
         let node = connection.peer().and_then(|peer| peer.node());
-        node.zip(Address::new(seed).ok()).ok_or(())
+        node.zip(Address::new(seed).ok())
+            .ok_or(None::<ConnectError>)
     });
-    race::first_success(attempts.collect::<Vec<_>>()).await.ok()
+    let found = race::first_success(attempts.collect::<Vec<_>>()).await;
+    for error in found.as_ref().err().into_iter().flatten().flatten() {
+        tracing::info!(%error, "a seed does not answer");
+    }
+    found.ok()
 }
 
 const SHORTEST_PAUSE: Duration = Duration::from_secs(1);

@@ -24,34 +24,40 @@ pub(super) async fn form(
     config: watch::Receiver<Arc<Config>>,
     own: watch::Sender<Introduction>,
 ) {
-    let (mut logged, mut pause) = (String::new(), SHORTEST_PAUSE);
+    let (mut logged, mut agreeing) = (String::new(), 0);
     while own.borrow().is_empty {
         let config = Arc::clone(&config.borrow());
-        if config.cluster.expect > 0
-            && let Err(obstacle) = try_once(&dialler, &config, &own).await
-        {
-            let obstacle = obstacle.to_string();
+        if config.cluster.expect > 0 {
+            let result = try_once(&dialler, &config, &own, agreeing >= ROUNDS).await;
+            agreeing = if result.is_ok() {
+                agreeing.saturating_add(1)
+            } else {
+                0
+            };
+            let obstacle = result.map_or_else(|it| it.to_string(), |()| WAITS.to_owned());
             if obstacle != logged && own.borrow().is_empty {
                 tracing::info!("no cluster is formed yet: {obstacle}");
-                (logged, pause) = (obstacle, SHORTEST_PAUSE);
+                logged = obstacle;
             }
         }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(LONGEST_PAUSE);
+        tokio::time::sleep(PAUSE).await;
     }
 }
 
+/// Checks that a cluster may be formed. With `is_due`, the first of its members does so.
 async fn try_once(
     dialler: &Dialler,
     config: &Config,
     own: &watch::Sender<Introduction>,
+    is_due: bool,
 ) -> Result<(), Failure> {
     let answers = ask_seeds(dialler, config).await;
     own.send_modify(|own| own.found = answers.iter().flat_map(BTreeMap::keys).copied().collect());
     let members = founders(dialler.node, &answers?).map_err(|it| it.to_string())?;
-    if members
-        .first()
-        .is_some_and(|first| first.node == dialler.node)
+    if is_due
+        && members
+            .first()
+            .is_some_and(|first| first.node == dialler.node)
     {
         let report = send_init(config, plan(dialler, config, members)?).await?;
         tracing::info!(%report, "a cluster was formed");
@@ -128,5 +134,8 @@ async fn ask(
     }
 }
 
-const SHORTEST_PAUSE: Duration = Duration::from_millis(50);
-const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+const PAUSE: Duration = Duration::from_secs(1);
+/// A member that is no seed may still have the cluster. It dials the others at least every seven
+/// seconds, so the nodes must stay empty for more rounds than that.
+const ROUNDS: u8 = 8;
+const WAITS: &str = "all nodes are there, and wait some seconds to hear of an existing one";

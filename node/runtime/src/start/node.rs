@@ -149,7 +149,15 @@ impl Node {
                 tracing::info!("{key} has changed, and applies from now on");
             }
             for key in config.differences(new) {
-                tracing::warn!("{key} has changed; restart the node to apply it");
+                match key
+                    .strip_prefix("node.")
+                    .filter(|it| ["zone", "weight"].contains(it))
+                {
+                    Some(role) => tracing::warn!(
+                        "{key} has changed; for a member, only `starling ring {role}` applies that"
+                    ),
+                    None => tracing::warn!("{key} has changed; restart the node to apply it"),
+                }
             }
         }
     }

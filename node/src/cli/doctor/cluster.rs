@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::{DAY, Finding, Report};
 use protocol::health::{PartitionState, Verdict};
 use ring::{NodeId, ReplicaCount};
-use starling::{Client, ClientBuilder};
+use starling::{Client, ClientBuilder, ErrorKind};
 use starling_cli::clock;
 use starling_cli::status::{MemberSummary, Summary};
 
@@ -21,10 +21,13 @@ pub(super) async fn check(builder: ClientBuilder, report: &mut Report) -> Option
     let (client, summary) = match collected.await {
         Ok(collected) => collected,
         Err(error) => {
-            report.add(
-                "connection",
-                [Finding::new(format!("{error:#}"), NO_ANSWER)],
-            );
+            let kind = error.downcast_ref().map(starling::Error::kind);
+            let next = if kind == Some(ErrorKind::Denied) {
+                "use the certificate of an admin or a node"
+            } else {
+                NO_ANSWER
+            };
+            report.add("connection", [Finding::new(error, next)]);
             return None;
         }
     };
@@ -206,7 +209,7 @@ fn zones(summary: &Summary) -> Vec<Finding> {
             .partitions()
             .filter_map(move |it| layout.owners(n, it))
     });
-    let lists: Vec<_> = lists.filter(|it| it.len() > 2).collect();
+    let lists: Vec<_> = lists.filter(|it| it.len() > 1).collect();
     let mut zones: BTreeMap<&str, Vec<&MemberSummary>> = BTreeMap::new();
     for member in members {
         zones.entry(&member.status.zone).or_default().push(member);
@@ -228,5 +231,5 @@ fn zones(summary: &Summary) -> Vec<Finding> {
     zones.into_iter().filter_map(finding).collect()
 }
 
-const NO_ANSWER: &str = "if the node runs and has a cluster (curl localhost:7480/readyz on its \
-    machine), allow its port for UDP, not only for TCP: sudo ufw allow 7401/udp";
+const NO_ANSWER: &str = "ask the node for /readyz, by default with `curl localhost:7480/readyz`; \
+    if it is ready, allow its QUIC port for UDP, such as by `sudo ufw allow 7401/udp`";

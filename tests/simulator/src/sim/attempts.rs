@@ -83,7 +83,7 @@ impl Simulation {
                 selection,
                 r: asked.quorum,
                 local: false,
-                is_large: operation.is_multiple_of(8),
+                is_costly: operation.is_multiple_of(8),
                 repair: Some(subject.prefix.clone()),
                 session,
                 monotonic: asked.is_monotonic.then_some(asked.durability),

@@ -7,7 +7,7 @@ use ring::NodeId;
 /// Begins such a read, while these nodes have seen an event that the others lack.
 fn begun(ahead: &[NodeId]) -> Harness {
     let mut harness = Harness::new();
-    harness.is_large = true;
+    harness.is_costly = true;
     for &node in ahead {
         let dot = Dot::new(Actor { node: 1, nonce: 1 }, 1);
         harness.clocks.entry(node).or_default().insert(dot);

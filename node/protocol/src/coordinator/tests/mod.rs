@@ -70,7 +70,7 @@ struct Harness {
     rows: BTreeMap<NodeId, Vec<KeyedRow>>,
     serving: Serving,
     /// Reads compare clocks first.
-    is_large: bool,
+    is_costly: bool,
     /// The durability that monotonic reads ask for. `None` for other reads.
     monotonic: Option<Durability>,
     /// The pulls that were asked for and have not ended.
@@ -102,7 +102,7 @@ impl Harness {
             clocks: BTreeMap::new(),
             rows: BTreeMap::new(),
             serving: Serving::Prompt,
-            is_large: false,
+            is_costly: false,
             monotonic: None,
             pulls: VecDeque::new(),
         }
@@ -129,7 +129,7 @@ impl Harness {
         let operation = ClientOperation::Read(ReadOperation {
             session,
             monotonic: self.monotonic,
-            is_large: self.is_large,
+            is_costly: self.is_costly,
             ..ReadOperation::new(vnode(), Selection::Key(prefix), r, deadline)
         });
         self.coordinator

@@ -78,11 +78,15 @@ impl RequestHandler {
     fn begin_operation(
         &mut self,
         account: Account,
-        operation: ClientOperation,
+        mut operation: ClientOperation,
         format: ResponseFormat,
         reply: ReplyTo,
         summary: Option<(RequestSummary, Envelope)>,
     ) {
+        if let ClientOperation::Read(read) = &mut operation {
+            // What is not in memory here is hardly in memory at the other owners.
+            read.is_costly |= read.r > 1 && self.is_uncached(&read.selection);
+        }
         let kind = self.count(&operation);
         let ticket = self.state.next_number();
         let (now, client) = (self.clock.now(), connection_of(&account));

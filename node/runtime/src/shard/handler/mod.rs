@@ -39,6 +39,7 @@ use protocol::shards::{Dispatcher, Shard};
 use protocol::time::Time;
 use protocol::vnode::Limits;
 use read_memory::ReadMemory;
+use reads::Probes;
 use record::RequestTrace;
 use ring::change::Phase;
 use ring::{NodeId, Ring};
@@ -82,6 +83,7 @@ pub(crate) struct HandlerState {
     read_memory: ReadMemory<ClientOperation>,
     /// The peers' requests that the committers handle, by call.
     requests: FxHashMap<u64, ReplyTo>,
+    probes: Probes,
     dispatcher: Dispatcher,
     /// The inputs for each committer, which gets them at the end of the turn.
     inputs: Vec<Vec<Queued>>,
@@ -114,6 +116,7 @@ impl HandlerState {
             operations: FxHashMap::default(),
             read_memory: ReadMemory::new(shard.count()),
             requests: FxHashMap::default(),
+            probes: Probes::default(),
             dispatcher: Dispatcher::new(shard.count()),
             inputs: Shard::all(shard.count()).map(|_| Vec::new()).collect(),
             last_number: u64::try_from(shard.index()).unwrap_or(0),
@@ -192,6 +195,7 @@ impl RequestHandler {
                 }
             }
             self.count_reads();
+            self.readers.wake();
             let mut is_idle = true;
             for shard in 0..self.state.inputs.len() {
                 let inputs = std::mem::take(&mut self.state.inputs[shard]);

@@ -11,9 +11,34 @@
 
 use super::RequestHandler;
 use crate::commit::{FinishedRead, PendingRead, Queued, RowsWithClock};
-use protocol::messages::Refusal;
+use protocol::messages::{Refusal, Selection};
 use protocol::replica::{Input, ReadAhead};
 use protocol::storage::{SourceError, Table};
+
+/// Whether it pays to look for uncached rows in the blocks that the store has in memory. A search
+/// that fails costs nearly as much as the read of a reader thread, which repeats it.
+#[derive(Debug, Default)]
+pub(super) struct Probes {
+    /// Rises with each failure, and falls with each success.
+    failures: u8,
+    turn: u8,
+}
+
+impl Probes {
+    /// While most fail, only one in sixteen is made, to notice when that ends.
+    fn skips(&mut self) -> bool {
+        self.turn = self.turn.wrapping_add(1);
+        self.failures > 16 && !self.turn.is_multiple_of(16)
+    }
+
+    fn record(&mut self, has_succeeded: bool) {
+        self.failures = if has_succeeded {
+            self.failures.saturating_sub(2)
+        } else {
+            (self.failures + 1).min(32)
+        };
+    }
+}
 
 impl RequestHandler {
     /// Begins a read, and finishes it if everything is in memory.
@@ -24,13 +49,31 @@ impl RequestHandler {
             return self.queue(Queued::small(input));
         }
         self.state.served = Some(now);
-        match self.read_memory(&input) {
+        let is_uncached = input
+            .as_read()
+            .is_some_and(|it| self.is_uncached(&it.selection));
+        if is_uncached && self.state.probes.skips() {
+            return self.read_from_disk(Queued::small(input), None);
+        }
+        let rows = self.read_memory(&input);
+        if is_uncached {
+            self.state.probes.record(rows.is_some());
+        }
+        match rows {
             Some(rows) => {
                 let queued = Queued::small(input);
                 self.finish_read(FinishedRead { queued, rows });
             }
             None => self.read_from_disk(Queued::small(input), None),
         }
+    }
+
+    /// Whether a read selects one row, of which the cache of rows has nothing.
+    pub(super) fn is_uncached(&self, selection: &Selection) -> bool {
+        let (Selection::Row(key), Some(engine)) = (selection, self.store.try_borrow()) else {
+            return false;
+        };
+        !engine.has_in_memory(key.as_bytes()) && engine.outline(key.as_bytes()).is_none()
     }
 
     /// Queues a write or a request of another replica, once the first rows that it needs are in
@@ -119,5 +162,22 @@ impl RequestHandler {
         });
         let is_for_readers = rows.is_none() && self.views.is_worth_waiting(read, &*engine);
         (is_complete && !is_for_readers).then_some(rows)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Probes;
+
+    #[test]
+    fn probes_become_rare_while_they_fail_and_return_when_they_succeed() {
+        let mut probes = Probes::default();
+        let mut made = |succeed| {
+            (0..1_600)
+                .filter(|_| (!probes.skips()).then(|| probes.record(succeed)).is_some())
+                .count()
+        };
+        assert!((100..120).contains(&made(false)));
+        assert!(made(true) > 1_400);
     }
 }

@@ -1,0 +1,75 @@
+#!/usr/bin/env bash
+# Starts three nodes, runs the experiments of docs/performance.md, and prints their tables. It also
+# plots latency against throughput.
+#
+#   deploy/bench.sh BINARY PLOT.svg      SECONDS_EACH and MANY_KEYS change the length
+set -euo pipefail
+
+starling=${1:?Usage: deploy/bench.sh BINARY PLOT.svg}
+plot=${2:?Usage: deploy/bench.sh BINARY PLOT.svg}
+seconds=${SECONDS_EACH:-4}
+many=${MANY_KEYS:-1500000}
+
+# Not in /tmp, which may be in memory.
+work=$(mktemp -d "$(dirname "$plot")/bench.XXXXXX")
+"$starling" demo --skip-job --persist "$work/demo" --ready-file "$work/ready" \
+    </dev/null >"$work/log" 2>&1 &
+demo=$!
+trap 'kill "$demo" && wait "$demo"; rm -rf "$work"' EXIT
+until [ -s "$work/ready" ]; do
+    kill -0 "$demo" || { cat "$work/log" >&2 && exit 1; }
+    sleep 0.1
+done
+STARLING_URL=$(cut -d "'" -f 2 "$work/ready")
+export STARLING_URL
+
+# Prints operations per second, p50 and p99 in ms, and the CPU-µs of the nodes. The latencies are
+# those of reads, if there are any.
+measure() {
+    "$starling" --json bench --duration "${seconds}s" "$@" 2>"$work/notes" | awk '
+        function number(text, name) {
+            match(text, "\"" name "\":[0-9.]+")
+            return substr(text, RSTART + length(name) + 3, RLENGTH - length(name) - 3) + 0
+        }
+        {
+            kind = substr($0, index($0, "\"reads\":{"))
+            if (number(kind, "operations") == 0) kind = substr($0, index($0, "\"writes\":{"))
+            printf "%.0f %.2f %.1f %.0f\n", number($0, "operations") / number($0, "seconds"),
+                number(kind, "p50_us") / 1e3, number(kind, "p99_us") / 1e3, number($0, "nodes")
+        }' || { cat "$work/notes" >&2 && return 1; }
+}
+
+table() { printf '\n| %s | per second | p50, ms | p99, ms | CPU-µs |\n|---|--:|--:|--:|--:|\n' "$1"; }
+
+row() {
+    local name=$1 figures
+    shift
+    figures=$(measure "$@")
+    echo "| $name | ${figures// / | } |"
+}
+
+table '20,000 keys'
+for workload in put get counter set-add; do
+    row "\`$workload\`" --workload "$workload" --keys 20000
+done
+for workload in put get; do
+    row "\`$workload\`, one at a time" --workload "$workload" --keys 20000 --concurrency 1
+done
+
+table 'YCSB, 20,000 records of 1,000 bytes'
+for name in a b c d e f; do
+    row "${name^^}" --workload "ycsb-$name" --keys 20000 --value-size 1000B
+done
+
+for concurrency in 1 2 4 8 16 32 64 128 256; do
+    measure --workload ycsb-b --keys 20000 --concurrency "$concurrency" --prefix plot \
+        $([ "$concurrency" = 1 ] || echo --no-load)
+done >"$work/points"
+awk -f "$(dirname "${BASH_SOURCE[0]}")/plot.awk" "$work/points" >"$plot"
+
+if [ "$many" -gt 0 ]; then
+    table "$many keys"
+    row '`get`' --workload get --keys "$many" --prefix many
+    row '`put` of new keys' --workload put --keys "$many"
+fi
+printf '\nThe plot is %s.\n' "$plot"
