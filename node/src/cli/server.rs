@@ -146,7 +146,10 @@ fn start_log(section: &LogSection) -> anyhow::Result<impl Fn(LogLevel) + use<>> 
         LogFormat::Text => stderr(Content::Lines).with_ansi(false).boxed(),
         LogFormat::Json => stderr(Content::Json).json().boxed(),
     };
-    let log = log.with_filter(filter.and(filter_fn(|it| it.target() != AUDIT_TARGET)));
+    // Without a hint, the level of the audit log would limit this one too.
+    let others =
+        filter_fn(|it| it.target() != AUDIT_TARGET).with_max_level_hint(LevelFilter::TRACE);
+    let log = log.with_filter(filter.and(others));
     // No level and no filter turns the audit log off, and it is always JSON.
     let audit = stderr(Content::Json).json().flatten_event(true);
     let audit = audit.with_filter(Targets::new().with_target(AUDIT_TARGET, LevelFilter::INFO));
