@@ -146,15 +146,16 @@ fn start_log(section: &LogSection) -> anyhow::Result<impl Fn(LogLevel) + use<>> 
         LogFormat::Text => stderr(Content::Lines).with_ansi(false).boxed(),
         LogFormat::Json => stderr(Content::Json).json().boxed(),
     };
-    // Without a hint, the level of the audit log would limit this one too.
+    // Without a hint, every debug event would reach the filter only to be dropped.
     let others =
         filter_fn(|it| it.target() != AUDIT_TARGET).with_max_level_hint(LevelFilter::TRACE);
     let log = log.with_filter(filter.and(others));
     // No level and no filter turns the audit log off, and it is always JSON.
     let audit = stderr(Content::Json).json().flatten_event(true);
     let audit = audit.with_filter(Targets::new().with_target(AUDIT_TARGET, LevelFilter::INFO));
+    // With `and_then`, the level of the audit log would limit the other one too.
     let started = tracing_subscriber::registry()
-        .with(log.and_then(audit))
+        .with(vec![log.boxed(), audit.boxed()])
         .try_init();
     started.map_err(|error| anyhow::anyhow!("logging cannot be set up: {error}"))?;
     Ok(move |level| {
