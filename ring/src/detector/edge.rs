@@ -85,6 +85,11 @@ impl Edge {
         phi((elapsed - expected) / sigma)
     }
 
+    /// Returns whether a heartbeat has arrived at this time or later.
+    pub(crate) fn has_heartbeat_since(&self, time: Duration) -> bool {
+        self.last_heartbeat.is_some_and(|last| last >= time)
+    }
+
     /// Returns when the node was last heard. For a new edge this can be in the future.
     pub fn heard(&self) -> Duration {
         self.heard

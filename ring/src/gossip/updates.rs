@@ -149,6 +149,16 @@ impl Gossip {
         if !is_current || self.members.member(suspicion.observer).is_none() {
             return;
         }
+        // After a network partition, the other side's suspicions arrive together, and their timeout
+        // has passed before the member could refute them. If it falls silent, they come again.
+        let recently = now.saturating_sub(self.config.detector.suspicion_min);
+        let observed = self.observed_nodes.get(&subject);
+        if suspicion.level > Level::NONE
+            && suspicion.age > self.config.detector.suspicion_min
+            && observed.is_some_and(|it| it.edge.has_heartbeat_since(recently))
+        {
+            return;
+        }
         let before = (self.summary(subject), self.verdicts.state(subject));
         if !self.verdicts.handle_suspicion(now, suspicion) {
             return;

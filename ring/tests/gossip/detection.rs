@@ -221,6 +221,27 @@ fn a_network_partition_heals_without_help() {
 }
 
 #[test]
+fn after_a_network_partition_no_node_declares_one_of_its_own_side_down() {
+    for (seed, (nodes, left)) in (0..12).zip([(6, 3), (6, 2), (9, 4)].into_iter().cycle()) {
+        let mut world = World::new(nodes, seed);
+        world.run(seconds(10));
+        for a in 0..left {
+            world
+                .cuts
+                .extend((left..nodes).flat_map(|b| [(a, b), (b, a)]));
+        }
+        world.run(seconds(60 + seed));
+        world.cuts.clear();
+        world.run(seconds(20));
+        let is_left = |node| (0..left).map(id).any(|it| it == node);
+        let mut wrong = world.down_verdicts();
+        wrong.retain(|&(_, node, peer)| is_left(id(node)) == is_left(peer));
+        assert_eq!(wrong, [], "{left} of {nodes}, seed {seed}");
+        assert!(world.all_alive());
+    }
+}
+
+#[test]
 fn a_node_that_restarts_at_once_is_up_at_once() {
     let mut world = World::new(10, 17);
     world.run(seconds(10));
