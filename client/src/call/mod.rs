@@ -36,7 +36,7 @@ use crate::routing::{ClusterMap, Ranking};
 use connections::Connections;
 use map_refresh::{first_map, refresh_regularly};
 use poll::PollLanes;
-use ring::NodeId;
+use ring::{NodeId, Zone};
 use transport::EndpointConfig;
 use wire::OperationId;
 
@@ -58,6 +58,8 @@ pub(crate) struct ClientCore {
     /// The nodes that cannot trace, and when to try again.
     untraced: Mutex<BTreeMap<NodeId, Duration>>,
     app_name: String,
+    /// The zone whose owners are asked first.
+    zone: Option<Zone>,
     seeds: Vec<String>,
     /// When the map was last refreshed.
     refreshed: Mutex<Option<Duration>>,
@@ -74,6 +76,7 @@ impl ClientCore {
         config: &EndpointConfig,
         seeds: Vec<String>,
         app_name: String,
+        zone: Option<Zone>,
         profile: Profile,
         observer: OptionalObserver,
     ) -> Result<Arc<Self>, Error> {
@@ -101,6 +104,7 @@ impl ClientCore {
             observer,
             untraced: Mutex::default(),
             app_name,
+            zone,
             seeds,
             refreshed: Mutex::new(None),
             id,

@@ -219,7 +219,17 @@ impl ClientCore {
     /// random one with a role.
     fn nodes_for(&self, route: &Route, request: &Request) -> Vec<NodeId> {
         let map = self.map();
-        let owners = |owners: PreferenceList| owners.as_slice().to_vec();
+        let mut near = Vec::new();
+        let mut owners = |owners: PreferenceList| {
+            let role = |node| map.ring().layout().roles().role(node);
+            let is_near = |&node: &NodeId| {
+                self.zone
+                    .as_ref()
+                    .is_some_and(|zone| role(node).is_some_and(|it| it.zone == *zone))
+            };
+            near.extend(owners.iter().filter(is_near));
+            owners.as_slice().to_vec()
+        };
         let is_sloppy = as_write(request).is_some_and(|write| map.is_sloppy(write));
         let mut nodes: Vec<NodeId> = match (route, location(request)) {
             (Route::Node(node), _) => {
@@ -255,9 +265,13 @@ impl ClientCore {
             (_, Some(write)) => {
                 let has_affinity =
                     has_write_affinity(&write.items) || is_of_idempotency_key(write.operation);
+                ranking.prefer(now, if has_affinity { &[] } else { &near }, &mut nodes);
                 ranking.order_for_write(now, has_affinity, &mut nodes);
             }
-            (Some(_), None) => ranking.order_for_read(now, &mut nodes),
+            (Some(_), None) => {
+                ranking.order_for_read(now, &mut nodes);
+                ranking.prefer(now, &near, &mut nodes);
+            }
             (None, None) => ranking.order(&mut nodes),
         }
         nodes

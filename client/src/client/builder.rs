@@ -9,6 +9,7 @@ use super::Client;
 use crate::call::{ClientCore, Profile};
 use crate::error::{Error, ErrorKind};
 use crate::observer::{Observer, OptionalObserver};
+use ring::Zone;
 use transport::{EndpointConfig, Expiry, Identity, IdentityError, Limits, Pem, TrustRoots};
 
 /// The settings of a client that is not connected yet.
@@ -18,6 +19,7 @@ pub struct ClientBuilder {
     seeds: Vec<String>,
     tls: Option<Tls>,
     app_name: String,
+    zone: Option<String>,
     profile: Profile,
     observer: OptionalObserver,
     limits: Limits,
@@ -42,6 +44,7 @@ impl ClientBuilder {
             seeds: Vec::new(),
             tls: None,
             app_name: String::new(),
+            zone: None,
             profile: Profile::new(),
             observer: OptionalObserver::default(),
             limits,
@@ -59,6 +62,13 @@ impl ClientBuilder {
     /// Sets the certificates.
     pub fn tls(mut self, tls: Tls) -> Self {
         self.tls = Some(tls);
+        self
+    }
+
+    /// Sets the zone in which this program runs. Requests then go to an owner in that zone while it
+    /// is healthy, except for writes whose result depends on their coordinator.
+    pub fn zone(mut self, zone: impl Into<String>) -> Self {
+        self.zone = Some(zone.into());
         self
     }
 
@@ -123,8 +133,10 @@ impl ClientBuilder {
             accept: None,
             limits: self.limits,
         };
+        let zone = self.zone.map(Zone::new).transpose();
+        let zone = zone.map_err(|error| Error::local(ErrorKind::Setup, error.to_string()))?;
         let (profile, observer) = (self.profile, self.observer);
-        let core = ClientCore::start(&config, self.seeds, self.app_name, profile, observer);
+        let core = ClientCore::start(&config, self.seeds, self.app_name, zone, profile, observer);
         Ok(Client { core: core.await? })
     }
 }

@@ -1,7 +1,7 @@
 //! Connection URLs.
 //!
 //! ```text
-//!   starling://host:port,host:port/?ca=FILE&cert=FILE&key=FILE&timeout=800ms&app=NAME
+//!   starling://host:port,host:port/?ca=FILE&cert=FILE&key=FILE&timeout=800ms&app=NAME&zone=ZONE
 //! ```
 //!
 //! White space around the URL is ignored, because a URL from a file usually ends with a line break.
@@ -41,6 +41,7 @@ pub(super) fn parse(url: &str) -> Result<ClientBuilder, Error> {
             "cert" => files.cert = Some(value),
             "key" => files.key = Some(value),
             "app" => builder = builder.app_name(value),
+            "zone" => builder = builder.zone(value),
             "timeout_ms" => {
                 let millis = value
                     .parse()

@@ -29,6 +29,22 @@ async fn every_key_goes_to_its_first_owner() {
 }
 
 #[tokio::test]
+async fn the_owner_in_the_own_zone_is_asked_while_it_answers_unless_a_write_has_affinity() {
+    let fake = cluster(3);
+    assert!(fake.builder().zone("Zone 2").connect().await.is_err());
+    let client = fake.builder().zone("z2").connect().await.unwrap();
+    let values = client.bucket("values");
+    for key in (0..20).map(|key| format!("key-{key}")) {
+        assert_eq!(values.put(&key, "x").await.unwrap().node(), NodeId(2));
+        assert_eq!(values.get(&key).await.unwrap().node(), NodeId(2));
+        let conditional = values.put(&key, "x").only_if_current().await.unwrap();
+        assert_eq!(conditional.node(), client.owners("values", &key)[0].node);
+    }
+    fake.node(NodeId(2)).stop().await;
+    assert_ne!(values.get("ada").await.unwrap().node(), NodeId(2));
+}
+
+#[tokio::test]
 async fn a_read_can_be_sent_to_one_node_only() {
     let fake = cluster(3);
     let values = fake.client().await.bucket("values");

@@ -59,6 +59,13 @@ impl Ranking {
         nodes.sort_by_key(|&node| (self.trouble(now, node), self.reads.rank(now, node)));
     }
 
+    /// Moves the healthy ones of these nodes to the front, and keeps the order otherwise.
+    pub(crate) fn prefer(&self, now: Duration, preferred: &[NodeId], nodes: &mut [NodeId]) {
+        nodes.sort_by_key(|&node| {
+            !preferred.contains(&node) || self.trouble(now, node) != (false, false)
+        });
+    }
+
     /// Orders nodes for a write. A healthy first owner stays first, so that concurrent writes of a
     /// key reach the same coordinator. Only a write without affinity moves away from a slow one.
     pub(crate) fn order_for_write(&self, now: Duration, has_affinity: bool, nodes: &mut [NodeId]) {
