@@ -96,6 +96,11 @@ impl Browser {
 
     /// Types into an element. `\n` is Enter, which also presses a button.
     pub(super) async fn press(&self, selector: &str, keys: &str) -> anyhow::Result<()> {
+        // A live page may replace the element after it was found.
+        until(selector, async || self.try_press(selector, keys).await.ok()).await
+    }
+
+    async fn try_press(&self, selector: &str, keys: &str) -> anyhow::Result<()> {
         let found = self
             .call(
                 "/element",

@@ -110,6 +110,7 @@ async fn shows_faults(browser: &Browser, url: &str, client: &Client) -> anyhow::
     browser.open(&format!("{url}/ring")).await?;
     browser.shows(".legend", "64 below n").await?;
     browser.open(url).await?;
+    browser.shows("#control-n2", "Start").await?;
     browser.press("#control-n2", "\n").await?;
     browser.shows("h1", "healthy").await?;
     browser.press("#load", "\n").await?;

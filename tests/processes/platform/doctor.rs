@@ -39,10 +39,15 @@ async fn it_finds_planted_problems_and_bundles_no_data() -> anyhow::Result<()> {
         Ok(String::from_utf8(output.stdout)?)
     };
     let out = until("the zone has changed", async || {
-        doctor("")
-            .await
-            .ok()
-            .filter(|it| it.contains("if zone zone-n1 does") && it.contains("ok       health"))
+        doctor("").await.ok().filter(|it| {
+            [
+                "if zone zone-n1 does",
+                "5 at n3; 64 at n1, n2",
+                "ok       health",
+            ]
+            .iter()
+            .all(|text| it.contains(text))
+        })
     })
     .await?;
     for found in [

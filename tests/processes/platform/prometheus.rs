@@ -10,7 +10,7 @@ use tokio::process::Command;
 
 use super::output_of;
 use crate::examples::page::root;
-use starling_tests::cluster::{Cluster, Options, Port, fetch, outside_program, until};
+use starling_tests::cluster::{Cluster, Options, PATIENCE, Port, fetch, outside_program, until};
 
 #[tokio::test]
 async fn the_alerts_pass_their_tests_and_name_real_metrics_and_headings() -> anyhow::Result<()> {
@@ -68,13 +68,14 @@ async fn every_panel_has_data_and_a_killed_node_fires_alerts() -> anyhow::Result
     let client = cluster.client().await?;
     client.create_bucket("users").await?;
     let users = client.bucket("users");
-    users.put("ada", "Ada").await?;
+    // First, so that the requests are counted by nodes that are scraped.
+    cluster.node(2).kill()?;
+    users.put("ada", "Ada").timeout(PATIENCE).await?;
     ensure!(users.get("ada").await?.siblings() == ["Ada"]);
     ensure!(users.get("ada").r(7).await.is_err() && users.counter("ada").add(1).await.is_err());
     let dashboard: Value =
         serde_json::from_slice(&fs::read(root().join("deploy/prometheus/grafana.json"))?)?;
     let panels = dashboard["panels"].as_array().context("no panels")?;
-    cluster.node(2).kill()?;
     ensure!(users.get("ada").r(3).await.is_err());
     for target in panels
         .iter()

@@ -58,7 +58,7 @@ async fn a_sampled_write_has_spans_at_all_owners_and_others_have_none() -> anyho
         client.bucket("carts").get("ada").r(3).await.ok().map(drop)
     })
     .await?;
-    for flags in ["00", "01"] {
+    for (trace, flags) in [(&*TRACE.replace('a', "b"), "00"), (TRACE, "01")] {
         let mut command = Command::new(starling()?);
         command.args([
             "--seed",
@@ -70,7 +70,7 @@ async fn a_sampled_write_has_spans_at_all_owners_and_others_have_none() -> anyho
             "-w",
             "3",
         ]);
-        output_of(command.env("TRACEPARENT", format!("00-{TRACE}-{CALLER}-{flags}"))).await?;
+        output_of(command.env("TRACEPARENT", format!("00-{trace}-{CALLER}-{flags}"))).await?;
     }
     let spans = until("all nodes have reported", async || {
         let spans = spans.lock().unwrap().clone();
@@ -78,18 +78,20 @@ async fn a_sampled_write_has_spans_at_all_owners_and_others_have_none() -> anyho
             .iter()
             .filter(|it| it["name"].as_str().unwrap().ends_with(" write"));
         let nodes: BTreeSet<_> = writers.map(|it| it["node"].as_str()).collect();
-        (nodes.len() == 3).then(|| spans.clone())
+        let has_parent = |span: &Value| {
+            span["parentSpanId"] == CALLER
+                || spans.iter().any(|it| it["spanId"] == span["parentSpanId"])
+        };
+        let is_whole = spans.iter().all(has_parent) && spans.iter().any(|it| it["name"] == "store");
+        (nodes.len() == 3 && is_whole).then(|| spans.clone())
     })
     .await?;
     for span in &spans {
-        let has_parent = spans.iter().any(|it| it["spanId"] == span["parentSpanId"]);
         ensure!(
-            span["traceId"] == TRACE && (has_parent || span["parentSpanId"] == CALLER),
+            span["traceId"] == TRACE && !span.to_string().contains("secret"),
             "{span}"
         );
-        ensure!(!span.to_string().contains("secret"));
     }
-    ensure!(spans.iter().any(|it| it["name"] == "store"));
 
     let explained = cluster.run_line("get carts secret -r 3 --explain").await?;
     explained.expect(
