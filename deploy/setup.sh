@@ -171,7 +171,8 @@ install_promtool() {
     if PATH="$bin:$PATH" command -v promtool >/dev/null; then return 0; fi
     say "unpacking promtool from Debian's package, for the tests"
     scratch=$(mktemp -d)
-    (cd "$scratch" && { apt-get download promtool || apt-get download prometheus; } &&
+    download() { apt-get download promtool || apt-get download prometheus; }
+    (cd "$scratch" && { download || { apt-get update && download; }; } &&
         dpkg-deb --extract ./*.deb . && install -D usr/bin/promtool "$bin/promtool") \
         >"$cache/apt.log" 2>&1 ||
         say "note: that failed (see $cache/apt.log), so the alerts will not be tested."

@@ -40,6 +40,20 @@ async fn collector() -> anyhow::Result<(String, Arc<Mutex<Vec<Value>>>)> {
     Ok((url, spans))
 }
 
+/// Returns whether three nodes have reported a write, and no span lacks its parent.
+fn is_complete(spans: &[Value]) -> bool {
+    let writers = spans
+        .iter()
+        .filter(|it| it["name"].as_str().unwrap().ends_with(" write"));
+    let nodes: BTreeSet<_> = writers.map(|it| it["node"].as_str()).collect();
+    let has_parent = |span: &Value| {
+        span["parentSpanId"] == CALLER
+            || spans.iter().any(|it| it["spanId"] == span["parentSpanId"])
+    };
+    let is_whole = spans.iter().all(has_parent) && spans.iter().any(|it| it["name"] == "store");
+    nodes.len() == 3 && is_whole
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_sampled_write_has_spans_at_all_owners_and_others_have_none() -> anyhow::Result<()> {
     let (url, spans) = collector().await?;
@@ -74,16 +88,7 @@ async fn a_sampled_write_has_spans_at_all_owners_and_others_have_none() -> anyho
     }
     let spans = until("all nodes have reported", async || {
         let spans = spans.lock().unwrap().clone();
-        let writers = spans
-            .iter()
-            .filter(|it| it["name"].as_str().unwrap().ends_with(" write"));
-        let nodes: BTreeSet<_> = writers.map(|it| it["node"].as_str()).collect();
-        let has_parent = |span: &Value| {
-            span["parentSpanId"] == CALLER
-                || spans.iter().any(|it| it["spanId"] == span["parentSpanId"])
-        };
-        let is_whole = spans.iter().all(has_parent) && spans.iter().any(|it| it["name"] == "store");
-        (nodes.len() == 3 && is_whole).then(|| spans.clone())
+        is_complete(&spans).then_some(spans)
     })
     .await?;
     for span in &spans {
