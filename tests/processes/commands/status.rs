@@ -69,19 +69,21 @@ async fn a_full_disk_is_reported_with_advice_and_changes_the_exit_code() -> anyh
             let reasons = member(shown, &name).map(|member| member["reasons"].to_string());
             shown.code == code && reasons.is_ok_and(|reasons| reasons.contains("disk_full"))
         };
-        let shown = wait_for(&cluster, "the full disk is reported", is_reported).await?;
-        let member = member(&shown, &name)?;
-        ensure!(member["ready"] == false, "{member:#}");
-        let (status, text) = fetch(cluster.nodes()[at].http(), "/readyz").await?;
-        let reasons = member["reasons"].as_array().context("reasons")?;
-        let is_there = |reason: &Value| {
-            let mut parts = [&reason["what"], &reason["next"]].into_iter();
-            parts.all(|part| text.contains(part.as_str().unwrap_or("no text")))
-        };
-        ensure!(
-            status == 503 && reasons.iter().all(is_there),
-            "{text} {member:#}"
-        );
+        // Other reasons, such as catching up, can end between the two questions.
+        until("/readyz has the same reasons", async || {
+            let shown = wait_for(&cluster, "the full disk is reported", &is_reported)
+                .await
+                .ok()?;
+            let member = member(&shown, &name).ok()?;
+            let (status, text) = fetch(cluster.nodes()[at].http(), "/readyz").await.ok()?;
+            let is_there = |reason: &Value| {
+                let mut parts = [&reason["what"], &reason["next"]].into_iter();
+                parts.all(|part| text.contains(part.as_str().unwrap_or("no text")))
+            };
+            let are_there = member["reasons"].as_array()?.iter().all(is_there);
+            (member["ready"] == false && status == 503 && are_there).then_some(())
+        })
+        .await?;
         let screen = cluster.run_line("status").await?;
         ensure!(
             screen.out.contains("free up space on its disk"),
