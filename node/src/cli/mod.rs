@@ -80,7 +80,7 @@ enum Command {
     ///
     /// Exit code 0: healthy, 2: degraded, 3: unavailable.
     Status,
-    /// Check this machine and the cluster, and print what mends each finding.
+    /// Check this machine and the cluster, and print how to fix each problem.
     ///
     /// The machine is checked if it has the configuration of a node. Without --seed, that node is
     /// asked about the cluster, with its own certificate. Exit code 2 if anything was found.

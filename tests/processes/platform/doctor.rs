@@ -12,6 +12,7 @@ async fn it_finds_planted_problems_and_bundles_no_data() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
     for line in [
         "bucket create users",
+        "bucket create pairs --n 2",
         "put users secret-key secret-value",
         "ring zone n2 zone-n1 --apply",
     ] {
@@ -40,13 +41,8 @@ async fn it_finds_planted_problems_and_bundles_no_data() -> anyhow::Result<()> {
     };
     let out = until("the zone has changed", async || {
         doctor("").await.ok().filter(|it| {
-            [
-                "if zone zone-n1 does",
-                "5 at n3; 64 at n1, n2",
-                "ok       health",
-            ]
-            .iter()
-            .all(|text| it.contains(text))
+            let settled = ["zone zone-n1 does", "n3; 64 at n1, n2", "ok       health"];
+            settled.iter().all(|text| it.contains(text))
         })
     })
     .await?;
@@ -61,6 +57,7 @@ async fn it_finds_planted_problems_and_bundles_no_data() -> anyhow::Result<()> {
     ] {
         ensure!(out.contains(found), "{found} is missing from {out}");
     }
+    ensure!(!out.contains("if zone zone-n3"), "{out}");
     doctor("--bundle bundle.json").await?;
     let bundle = fs::read_to_string(directory.join("bundle.json"))?;
     ensure!(bundle.contains("starling_ready 1") && bundle.contains("\"node.zone\""));

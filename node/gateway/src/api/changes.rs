@@ -123,7 +123,7 @@ impl Change {
             Number::Text(text) => text
                 .parse()
                 .ok()
-                .ok_or_else(|| Problem::bad_request("`number` is no integer of 64 bits")),
+                .ok_or_else(|| Problem::bad_request("`number` is not a 64-bit integer")),
         };
         let position = |text: String| Encoding::Hex.decode(&text).map(ByteBuf::from);
         // With only one neighbour, the item would land anywhere on the other side.

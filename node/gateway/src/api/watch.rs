@@ -171,7 +171,7 @@ pub(super) async fn save_checkpoint(
     let last: Option<std::collections::BTreeMap<_, _>> = numbered.collect();
     let bucket = gateway.client.bucket(path.bucket);
     for (partition, cursor) in
-        last.ok_or_else(|| Problem::bad_request("this is no cursor of a `position`"))?
+        last.ok_or_else(|| Problem::bad_request("expected the cursor of a `position` event"))?
     {
         let register = bucket.register((&path.name, partition.to_string()));
         // With the context, it overwrites the last one whatever the clocks of the nodes say.

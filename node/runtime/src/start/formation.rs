@@ -138,4 +138,4 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// A member that is no seed may still have the cluster. It dials the others at least every seven
 /// seconds, so the nodes must stay empty for more rounds than that.
 const ROUNDS: u8 = 8;
-const WAITS: &str = "all nodes are there, and wait some seconds to hear of an existing one";
+const WAITS: &str = "all nodes are there; waiting a few seconds in case a cluster exists already";

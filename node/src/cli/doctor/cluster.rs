@@ -209,25 +209,31 @@ fn zones(summary: &Summary) -> Vec<Finding> {
             .partitions()
             .filter_map(move |it| layout.owners(n, it))
     });
-    let lists: Vec<_> = lists.filter(|it| it.len() > 1).collect();
+    let lists: Vec<_> = lists.collect();
+    if members.iter().filter(|it| it.status.vnodes > 0).count() == 2 {
+        let what = "with two nodes, requests fail if either of them does";
+        return vec![Finding::new(
+            what,
+            "start a third node, and run starling ring join NODE --apply",
+        )];
+    }
     let mut zones: BTreeMap<&str, Vec<&MemberSummary>> = BTreeMap::new();
     for member in members {
         zones.entry(&member.status.zone).or_default().push(member);
     }
-    let finding =
-        |(zone, inside): (&str, Vec<&MemberSummary>)| {
-            let is_outside = |node: &NodeId| inside.iter().all(|it| it.status.node != node.0);
-            let mut states = lists.iter().map(|it| {
-                PartitionState::with_owners(it.iter().filter(is_outside).count(), it.len())
-            });
-            let name = &inside.last()?.status.name;
-            states.any(|it| it <= PartitionState::BelowQuorum).then(|| Finding::new(
-            format!("requests fail if zone {zone} does, because it has half of some keys' owners \
-                or more"),
-            format!("put the nodes into three failure domains: starling ring zone {name} ZONE \
-                --apply"),
-        ))
-        };
+    let finding = |(zone, inside): (&str, Vec<&MemberSummary>)| {
+        let is_outside = |node: &NodeId| inside.iter().all(|it| it.status.node != node.0);
+        let is_at_risk = lists.iter().any(|owners| {
+            let (left, all) = (owners.iter().filter(is_outside).count(), owners.len());
+            // No choice of zones helps a bucket that cannot lose even one owner.
+            all - left > 1 && PartitionState::with_owners(left, all) <= PartitionState::BelowQuorum
+        });
+        let name = &inside.last()?.status.name;
+        let what =
+            format!("requests fail if zone {zone} does: it has too many owners of some keys");
+        let next = format!("use at least three zones: starling ring zone {name} ZONE --apply");
+        is_at_risk.then(|| Finding::new(what, next))
+    };
     zones.into_iter().filter_map(finding).collect()
 }
 

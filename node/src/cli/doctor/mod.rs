@@ -1,4 +1,4 @@
-//! `starling doctor`: finds what will cause trouble, and says how to mend it.
+//! `starling doctor`: finds what will cause trouble, and says how to fix it.
 
 mod bundle;
 mod cluster;
@@ -44,7 +44,7 @@ struct Report {
     skipped: Vec<&'static str>,
 }
 
-/// Something that is wrong, and what mends it.
+/// Something that is wrong, and what fixes it.
 #[derive(Debug)]
 struct Finding {
     what: String,
