@@ -8,6 +8,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use anyhow::{Context, bail, ensure};
 
 use super::config::shards_of;
+use super::signal::wait_until_frozen;
 use super::{
     Certificates, ConfigFile, Engine, LaunchOptions, Port, Signal, fetch, starling, until,
 };
@@ -170,7 +171,7 @@ impl Node {
         ended
     }
 
-    /// Sends a signal to the process.
+    /// Sends a signal to the process. After [`Signal::Stop`] it waits until that has taken effect.
     ///
     /// # Errors
     /// If no process runs, or the signal cannot be sent.
@@ -180,6 +181,9 @@ impl Node {
         let pid = child.id().to_string();
         let status = Command::new("kill").args([name, &pid]).status()?;
         ensure!(status.success(), "kill {name} {pid} failed");
+        if signal == Signal::Stop {
+            wait_until_frozen(child.id())?;
+        }
         Ok(())
     }
 

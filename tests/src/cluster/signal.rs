@@ -1,5 +1,10 @@
 //! The signals that tests send to nodes.
 
+use std::fs;
+use std::time::{Duration, Instant};
+
+use anyhow::ensure;
+
 /// A signal for the process of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Signal {
@@ -22,5 +27,27 @@ impl Signal {
             Self::Stop => "-STOP",
             Self::Continue => "-CONT",
         }
+    }
+}
+
+/// Waits until no thread of a process runs. `SIGSTOP` reaches one thread first, and on a busy
+/// machine the others answer requests until that one gets a core.
+pub(super) fn wait_until_frozen(pid: u32) -> anyhow::Result<()> {
+    let begun = Instant::now();
+    loop {
+        let threads = fs::read_dir(format!("/proc/{pid}/task"))?.flatten();
+        let mut states = threads.filter_map(|it| fs::read_to_string(it.path().join("stat")).ok());
+        let has_stopped = |stat: String| {
+            let state = stat.rsplit(") ").next();
+            state.is_some_and(|state| state.starts_with(['T', 't', 'Z', 'X']))
+        };
+        if states.all(has_stopped) {
+            return Ok(());
+        }
+        ensure!(
+            begun.elapsed().as_secs() < 60,
+            "process {pid} does not stop"
+        );
+        std::thread::sleep(Duration::from_millis(1));
     }
 }
