@@ -244,7 +244,7 @@ pub use wire::trace::TraceParent;
 pub use wire::{
     AccessAudit, AccessCheck, AccessList, BadDuration, BadOperationId, Bucket as BucketProperties,
     BucketDetails, BucketPattern, BucketSetting, Confirmation, Durability, Grant, Inspection, Key,
-    KeyPart, Kind, LeaseHolder, MemberInfo, NodeStatus, OperationId, Outcome, Quota, Right,
+    KeyPart, Kind, LeaseHolder, MemberInfo, NodeStatus, OperationId, Outcome, Quota, Right, Scope,
     Siblings, State, Status, parse_duration,
 };
 

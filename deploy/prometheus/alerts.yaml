@@ -23,6 +23,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reaches no majority of the owners of some keys."
           runbook_url: docs/troubleshoot.md#read-starling-status
+      - alert: StarlingRegionUnreachable
+        expr: starling_region_nodes_up == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} reaches no node in region {{ $labels.region }}."
+          runbook_url: docs/regions.md#a-region-is-cut-off
+      - alert: StarlingRegionBehind
+        expr: starling_region_lag_seconds > 60 and starling_region_nodes_up > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Region {{ $labels.region }} lacks old writes of {{ $labels.instance }}."
+          runbook_url: docs/regions.md#see-how-far-a-region-is-behind
       - alert: StarlingNotReady
         expr: starling_ready == 0 unless on (instance) starling_problem{code=~"guest|left"}
         for: 5m

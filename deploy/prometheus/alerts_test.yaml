@@ -222,3 +222,24 @@ tests:
             exp_annotations:
               summary: A certificate of a or of its clients expires within 30 days.
               runbook_url: docs/troubleshoot.md#it-is-3-am
+  - interval: 1m
+    input_series:
+      - {series: 'starling_region_nodes_up{instance="a",region="west"}', values: 3 0x40 3x40}
+      - {series: 'starling_region_lag_seconds{instance="a",region="west"}', values: 0+60x80}
+    alert_rule_test:
+      - {alertname: StarlingRegionUnreachable, eval_time: 0m}
+      - {alertname: StarlingRegionBehind, eval_time: 30m}
+      - alertname: StarlingRegionUnreachable
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {instance: a, region: west, severity: warning}
+            exp_annotations:
+              summary: a reaches no node in region west.
+              runbook_url: docs/regions.md#a-region-is-cut-off
+      - alertname: StarlingRegionBehind
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {instance: a, region: west, severity: warning}
+            exp_annotations:
+              summary: Region west lacks old writes of a.
+              runbook_url: docs/regions.md#see-how-far-a-region-is-behind

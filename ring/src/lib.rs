@@ -28,6 +28,7 @@ mod membership;
 pub mod mutants;
 mod partition;
 mod preference;
+mod region;
 mod ring;
 mod role;
 mod token;
@@ -44,6 +45,7 @@ pub use membership::{
 };
 pub use partition::{InvalidQBits, PartitionId, QBits, VnodeId};
 pub use preference::PreferenceList;
+pub use region::{InvalidRegion, MAX_REGIONS, Region};
 pub use ring::Ring;
 pub use role::{NodeRole, NodeState, RoleStamp, Roles};
 pub use token::Token;

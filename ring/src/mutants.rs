@@ -22,6 +22,8 @@ pub enum Mutant {
     ForgottenWhileRead,
     /// A node waits only for the owners of partitions that change.
     UninvolvedIgnored,
+    /// Nodes observe those of other regions too.
+    DistantObserversDecide,
 }
 
 #[cfg(feature = "mutants")]

@@ -6,9 +6,11 @@ use crate::count::ReplicaCount;
 use crate::id::NodeId;
 use crate::layout::Layout;
 use crate::partition::PartitionId;
+use crate::region::{MAX_REGIONS, Region};
 use crate::zone::Zone;
 
-/// The ordered owners of a partition: one to seven distinct nodes, stored without allocation.
+/// The ordered owners of a partition, stored without allocation: one to seven distinct nodes, or as
+/// many of each region, one region after the other.
 #[derive(Clone, Copy)]
 pub struct PreferenceList {
     owners: [NodeId; MAX_OWNERS],
@@ -16,15 +18,18 @@ pub struct PreferenceList {
 }
 
 impl PreferenceList {
-    /// Creates a list of the first seven of `owners`, which must not be empty.
+    /// Creates a list of `owners`, which must not be empty. Repetitions are left out.
     pub(crate) fn new(owners: impl IntoIterator<Item = NodeId>) -> Self {
         let mut list = Self {
             owners: [NodeId(0); MAX_OWNERS],
             len: 0,
         };
-        for (slot, owner) in list.owners.iter_mut().zip(owners) {
-            *slot = owner;
-            list.len += 1;
+        for owner in owners.into_iter().take(MAX_OWNERS) {
+            // Two operators can have given one node roles in two regions.
+            if !list.contains(owner) {
+                list.owners[usize::from(list.len)] = owner;
+                list.len += 1;
+            }
         }
         list
     }
@@ -44,7 +49,7 @@ impl PreferenceList {
         self.as_slice().iter().copied()
     }
 
-    /// Returns the number of owners, from one to seven.
+    /// Returns the number of owners.
     #[expect(
         clippy::len_without_is_empty,
         reason = "a preference list is never empty"
@@ -83,9 +88,10 @@ impl fmt::Debug for PreferenceList {
 /// Returns up to `count` nodes that can keep hints for the owners of a partition. Nodes in zones
 /// without an owner come first, then the nodes are in ring order after the partition. So
 /// neighbouring partitions use different stand-ins, and nodes with more partitions are used more
-/// often.
+/// often. With a region, only its nodes are used.
 pub(crate) fn stand_ins(
     layout: &Layout,
+    region: Option<&Region>,
     n: ReplicaCount,
     partition: PartitionId,
     count: usize,
@@ -96,9 +102,12 @@ pub(crate) fn stand_ins(
     let zone = |node: NodeId| layout.role(node).map(|role| &role.zone);
     let zones: Vec<Option<&Zone>> = list.iter().map(zone).collect();
     let outside = |node: NodeId| !zones.contains(&zone(node));
+    let is_eligible = |node: NodeId| {
+        !list.contains(node) && region.is_none_or(|region| layout.region_of(node) == Some(region))
+    };
     let mut expected = Vec::new();
     for (node, role) in layout.roles().iter() {
-        if role.may_own() && !list.contains(node) {
+        if role.may_own() && is_eligible(node) {
             expected.push(outside(node));
         }
     }
@@ -109,7 +118,7 @@ pub(crate) fn stand_ins(
         .min(count);
     let near_expected = (expected.len() - far_expected).min(count - far_expected);
     let (mut far, mut near) = (Vec::new(), Vec::new());
-    for node in owners_after(layout, n, partition).filter(|node| !list.contains(*node)) {
+    for node in owners_after(layout, n, partition).filter(|node| is_eligible(*node)) {
         let (group, enough) = if outside(node) {
             (&mut far, far_expected)
         } else {
@@ -139,4 +148,4 @@ fn owners_after(
         .flat_map(|list| (0..list.len()).map(move |place| list.owners[place]))
 }
 
-const MAX_OWNERS: usize = 7;
+const MAX_OWNERS: usize = 7 * MAX_REGIONS;

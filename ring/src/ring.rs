@@ -1,6 +1,6 @@
 //! The ring: from a key to its owners.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::change::RingState;
@@ -10,6 +10,7 @@ use crate::layout::{Layout, LayoutId};
 use crate::mutants::{self, Mutant};
 use crate::partition::{PartitionId, VnodeId};
 use crate::preference::{PreferenceList, stand_ins};
+use crate::region::Region;
 use crate::token::Token;
 
 /// The ring of one cluster. Nodes and clients route requests by it.
@@ -45,6 +46,7 @@ pub struct Ring {
     /// All live layouts, oldest first.
     live: Vec<Arc<Layout>>,
     removed: Arc<BTreeSet<NodeId>>,
+    has_regions: bool,
 }
 
 impl Ring {
@@ -57,7 +59,9 @@ impl Ring {
     /// Creates the ring for a node that reads by `layout`.
     pub(crate) fn with_live(cluster: ClusterId, layout: Arc<Layout>, state: &RingState) -> Self {
         let roles = state.roles().iter().map(|(node, _)| node);
+        let regions: BTreeSet<&Region> = state.layouts().flat_map(|it| it.regions()).collect();
         Self {
+            has_regions: regions.len() > 1,
             cluster,
             layout,
             live: state.layouts().cloned().collect(),
@@ -87,6 +91,29 @@ impl Ring {
     /// Returns the newest layout.
     pub fn newest(&self) -> &Layout {
         self.live.last().unwrap_or(&self.layout)
+    }
+
+    /// Returns all live layouts, oldest first.
+    pub fn layouts(&self) -> impl Iterator<Item = &Layout> {
+        self.live.iter().map(Arc::as_ref)
+    }
+
+    /// Returns whether the owners in the live layouts are in more than one region.
+    pub fn has_regions(&self) -> bool {
+        self.has_regions
+    }
+
+    /// Returns the region of a node that has a role.
+    pub fn region_of(&self, node: NodeId) -> Option<&Region> {
+        self.newest().region_of(node)
+    }
+
+    /// Returns the nodes with a role that are in another region than `node`.
+    pub fn distant_from(&self, node: NodeId) -> BTreeSet<NodeId> {
+        let home = self.region_of(node);
+        let roles = self.newest().roles().iter().filter(|_| self.has_regions);
+        let distant = roles.filter(|(_, role)| Some(role.zone.region()) != home);
+        distant.map(|(node, _)| node).collect()
     }
 
     /// Returns the nodes that were removed for good.
@@ -130,6 +157,22 @@ impl Ring {
         all
     }
 
+    /// Returns [all owners](Ring::all_owners) of a partition in each region but that of `node`.
+    pub fn distant_owners(&self, node: NodeId, vnode: VnodeId) -> Vec<Vec<NodeId>> {
+        if !self.has_regions {
+            return Vec::new();
+        }
+        let mut regions: BTreeMap<_, Vec<NodeId>> = BTreeMap::new();
+        for owner in self.all_owners(vnode.n, vnode.partition) {
+            regions
+                .entry(self.region_of(owner))
+                .or_default()
+                .push(owner);
+        }
+        regions.remove(&self.region_of(node));
+        regions.into_values().collect()
+    }
+
     /// Returns whether the live layouts give a partition to different nodes.
     pub fn is_changing(&self, n: ReplicaCount, partition: PartitionId) -> bool {
         let mut lists = self.live_owners(n, partition).map(|(_, list)| list);
@@ -169,10 +212,22 @@ impl Ring {
     /// Returns up to `count` nodes that can keep hints for the owners of a key, in order. Nodes in
     /// zones without an owner come first. This scans the ring, so do not call it for every request.
     pub fn stand_ins(&self, n: ReplicaCount, token: Token, count: usize) -> Vec<NodeId> {
+        self.stand_ins_in(None, n, token, count)
+    }
+
+    /// Does the same as [`Ring::stand_ins`], but with a region it returns only nodes of that one.
+    pub fn stand_ins_in(
+        &self,
+        region: Option<&Region>,
+        n: ReplicaCount,
+        token: Token,
+        count: usize,
+    ) -> Vec<NodeId> {
         let partition = self.partition(token);
         let owners = self.all_owners(n, partition);
         let mut nodes = stand_ins(
             self.newest(),
+            region,
             n,
             partition,
             count.saturating_add(owners.len()),

@@ -5,12 +5,13 @@
 //! always wins. A removed node id is never used again.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 use crate::canonical::Canonical;
 use crate::id::NodeId;
+use crate::region::Region;
 use crate::zone::Zone;
 
 /// The role of one node.
@@ -77,7 +78,7 @@ impl NodeRole {
             NodeState::Removed => 3,
         });
         bytes.u32(self.weight);
-        bytes.text(self.zone.as_str());
+        bytes.text(&self.zone.full_name());
     }
 }
 
@@ -144,6 +145,19 @@ impl Roles {
     /// Returns all roles by ascending node id.
     pub fn iter(&self) -> impl Iterator<Item = (NodeId, &NodeRole)> {
         self.0.iter().map(|(node, role)| (*node, role))
+    }
+
+    /// Returns the regions with a node that may own partitions.
+    pub fn regions(&self) -> BTreeSet<&Region> {
+        let owners = self.0.values().filter(|role| role.may_own());
+        owners.map(|role| role.zone.region()).collect()
+    }
+
+    /// Returns the roles of the nodes in one region.
+    #[must_use]
+    pub fn in_region(&self, region: &Region) -> Self {
+        let inside = self.iter().filter(|(_, role)| role.zone.region() == region);
+        Self(inside.map(|(node, role)| (node, role.clone())).collect())
     }
 
     /// Returns the number of nodes that have a role.

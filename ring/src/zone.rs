@@ -5,40 +5,91 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::region::Region;
+
 /// The name of a zone: 1 to 64 of the characters `a-z`, `0-9`, `.`, `_` and `-`.
 ///
-/// The owners of a partition are spread over as many zones as possible.
+/// The owners of a partition are spread over as many zones as possible. A zone lies in a
+/// [`Region`], and zones of the same name in two regions are different.
+///
+/// It is serialized as `region/zone`, or as its name alone in the default region.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
-pub struct Zone(String);
+#[serde(try_from = "ZoneRecord", into = "ZoneRecord")]
+pub struct Zone {
+    region: Region,
+    name: String,
+}
 
 impl Zone {
-    /// Creates the zone with this name.
+    /// Creates the zone with this name, in the default region.
     ///
     /// # Errors
     /// When the name is empty, longer than 64 bytes, or contains other characters.
     pub fn new(name: impl Into<String>) -> Result<Self, InvalidZone> {
-        let name = name.into();
-        let allowed = |c: &char| matches!(c, 'a'..='z' | '0'..='9' | '.' | '_' | '-');
-        if name.is_empty() || name.len() > MAX_BYTES {
-            Err(InvalidZone::Length { bytes: name.len() })
-        } else if let Some(found) = name.chars().find(|c| !allowed(c)) {
-            Err(InvalidZone::Character { found })
-        } else {
-            Ok(Self(name))
-        }
+        let (region, name) = (Region::default(), name.into());
+        check_name(&name)?;
+        Ok(Self { region, name })
     }
 
-    /// Returns the name.
+    /// Returns the zone of the same name in another region.
+    #[must_use]
+    pub fn in_region(self, region: Region) -> Self {
+        Self { region, ..self }
+    }
+
+    /// Returns the name, without that of the region.
     pub fn as_str(&self) -> &str {
-        &self.0
+        &self.name
+    }
+
+    /// Returns the region.
+    pub fn region(&self) -> &Region {
+        &self.region
+    }
+
+    /// Returns `region/zone`, or the name alone in the default region.
+    pub fn full_name(&self) -> String {
+        if self.region.is_default() {
+            self.name.clone()
+        } else {
+            format!("{}/{}", self.region, self.name)
+        }
     }
 }
 
 /// The zone of nodes that do not set one.
 impl Default for Zone {
     fn default() -> Self {
-        Self("zone-1".to_owned())
+        Self {
+            region: Region::default(),
+            name: "zone-1".to_owned(),
+        }
+    }
+}
+
+/// The [full name](Zone::full_name).
+#[derive(Serialize, Deserialize)]
+#[serde(transparent)]
+struct ZoneRecord(String);
+
+impl From<Zone> for ZoneRecord {
+    fn from(zone: Zone) -> Self {
+        Self(zone.full_name())
+    }
+}
+
+impl TryFrom<ZoneRecord> for Zone {
+    type Error = InvalidZone;
+
+    fn try_from(ZoneRecord(text): ZoneRecord) -> Result<Self, Self::Error> {
+        let parts = text.split_once('/').and_then(|(region, name)| {
+            let region = Region::new(region).ok().filter(|it| !it.is_default())?;
+            Some((region, name))
+        });
+        match parts {
+            Some((region, name)) => Ok(Self::new(name)?.in_region(region)),
+            None => Self::new(text),
+        }
     }
 }
 
@@ -60,13 +111,13 @@ impl FromStr for Zone {
 
 impl From<Zone> for String {
     fn from(zone: Zone) -> Self {
-        zone.0
+        zone.name
     }
 }
 
 impl fmt::Display for Zone {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
+        self.name.fmt(f)
     }
 }
 
@@ -85,26 +136,41 @@ pub enum InvalidZone {
     },
 }
 
-impl fmt::Display for InvalidZone {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl InvalidZone {
+    /// Says what is wrong with the name of a zone or a region.
+    pub(crate) fn describe(self, what: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Length { bytes } => {
-                write!(
-                    f,
-                    "a zone's name must have 1 to {MAX_BYTES} characters, this one has {bytes}"
-                )
-            }
-            Self::Character { found } => {
-                write!(
-                    f,
-                    "a zone's name consists of a-z, 0-9, '.', '_' and '-'; found {found:?}"
-                )
-            }
+            Self::Length { bytes } => write!(
+                f,
+                "a {what}'s name must have 1 to {MAX_BYTES} characters, this one has {bytes}"
+            ),
+            Self::Character { found } => write!(
+                f,
+                "a {what}'s name consists of a-z, 0-9, '.', '_' and '-'; found {found:?}"
+            ),
         }
     }
 }
 
+impl fmt::Display for InvalidZone {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.describe("zone", f)
+    }
+}
+
 impl std::error::Error for InvalidZone {}
+
+/// Checks the name of a zone or a region.
+pub(crate) fn check_name(name: &str) -> Result<(), InvalidZone> {
+    let allowed = |c: &char| matches!(c, 'a'..='z' | '0'..='9' | '.' | '_' | '-');
+    if name.is_empty() || name.len() > MAX_BYTES {
+        Err(InvalidZone::Length { bytes: name.len() })
+    } else if let Some(found) = name.chars().find(|c| !allowed(c)) {
+        Err(InvalidZone::Character { found })
+    } else {
+        Ok(())
+    }
+}
 
 const MAX_BYTES: usize = 64;
 

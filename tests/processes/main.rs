@@ -14,6 +14,7 @@ mod membership;
 mod platform;
 mod real_data;
 mod reference;
+mod regions;
 mod ring_under_load;
 mod strong_keys;
 mod upgrade;

@@ -98,7 +98,7 @@ impl Bucket {
 }
 
 impl Contents {
-    read_options!();
+    read_options!(target.scope);
 
     /// Returns the next pieces, or `None` at the end. An empty key has none.
     ///
@@ -123,6 +123,7 @@ impl Contents {
             key: self.target.key.clone(),
             cursor: self.cursor.clone(),
             r: self.r,
+            scope: self.target.scope,
             timeout_ms: 0,
         });
         let response = match self.target.client.call(options, request).await {

@@ -89,7 +89,7 @@ impl Keys {
         }
     }
 
-    read_options!();
+    read_options!(target.scope);
 
     /// Waits this long before each page except the first, to limit the load on the cluster.
     pub fn pause(mut self, pause: Duration) -> Self {
@@ -185,6 +185,7 @@ impl Keys {
             ring_partition: self.page_start.partition,
             cursor: self.page_start.cursor.clone(),
             r: self.r,
+            scope: self.target.scope,
             timeout_ms: 0,
         });
         let options = CallOptions::read(Route::Owners, self.timeout);

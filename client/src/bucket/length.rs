@@ -43,6 +43,12 @@ impl Length {
         self
     }
 
+    /// Sets the regions in which each page needs those replicas.
+    pub fn scope(mut self, scope: wire::Scope) -> Self {
+        self.pages = self.pages.scope(scope);
+        self
+    }
+
     /// Sets how many elements each page counts, 1 to 10,000. The default is 10,000.
     pub fn page_size(mut self, limit: u32) -> Self {
         self.pages = self.pages.page_size(limit);

@@ -95,6 +95,7 @@ pub(crate) struct KeyTarget {
     /// The names on the way to a field of a map, outermost first. Empty for the key itself.
     pub(crate) path: Vec<ByteBuf>,
     pub(crate) session: Option<Session>,
+    pub(crate) scope: wire::Scope,
 }
 
 impl Bucket {
@@ -278,6 +279,7 @@ impl Bucket {
 
     pub(crate) fn target(&self, key: impl Into<Key>) -> KeyTarget {
         KeyTarget {
+            scope: self.client.profile().scope,
             client: Arc::clone(&self.client),
             bucket: self.name.clone(),
             key: key.into(),

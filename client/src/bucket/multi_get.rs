@@ -29,6 +29,7 @@ pub struct MultiGet<T> {
     in_flight: InFlight<Key, T>,
     concurrency: usize,
     r: Option<u8>,
+    scope: Option<wire::Scope>,
     timeout: Option<Duration>,
 }
 
@@ -46,11 +47,12 @@ impl<T: 'static> MultiGet<T> {
             in_flight: InFlight::default(),
             concurrency: DEFAULT_CONCURRENCY,
             r: None,
+            scope: None,
             timeout: None,
         }
     }
 
-    read_options!();
+    read_options!(scope);
 
     /// Sets how many reads are in flight at a time, 1 to 256. The default is 32.
     pub fn concurrency(mut self, concurrency: usize) -> Self {
@@ -67,6 +69,9 @@ impl<T: 'static> MultiGet<T> {
             let mut query = (self.query)(key.clone());
             if let Some(r) = self.r {
                 query = query.r(r);
+            }
+            if let Some(scope) = self.scope {
+                query = query.scope(scope);
             }
             if let Some(timeout) = self.timeout {
                 query = query.timeout(timeout);

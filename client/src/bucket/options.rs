@@ -1,9 +1,15 @@
 //! Builder methods that several operations have in common.
 
-/// Defines `r` and `timeout` for operations that read many keys or pages. They set the fields of
-/// the same names.
+/// Defines `r`, `scope` and `timeout` for operations that read many keys or pages. They set the
+/// fields of the same names. Takes the field for the scope.
 macro_rules! read_options {
-    () => {
+    ($($scope:ident).+) => {
+        /// Sets the regions in which each request needs its replicas.
+        pub fn scope(mut self, scope: wire::Scope) -> Self {
+            self.$($scope).+ = scope.into();
+            self
+        }
+
         /// Sets how many replicas must answer each request.
         pub fn r(mut self, r: u8) -> Self {
             self.r = Some(r);
@@ -44,6 +50,13 @@ macro_rules! write_options {
         /// too.
         pub fn w(mut self, w: u8) -> Self {
             self.$($options).+.w = Some(w);
+            self
+        }
+
+        /// Sets the regions in which the operation needs its replicas. With
+        /// [`Scope::Each`](crate::Scope::Each) no stand-in counts.
+        pub fn scope(mut self, scope: wire::Scope) -> Self {
+            self.$($target).+.scope = scope;
             self
         }
 

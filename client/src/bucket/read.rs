@@ -64,6 +64,13 @@ impl<T> Query<T> {
         self
     }
 
+    /// Sets the regions in which the read needs those replicas. With
+    /// [`Scope::Each`](crate::Scope::Each) it sees the successful writes of all regions.
+    pub fn scope(mut self, scope: wire::Scope) -> Self {
+        self.target.scope = scope;
+        self
+    }
+
     /// Sets how many owners of the key must answer. Only owners answer reads, so this is another
     /// lower limit for [`r`](Query::r).
     pub fn pr(mut self, pr: u8) -> Self {
@@ -142,6 +149,7 @@ impl<T: 'static> IntoFuture for Query<T> {
                 timeout_ms: 0,
                 pr,
                 monotonic: is_monotonic,
+                scope: target.scope,
             });
             let route = node.map_or(Route::Owners, Route::Node);
             let options = CallOptions::read(route, timeout);

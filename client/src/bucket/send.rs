@@ -231,6 +231,7 @@ fn request(
         timeout_ms: 0,
         sloppy: options.sloppy,
         pw: options.pw,
+        scope: target.scope,
     };
     request.check()?;
     let call_options = CallOptions {

@@ -44,6 +44,9 @@ impl ClientCore {
     pub(crate) async fn refresh(self: &Arc<Self>, hint: Option<NodeId>) -> Result<(), Error> {
         let map = self.map();
         let mut nodes: Vec<NodeId> = map.nodes().map(|info| info.node).collect();
+        // A node in another region may be cut off, and would answer later anyway.
+        let roles = map.ring().layout().roles();
+        nodes.sort_by_key(|&node| roles.is_removed(node));
         self.ranking().order(&mut nodes);
         nodes.sort_by_key(|node| Some(*node) != hint);
         let of_nodes = nodes.into_iter().map(|node| {

@@ -58,8 +58,7 @@ pub(crate) struct ClientCore {
     /// The nodes that cannot trace, and when to try again.
     untraced: Mutex<BTreeMap<NodeId, Duration>>,
     app_name: String,
-    /// The zone whose owners are asked first.
-    zone: Option<Zone>,
+    place: Place,
     seeds: Vec<String>,
     /// When the map was last refreshed.
     refreshed: Mutex<Option<Duration>>,
@@ -70,13 +69,21 @@ pub(crate) struct ClientCore {
     refresh_task: Mutex<Option<AbortHandle>>,
 }
 
+/// Which owners a client asks.
+pub(crate) struct Place {
+    /// The zone whose owners are asked first.
+    pub(crate) zone: Option<Zone>,
+    /// Whether it may ask those of other regions.
+    pub(crate) fails_over: bool,
+}
+
 impl ClientCore {
     /// Fetches the map from the first seed that answers, and starts to refresh it regularly.
     pub(crate) async fn start(
         config: &EndpointConfig,
         seeds: Vec<String>,
         app_name: String,
-        zone: Option<Zone>,
+        place: Place,
         profile: Profile,
         observer: OptionalObserver,
     ) -> Result<Arc<Self>, Error> {
@@ -104,7 +111,7 @@ impl ClientCore {
             observer,
             untraced: Mutex::default(),
             app_name,
-            zone,
+            place,
             seeds,
             refreshed: Mutex::new(None),
             id,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use wire::Durability;
+use wire::{Durability, Scope};
 
 /// The defaults for all operations of a client. The options of an operation override them, and they
 /// override the defaults of the bucket.
@@ -14,6 +14,7 @@ pub struct Profile {
     pub(super) max_retries: u32,
     r: Option<u8>,
     w: Option<u8>,
+    pub(crate) scope: Scope,
     durability: Option<Durability>,
     requires_explicit_blind_puts: bool,
 }
@@ -28,6 +29,7 @@ impl Profile {
             max_retries: 10,
             r: None,
             w: None,
+            scope: Scope::Local,
             durability: None,
             requires_explicit_blind_puts: false,
         }
@@ -65,6 +67,12 @@ impl Profile {
     /// Sets how many replicas must have a write.
     pub fn w(mut self, w: u8) -> Self {
         self.w = Some(w);
+        self
+    }
+
+    /// Sets the regions in which reads and writes need those replicas.
+    pub fn scope(mut self, scope: Scope) -> Self {
+        self.scope = scope;
         self
     }
 

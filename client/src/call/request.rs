@@ -229,6 +229,7 @@ mod tests {
             timeout_ms: 1,
             sloppy: None,
             pw: None,
+            scope: wire::Scope::Local,
         })
     }
 

@@ -14,8 +14,8 @@ use crate::clock;
 use crate::error::{Error, ErrorKind};
 use crate::operation::is_of_idempotency_key;
 use crate::retry::{Access, Cause, Decision, RetryState, StopReason};
-use crate::routing::has_write_affinity;
-use ring::{NodeId, NodeRole, PreferenceList};
+use crate::routing::{ClusterMap, Ranking, has_write_affinity};
+use ring::{NodeId, NodeRole, PreferenceList, Ring};
 use wire::{DROPPED_BUCKET, FailureKind, OperationId, Request, Response};
 
 /// How to run a call, besides the request itself.
@@ -223,7 +223,8 @@ impl ClientCore {
         let mut owners = |owners: PreferenceList| {
             let role = |node| map.ring().layout().roles().role(node);
             let is_near = |&node: &NodeId| {
-                self.zone
+                self.place
+                    .zone
                     .as_ref()
                     .is_some_and(|zone| role(node).is_some_and(|it| it.zone == *zone))
             };
@@ -246,15 +247,7 @@ impl ClientCore {
                 .owners_of_partition(bucket, partition)
                 .map(owners)
                 .unwrap_or_default(),
-            (Route::Owners, None) | (Route::Any, _) => {
-                let mut nodes: Vec<_> = map.nodes().map(|info| info.node).collect();
-                let first = clock::random_below(nodes.len());
-                nodes.rotate_left(first);
-                // A node without a role may run an older release, or be switched off for good.
-                let roles = map.ring().layout().roles();
-                nodes.sort_by_key(|&node| !roles.role(node).is_some_and(NodeRole::may_own));
-                nodes
-            }
+            (Route::Owners, None) | (Route::Any, _) => all_nodes(&map),
         };
         let (now, ranking) = (self.clock.now(), self.ranking());
         match (measured_access(request), as_write(request)) {
@@ -273,6 +266,9 @@ impl ClientCore {
                 ranking.prefer(now, &near, &mut nodes);
             }
             (None, None) => ranking.order(&mut nodes),
+        }
+        if self.place.fails_over && matches!(route, Route::Owners) {
+            nodes.splice(..0, failover_nodes(&map, &ranking, request));
         }
         nodes
     }
@@ -297,6 +293,44 @@ impl ClientCore {
             _ => false,
         }
     }
+}
+
+/// Returns all nodes from a random one on, those with a role in the client's region first.
+fn all_nodes(map: &ClusterMap) -> Vec<NodeId> {
+    let mut nodes: Vec<_> = map.nodes().map(|info| info.node).collect();
+    let first = clock::random_below(nodes.len());
+    nodes.rotate_left(first);
+    // A node without a role may run an older release, or be switched off for good.
+    let owns_in = |ring: &Ring, node| {
+        ring.layout()
+            .roles()
+            .role(node)
+            .is_some_and(NodeRole::may_own)
+    };
+    nodes.sort_by_key(|&node| {
+        (
+            !owns_in(map.ring(), node),
+            !owns_in(map.all_regions(), node),
+        )
+    });
+    nodes
+}
+
+/// Returns the healthy owners in other regions, if most of those in this one are avoided.
+fn failover_nodes(map: &ClusterMap, ranking: &Ranking, request: &Request) -> Vec<NodeId> {
+    let (bucket, partition) = match location(request) {
+        Some((bucket, Location::PartitionKey(key))) => (bucket, map.ring_partition(bucket, key)),
+        Some((bucket, Location::RingPartition(partition))) => (bucket, partition),
+        None => return Vec::new(),
+    };
+    let is_healthy = |node: &NodeId| !ranking.is_avoided(*node);
+    let near = map.owners_of_partition(bucket, partition);
+    let Some(near) = near.filter(|it| it.iter().filter(is_healthy).count() <= it.len() / 2) else {
+        return Vec::new();
+    };
+    let mut all = map.owners_in_all_regions(bucket, partition);
+    all.retain(|node| !near.contains(*node) && is_healthy(node));
+    all
 }
 
 const UNKNOWN_NODE: &str =

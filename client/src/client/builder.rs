@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Client;
-use crate::call::{ClientCore, Profile};
+use crate::call::{ClientCore, Place, Profile};
 use crate::error::{Error, ErrorKind};
 use crate::observer::{Observer, OptionalObserver};
 use ring::Zone;
@@ -20,6 +20,7 @@ pub struct ClientBuilder {
     tls: Option<Tls>,
     app_name: String,
     zone: Option<String>,
+    fails_over: bool,
     profile: Profile,
     observer: OptionalObserver,
     limits: Limits,
@@ -45,6 +46,7 @@ impl ClientBuilder {
             tls: None,
             app_name: String::new(),
             zone: None,
+            fails_over: false,
             profile: Profile::new(),
             observer: OptionalObserver::default(),
             limits,
@@ -72,6 +74,13 @@ impl ClientBuilder {
         self
     }
 
+    /// Lets requests go to another region while most owners of their key are unreachable in the
+    /// region of the seed. A read there may miss a write that succeeded here shortly before.
+    pub fn failover(mut self, is_allowed: bool) -> Self {
+        self.fails_over = is_allowed;
+        self
+    }
+
     /// Sets the name of the program, which appears in its logs.
     pub fn app_name(mut self, name: impl Into<String>) -> Self {
         self.app_name = name.into();
@@ -87,6 +96,12 @@ impl ClientBuilder {
     /// Sets how long an operation may take by default, all attempts together.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.profile = self.profile.timeout(timeout);
+        self
+    }
+
+    /// Sets the regions in which operations need their replicas by default.
+    pub fn scope(mut self, scope: wire::Scope) -> Self {
+        self.profile = self.profile.scope(scope);
         self
     }
 
@@ -135,8 +150,12 @@ impl ClientBuilder {
         };
         let zone = self.zone.map(Zone::new).transpose();
         let zone = zone.map_err(|error| Error::local(ErrorKind::Setup, error.to_string()))?;
+        let place = Place {
+            zone,
+            fails_over: self.fails_over,
+        };
         let (profile, observer) = (self.profile, self.observer);
-        let core = ClientCore::start(&config, self.seeds, self.app_name, zone, profile, observer);
+        let core = ClientCore::start(&config, self.seeds, self.app_name, place, profile, observer);
         Ok(Client { core: core.await? })
     }
 }

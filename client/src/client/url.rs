@@ -1,7 +1,8 @@
 //! Connection URLs.
 //!
 //! ```text
-//!   starling://host:port,host:port/?ca=FILE&cert=FILE&key=FILE&timeout=800ms&app=NAME&zone=ZONE
+//!   starling://host:port,host:port/?ca=FILE&cert=FILE&key=FILE&timeout=800ms&app=NAME
+//!       &zone=ZONE&failover=true
 //! ```
 //!
 //! White space around the URL is ignored, because a URL from a file usually ends with a line break.
@@ -42,6 +43,12 @@ pub(super) fn parse(url: &str) -> Result<ClientBuilder, Error> {
             "key" => files.key = Some(value),
             "app" => builder = builder.app_name(value),
             "zone" => builder = builder.zone(value),
+            "failover" => {
+                let is_allowed = value
+                    .parse()
+                    .map_err(|_other| bad("failover must be true or false"))?;
+                builder = builder.failover(is_allowed);
+            }
             "timeout_ms" => {
                 let millis = value
                     .parse()

@@ -9,10 +9,10 @@ mod write_affinity;
 use std::collections::BTreeMap;
 
 use ring::{
-    BucketId, ClusterId, Layout, LayoutId, NodeId, NodeRole, PartitionId, PreferenceList,
+    BucketId, ClusterId, Layout, LayoutId, NodeId, NodeRole, PartitionId, PreferenceList, Region,
     ReplicaCount, Ring,
 };
-use wire::{Bucket as BucketProperties, Key, MemberAddress, Topology, WriteRequest};
+use wire::{AllRegions, Bucket as BucketProperties, Key, MemberAddress, Topology, WriteRequest};
 
 pub(crate) use ranking::Ranking;
 pub(crate) use write_affinity::has_write_affinity;
@@ -31,7 +31,12 @@ pub struct NodeInfo {
 /// A snapshot of the cluster. The client replaces it as it learns more.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterMap {
+    /// The ring of the region that this client uses.
     ring: Ring,
+    /// `None` while no member has a region.
+    all_regions: Option<Ring>,
+    /// The region of the first seed that answered.
+    home: Region,
     nodes: BTreeMap<NodeId, NodeInfo>,
     buckets: BTreeMap<String, BucketProperties>,
 }
@@ -44,14 +49,32 @@ impl ClusterMap {
                 reason: "the cluster id is not 16 bytes".to_owned(),
             });
         };
-        let layout: Layout =
-            rmp_serde::from_slice(&topology.layout).map_err(|error| BadTopology {
-                reason: format!("the layout: {error}"),
-            })?;
-        let nodes = topology.members.into_iter().map(NodeInfo::from);
+        let ring_of = |bytes: &[u8]| {
+            let layout = rmp_serde::from_slice::<Layout>(bytes).map_err(BadTopology::of)?;
+            Ok::<_, BadTopology>(Ring::new(ClusterId(u128::from_be_bytes(cluster)), layout))
+        };
+        let (all_regions, home, distant) = match topology.regions {
+            Some(AllRegions {
+                home,
+                layout,
+                members,
+            }) => (
+                Some(ring_of(&layout)?),
+                Region::new(home).map_err(BadTopology::of)?,
+                members,
+            ),
+            None => (None, Region::default(), Vec::new()),
+        };
+        let nodes = topology
+            .members
+            .into_iter()
+            .chain(distant)
+            .map(NodeInfo::from);
         let buckets = topology.buckets.into_iter();
         Ok(Self {
-            ring: Ring::new(ClusterId(u128::from_be_bytes(cluster)), layout),
+            ring: ring_of(&topology.layout)?,
+            all_regions,
+            home,
             nodes: nodes.map(|node| (node.node, node)).collect(),
             buckets: buckets
                 .map(|bucket| (bucket.name.clone(), bucket))
@@ -62,19 +85,25 @@ impl ClusterMap {
     /// Combines two maps: the newer ring, the members with the addresses of `other`, and the
     /// buckets of both. No bucket is removed, because a node may not know all of them yet.
     pub(crate) fn joined(&self, other: Self) -> Self {
-        let ring = if other.layout() >= self.layout() {
-            other.ring
-        } else {
-            self.ring.clone()
-        };
+        let is_newer = other.all_regions().layout().id() >= self.all_regions().layout().id();
+        let newest = if is_newer { &other } else { self };
+        // Any node may have answered, and has described its own region.
+        let own = newest.all_regions.as_ref().and_then(|all| {
+            let layout = all.layout().for_clients_in(&self.home).ok()?;
+            Some(Ring::new(all.cluster(), layout))
+        });
+        let ring = own.unwrap_or_else(|| newest.ring.clone());
+        let all_regions = newest.all_regions.clone();
         let (mut nodes, mut buckets) = (self.nodes.clone(), self.buckets.clone());
         // A node may not know every member yet, so an owner stays even if `other` lacks it.
-        let roles = ring.layout().roles();
+        let roles = all_regions.as_ref().unwrap_or(&ring).layout().roles();
         nodes.retain(|node, _| roles.role(*node).is_some_and(NodeRole::may_own));
         nodes.extend(other.nodes);
         buckets.extend(other.buckets);
         Self {
             ring,
+            all_regions,
+            home: self.home.clone(),
             nodes,
             buckets,
         }
@@ -104,9 +133,20 @@ impl ClusterMap {
         self.ring.layout().id()
     }
 
-    /// The ring that the client routes by.
+    /// The ring that the client routes by. It has the owners of one region.
     pub fn ring(&self) -> &Ring {
         &self.ring
+    }
+
+    /// The ring with the owners of all regions.
+    pub fn all_regions(&self) -> &Ring {
+        self.all_regions.as_ref().unwrap_or(&self.ring)
+    }
+
+    /// The owners of a bucket's keys in one partition of the ring, in all regions.
+    pub(crate) fn owners_in_all_regions(&self, bucket: &str, partition: u32) -> Vec<NodeId> {
+        self.all_regions()
+            .all_owners(self.n(bucket), PartitionId(partition))
     }
 
     /// The nodes, ordered by id.
@@ -186,6 +226,13 @@ impl ClusterMap {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct BadTopology {
     pub(crate) reason: String,
+}
+
+impl BadTopology {
+    fn of(error: impl std::fmt::Display) -> Self {
+        let reason = format!("the layout: {error}");
+        Self { reason }
+    }
 }
 
 /// The most stand-ins that a sloppy write is sent to.

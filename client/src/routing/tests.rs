@@ -63,6 +63,7 @@ fn topology(layout: &Layout, buckets: &[Bucket]) -> Topology {
             .map(|(node, _)| member(node))
             .collect(),
         buckets: buckets.to_vec(),
+        regions: None,
     }
 }
 

@@ -155,6 +155,7 @@ impl FakeCluster {
                 bucket("lists", Kind::List),
                 bucket("maps", Kind::Map),
             ],
+            regions: None,
         }
     }
 }
@@ -192,6 +193,7 @@ impl FakeNode {
             layout: ByteBuf::new(),
             members: Vec::new(),
             buckets: Vec::new(),
+            regions: None,
         };
         let requests = Vec::new();
         let state = FakeState {

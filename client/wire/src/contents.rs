@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
-use super::{Edit, Key, Kind};
+use super::{Edit, Key, Kind, Scope};
 
 /// Reads the full contents of a key of any kind, in pages.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,6 +23,9 @@ pub struct ContentsRequest {
     pub r: Option<u8>,
     /// How long the node may take, in milliseconds.
     pub timeout_ms: u32,
+    /// The regions in which the quorum is needed. Older nodes refuse [`Scope::Each`].
+    #[serde(default, skip_serializing_if = "Scope::is_local")]
+    pub scope: Scope,
 }
 
 /// A page of a key's contents.

@@ -67,12 +67,12 @@ pub use node_status::{Formats, NodeStatus, Overdue, Reason, Vitals};
 pub use operation_id::BadOperationId;
 pub use requests::{
     CreateBucket, Durability, InspectRequest, Key, KeysRequest, NO_TTL, OperationId, Page, Part,
-    ReadRequest, Request, ScanRequest, WriteItem, WriteRequest,
+    ReadRequest, Request, ScanRequest, Scope, WriteItem, WriteRequest,
 };
 pub use responses::{
-    Bucket, Field, HintStatus, Inspection, Item, KeysResponse, MemberAddress, MemberStatus,
-    ReadResponse, ReplicaState, Response, RowState, ScanResponse, ScannedKey, ScrubStatus, State,
-    Status, Topology, VersionState, VnodeStatus, WriteResponse,
+    AllRegions, Bucket, Field, HintStatus, Inspection, Item, KeysResponse, MemberAddress,
+    MemberStatus, ReadResponse, ReplicaState, Response, RowState, ScanResponse, ScannedKey,
+    ScrubStatus, State, Status, Topology, VersionState, VnodeStatus, WriteResponse,
 };
 pub use ring::{AcceptedHarm, AppliedChange, RingNode, RingReport, RingRequest, RoleChange};
 pub use session::{MAX_SEEN, SessionDone, SessionRequest, SessionResponse, SessionWork};

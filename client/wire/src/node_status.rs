@@ -45,6 +45,10 @@ pub struct Vitals {
     pub latencies: Vec<u64>,
     /// The settings that all nodes should share, with their values.
     pub settings: Vec<(String, String)>,
+    /// For each other region, the age in milliseconds of the oldest write here that a majority of
+    /// its owners there is not known to have.
+    #[serde(default)]
+    pub region_lags_ms: Vec<(String, u64)>,
 }
 
 impl Vitals {

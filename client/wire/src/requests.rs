@@ -29,6 +29,24 @@ pub enum Durability {
     Synced,
 }
 
+/// The regions in which a request needs its r or w. It makes no difference with a single region.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Scope {
+    /// Only that of the coordinator. Writes reach the others in the background.
+    #[default]
+    Local,
+    /// Every region. The request waits for the farthest one, and fails while one is cut off.
+    Each,
+}
+
+impl Scope {
+    /// Returns whether it is [`Scope::Local`].
+    #[must_use]
+    pub fn is_local(&self) -> bool {
+        *self == Self::Local
+    }
+}
+
 /// A key: a partition key and a sort key, which is often empty.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Key {
@@ -196,6 +214,9 @@ pub struct ReadRequest {
     /// estimates.
     #[serde(default)]
     pub monotonic: bool,
+    /// The regions in which the quorum is needed. Older nodes refuse [`Scope::Each`].
+    #[serde(default, skip_serializing_if = "Scope::is_local")]
+    pub scope: Scope,
 }
 
 /// The part of a key or field to read.
@@ -243,6 +264,9 @@ pub struct ScanRequest {
     pub r: Option<u8>,
     /// How long the node may take, in milliseconds.
     pub timeout_ms: u32,
+    /// The regions in which the quorum is needed. Older nodes refuse [`Scope::Each`].
+    #[serde(default, skip_serializing_if = "Scope::is_local")]
+    pub scope: Scope,
 }
 
 /// Lists the keys of a bucket in one partition of the ring, in no particular order. The node reads
@@ -259,6 +283,9 @@ pub struct KeysRequest {
     pub r: Option<u8>,
     /// How long the node may take, in milliseconds.
     pub timeout_ms: u32,
+    /// The regions in which the quorum is needed. Older nodes refuse [`Scope::Each`].
+    #[serde(default, skip_serializing_if = "Scope::is_local")]
+    pub scope: Scope,
 }
 
 /// Changes keys with the same partition key, as one atomic batch.
@@ -290,6 +317,9 @@ pub struct WriteRequest {
     /// How many of the replicas that have the write must be owners.
     #[serde(default)]
     pub pw: Option<u8>,
+    /// The regions in which the quorum is needed. Older nodes refuse [`Scope::Each`].
+    #[serde(default, skip_serializing_if = "Scope::is_local")]
+    pub scope: Scope,
 }
 
 /// The changes of one key.

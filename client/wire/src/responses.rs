@@ -217,6 +217,21 @@ pub struct Topology {
     pub members: Vec<MemberAddress>,
     /// All buckets.
     pub buckets: Vec<Bucket>,
+    /// What the fields above leave out if members have regions. They describe one region alone, so
+    /// that older clients stay there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub regions: Option<AllRegions>,
+}
+
+/// The part of a [`Topology`] that concerns all regions.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AllRegions {
+    /// The region of the node that answers.
+    pub home: String,
+    /// The layout with the owners in all regions, as `MessagePack`.
+    pub layout: ByteBuf,
+    /// The members of the other regions.
+    pub members: Vec<MemberAddress>,
 }
 
 /// The addresses of a member.
@@ -299,6 +314,9 @@ pub struct MemberStatus {
     /// over.
     #[serde(default)]
     pub hints_damaged: u32,
+    /// Its region. Empty if no member has one.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub region: String,
 }
 
 /// The results of comparing a node's rows with the other owners, since the node started.

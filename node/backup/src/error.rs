@@ -14,13 +14,16 @@ pub enum Error {
     /// The owners of a partition could not deliver it.
     #[error(
         "partition {partition} of the buckets with n = {n} cannot be read, because too few of its \
-         owners answer or agree: check `starling status`"
+         owners answer or agree: check `starling status`{}",
+        region.as_ref().map(omit_advice).unwrap_or_default()
     )]
     Unavailable {
         /// The number of replicas.
         n: u8,
         /// The partition of the ring.
         partition: u32,
+        /// The region whose owners are meant, if there are several.
+        region: Option<String>,
         /// The last error of an owner.
         source: Option<starling::Error>,
     },
@@ -75,3 +78,7 @@ where
 }
 
 const RETRY_FOR: Duration = Duration::from_secs(60);
+
+fn omit_advice(region: impl std::fmt::Display) -> String {
+    format!("; they are in region {region}, which `--without-region {region}` omits")
+}

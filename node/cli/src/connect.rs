@@ -9,7 +9,7 @@ use super::clock;
 use super::exit::UsageError;
 use super::output::{Color, Output};
 use ring::NodeId;
-use starling::{Client, ClientBuilder, Observation, Observer, Tls, TraceParent};
+use starling::{Client, ClientBuilder, Observation, Observer, Scope, Tls, TraceParent};
 
 /// Options of all commands.
 #[derive(Debug, Clone, clap::Args)]
@@ -45,6 +45,9 @@ pub struct GlobalOptions {
     #[expect(missing_docs, reason = "what is flattened has its own help")]
     #[command(flatten)]
     pub request: RequestOptions,
+    /// The regions in which reads and writes need their quorum: that of the seed, or each one.
+    #[arg(long, global = true, value_enum, default_value = "local")]
+    pub scope: ScopeOption,
     /// Print where the time of each request for data went: in the queue of the node, in its store,
     /// and at each peer.
     #[arg(long, global = true)]
@@ -58,6 +61,14 @@ pub struct GlobalOptions {
         value_name = "WHEN"
     )]
     pub color: Color,
+}
+
+/// The values of `--scope`.
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+#[expect(missing_docs, reason = "the option explains them")]
+pub enum ScopeOption {
+    Local,
+    Each,
 }
 
 /// Options of a single request. A line of the demo's shell accepts them too.
@@ -151,6 +162,10 @@ impl GlobalOptions {
             Some(timeout) => builder.timeout(timeout),
             None => builder,
         };
+        let builder = builder.scope(match self.scope {
+            ScopeOption::Local => Scope::Local,
+            ScopeOption::Each => Scope::Each,
+        });
         let header = std::env::var("TRACEPARENT").unwrap_or_default();
         let (parent, output) = (
             TraceParent::parse(&header),

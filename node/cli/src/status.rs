@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::exit::Exit;
 use crate::output::{Output, Style};
-use crate::report::ClusterReport;
+use crate::report::{ClusterReport, RegionSummary, full_zone};
 use crate::ring::{destination, under_way};
 use protocol::health::{Assessment, Verdict};
 use ring::Layout;
@@ -50,6 +50,8 @@ pub struct Summary {
     pub notes: Vec<String>,
     /// The members by their names.
     pub members: Vec<MemberSummary>,
+    /// The regions, if there are several.
+    pub regions: Vec<RegionSummary>,
     /// The layout whose owners have the data.
     pub layout: Arc<Layout>,
     /// The layout after the applied and the staged changes.
@@ -67,6 +69,8 @@ pub struct Summary {
 pub struct MemberSummary {
     /// Its numbers.
     pub status: MemberStatus,
+    /// Its zone, after its region if it has one.
+    pub zone: String,
     /// Its state in a word or two.
     pub state: String,
     /// How bad that is.
@@ -92,6 +96,7 @@ impl Summary {
             let views = others.filter_map(|(_, report)| report.member(status.node));
             MemberSummary {
                 status: status.clone(),
+                zone: full_zone(status),
                 state,
                 style,
                 phi: views.clone().filter_map(|it| it.view.phi_hundredths).max(),
@@ -109,6 +114,7 @@ impl Summary {
         Ok(Self {
             advice: cluster.advice(),
             notes: cluster.notes(),
+            regions: cluster.regions(),
             json: cluster.to_json(change.as_deref()),
             has_plan: destination
                 .as_ref()

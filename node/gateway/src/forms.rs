@@ -176,3 +176,20 @@ impl From<State> for Contents {
         Self::from(&FieldState::from(state))
     }
 }
+
+/// The regions in which a request needs its replicas: that of the gateway, or each one.
+#[derive(Debug, Clone, Copy, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Scope {
+    Local,
+    Each,
+}
+
+impl From<Scope> for starling::Scope {
+    fn from(scope: Scope) -> Self {
+        match scope {
+            Scope::Local => Self::Local,
+            Scope::Each => Self::Each,
+        }
+    }
+}

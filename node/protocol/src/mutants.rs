@@ -207,6 +207,20 @@ pub enum Mutant {
     CounterAddedNotSet,
     /// A resumed restore takes a key that it has half written for somebody else's.
     BegunKeySkipped,
+    /// Owners in other regions count for a local quorum.
+    DistantAckCountsLocally,
+    /// A relay acknowledges a write for the owners that it only forwards it to.
+    RelayAcksForOthers,
+    /// A request for each region does without one that cannot be reached.
+    EachSkipsUnreachableRegion,
+    /// A local quorum needs nobody in a live layout that gives its region no owner.
+    LocalSkipsLayoutWithoutRegion,
+    /// A vnode trims events that only its own region holds.
+    TrimIgnoresDistantOwners,
+    /// A session's event counts as lost when the owners in one region lack it.
+    SessionLostAfterLocalOwners,
+    /// Every owner pulls a backlog from the other region by itself.
+    EveryOwnerPullsFromAfar,
 }
 
 impl Mutant {

@@ -3,11 +3,16 @@
 //!
 //! Usually there is one layout. While owners change there are several. A read asks the owners of
 //! one of them, and it may be any. So a write needs its quorum in every one.
+//!
+//! Each region has owners of its own, and a quorum is counted in each region of the request's
+//! [`Scope`] by itself. Strong keys count the owners of all regions together.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ring::{LayoutId, NodeId, PreferenceList, Ring, VnodeId};
+use crate::mutants::mutant;
+use ring::{Layout, LayoutId, NodeId, PreferenceList, Region, Ring, VnodeId};
+use wire::Scope;
 
 /// A number of owners that an operation needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,45 +26,95 @@ pub(crate) enum Quorum {
 /// The owners of one vnode.
 #[derive(Debug, Clone)]
 pub struct LiveOwners {
-    /// The owners that reads ask, and their layout.
-    read: (LayoutId, PreferenceList),
-    /// The owners in the other live layouts. Empty while owners do not change.
-    others: Vec<(LayoutId, PreferenceList)>,
+    /// The owners that reads ask in the coordinator's region.
+    read: Group,
+    /// The other groups that need a quorum: in other live layouts, and in other regions.
+    others: Vec<Group>,
+    /// The groups in the regions that need none.
+    ignored: Vec<Group>,
     /// The layouts before this one are forgotten.
     oldest: LayoutId,
     removed: Arc<BTreeSet<NodeId>>,
 }
 
+/// Owners among which a quorum is counted, and their layout.
+type Group = (LayoutId, PreferenceList);
+
 impl LiveOwners {
-    /// Returns the owners of a vnode; `None` if the ring has no such partition.
+    /// Returns the owners of a vnode, with those of all regions in one group; `None` if the ring
+    /// has no such partition.
     #[must_use]
     pub fn of(ring: &Ring, vnode: VnodeId) -> Option<Self> {
         let layout = ring.layout().id();
-        let lists = ring.live_owners(vnode.n, vnode.partition);
+        let others = ring.layouts().filter(|other| other.id() != layout);
+        let others = others.filter_map(|it| Some((it.id(), it.owners(vnode.n, vnode.partition)?)));
         Some(Self {
             read: (layout, ring.owners(vnode.n, vnode.partition)?),
-            others: lists.filter(|(id, _)| *id != layout).collect(),
+            others: others.collect(),
+            ignored: Vec::new(),
             oldest: ring.oldest(),
             removed: Arc::clone(ring.removed()),
         })
     }
 
-    /// Returns the owners that reads ask, in order.
+    /// Returns the owners of a vnode for a request that `here` coordinates.
+    #[must_use]
+    pub fn in_scope(ring: &Ring, vnode: VnodeId, here: NodeId, scope: Scope) -> Option<Self> {
+        mutant!(DistantAckCountsLocally => if scope.is_local() { return Self::of(ring, vnode) });
+        if !ring.has_regions() {
+            return Self::of(ring, vnode);
+        }
+        let home = ring.region_of(here);
+        let (mut counted, mut ignored) = (Vec::new(), Vec::new());
+        let others = ring.layouts().filter(|it| it.id() != ring.layout().id());
+        for layout in [ring.layout()].into_iter().chain(others) {
+            let mut lists: Vec<_> = layout.owners_by_region(vnode.n, vnode.partition).collect();
+            lists.sort_by_key(|it| (!is_complete(layout, vnode, it), Some(it.0) != home));
+            let needs_all = !scope.is_local() || lacks_region(layout, vnode, home);
+            for (region, list) in lists {
+                let is_counted = needs_all || Some(region) == home || counted.is_empty();
+                let groups = if is_counted {
+                    &mut counted
+                } else {
+                    &mut ignored
+                };
+                groups.push((layout.id(), list));
+            }
+        }
+        let mut counted = counted.into_iter();
+        Some(Self {
+            read: counted.next()?,
+            others: counted.collect(),
+            ignored,
+            oldest: ring.oldest(),
+            removed: Arc::clone(ring.removed()),
+        })
+    }
+
+    /// Returns the owners that reads ask in the coordinator's region, in order.
     #[must_use]
     pub fn read(&self) -> &PreferenceList {
         &self.read.1
     }
 
-    /// Returns the owners in any live layout. Those that reads ask come first, in order.
+    /// Returns the owners in any live layout and region. Those that reads ask come first, in order.
     #[must_use]
     pub fn all(&self) -> Vec<NodeId> {
         let mut all: Vec<NodeId> = self.read().iter().collect();
-        for owner in self.others.iter().flat_map(|(_, list)| list.iter()) {
+        let groups = self.others.iter().chain(&self.ignored);
+        for owner in groups.flat_map(|(_, list)| list.iter()) {
             if !all.contains(&owner) {
                 all.push(owner);
             }
         }
         all
+    }
+
+    /// Returns the owners of all regions in the layout that reads follow.
+    pub(crate) fn in_read_layout(&self) -> impl Iterator<Item = NodeId> {
+        let groups = self.counted().chain(&self.ignored);
+        let groups = groups.filter(|(id, _)| *id == self.read.0);
+        groups.flat_map(|(_, list)| list.iter())
     }
 
     /// Returns the default r and w.
@@ -75,13 +130,17 @@ impl LiveOwners {
     /// Returns whether several layouts are live.
     #[must_use]
     pub fn are_changing(&self) -> bool {
-        !self.others.is_empty()
+        self.others.iter().any(|(id, _)| *id != self.read.0)
+    }
+
+    /// Returns whether reads need owners in other regions.
+    pub(crate) fn spans_regions(&self) -> bool {
+        self.others.iter().any(|(id, _)| *id == self.read.0)
     }
 
     /// Forgets layouts that are older than this one.
     pub(crate) fn forget_before(&mut self, layout: LayoutId) {
-        let lists = [&self.read].into_iter().chain(&self.others);
-        if lists.into_iter().any(|(id, _)| *id >= layout) {
+        if self.counted().any(|(id, _)| *id >= layout) {
             self.oldest = self.oldest.max(layout);
         }
     }
@@ -89,32 +148,61 @@ impl LiveOwners {
     /// Returns how many owners count towards a quorum. It is reached when they are as many as it
     /// requires.
     ///
-    /// For a write that is the number in the layout where the fewest count. If it requires a
-    /// majority of the owners that reads ask, it requires a majority in each layout. The lists have
-    /// different lengths if the bucket has more replicas than the cluster has nodes.
+    /// That is the number in the group where the fewest count. If it requires a majority of the
+    /// owners that reads ask, it requires a majority in each group. The groups have different sizes
+    /// if the bucket has more replicas than a region has nodes.
     pub(crate) fn count(&self, quorum: Quorum, counts: impl Fn(NodeId) -> bool) -> u8 {
         let (Quorum::Read(required) | Quorum::Write(required)) = quorum;
-        let majority = |list: &PreferenceList| majority(list.len());
+        let in_group = |(list, needed): (&PreferenceList, usize)| {
+            let counted = list.iter().filter(|node| counts(*node)).count();
+            (counted + usize::from(required)).saturating_sub(needed)
+        };
+        let counted = self.needs(quorum).map(in_group).min().unwrap_or(0);
+        u8::try_from(counted).unwrap_or(u8::MAX)
+    }
+
+    /// Returns how many more owners a quorum needs in the groups of `owner`, at most.
+    pub(crate) fn lacking_beside(
+        &self,
+        owner: NodeId,
+        quorum: Quorum,
+        counts: impl Fn(NodeId) -> bool,
+    ) -> usize {
+        let groups = self.needs(quorum).filter(|(list, _)| list.contains(owner));
+        let lacking = groups.map(|(list, needed)| {
+            needed.saturating_sub(list.iter().filter(|node| counts(*node)).count())
+        });
+        lacking.max().unwrap_or(0)
+    }
+
+    /// Returns whether an owner can help to reach a quorum.
+    pub(crate) fn counts_towards(&self, owner: NodeId, quorum: Quorum) -> bool {
+        self.needs(quorum).any(|(list, _)| list.contains(owner))
+    }
+
+    /// Returns the groups that a quorum concerns, and how many owners it needs of each.
+    fn needs(&self, quorum: Quorum) -> impl Iterator<Item = (&PreferenceList, usize)> {
+        let (Quorum::Read(required) | Quorum::Write(required)) = quorum;
         let required = usize::from(required);
-        let is_majority = required == majority(self.read());
-        let in_list = |list: &PreferenceList| {
+        let is_majority = required == majority(self.read().len());
+        let groups = self.counted().filter(move |(id, _)| match quorum {
+            Quorum::Read(_) => *id == self.read.0,
+            Quorum::Write(_) => *id >= self.oldest,
+        });
+        groups.map(move |(_, list)| {
             let needed = if is_majority {
-                majority(list)
+                majority(list.len())
             } else if list == self.read() {
                 required
             } else {
                 required.min(list.len())
             };
-            let counted = list.iter().filter(|node| counts(*node)).count();
-            (counted + required).saturating_sub(needed)
-        };
-        let lists = [&self.read].into_iter().chain(&self.others);
-        let live = lists.filter(|(id, _)| *id >= self.oldest);
-        let counted = match quorum {
-            Quorum::Read(_) => in_list(self.read()),
-            Quorum::Write(_) => live.map(|(_, list)| in_list(list)).min().unwrap_or(0),
-        };
-        u8::try_from(counted).unwrap_or(u8::MAX)
+            (list, needed)
+        })
+    }
+
+    fn counted(&self) -> impl Iterator<Item = &Group> {
+        std::iter::once(&self.read).chain(&self.others)
     }
 
     /// For `QuorumOfUnion`: counts the owners of all layouts together.
@@ -123,6 +211,23 @@ impl LiveOwners {
         let counted = self.all().into_iter().filter(|node| counts(*node)).count();
         u8::try_from(counted).unwrap_or(u8::MAX)
     }
+}
+
+/// Returns whether a region has all its owners of a vnode. The first one alone is no local quorum.
+fn is_complete(
+    layout: &Layout,
+    vnode: VnodeId,
+    (region, list): &(&Region, PreferenceList),
+) -> bool {
+    layout.width_in(region, vnode.n) == Some(list.len())
+}
+
+/// Returns whether a region lacks owners of a vnode in a layout, because it joins or leaves. Reads
+/// by that layout ask other regions, so those must have a write.
+fn lacks_region(layout: &Layout, vnode: VnodeId, home: Option<&Region>) -> bool {
+    mutant!(LocalSkipsLayoutWithoutRegion => return false);
+    let mut regions = layout.owners_by_region(vnode.n, vnode.partition);
+    regions.all(|it| Some(it.0) != home || !is_complete(layout, vnode, &it))
 }
 
 /// Returns the default r and w of a key with this many owners.

@@ -84,7 +84,7 @@ impl ConfigCommand {
                         file.config.to_string_lossy()
                     },
                     config.node.name,
-                    config.node.zone,
+                    config.node.zone.in_region(config.node.region).full_name(),
                     config.listen.quic,
                     config.listen.http,
                     config.node.data_dir.display(),

@@ -12,7 +12,7 @@ use clap::Args;
 use super::cert::principal_of;
 use super::config::ConfigPath;
 use protocol::cluster::{InitGate, InitMember, InitPlan, Secret};
-use ring::{Address, MemberName, NodeId, QBits, ReplicaCount, Zone};
+use ring::{Address, MemberName, NodeId, QBits, Region, ReplicaCount, Zone};
 use runtime::config::Config;
 use runtime::{InitAnswer, InitReport, send_init};
 use starling_cli::exit::{Exit, UsageError};
@@ -25,8 +25,8 @@ pub(crate) struct InitOptions {
     #[command(flatten)]
     file: ConfigPath,
     /// An initial member: name=..,addr=HOST:PORT and cert=FILE or id=HEX. Optional: more addresses,
-    /// zone=.. (the name if omitted), weight=100. Zone and weight decide where data is placed, and
-    /// override the node's configuration. Repeat the option for each member.
+    /// zone=.. (the name if omitted), region=default, weight=100. These decide where data is
+    /// placed, and override the node's configuration. Repeat the option for each member.
     #[arg(long = "member", required = true, value_name = "MEMBER")]
     members: Vec<MemberOption>,
     /// The ring has 2^BITS partitions. 8 is enough for up to 16 nodes.
@@ -91,7 +91,7 @@ impl FromStr for MemberOption {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let wrong = |what: String| UsageError(format!("--member {text}: {what}"));
         let (mut name, mut node, mut addresses) = (None, None, Vec::new());
-        let (mut zone, mut weight) = (None, 100);
+        let (mut zone, mut region, mut weight) = (None, Region::default(), 100);
         for part in text.split(',') {
             let (field, value) = part
                 .split_once('=')
@@ -102,6 +102,7 @@ impl FromStr for MemberOption {
                 "cert" => node = principal_of(value.as_ref())?.node(),
                 "addr" => addresses.push(Address::new(value)?),
                 "zone" => zone = Some(Zone::new(value)?),
+                "region" => region = Region::new(value)?,
                 "weight" => weight = value.parse()?,
                 _ => return Err(wrong(format!("there is no field {field}")).into()),
             }
@@ -116,7 +117,7 @@ impl FromStr for MemberOption {
             node,
             name,
             addresses,
-            zone,
+            zone: zone.in_region(region),
             weight,
         }))
     }

@@ -27,7 +27,8 @@ pub struct Share {
 /// What is left of the ring without some nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Loss {
-    /// How many partitions have less than a majority of their owners, but at least one.
+    /// How many partitions have less than a majority of their owners in some region, but at least
+    /// one owner.
     pub below_majority: usize,
     /// How many have no owner.
     pub without_owner: usize,
@@ -96,13 +97,14 @@ impl Loss {
     pub fn without(layout: &Layout, n: ReplicaCount, lost: impl Fn(NodeId) -> bool) -> Self {
         let mut loss = Self::default();
         for partition in layout.q_bits().partitions() {
-            let list = layout.owners(n, partition);
-            let owners = list.iter().flat_map(|list| list.iter());
-            let (all, left) = owners.fold((0, 0), |(all, left), owner| {
-                (all + 1, left + usize::from(!lost(owner)))
-            });
-            loss.without_owner += usize::from(left == 0);
-            loss.below_majority += usize::from(left > 0 && left <= all / 2);
+            let (mut has_owner, mut lacks_majority) = (false, false);
+            for (_, owners) in layout.owners_by_region(n, partition) {
+                let left = owners.iter().filter(|owner| !lost(*owner)).count();
+                has_owner |= left > 0;
+                lacks_majority |= left <= owners.len() / 2;
+            }
+            loss.without_owner += usize::from(!has_owner);
+            loss.below_majority += usize::from(has_owner && lacks_majority);
         }
         loss
     }

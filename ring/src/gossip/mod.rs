@@ -38,6 +38,7 @@
 mod config;
 mod digest;
 mod join;
+mod neighbours;
 mod output;
 mod probe;
 mod pull;
@@ -58,6 +59,7 @@ use crate::id::{ClusterId, NodeId};
 use crate::membership::{Member, MemberMap, MemberState};
 use digest::MemberDigest;
 use join::JoinRequest;
+use neighbours::Neighbours;
 use probe::{ObservedNode, RelayedPing};
 use update_queue::UpdateQueue;
 use wire::{GossipMessage, GossipUpdate};
@@ -78,6 +80,7 @@ pub struct Gossip {
     since: BTreeMap<NodeId, Duration>,
     random: fastrand::Rng,
     overlay: Overlay,
+    neighbours: Neighbours,
     /// The nodes that receive this node's heartbeats.
     observers: Vec<NodeId>,
     /// The nodes that this node observes.
@@ -142,6 +145,7 @@ impl Gossip {
             since: BTreeMap::new(),
             random,
             overlay,
+            neighbours: Neighbours::default(),
             observers: Vec::new(),
             observed_nodes: BTreeMap::new(),
             live: Vec::new(),

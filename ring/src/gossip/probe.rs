@@ -179,7 +179,14 @@ impl Gossip {
         if !observed.is_some_and(|observed| observed.is_probe_due(now, &self.config)) {
             return;
         }
-        let helpers = self.choose_live(self.config.helpers, |id| id != subject);
+        // Helpers beyond a cut would not answer, and this node would doubt itself.
+        let may_help = |id: &NodeId| *id != subject && self.neighbours.may_observe(*id, subject);
+        let able: Vec<NodeId> = self.live.iter().copied().filter(may_help).collect();
+        let helpers = if able.len() + 1 < self.live.len() {
+            self.random.choose_multiple(able, self.config.helpers)
+        } else {
+            self.choose_live(self.config.helpers, |id| id != subject)
+        };
         self.nonce = self.nonce.wrapping_add(1);
         let nonce = self.nonce;
         let Some(observed) = self.observed_nodes.get_mut(&subject) else {

@@ -77,8 +77,9 @@ impl Gossip {
         }
         let id = record.id;
         let before = self.summary(id);
-        let addresses = self.members.member(id).map(|known| known.addresses.clone());
-        let has_moved = addresses.is_some_and(|addresses| addresses != record.addresses);
+        let known = self.members.member(id);
+        let has_moved = known.is_some_and(|known| known.addresses != record.addresses);
+        self.is_stale |= known.is_some_and(|known| known.zone.region() != record.zone.region());
         match self.members.insert(plain(record)) {
             Ok(true) => {}
             Ok(false) => return false,
@@ -181,7 +182,7 @@ impl Gossip {
     pub(super) fn judge(&mut self, now: Duration, subject: NodeId) {
         let before = self.summary(subject);
         let config = &self.config.detector;
-        let observers = self.live.len().min(config.observers);
+        let observers = self.possible_observers(subject).min(config.observers);
         let Some(state) = self.verdicts.judge(now, subject, observers, config) else {
             return;
         };
@@ -282,9 +283,7 @@ impl Gossip {
             .filter(|member| member.id != own && member.state != MemberState::Removed);
         let is_down = |id: NodeId| self.verdicts.state(id) == MemberState::Down;
         (self.down, self.live) = others.map(|member| member.id).partition(|id| is_down(*id));
-        let is_observer = |id: NodeId| !is_down(id) && !self.guests.contains(&id);
-        self.observers = self.overlay.observers(own, is_observer);
-        let subjects = self.overlay.subjects(own, is_observer);
+        let subjects = self.assign_observers();
         self.observe(now, &subjects);
         if was_alone {
             self.timers = Timers::new(now, &self.config, &mut self.random);

@@ -6,32 +6,37 @@
 //! than the number of nodes uses the widest table. Each table is computed from the previous table
 //! of the same n, so for every n the quotas are exact and little data moves.
 //!
+//! Each region has such tables of its own, computed from the roles of its nodes. The owners of a
+//! partition are those of all regions, in the order of the regions' names.
+//!
 //! A layout never changes. [`Layout::next`] makes the next one. While owners change there are
 //! layouts on the way to it, which [`Layout::step`] makes. Their tables do not follow from their
 //! roles yet.
 
+mod for_clients;
 mod id;
+mod region_tables;
 mod step;
 mod table;
 #[cfg(test)]
 mod tests;
 mod wire;
 
-use std::panic::resume_unwind;
-use std::{fmt, thread};
+use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
 use crate::canonical::Canonical;
-use crate::claim::{Candidates, ClaimError, OwnerLists, claim};
+use crate::claim::{Candidates, ClaimError, OwnerLists};
 use crate::count::ReplicaCount;
 use crate::id::NodeId;
 pub use crate::layout::id::LayoutId;
-use crate::layout::table::Table;
+use crate::layout::region_tables::{RegionTables, claim_all};
 use crate::layout::wire::LayoutRecord;
 pub use crate::layout::wire::MalformedLayout;
 use crate::partition::{PartitionId, QBits, VnodeId};
 use crate::preference::PreferenceList;
+use crate::region::{MAX_REGIONS, Region};
 use crate::role::{NodeRole, Roles};
 use crate::token::Token;
 
@@ -48,8 +53,8 @@ pub struct Layout {
     roles: Roles,
     /// The ids in `roles`, ascending. The entries of the tables are indexes into this list.
     nodes: Vec<NodeId>,
-    /// The tables with one owner for each partition, with two, and so on.
-    tables: Vec<Table>,
+    /// The tables of each region, by name. At least one region has owners for all partitions.
+    regions: Vec<RegionTables>,
     /// The layout is on the way to one that follows from the roles.
     is_step: bool,
 }
@@ -107,8 +112,8 @@ impl Layout {
     /// Returns all nodes that own a partition for some n, by ascending id.
     pub fn owning_nodes(&self) -> impl Iterator<Item = NodeId> {
         let mut owns = vec![false; self.nodes.len()];
-        for entry in self.tables.iter().flat_map(Table::all) {
-            if let Some(owns) = owns.get_mut(usize::from(*entry)) {
+        for entry in self.regions.iter().flat_map(RegionTables::all) {
+            if let Some(owns) = owns.get_mut(usize::from(entry)) {
                 *owns = true;
             }
         }
@@ -118,14 +123,45 @@ impl Layout {
 
     /// Returns the greatest number of copies of a partition in any zone, for buckets with this n.
     pub fn zone_max(&self, n: ReplicaCount) -> usize {
-        let width = self.width(n);
-        Candidates::new(&self.roles).map_or(width, |candidates| candidates.zone_max(width))
+        let in_region = |tables: &RegionTables| {
+            let width = tables.width(n);
+            let candidates = Candidates::new(&self.roles.in_region(&tables.region));
+            candidates.map_or(width, |candidates| candidates.zone_max(width))
+        };
+        self.regions.iter().map(in_region).max().unwrap_or(1)
     }
 
     /// Returns the actual number of owners for buckets with this n: n, or all nodes if there are
-    /// fewer.
+    /// fewer. With several regions, that in the largest one.
     pub fn width(&self, n: ReplicaCount) -> usize {
-        usize::from(n).min(self.tables.len())
+        self.regions.iter().map(|it| it.width(n)).max().unwrap_or(1)
+    }
+
+    /// Returns the same for one region; `None` if it owns nothing.
+    pub fn width_in(&self, region: &Region, n: ReplicaCount) -> Option<usize> {
+        self.tables_of(region).map(|tables| tables.width(n))
+    }
+
+    /// Returns the regions that own something, by name.
+    pub fn regions(&self) -> impl Iterator<Item = &Region> {
+        self.regions.iter().map(|tables| &tables.region)
+    }
+
+    /// Returns the region of a node that has a role.
+    pub fn region_of(&self, node: NodeId) -> Option<&Region> {
+        self.role(node).map(|role| role.zone.region())
+    }
+
+    /// Returns the owners of a partition in each region that has some.
+    pub fn owners_by_region(
+        &self,
+        n: ReplicaCount,
+        partition: PartitionId,
+    ) -> impl Iterator<Item = (&Region, PreferenceList)> {
+        self.regions.iter().filter_map(move |tables| {
+            let entries = tables.entries(n, partition);
+            (!entries.is_empty()).then(|| (&tables.region, self.list_of(entries.iter().copied())))
+        })
     }
 
     /// Returns the owners of a token.
@@ -155,7 +191,9 @@ impl Layout {
         counts.iter().flat_map(move |n| {
             self.q_bits
                 .partitions()
-                .filter(move |p| place.is_some_and(|place| self.entries(*n, *p).contains(&place)))
+                .filter(move |p| {
+                    place.is_some_and(|place| self.entries(*n, *p).any(|it| it == place))
+                })
                 .map(move |partition| VnodeId { n: *n, partition })
         })
     }
@@ -174,42 +212,59 @@ impl Layout {
         if roles.len() > MAX_ROLES {
             return Err(LayoutError::TooManyNodes { nodes: roles.len() });
         }
-        let candidates = Candidates::new(&roles)?;
-        let claim = |width| {
-            let previous = parent.map_or_else(OwnerLists::new, |parent| parent.owner_lists(width));
-            claim(&previous, &candidates, q_bits, width)
-        };
-        let widths = 1..=widest(&candidates);
-        let size = u64::from(q_bits.partition_count()) * candidates.nodes.len() as u64;
-        let claimed: Vec<_> = if size < WORTH_THREADS {
-            widths.map(claim).collect()
-        } else {
-            in_threads(widths, claim)
-        };
-        let tables = claimed.into_iter().collect::<Result<_, ClaimError>>()?;
+        // Without an owner in any region, this says why.
+        Candidates::new(&roles)?;
+        let before = |region: &Region| parent.and_then(|it| Some((it, it.tables_of(region)?)));
+        // Plans of two operators can add up to too many regions. The latest ones then get nothing.
+        let mut wanted: Vec<&Region> = roles.regions().into_iter().collect();
+        wanted.sort_by_key(|region| before(region).is_none());
+        let mut regions = Vec::new();
+        for region in wanted.into_iter().take(MAX_REGIONS) {
+            let previous = |width| match before(region) {
+                Some((parent, tables)) => tables.owner_lists(width, &parent.nodes),
+                None => OwnerLists::new(),
+            };
+            let candidates = Candidates::new(&roles.in_region(region))?;
+            regions.push((region.clone(), claim_all(previous, &candidates, q_bits)?));
+        }
         let content = LayoutContent {
             q_bits,
             n,
             roles,
-            tables,
+            regions,
             is_step: false,
         };
         content.after(parent.map(Self::id))
     }
 
-    /// Returns the table from which the next layout's table of this width is claimed.
-    fn owner_lists(&self, width: usize) -> OwnerLists {
-        let table = self.tables.get(width - 1).or_else(|| self.tables.last());
-        table.map_or_else(OwnerLists::new, |table| table.unpack(&self.nodes))
+    fn tables_of(&self, region: &Region) -> Option<&RegionTables> {
+        self.regions.iter().find(|tables| tables.region == *region)
     }
 
     fn list(&self, n: ReplicaCount, partition: PartitionId) -> PreferenceList {
-        let entries = self.entries(n, partition);
-        PreferenceList::new(entries.iter().map(|place| self.nodes[usize::from(*place)]))
+        self.list_of(self.entries(n, partition))
     }
 
-    fn entries(&self, n: ReplicaCount, partition: PartitionId) -> &[u16] {
-        self.tables[self.width(n) - 1].entries(partition)
+    fn list_of(&self, entries: impl Iterator<Item = u16>) -> PreferenceList {
+        PreferenceList::new(entries.map(|place| self.nodes[usize::from(place)]))
+    }
+
+    fn entries(&self, n: ReplicaCount, partition: PartitionId) -> impl Iterator<Item = u16> {
+        let regions = self.regions.iter();
+        regions
+            .flat_map(move |tables| tables.entries(n, partition))
+            .copied()
+    }
+
+    /// Returns each region with the number of its tables. Empty if there is only the default one.
+    fn named_regions(&self) -> Vec<(Region, usize)> {
+        if self.regions().all(Region::is_default) {
+            return Vec::new();
+        }
+        let regions = self.regions.iter();
+        regions
+            .map(|it| (it.region.clone(), it.tables.len()))
+            .collect()
     }
 
     /// Returns the hash of everything but the digest itself, in canonical bytes with big-endian
@@ -220,6 +275,7 @@ impl Layout {
     /// | q_bits u8 | n u8
     /// | roles u64 | per role: id u64, stamp u64 u64, state u8, weight u32, zone (u8 length, bytes)
     /// | tables u64 | per table: entries u64, then u16 each
+    /// | with named regions, per region: name (u8 length, bytes), tables u64
     /// ```
     fn digest(&self) -> u128 {
         let mut bytes = Canonical::new(b"SLLY", wire::format_of(self.is_step));
@@ -235,12 +291,17 @@ impl Layout {
             bytes.u64(node.0);
             role.encode(&mut bytes);
         }
-        bytes.count(self.tables.len());
-        for table in &self.tables {
+        let tables = || self.regions.iter().flat_map(|region| &region.tables);
+        bytes.count(tables().count());
+        for table in tables() {
             bytes.count(table.all().len());
             for entry in table.all() {
                 bytes.u16(*entry);
             }
+        }
+        for (region, tables) in self.named_regions() {
+            bytes.text(region.as_str());
+            bytes.count(tables);
         }
         bytes.digest()
     }
@@ -251,27 +312,28 @@ struct LayoutContent {
     q_bits: QBits,
     n: ReplicaCount,
     roles: Roles,
-    /// The owners of every partition, one owner each, two each, and so on.
-    tables: Vec<OwnerLists>,
+    /// For each region the owners of every partition, one owner each, two each, and so on.
+    regions: Vec<(Region, Vec<OwnerLists>)>,
     is_step: bool,
 }
 
 impl LayoutContent {
     /// Returns the layout that follows the one with this id; without one, the first of a cluster.
-    fn after(self, parent: Option<LayoutId>) -> Result<Layout, LayoutError> {
+    fn after(mut self, parent: Option<LayoutId>) -> Result<Layout, LayoutError> {
         let epoch = match parent {
             None => FIRST_EPOCH,
             Some(parent) => parent.epoch.checked_add(1).ok_or(LayoutError::LastEpoch)?,
         };
         let nodes: Vec<NodeId> = self.roles.iter().map(|(node, _)| node).collect();
-        let tables = self.tables.iter().zip(1..);
+        self.regions.sort_by(|(a, _), (b, _)| a.cmp(b));
+        let regions = self.regions.into_iter();
         let mut layout = Layout {
             id: LayoutId { epoch, digest: 0 },
             parent,
             q_bits: self.q_bits,
             n: self.n,
-            tables: tables
-                .map(|(lists, width)| Table::pack(width, lists, &nodes))
+            regions: regions
+                .map(|(region, lists)| RegionTables::pack(region, &lists, &nodes))
                 .collect(),
             roles: self.roles,
             nodes,
@@ -322,38 +384,7 @@ impl fmt::Display for LayoutError {
 
 impl std::error::Error for LayoutError {}
 
-/// Calls `claim` for each width in a thread of its own, and returns the results in order. Where the
-/// system has no thread left, it calls `claim` here.
-fn in_threads<T: Send>(
-    widths: impl Iterator<Item = usize>,
-    claim: impl Fn(usize) -> T + Sync,
-) -> Vec<T> {
-    let claim = &claim;
-    thread::scope(|scope| {
-        let started = widths.map(|width| {
-            let work = move || claim(width);
-            let thread = thread::Builder::new().spawn_scoped(scope, work);
-            thread.map_err(|_no_thread| work())
-        });
-        let started: Vec<_> = started.collect();
-        let finished = started.into_iter().map(|started| match started {
-            Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
-            Err(result) => result,
-        });
-        finished.collect()
-    })
-}
-
-/// Returns the greatest number of owners that a bucket can have with these candidates.
-fn widest(candidates: &Candidates) -> usize {
-    candidates.nodes.len().min(WIDEST)
-}
-
-/// With so many pairs of a partition and a node, each table is computed in a thread of its own.
-/// Smaller tables take less time than the threads.
-const WORTH_THREADS: u64 = 1 << 16;
-
-/// The most owners of a partition.
+/// The most owners of a partition in one region.
 const WIDEST: usize = 7;
 
 /// The entries of a table are 16-bit indexes. Removed nodes count too, since their ids are never

@@ -11,15 +11,22 @@
 //!
 //! A step can have more owners than the target, so it can have more tables: a bucket whose n is
 //! greater than the number of nodes has copies on every owner.
+//!
+//! A region that joins gets a partition in two steps: first one owner, then all others. So the data
+//! crosses the link once, and the owners that have it stay a majority of all, which strong keys
+//! need. A region that leaves goes in one step, since the others have copies already, but not
+//! before one of them has all its data.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::claim::{Candidates, OwnerLists, claim};
 use crate::count::ReplicaCount;
 use crate::id::NodeId;
+use crate::layout::region_tables::{RegionTables, widest};
 use crate::layout::wire::LayoutRecord;
-use crate::layout::{Layout, LayoutContent, LayoutError, MalformedLayout, WIDEST, widest};
+use crate::layout::{Layout, LayoutContent, LayoutError, MalformedLayout, WIDEST};
 use crate::partition::PartitionId;
+use crate::region::{MAX_REGIONS, Region};
 use crate::role::{NodeRole, NodeState, Roles};
 use crate::zone::Zone;
 
@@ -48,46 +55,33 @@ impl Layout {
         goes_ahead: impl Fn(ReplicaCount, PartitionId) -> bool,
     ) -> Result<Self, LayoutError> {
         let target = self.next(roles)?;
-        let both: BTreeSet<NodeId> = self.owning_nodes().chain(target.owning_nodes()).collect();
-        let widest_now = both.len().min(WIDEST);
-        let is_used = |width| {
-            counts
-                .iter()
-                .any(|n| usize::from(*n).min(widest_now) == width)
+        let step = Step {
+            from: self,
+            target: &target,
+            counts,
+            most,
+            goes_ahead: &goes_ahead,
         };
-        let narrow = self.tables.len().min(target.tables.len());
-        let mut tables = Vec::new();
-        for (width, n) in (1..=narrow).zip(ReplicaCount::all()) {
-            let wanted = target.owner_lists(width);
-            tables.push(if is_used(width) {
-                let mut owners = self.owner_lists(width);
-                let lists = owners.iter_mut().zip(&wanted);
-                for ((owners, wanted), partition) in lists.zip(self.q_bits.partitions()) {
-                    if goes_ahead(n, partition) {
-                        owners.clone_from(wanted);
-                    }
-                }
-                Mover::new(&target.roles, most).advance(&owners, &wanted)
-            } else {
-                wanted
-            });
+        let (mut regions, mut is_reached) = (Vec::new(), true);
+        for wanted in &target.regions {
+            let tables = step.advance(wanted)?;
+            is_reached &= tables.is_none();
+            let tables = tables.unwrap_or_else(|| wanted.unpack(&target.nodes));
+            regions.push((wanted.region.clone(), tables));
         }
-        let mut reached = tables.iter().zip(1..);
-        if reached.all(|(lists, width)| *lists == target.owner_lists(width)) {
+        let kept = step.last_complete();
+        if is_reached && kept.is_none() {
             return Ok(target);
         }
-        let owners: BTreeSet<NodeId> = tables.iter().flatten().flatten().copied().collect();
-        let equal = equal_roles(&target.roles, |node| owners.contains(&node));
-        let candidates = Candidates::new(&equal)?;
-        for width in narrow + 1..=widest(&candidates) {
-            let previous = self.owner_lists(width);
-            tables.push(claim(&previous, &candidates, self.q_bits, width)?);
+        if let Some(kept) = kept {
+            regions.truncate(MAX_REGIONS - 1);
+            regions.push((kept.region.clone(), kept.unpack(&self.nodes)));
         }
         let content = LayoutContent {
             q_bits: self.q_bits,
             n: self.n,
             roles: target.roles,
-            tables,
+            regions,
             is_step: true,
         };
         content.after(Some(self.id))
@@ -109,40 +103,105 @@ impl Layout {
             q_bits: self.q_bits,
             n: self.n,
             roles: all,
-            tables,
+            regions: vec![(Region::default(), tables)],
             is_step: true,
         };
         let layout = content.after(Some(self.id));
         let layout = layout.map_err(|_last_epoch| MalformedLayout::Epoch { id: self.id })?;
         Self::try_from(LayoutRecord::from(layout))
     }
+}
 
-    /// Returns a layout with the same owners that clients of every release can read. Its roles say
-    /// only which nodes own something.
-    ///
-    /// # Errors
-    /// Never for a layout that was decoded or made here.
-    pub fn for_clients(&self) -> Result<Self, LayoutError> {
-        if !self.is_step {
-            return Ok(self.clone());
-        }
-        let owners: BTreeSet<NodeId> = self.owning_nodes().collect();
-        let content = LayoutContent {
-            q_bits: self.q_bits,
-            n: self.n,
-            roles: equal_roles(&self.roles, |node| owners.contains(&node)),
-            tables: (1..=self.tables.len())
-                .map(|width| self.owner_lists(width))
-                .collect(),
-            is_step: false,
+/// What one step is made from.
+struct Step<'a> {
+    from: &'a Layout,
+    target: &'a Layout,
+    counts: &'a [ReplicaCount],
+    most: usize,
+    goes_ahead: &'a dyn Fn(ReplicaCount, PartitionId) -> bool,
+}
+
+impl Step<'_> {
+    /// Returns the tables of a region after the step; `None` if they are those of the target.
+    fn advance(&self, wanted: &RegionTables) -> Result<Option<Vec<OwnerLists>>, LayoutError> {
+        let Self { from, target, .. } = *self;
+        let present = from.tables_of(&wanted.region);
+        let lists_now = |width| match present {
+            Some(tables) => tables.owner_lists(width, &from.nodes),
+            None => vec![Vec::new(); from.q_bits.partitions().count()],
         };
-        content.after(self.parent)
+        let mut both = wanted.owning_nodes(&target.nodes);
+        both.extend(present.iter().flat_map(|it| it.owning_nodes(&from.nodes)));
+        let widest_now = both.len().min(WIDEST);
+        let is_used = |width| {
+            let mut counts = self.counts.iter();
+            counts.any(|n| usize::from(*n).min(widest_now) == width)
+        };
+        let narrow = present
+            .unwrap_or(wanted)
+            .tables
+            .len()
+            .min(wanted.tables.len());
+        let (mut tables, mut is_reached) = (Vec::new(), true);
+        for (width, n) in (1..=narrow).zip(ReplicaCount::all()) {
+            let wanted = wanted.owner_lists(width, &target.nodes);
+            tables.push(if is_used(width) {
+                let owners = self.advance_table(n, lists_now(width), &wanted);
+                is_reached &= owners == wanted;
+                owners
+            } else {
+                wanted
+            });
+        }
+        if is_reached {
+            return Ok(None);
+        }
+        let owners: BTreeSet<NodeId> = tables.iter().flatten().flatten().copied().collect();
+        let equal = equal_roles(&target.roles, |node| owners.contains(&node));
+        let candidates = Candidates::new(&equal)?;
+        for width in narrow + 1..=widest(&candidates) {
+            tables.push(claim(&lists_now(width), &candidates, from.q_bits, width)?);
+        }
+        Ok(Some(tables))
+    }
+
+    fn advance_table(
+        &self,
+        n: ReplicaCount,
+        mut owners: OwnerLists,
+        wanted: &OwnerLists,
+    ) -> OwnerLists {
+        let lists = owners.iter_mut().zip(wanted);
+        for ((owners, wanted), partition) in lists.zip(self.from.q_bits.partitions()) {
+            if (self.goes_ahead)(n, partition) {
+                owners.clone_from(wanted);
+            }
+        }
+        Mover::new(&self.target.roles, self.most).advance(&owners, wanted)
+    }
+
+    /// If all complete regions leave, returns the one that has to stay for now: if possible one
+    /// that is not lost.
+    fn last_complete(&self) -> Option<&RegionTables> {
+        let complete = self.from.regions.iter().filter(|it| it.is_complete());
+        if complete
+            .clone()
+            .any(|it| self.target.tables_of(&it.region).is_some())
+        {
+            return None;
+        }
+        complete.min_by_key(|tables| {
+            let owners = tables.owning_nodes(&self.from.nodes).into_iter();
+            owners
+                .filter(|it| self.target.roles.is_removed(*it))
+                .count()
+        })
     }
 }
 
 /// Returns roles with which the owners have equal weights and a zone each, and no other node may
 /// own anything.
-fn equal_roles(roles: &Roles, is_owner: impl Fn(NodeId) -> bool) -> Roles {
+pub(super) fn equal_roles(roles: &Roles, is_owner: impl Fn(NodeId) -> bool) -> Roles {
     let equal = roles.iter().map(|(node, role)| {
         let state = if is_owner(node) {
             NodeState::Normal
@@ -195,6 +254,19 @@ impl<'a> Mover<'a> {
         let has_room = |node: &&NodeId| self.received.get(node).is_none_or(|got| *got < self.most);
         let coming = target.iter().filter(|node| !owners.contains(node));
         let coming: Vec<NodeId> = coming.filter(has_room).copied().collect();
+        if owners.len() < target.len() {
+            let next = if owners.is_empty() {
+                &target[..1]
+            } else {
+                target
+            };
+            let new = next.iter().filter(|node| !owners.contains(node));
+            if !new.clone().all(|node| coming.contains(node)) {
+                return owners.to_vec();
+            }
+            new.for_each(|node| *self.received.entry(*node).or_default() += 1);
+            return next.to_vec();
+        }
         let pairs = leaving.flat_map(|old| coming.iter().map(move |new| (*old, *new)));
         let best = pairs.min_by_key(|(old, new)| {
             let crowd = owners.iter().filter(|node| *node != old);

@@ -4,11 +4,15 @@
 //! owners: |p0 first|p0 second|p0 third|p1 first|p1 second|...      u16 each
 //! ```
 //!
-//! An entry is the index of a node among the layout's roles by ascending id.
+//! An entry is the index of a node among the layout's roles by ascending id. While a region joins,
+//! a partition can have [`NO_OWNER`] in all its entries, or in all but the first.
 
 use crate::claim::OwnerLists;
 use crate::id::NodeId;
 use crate::partition::PartitionId;
+
+/// An index that no role has: a cluster has far fewer members than a layout could name.
+pub(super) const NO_OWNER: u16 = u16::MAX;
 
 /// A table with the same number of owners for every partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,7 +27,8 @@ impl Table {
         Self { width, owners }
     }
 
-    /// Packs owner lists. Each has `width` owners, all of them in `nodes`, which is ascending.
+    /// Packs owner lists. Each has at most `width` owners, all of them in `nodes`, which is
+    /// ascending.
     pub(super) fn pack(width: usize, owner_lists: &OwnerLists, nodes: &[NodeId]) -> Self {
         let place = |node: &NodeId| {
             nodes
@@ -31,10 +36,14 @@ impl Table {
                 .ok()
                 .and_then(|place| u16::try_from(place).ok())
         };
-        Self {
-            width,
-            owners: owner_lists.iter().flatten().filter_map(place).collect(),
+        let mut owners = Vec::with_capacity(width * owner_lists.len());
+        for list in owner_lists {
+            owners.extend(list.iter().filter_map(place));
+            if list.len() < 2 {
+                owners.extend(std::iter::repeat_n(NO_OWNER, width - list.len()));
+            }
         }
+        Self { width, owners }
     }
 
     /// Reverses [`Table::pack`].
@@ -44,7 +53,7 @@ impl Table {
             .map(|owners| {
                 owners
                     .iter()
-                    .map(|place| nodes[usize::from(*place)])
+                    .filter_map(|place| nodes.get(usize::from(*place)).copied())
                     .collect()
             })
             .collect()

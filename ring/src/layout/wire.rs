@@ -4,6 +4,7 @@
 //! [ format: 1 or 2, id: [epoch, digest], parent: nil | [epoch, digest], q_bits, n,
 //!   roles:  [[node id, [[stamp counter, stamp author], state, weight, zone]], ...]  ids ascending
 //!   tables: [[index of an owner among the roles, ...], ...]                      widths 1, 2, ...
+//!   regions: [[name, number of its tables], ...]     by name; left out if there is only `default`
 //! ]
 //! ```
 //!
@@ -15,7 +16,7 @@
 //!
 //! Format 2 is that of a layout on the way to another one. Its owners need not follow from its
 //! roles: they may include nodes that leave, and be more crowded in a zone. The first release does
-//! not read it.
+//! not read it. A region that joins may lack owners there.
 
 use std::fmt;
 
@@ -24,10 +25,12 @@ use serde::{Deserialize, Serialize};
 use crate::claim::Candidates;
 use crate::count::ReplicaCount;
 use crate::id::NodeId;
-use crate::layout::table::Table;
-use crate::layout::{FIRST_EPOCH, Layout, LayoutId, MAX_ROLES, WIDEST, widest};
+use crate::layout::region_tables::{RegionTables, widest};
+use crate::layout::table::{NO_OWNER, Table};
+use crate::layout::{FIRST_EPOCH, Layout, LayoutId, MAX_ROLES, WIDEST};
 use crate::partition::{PartitionId, QBits};
-use crate::role::NodeRole;
+use crate::region::{MAX_REGIONS, Region};
+use crate::role::{NodeRole, Roles};
 
 /// The fields in order.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -39,6 +42,8 @@ pub(super) struct LayoutRecord {
     n: ReplicaCount,
     pub(super) roles: Vec<(NodeId, NodeRole)>,
     pub(super) tables: Vec<Vec<u16>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) regions: Vec<(Region, usize)>,
 }
 
 impl From<Layout> for LayoutRecord {
@@ -54,9 +59,11 @@ impl From<Layout> for LayoutRecord {
                 .iter()
                 .map(|(node, role)| (node, role.clone()))
                 .collect(),
+            regions: layout.named_regions(),
             tables: layout
-                .tables
+                .regions
                 .iter()
+                .flat_map(|region| &region.tables)
                 .map(|table| table.all().to_vec())
                 .collect(),
         }
@@ -77,23 +84,17 @@ impl TryFrom<LayoutRecord> for Layout {
         if nodes.len() > MAX_ROLES || !nodes.is_sorted_by(|a, b| a < b) {
             return Err(MalformedLayout::Roles);
         }
-        let roles = record.roles.into_iter().collect();
-        let candidates = if is_step {
-            None
-        } else {
-            Some(Candidates::new(&roles).map_err(|_none| MalformedLayout::NoOwners)?)
-        };
-        let found = record.tables.len();
-        let expected = candidates
-            .as_ref()
-            .map_or_else(|| found.clamp(1, WIDEST), widest);
-        if found != expected {
-            return Err(MalformedLayout::Tables { expected, found });
+        let roles: Roles = record.roles.into_iter().collect();
+        let regions = split(record.regions, record.tables)?;
+        for tables in &regions {
+            let candidates = (!is_step).then(|| Candidates::new(&roles.in_region(&tables.region)));
+            let candidates = candidates.transpose();
+            let candidates = candidates.map_err(|_none| MalformedLayout::NoOwners)?;
+            check_region(tables, record.q_bits, &nodes, candidates.as_ref())?;
         }
-        for (entries, width) in record.tables.iter().zip(1..) {
-            check_table(entries, width, record.q_bits, &nodes, candidates.as_ref())?;
+        if !regions.iter().any(RegionTables::is_complete) {
+            return Err(MalformedLayout::NoOwners);
         }
-        let tables = record.tables.into_iter().zip(1..);
         let layout = Self {
             id: record.id,
             parent: record.parent,
@@ -101,9 +102,7 @@ impl TryFrom<LayoutRecord> for Layout {
             n: record.n,
             roles,
             nodes,
-            tables: tables
-                .map(|(entries, width)| Table::new(width, entries))
-                .collect(),
+            regions,
             is_step,
         };
         if layout.digest() != layout.id.digest {
@@ -126,7 +125,7 @@ pub enum MalformedLayout {
         /// The id of the layout.
         id: LayoutId,
     },
-    /// The roles are not sorted by ascending, distinct ids, or there are too many.
+    /// The roles or the regions are not sorted and distinct, or there are too many.
     Roles,
     /// No node may own partitions.
     NoOwners,
@@ -176,7 +175,7 @@ impl fmt::Display for MalformedLayout {
                     "the epoch of {id} does not follow that of the previous layout"
                 )
             }
-            Self::Roles => f.write_str("its roles are unsorted, repeated or too many"),
+            Self::Roles => f.write_str("its roles or regions are unsorted, repeated or too many"),
             Self::NoOwners => f.write_str("none of its nodes may own partitions"),
             Self::Tables { expected, found } => {
                 write!(f, "it has {found} tables, but its nodes need {expected}")
@@ -213,6 +212,53 @@ fn check_epoch(id: LayoutId, parent: Option<LayoutId>) -> Result<(), MalformedLa
     }
 }
 
+/// Divides the tables among the regions.
+fn split(
+    mut regions: Vec<(Region, usize)>,
+    tables: Vec<Vec<u16>>,
+) -> Result<Vec<RegionTables>, MalformedLayout> {
+    let found = tables.len();
+    let is_sorted = regions.is_sorted_by(|(a, _), (b, _)| a < b);
+    if regions.is_empty() {
+        regions.push((Region::default(), found));
+    } else if !is_sorted
+        || regions.len() > MAX_REGIONS
+        || regions.iter().all(|it| it.0.is_default())
+    {
+        return Err(MalformedLayout::Roles);
+    }
+    let expected = regions.iter().fold(0, |sum, it| it.1.saturating_add(sum));
+    if found != expected {
+        return Err(MalformedLayout::Tables { expected, found });
+    }
+    let mut tables = tables.into_iter();
+    let of_region = |(region, count)| {
+        let own = tables.by_ref().take(count).zip(1..);
+        let tables = own.map(|(entries, width)| Table::new(width, entries));
+        RegionTables {
+            region,
+            tables: tables.collect(),
+        }
+    };
+    Ok(regions.into_iter().map(of_region).collect())
+}
+
+/// Checks the tables of one region. There are no `candidates` in a step.
+fn check_region(
+    region: &RegionTables,
+    q_bits: QBits,
+    nodes: &[NodeId],
+    candidates: Option<&Candidates>,
+) -> Result<(), MalformedLayout> {
+    let found = region.tables.len();
+    let expected = candidates.map_or_else(|| found.clamp(1, WIDEST), widest);
+    if found != expected {
+        return Err(MalformedLayout::Tables { expected, found });
+    }
+    let mut tables = region.tables.iter().zip(1..);
+    tables.try_for_each(|(table, width)| check_table(table.all(), width, q_bits, nodes, candidates))
+}
+
 /// Checks that every partition has distinct known owners. With `candidates`, they must also be
 /// allowed to own partitions and be spread over the zones.
 fn check_table(
@@ -231,6 +277,11 @@ fn check_table(
     }
     let zone_max = candidates.map(|candidates| (candidates, candidates.zone_max(width)));
     for (owners, partition) in entries.chunks(width).zip(q_bits.partitions()) {
+        let is_joining = owners[1..].iter().all(|place| *place == NO_OWNER)
+            && (owners[0] == NO_OWNER || usize::from(owners[0]) < nodes.len());
+        if candidates.is_none() && is_joining {
+            continue;
+        }
         let mut known: Vec<NodeId> = owners
             .iter()
             .filter_map(|place| nodes.get(usize::from(*place)).copied())

@@ -10,6 +10,7 @@ use crate::change::{Mark, Stage};
 use crate::id::NodeId;
 use crate::layout::LayoutId;
 use crate::membership::address::{Address, MemberName};
+use crate::region::Region;
 use crate::zone::Zone;
 
 /// The record of one member.
@@ -25,7 +26,8 @@ use crate::zone::Zone;
 /// A serialized record is a sequence that starts with the format number 1, followed by the fields
 /// below. A node refuses records with other format numbers. Later versions add fields to
 /// `extension`, and need no other format for that. The stage is the first byte there, unless the
-/// node has nothing to add, so that the first release can read the records of a ring at rest.
+/// node has nothing to add, so that the first release can read the records of a ring at rest. The
+/// region follows, unless it is the default one: the byte 255, its length and its name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "MemberRecord", into = "MemberRecord")]
 pub struct Member {
@@ -78,27 +80,43 @@ impl Member {
         self.layout.map(|layout| Mark { layout, stage })
     }
 
-    /// Returns the stage and the extension as they are encoded.
+    /// Returns the stage, the region and the extension as they are encoded.
     pub(crate) fn tail(&self) -> Vec<u8> {
+        let region = self.zone.region();
         let stage = match self.stage {
             Stage::Writing => 1,
             Stage::Filled => 2,
-            Stage::Reading if self.extension.is_empty() => return Vec::new(),
+            Stage::Reading if self.extension.is_empty() && region.is_default() => {
+                return Vec::new();
+            }
             Stage::Reading => 3,
         };
-        [&[stage], &self.extension[..]].concat()
+        let mut tail = vec![stage];
+        if !region.is_default() {
+            let name = region.as_str().as_bytes();
+            tail.extend([REGION_TAG, u8::try_from(name.len()).unwrap_or(0)]);
+            tail.extend(name);
+        }
+        tail.extend(&self.extension);
+        tail
     }
 
     /// Reverses [`Member::tail`]. `None` for bytes that it does not return.
-    pub(crate) fn of_tail(tail: &[u8]) -> Option<(Stage, Vec<u8>)> {
-        let (stage, extension) = match tail {
+    pub(crate) fn with_tail(self, tail: &[u8]) -> Option<Self> {
+        let (stage, rest) = match tail {
             [] => (Stage::Reading, &[][..]),
-            [1, extension @ ..] => (Stage::Writing, extension),
-            [2, extension @ ..] => (Stage::Filled, extension),
-            [3, extension @ ..] if !extension.is_empty() => (Stage::Reading, extension),
+            [1, rest @ ..] => (Stage::Writing, rest),
+            [2, rest @ ..] => (Stage::Filled, rest),
+            [3, rest @ ..] if !rest.is_empty() => (Stage::Reading, rest),
             _ => return None,
         };
-        Some((stage, extension.to_vec()))
+        let (region, extension) = split_region(rest).unwrap_or_else(|| (Region::default(), rest));
+        Some(Self {
+            stage,
+            zone: self.zone.in_region(region),
+            extension: extension.to_vec(),
+            ..self
+        })
     }
 
     /// Checks the number of addresses. The types of the fields enforce all other limits.
@@ -154,6 +172,16 @@ impl Member {
             self.version,
         )
     }
+}
+
+/// Returns the region at the start of these bytes, and the bytes after it.
+fn split_region(bytes: &[u8]) -> Option<(Region, &[u8])> {
+    let [REGION_TAG, length, rest @ ..] = bytes else {
+        return None;
+    };
+    let (name, rest) = rest.split_at_checked(usize::from(*length))?;
+    let region = Region::new(str::from_utf8(name).ok()?).ok()?;
+    (!region.is_default()).then_some((region, rest))
 }
 
 /// An incarnation of a node, which the node raises to refute suspicions.
@@ -309,7 +337,7 @@ impl From<Member> for MemberRecord {
             name: member.name,
             addresses: member.addresses,
             http: member.http,
-            zone: member.zone,
+            zone: member.zone.in_region(Region::default()),
             weight: member.weight,
             layout: member.layout,
             load: member.load,
@@ -329,8 +357,6 @@ impl TryFrom<MemberRecord> for Member {
                 found: record.format,
             });
         }
-        let tail = Self::of_tail(&record.extension);
-        let (stage, extension) = tail.ok_or(InvalidMember::Stage { id: record.id })?;
         let member = Self {
             id: record.id,
             incarnation: record.incarnation,
@@ -342,11 +368,13 @@ impl TryFrom<MemberRecord> for Member {
             zone: record.zone,
             weight: record.weight,
             layout: record.layout,
-            stage,
+            stage: Stage::default(),
             load: record.load,
             hlc_offset_ms: record.hlc_offset_ms,
-            extension,
+            extension: Vec::new(),
         };
+        let member = member.with_tail(&record.extension);
+        let member = member.ok_or(InvalidMember::Stage { id: record.id })?;
         member.check()?;
         Ok(member)
     }
@@ -354,4 +382,5 @@ impl TryFrom<MemberRecord> for Member {
 
 /// The only format so far. Later versions must read it too.
 pub(super) const FORMAT: u8 = 1;
+const REGION_TAG: u8 = 255;
 const MAX_ADDRESSES: usize = 64;

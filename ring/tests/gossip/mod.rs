@@ -5,5 +5,6 @@ mod detection;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod random_faults;
+mod regions;
 mod spreading;
 mod world;

@@ -50,6 +50,7 @@ async fn a_truncated_or_too_long_request_is_answered_with_an_error() -> anyhow::
         timeout_ms: 1_000,
         pr: None,
         monotonic: false,
+        scope: starling::Scope::Local,
     }))?;
     let longer = [&whole[..], b"!"].concat();
     let cut = (0..whole.len()).map(|length| whole[..length].to_vec());

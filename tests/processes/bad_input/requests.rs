@@ -266,6 +266,7 @@ pub fn write_as(bucket: &str, kind: Kind, key: &str, mutation: Mutation) -> Requ
         timeout_ms: 1_000,
         sloppy: None,
         pw: None,
+        scope: starling::Scope::Local,
     })
 }
 
@@ -295,6 +296,7 @@ pub fn read_of(bucket: &str, kind: Kind, r: Option<u8>, timeout_ms: u32) -> Requ
         timeout_ms,
         pr: None,
         monotonic: false,
+        scope: starling::Scope::Local,
     })
 }
 

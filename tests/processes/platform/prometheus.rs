@@ -20,13 +20,11 @@ async fn the_alerts_pass_their_tests_and_name_real_metrics_and_headings() -> any
     for name in words.filter(|it| it.starts_with("starling_")) {
         ensure!(metrics.contains(&format!("| `{name}`")), "{name}");
     }
-    let page = fs::read_to_string(root().join("docs/troubleshoot.md"))?;
-    let page = page
-        .to_lowercase()
-        .replace(['`', '.'], "")
-        .replace(' ', "-");
     for rule in rules.split("- alert:").skip(1) {
-        let (_, heading) = rule.split_once("troubleshoot.md#").context("no link")?;
+        let (_, link) = rule.split_once("runbook_url: ").context("no link")?;
+        let (file, heading) = link.split_once('#').context("no heading")?;
+        let page = fs::read_to_string(root().join(file))?.to_lowercase();
+        let page = page.replace(['`', '.'], "").replace(' ', "-");
         ensure!(
             page.contains(&format!("##-{}\n", heading.trim())),
             "{heading}"

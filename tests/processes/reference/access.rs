@@ -289,6 +289,7 @@ fn strong_requests(admin: &Client) -> Vec<Request> {
         cursor: None,
         r: None,
         timeout_ms: TIMEOUT_MS,
+        scope: starling::Scope::Local,
     }));
     all.push(Request::CreateStrongBucket {
         name: bucket(),
@@ -368,6 +369,7 @@ fn reads() -> [Request; 7] {
         timeout_ms,
         pr: None,
         monotonic: false,
+        scope: starling::Scope::Local,
     };
     let page = Page {
         limit: 1,
@@ -380,6 +382,7 @@ fn reads() -> [Request; 7] {
         page,
         r,
         timeout_ms,
+        scope: starling::Scope::Local,
     };
     [
         Request::Read(read.clone()),
@@ -390,6 +393,7 @@ fn reads() -> [Request; 7] {
             cursor: None,
             r,
             timeout_ms,
+            scope: starling::Scope::Local,
         }),
         Request::Contents(ContentsRequest {
             bucket: bucket(),
@@ -398,6 +402,7 @@ fn reads() -> [Request; 7] {
             cursor: None,
             r,
             timeout_ms,
+            scope: starling::Scope::Local,
         }),
         Request::Inspect(InspectRequest {
             bucket: bucket(),
@@ -429,6 +434,7 @@ fn writes(admin: &Client) -> [Request; 5] {
         timeout_ms: TIMEOUT_MS,
         sloppy: None,
         pw: None,
+        scope: starling::Scope::Local,
     };
     let one = |return_value| write(vec![item("", false)], return_value);
     [

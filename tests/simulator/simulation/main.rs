@@ -4,6 +4,7 @@ mod full_stack;
 mod long_life;
 mod mutants;
 mod over_quic;
+mod regions;
 mod ring_changes;
 mod stable_ring;
 mod strong_keys;

@@ -1,4 +1,4 @@
-//! Builds rings whose nodes all have the same weight and zone.
+//! Builds rings whose nodes all have the same weight.
 
 use ring::{ClusterId, Layout, NodeId, NodeRole, QBits, ReplicaCount, Ring, Roles, Zone};
 
@@ -8,11 +8,25 @@ use ring::{ClusterId, Layout, NodeId, NodeRole, QBits, ReplicaCount, Ring, Roles
 /// If there are fewer nodes than owners.
 #[must_use]
 pub fn of_equal_nodes(cluster: ClusterId, nodes: u64, bits: QBits, n: ReplicaCount) -> Ring {
-    let mut roles = Roles::new();
-    for node in 1..=nodes {
-        let role = NodeRole::first(NodeId(1), 100, Zone::new("z").expect("a valid zone name"));
-        roles.insert(NodeId(node), &role);
-    }
-    let layout = Layout::first(roles, bits, n);
-    Ring::new(cluster, layout.expect("there are enough nodes"))
+    let zones = (1..=nodes).map(|_| Zone::new("z").expect("a valid zone name"));
+    of_zones(cluster, zones, bits, n)
+}
+
+/// Builds a ring with a node in each of these zones, numbered from 1.
+///
+/// # Panics
+/// If there is no zone.
+#[must_use]
+pub fn of_zones(
+    cluster: ClusterId,
+    zones: impl Iterator<Item = Zone>,
+    bits: QBits,
+    n: ReplicaCount,
+) -> Ring {
+    let roles = zones.map(|zone| NodeRole::first(NodeId(1), 100, zone));
+    let roles: Roles = (1..).map(NodeId).zip(roles).collect();
+    Ring::new(
+        cluster,
+        Layout::first(roles, bits, n).expect("there are nodes"),
+    )
 }

@@ -37,6 +37,8 @@ pub(super) fn shards_of(name: &str) -> usize {
 pub struct ConfigFile {
     /// The node's name; its zone is `zone-NAME`.
     pub name: String,
+    /// Its region, if it has one.
+    pub region: Option<String>,
     /// The data directory.
     pub data_directory: PathBuf,
     /// The UDP address for clients and peers.
@@ -67,6 +69,7 @@ impl ConfigFile {
     pub fn write(&self, file: &Path) -> anyhow::Result<()> {
         let Self {
             name,
+            region,
             data_directory,
             quic,
             http,
@@ -83,6 +86,8 @@ impl ConfigFile {
             1 => String::new(),
             more => format!("shards = {more}\n"),
         };
+        let region = region.as_ref().map(|it| format!("region = \"{it}\"\n"));
+        let region = region.unwrap_or_default();
         let engine = match engine {
             Engine::Rocks => "rocksdb",
             Engine::Memory => "memory",
@@ -94,7 +99,7 @@ impl ConfigFile {
         );
         let text = format!(
             "[node]\nname = \"{name}\"\ndata_dir = \"{data}\"\nzone = \"zone-{name}\"\n\
-             seeds = {seeds:?}\n{shards}\n\
+             seeds = {seeds:?}\n{region}{shards}\n\
              [listen]\nquic = \"{quic}\"\nhttp = \"{http}\"\nadvertise = {advertise:?}\n\n\
              [tls]\nca = \"{authority}\"\ncert = \"{cert}\"\nkey = \"{key}\"\n\n\
              [storage]\nengine = \"{engine}\"\ncache = \"4MiB\"\nwrite_buffer = \"2MiB\"\n{extra}"

@@ -285,10 +285,20 @@ impl Cluster {
 
     /// Returns a builder for a client with the test's certificate.
     pub fn client_builder(&self) -> ClientBuilder {
+        self.client_builder_in(None)
+    }
+
+    /// Returns the same with the seeds of one region, or with all.
+    pub fn client_builder_in(&self, region: Option<&str>) -> ClientBuilder {
         let user = self.certificates.user();
         let tls = Tls::ca_file(self.certificates.authority_file())
             .identity_files(&user.certificate, &user.private_key);
-        let seeds = self.nodes.iter().map(|node| node.quic().to_string());
+        let is_seed = |node: &&Node| region.is_none() || node.config().region.as_deref() == region;
+        let seeds = self
+            .nodes
+            .iter()
+            .filter(is_seed)
+            .map(|node| node.quic().to_string());
         Client::builder().seeds(seeds).tls(tls)
     }
 

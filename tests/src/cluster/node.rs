@@ -14,7 +14,8 @@ use super::{
 };
 use ring::NodeId;
 
-/// A node of a test cluster. Dropping it kills its process.
+/// A node of a test cluster. Dropping it kills its process. One with a name such as `west.1` is in
+/// the region before the dot.
 #[derive(Debug)]
 pub struct Node {
     name: String,
@@ -61,6 +62,7 @@ impl Node {
         fs::create_dir_all(&directory)?;
         let config = ConfigFile {
             name: name.to_owned(),
+            region: name.split_once('.').map(|(region, _)| region.to_owned()),
             data_directory: launch.data_directory.clone(),
             quic: launch.quic.address(),
             http: launch.http.address(),
@@ -321,7 +323,13 @@ impl Node {
             addresses.push(self.quic().to_string());
         }
         let (id, addresses) = (id.0, addresses.join(",addr="));
-        format!("name={name},id={id:016x},addr={addresses},zone=zone-{name}")
+        let region = self
+            .config
+            .region
+            .as_ref()
+            .map(|it| format!(",region={it}"));
+        let region = region.unwrap_or_default();
+        format!("name={name},id={id:016x},addr={addresses},zone=zone-{name}{region}")
     }
 
     /// Returns the configuration.

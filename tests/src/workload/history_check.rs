@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 
-use super::{HistorySummary, QUORUMS, Shared, kind_of};
+use super::{HistorySummary, QUORUMS, QUORUMS_ACROSS_REGIONS, Shared, kind_of};
 use crate::cluster::{Cluster, POLL};
-use crate::history::{History, Subject, Violation, check};
+use crate::history::{History, Quorums, Subject, Violation, check};
 use starling::{Client, Kind};
 
 /// The result of the check of a history.
@@ -68,17 +68,22 @@ pub async fn check_history(
     let history = shared.recorder.history();
     let subjects = subjects(&history);
     let keys: Vec<Subject> = subjects.keys().cloned().collect();
+    let quorums = if shared.spans_regions {
+        QUORUMS_ACROSS_REGIONS
+    } else {
+        QUORUMS
+    };
     let healed = Instant::now();
     cluster.wait_equal(client, &keys).await?;
     let equal_after = healed.elapsed();
-    let mut violations = violations(cluster, client, &subjects, &history).await?;
+    let mut violations = violations(cluster, client, &subjects, &history, quorums).await?;
     // An increment that two coordinators applied counts twice until every owner holds it durably.
     while are_all_counters(&violations) && healed.elapsed() < COUNTERS_SETTLED {
         tokio::time::sleep(POLL).await;
         let counters = subjects.iter().filter(|(_, kind)| **kind == Kind::Counter);
         let keys: Vec<Subject> = counters.map(|(subject, _)| subject.clone()).collect();
         cluster.wait_equal(client, &keys).await?;
-        violations = self::violations(cluster, client, &subjects, &history).await?;
+        violations = self::violations(cluster, client, &subjects, &history, quorums).await?;
     }
     Ok(HistoryCheck {
         violations,
@@ -95,9 +100,10 @@ async fn violations(
     client: &Client,
     subjects: &BTreeMap<Subject, Kind>,
     history: &History,
+    quorums: Quorums,
 ) -> anyhow::Result<Vec<Violation>> {
     let last = cluster.read_everywhere(client, subjects).await?;
-    Ok(check(history, &last, QUORUMS))
+    Ok(check(history, &last, quorums))
 }
 
 /// Returns whether only counters are wrong. Those may still become right. One replica shows earlier

@@ -27,7 +27,7 @@ pub use summary::HistorySummary;
 use crate::cluster::{Cluster, until};
 use crate::history::{Quorums, Recorder};
 use starling::transport::Limits;
-use starling::{Client, Error, ErrorKind, Kind, Profile};
+use starling::{Client, Error, ErrorKind, Kind, Profile, Scope};
 
 /// The state that all sessions share.
 #[derive(Debug, Default)]
@@ -35,6 +35,8 @@ pub struct Shared {
     /// The record of all operations.
     pub recorder: Recorder,
     prefix: String,
+    /// Whether sessions in several regions use local quorums, so that reads may miss writes.
+    pub spans_regions: bool,
     is_over: AtomicBool,
     attempts: watch::Sender<usize>,
     failures: Mutex<BTreeMap<String, Failures>>,
@@ -147,6 +149,18 @@ pub async fn make_bucket(
 /// # Errors
 /// If no node answers.
 pub async fn clients(cluster: &Cluster) -> anyhow::Result<[Client; 2]> {
+    clients_in(cluster, None, Scope::Local).await
+}
+
+/// Does the same with the seeds of one region, and a scope.
+///
+/// # Errors
+/// If no node answers.
+pub async fn clients_in(
+    cluster: &Cluster,
+    region: Option<&str>,
+    scope: Scope,
+) -> anyhow::Result<[Client; 2]> {
     let limits = Limits {
         connect_timeout: Duration::from_millis(500),
         idle_timeout: Duration::from_millis(1_000),
@@ -154,9 +168,9 @@ pub async fn clients(cluster: &Cluster) -> anyhow::Result<[Client; 2]> {
         ..Limits::default()
     };
     let client = |profile: Profile| {
-        let builder = cluster.client_builder().limits(limits);
+        let builder = cluster.client_builder_in(region).limits(limits);
         builder
-            .default_profile(profile.timeout(Duration::from_secs(2)))
+            .default_profile(profile.scope(scope).timeout(Duration::from_secs(2)))
             .connect()
     };
     Ok([
@@ -177,3 +191,6 @@ const SETS: &str = "sets";
 
 /// The default quorums of buckets with three owners.
 pub const QUORUMS: Quorums = Quorums { n: 3, r: 2, w: 2 };
+
+/// The same counted over the owners in two regions.
+const QUORUMS_ACROSS_REGIONS: Quorums = Quorums { n: 6, ..QUORUMS };

@@ -72,8 +72,8 @@ pub struct Entry<T> {
     pub read: T,
 }
 
-/// Creates the request for a page with this r.
-type PageRequest = Box<dyn Fn(Page, Option<u8>) -> Request + Send + Sync>;
+/// Creates the request for a page with this r and scope.
+type PageRequest = Box<dyn Fn(Page, Option<u8>, wire::Scope) -> Request + Send + Sync>;
 /// Reads the answer to such a request.
 type PageReader<T> = Box<dyn Fn(NodeId, Response) -> Result<PageEntries<T>, Error> + Send + Sync>;
 /// The entries of a page with their sort keys, and the node's cursor unless it is the last page.
@@ -161,7 +161,7 @@ impl<T> Scan<T> {
         self
     }
 
-    read_options!();
+    read_options!(target.scope);
 
     /// Continues a scan of the same range from its [`cursor`](Scan::cursor). An invalid cursor is
     /// reported by the first [`try_next`](Scan::try_next).
@@ -244,7 +244,7 @@ impl<T> Scan<T> {
         }
         page.check()?;
         let options = CallOptions::read(Route::Owners, self.timeout);
-        let request = (self.request)(page, self.r);
+        let request = (self.request)(page, self.r, self.target.scope);
         let reply = self.target.call(options, request).await?;
         (self.read)(reply.node, reply.response)
     }

@@ -18,13 +18,14 @@ impl<T: 'static> Scan<Entry<T>> {
         finish: fn(ReadAnswer) -> Result<T, Error>,
     ) -> Self {
         let (bucket, partition) = (target.bucket.clone(), target.key.partition.clone());
-        let request: PageRequest = Box::new(move |page, r| {
+        let request: PageRequest = Box::new(move |page, r, scope| {
             Request::Scan(ScanRequest {
                 bucket: bucket.clone(),
                 kind,
                 partition: partition.clone(),
                 page,
                 r,
+                scope,
                 timeout_ms: 0,
             })
         });
@@ -147,7 +148,7 @@ fn page_request(target: &KeyTarget, kind: Kind, part: fn(Page) -> Part) -> PageR
         target.key.clone(),
         target.path.clone(),
     );
-    Box::new(move |page, r| {
+    Box::new(move |page, r, scope| {
         Request::Read(ReadRequest {
             bucket: bucket.clone(),
             key: key.clone(),
@@ -159,6 +160,7 @@ fn page_request(target: &KeyTarget, kind: Kind, part: fn(Page) -> Part) -> PageR
             timeout_ms: 0,
             pr: None,
             monotonic: false,
+            scope,
         })
     })
 }

@@ -30,6 +30,8 @@ pub struct CreateOptions {
     pub is_full: bool,
     /// Whether the backups so far may be of another cluster.
     pub is_new_cluster: bool,
+    /// The regions whose latest writes the backup may lack.
+    pub without_regions: BTreeSet<String>,
 }
 
 /// What a run reports while it works.
@@ -79,9 +81,11 @@ pub async fn create(
     options: &CreateOptions,
     report: &dyn Fn(Progress),
 ) -> Result<Manifest, Error> {
+    owners::check_omitted(client, &options.without_regions)?;
     let nodes = Nodes::new(
         client,
         millis(options.keep_journal).clamp(MIN_KEEP_MS, MAX_KEEP_MS),
+        &options.without_regions,
     );
     let map = client.topology();
     let mut manifest = Manifest {
@@ -91,6 +95,7 @@ pub async fn create(
         partition_bits: map.ring().layout().q_bits().into(),
         buckets: nodes.buckets().await?,
         unheard: BTreeSet::new(),
+        omitted_regions: options.without_regions.clone(),
         unreadable: 0,
         changes: 0,
         added_bytes: 0,

@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::StreamExt;
+use futures_util::future::try_join_all;
 use futures_util::stream::FuturesUnordered;
 use serde_bytes::ByteBuf;
 
 use crate::clock;
 use crate::error::{Error, may_pass};
-use ring::{NodeId, PartitionId, ReplicaCount};
+use ring::{NodeId, PartitionId, Region, ReplicaCount};
 use starling::Client;
 use starling::wire::{
     BackupBucket, BackupPage, BackupRead, BackupRequest, BackupResponse, WatchStart,
@@ -20,6 +21,8 @@ use starling::wire::{
 pub(super) struct Nodes<'a> {
     pub(super) client: &'a Client,
     pub(super) keep_ms: u64,
+    /// The regions that are not asked.
+    without: &'a BTreeSet<String>,
     /// Those that did not answer their last request. Nobody waits for them while enough others do.
     silent: RefCell<BTreeSet<NodeId>>,
 }
@@ -37,17 +40,28 @@ pub(super) struct Feed<'a> {
 type Answers = Vec<(NodeId, BackupResponse)>;
 
 impl<'a> Nodes<'a> {
-    pub(super) fn new(client: &'a Client, keep_ms: u64) -> Self {
+    pub(super) fn new(client: &'a Client, keep_ms: u64, without: &'a BTreeSet<String>) -> Self {
         Self {
             client,
             keep_ms,
+            without,
             silent: RefCell::default(),
         }
     }
 
     /// Returns all buckets. Of two generations, the later one counts.
     pub(super) async fn buckets(&self) -> Result<Vec<BackupBucket>, Error> {
-        let nodes: Vec<_> = self.client.topology().nodes().map(|it| it.node).collect();
+        let map = self.client.topology();
+        let is_omitted = |node| {
+            map.all_regions()
+                .region_of(node)
+                .is_some_and(|it| self.without.contains(it.as_str()))
+        };
+        let nodes: Vec<_> = map
+            .nodes()
+            .map(|it| it.node)
+            .filter(|it| !is_omitted(*it))
+            .collect();
         let (answers, error) = self.ask_all(&nodes, &BackupRequest::Buckets).await?;
         if let Some(error) = error.filter(|_| answers.is_empty()) {
             return Err(error.into());
@@ -115,15 +129,50 @@ impl<'a> Nodes<'a> {
         result
     }
 
-    fn owners(&self, read: &BackupRead) -> Vec<NodeId> {
-        let n = ReplicaCount::new(read.n).ok();
-        let owners = n.and_then(|n| {
-            self.client
-                .topology()
-                .ring()
-                .owners(n, PartitionId(read.partition))
-        });
-        owners.iter().flat_map(|it| it.iter()).collect()
+    /// Returns the owners in each region, first those of the client's.
+    fn owners(&self, read: &BackupRead) -> Vec<(Region, Vec<NodeId>)> {
+        let (map, partition) = (self.client.topology(), PartitionId(read.partition));
+        let Ok(n) = ReplicaCount::new(read.n) else {
+            return Vec::new();
+        };
+        let regions = map.all_regions().layout().owners_by_region(n, partition);
+        let mut regions: Vec<_> = regions
+            .filter(|(it, _)| !self.without.contains(it.as_str()))
+            .collect();
+        regions.sort_by_key(|(_, owners)| Some(*owners) != map.ring().owners(n, partition));
+        let regions = regions.into_iter();
+        regions
+            .map(|(region, owners)| (region.clone(), owners.iter().collect()))
+            .collect()
+    }
+
+    /// Collects the clocks of so many owners in one region that one of them has each write that was
+    /// acknowledged there.
+    async fn clocks(&self, read: &BackupRead, region: &Region) -> Result<Answers, Error> {
+        let began = clock::now();
+        loop {
+            let Some((_, owners)) = self.owners(read).into_iter().find(|it| it.0 == *region) else {
+                // The clocks of the others may be from before they got what it had.
+                return Err(Error::Refused(format!(
+                    "region {region} has left during the backup; no backup was made: run the \
+                     command again"
+                )));
+            };
+            let request = BackupRequest::Read(read.clone());
+            let (answers, source) = self.ask_all(&owners, &request).await?;
+            if answers.len() >= overlap(owners.len()) {
+                return Ok(answers);
+            } else if began.elapsed() > PATIENCE {
+                let has_regions = self.client.topology().all_regions().has_regions();
+                return Err(Error::Unavailable {
+                    n: read.n,
+                    partition: read.partition,
+                    region: has_regions.then(|| region.to_string()),
+                    source,
+                });
+            }
+            self.pause(began.elapsed()).await;
+        }
     }
 
     /// Waits before the next round, and learns of a change of the ring.
@@ -148,34 +197,24 @@ impl<'a> Feed<'a> {
             keep_ms: nodes.keep_ms,
             timeout_ms: 0,
         };
-        let began = clock::now();
-        loop {
-            let mut unheard = nodes.owners(&read);
-            let (answers, source) = nodes
-                .ask_all(&unheard, &BackupRequest::Read(read.clone()))
-                .await?;
-            if answers.len() >= overlap(unheard.len()) {
-                for (node, answer) in answers {
-                    if let BackupResponse::Page(page) = answer {
-                        unheard.retain(|&it| it != node);
-                        read.covers.push(page.cursor);
-                    }
-                }
-                return Ok(Self {
-                    nodes,
-                    read,
-                    preferred: None,
-                    unheard,
-                });
-            } else if began.elapsed() > PATIENCE {
-                return Err(Error::Unavailable {
-                    n,
-                    partition,
-                    source,
-                });
+        let regions = nodes.owners(&read);
+        let clocks = regions
+            .iter()
+            .map(|(region, _)| nodes.clocks(&read, region));
+        let answers = try_join_all(clocks).await?;
+        let mut unheard: Vec<NodeId> = regions.into_iter().flat_map(|it| it.1).collect();
+        for (node, answer) in answers.into_iter().flatten() {
+            if let BackupResponse::Page(page) = answer {
+                unheard.retain(|&it| it != node);
+                read.covers.push(page.cursor);
             }
-            nodes.pause(began.elapsed()).await;
         }
+        Ok(Self {
+            nodes,
+            read,
+            preferred: None,
+            unheard,
+        })
     }
 
     /// Returns the page after a cursor, or the first one of a scan. `None` if no owner has one
@@ -188,7 +227,15 @@ impl<'a> Feed<'a> {
         self.read.start = cursor.map_or(WatchStart::Snapshot, WatchStart::Cursor);
         let began = clock::now();
         loop {
-            let (mut owners, mut gaps, mut behind) = (self.nodes.owners(&self.read), 0, 0);
+            // The pages come from one region, so that they do not cross a link if that can be
+            // avoided.
+            let nearest = self
+                .nodes
+                .owners(&self.read)
+                .into_iter()
+                .next()
+                .unwrap_or_default();
+            let (mut owners, mut gaps, mut behind) = (nearest.1, 0, 0);
             let is_silent = |node: &NodeId| self.nodes.silent.borrow().contains(node);
             owners.sort_by_key(|node| (is_silent(node), self.preferred != Some(*node)));
             for node in owners {
@@ -225,3 +272,24 @@ fn overlap(nodes: usize) -> usize {
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Refuses to omit a region that does not exist, or the one whose nodes would send the pages.
+pub(super) fn check_omitted(client: &Client, without: &BTreeSet<String>) -> Result<(), Error> {
+    let map = client.topology();
+    let all = map.all_regions();
+    let own = map
+        .ring()
+        .layout()
+        .owning_nodes()
+        .next()
+        .and_then(|it| all.region_of(it));
+    let others = all.layout().regions().filter(|it| Some(*it) != own);
+    let others: Vec<&str> = others.map(Region::as_str).collect();
+    let wrong = without.iter().find(|it| !others.contains(&it.as_str()));
+    wrong.map_or(Ok(()), |name| {
+        Err(Error::Refused(format!(
+            "region {name} cannot be omitted; nothing was done: name a region that `starling \
+             status` lists, and not that of the seed"
+        )))
+    })
+}

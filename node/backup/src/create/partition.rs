@@ -56,6 +56,7 @@ pub(super) async fn back_up(run: &Run<'_>, mut earlier: Partition) -> Result<Par
         }
     }
     Err(Error::Unavailable {
+        region: None,
         n,
         partition: number,
         source: None,

@@ -40,6 +40,9 @@ pub struct Manifest {
     pub(crate) term: u32,
     /// In the order of n and number.
     pub(crate) partitions: Vec<Partition>,
+    /// The regions that were not asked, whose latest writes may be missing.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub omitted_regions: BTreeSet<String>,
 }
 
 /// The buckets with one n in one partition of the ring.

@@ -91,6 +91,7 @@ impl Load {
                 timeout_ms: 0,
                 sloppy: Some(false),
                 pw: None,
+                scope: starling::Scope::Local,
             };
             restore.client.load(LoadRequest {
                 first,

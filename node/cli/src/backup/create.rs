@@ -37,6 +37,10 @@ pub struct Options {
     /// Continue a repository whose last backup is of another cluster.
     #[arg(long)]
     new_cluster: bool,
+    /// Do not wait for this region, and lack the writes that have not arrived from there. Repeat
+    /// the option for several.
+    #[arg(long, value_name = "REGION")]
+    without_region: Vec<String>,
 }
 
 /// Takes a backup.
@@ -81,6 +85,7 @@ pub async fn run(
         rate: options.rate.map(|it| it.0),
         is_full: options.full,
         is_new_cluster: options.new_cluster,
+        without_regions: options.without_region.iter().cloned().collect(),
     };
     let result = match backup::create(&repository, client, &wanted, &report).await {
         Err(backup::Error::Cluster(error)) => Err(explain_older_node(error.into())),
@@ -114,6 +119,11 @@ fn print(manifest: &Manifest, output: Output) -> anyhow::Result<Exit> {
         output.note(format_args!(
             "note: {names} did not answer; the backup lacks only writes that no majority has \
              acknowledged"
+        ));
+    }
+    for region in &manifest.omitted_regions {
+        output.note(format_args!(
+            "note: the backup may lack the latest writes in region {region}"
         ));
     }
     Ok(if manifest.unreadable > 0 {

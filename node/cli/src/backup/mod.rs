@@ -268,6 +268,7 @@ fn manifest_json(manifest: &Manifest) -> Value {
         "added_bytes": manifest.added_bytes,
         "bytes": manifest.bytes(),
         "unheard": manifest.unheard,
+        "omitted_regions": manifest.omitted_regions,
         "unreadable": manifest.unreadable,
     })
 }

@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use ring::MemberState;
-use starling::wire::MemberView;
+use ring::{MemberState, Region, Zone};
+use starling::wire::{MemberStatus, MemberView};
 
 /// Returns the name of a state, in tables and in JSON.
 pub(crate) fn state_name(state: MemberState) -> &'static str {
@@ -42,6 +42,21 @@ pub(crate) fn phi_text(hundredths: u32) -> String {
         return ">99".to_owned();
     }
     format!("{:.1}", f64::from(hundredths) / 100.0)
+}
+
+/// Returns the name of a member's region.
+pub(super) fn region_of(member: &MemberStatus) -> String {
+    Region::new(&*member.region).unwrap_or_default().to_string()
+}
+
+/// Returns a member's zone, after its region unless that is the default one.
+pub fn full_zone(member: &MemberStatus) -> String {
+    let region = Region::new(&*member.region).unwrap_or_default();
+    let zone = Zone::new(&*member.zone);
+    zone.map_or_else(
+        |_| member.zone.clone(),
+        |it| it.in_region(region).full_name(),
+    )
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@
 mod advice;
 mod members;
 mod poll;
+mod regions;
 mod screen;
 mod settings;
 #[cfg(test)]
@@ -15,10 +16,12 @@ mod tests;
 
 use anyhow::Context;
 
+pub use members::full_zone;
 pub(crate) use members::{phi, phi_text, state_name, suspecting_json};
 pub(crate) use poll::decode;
 use poll::{KnownRing, ask_all, ask_for_ring, best_connected};
 use protocol::health::{Assessment, BucketGroup, MemberReport, MemberReports, Verdict, codes};
+pub use regions::{RegionState, RegionSummary};
 use ring::{NodeId, RingState};
 use starling::wire::{MemberStatus, Reason, RingReport};
 use starling::{Client, Status};

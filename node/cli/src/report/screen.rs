@@ -4,7 +4,8 @@ use bytesize::ByteSize;
 use serde_json::{Value, json};
 
 use super::advice::{advice, bucket_notes};
-use super::{ClusterReport, phi, state_name, suspecting_json};
+use super::members::{full_zone, region_of};
+use super::{ClusterReport, RegionSummary, phi, state_name, suspecting_json};
 use crate::output::{Output, Style, TableCell};
 use crate::text::{group_digits, hex};
 use protocol::health::{BucketHealth, Coverage, Fraction, Verdict, is_urgent, overdue};
@@ -31,6 +32,7 @@ impl ClusterReport {
             .map(|member| row(member, self.status.node, self.reasons(member.node)))
             .collect();
         output.table(&HEADINGS, rows)?;
+        self.print_regions(output)?;
         self.print_partitions(output)?;
         if let Some(change) = change {
             output.line(format_args!("the ring is changing: {change}"))?;
@@ -60,6 +62,25 @@ impl ClusterReport {
     /// Returns the state of a member in a word or two.
     pub(crate) fn state_of(&self, member: &MemberStatus) -> (Style, String) {
         state(member, self.reasons(member.node))
+    }
+
+    fn print_regions(&self, output: Output) -> anyhow::Result<()> {
+        let row = |region: &RegionSummary| {
+            let (style, state) = region.state_word();
+            let nodes = format!("{} of {}", region.reachable, region.nodes);
+            let state = TableCell::styled(style, state);
+            vec![
+                region.name.clone().into(),
+                state,
+                nodes.into(),
+                region.lag_text().into(),
+            ]
+        };
+        let rows: Vec<_> = self.regions().iter().map(row).collect();
+        if !rows.is_empty() {
+            output.table(&["REGION", "STATE", "REACHABLE", "BEHIND"], rows)?;
+        }
+        Ok(())
     }
 
     fn print_partitions(&self, output: Output) -> anyhow::Result<()> {
@@ -92,6 +113,7 @@ impl ClusterReport {
                 "node": format!("{:016x}", member.node),
                 "name": member.name,
                 "zone": member.zone,
+                "region": region_of(member),
                 "address": member.address,
                 "state": state_name(member.view.state),
                 "state_for_ms": member.view.for_ms,
@@ -126,6 +148,7 @@ impl ClusterReport {
             "verdict": self.health_word().1.to_lowercase(),
             "partitions": coverage(self.health.partitions),
             "buckets": self.health.buckets.iter().flat_map(buckets).collect::<Vec<_>>(),
+            "regions": self.regions().iter().map(RegionSummary::to_json).collect::<Vec<_>>(),
             "ring_change": change,
             "format": self.format(),
             "access_enforced": self.enforces_access(),
@@ -170,7 +193,7 @@ fn row(member: &MemberStatus, viewer: u64, reasons: &[Reason]) -> Vec<TableCell>
     let mut row = vec![
         format!("{}…", id.get(..6).unwrap_or(&id)).into(),
         member.name.clone().into(),
-        member.zone.clone().into(),
+        full_zone(member).into(),
         member.address.clone().into(),
         TableCell::styled(style, state),
         phi(&member.view, member.node == viewer).into(),

@@ -67,10 +67,11 @@ pub enum RingCommand {
         #[command(flatten)]
         now: ApplyOption,
     },
-    /// Remove a node permanently; the others take over its copies. Staged until `apply`.
+    /// Remove nodes permanently; the others take over their copies. Staged until `apply`.
     Remove {
-        /// The node. If it still answers, it hands over its data first. It can never rejoin.
-        node: String,
+        /// The nodes. One that still answers hands over its data first. They can never rejoin.
+        #[arg(required = true)]
+        nodes: Vec<String>,
         #[command(flatten)]
         now: ApplyOption,
     },
@@ -227,9 +228,14 @@ impl RingCommand {
                 lost: owner(&lost)?.0,
                 new: view.find(&new, Wanted::Guest)?.0,
             }],
-            Self::Remove { node, .. } => vec![RoleChange::Remove {
-                node: owner(&node)?.0,
-            }],
+            Self::Remove { nodes, .. } => {
+                let remove = |name: &String| {
+                    Ok(RoleChange::Remove {
+                        node: owner(name)?.0,
+                    })
+                };
+                nodes.iter().map(remove).collect::<anyhow::Result<_>>()?
+            }
             Self::Weight { node, weight, .. } => vec![RoleChange::Weight {
                 node: owner(&node)?.0,
                 weight,

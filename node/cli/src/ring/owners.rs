@@ -53,25 +53,29 @@ pub(super) async fn show(
         map.ring().layout().q_bits().partition_count(),
         map.layout()
     ))?;
-    let row = |(index, owner): (usize, &NodeInfo)| -> Vec<TableCell> {
-        let address = owner.addresses.first().cloned().unwrap_or_default();
-        vec![
-            (index + 1).to_string().into(),
-            owner.node.to_string().into(),
-            owner.name.clone().into(),
-            address.into(),
-        ]
-    };
     let rows = owners.iter().enumerate().map(row).collect();
     output.table(&["", "ID", "NAME", "ADDRESS"], rows)?;
     if !others.is_empty() {
         let names: Vec<&str> = others.iter().map(|other| other.name.as_str()).collect();
         let names = names.join(", ");
-        output.line(format_args!(
-            "the ring is changing: writes also go to {names}"
-        ))?;
+        let why = if map.all_regions().has_regions() {
+            "with all regions"
+        } else {
+            "the ring is changing"
+        };
+        output.line(format_args!("{why}: writes also go to {names}"))?;
     }
     Ok(Exit::Done)
+}
+
+fn row((index, owner): (usize, &NodeInfo)) -> Vec<TableCell> {
+    let address = owner.addresses.first().cloned().unwrap_or_default();
+    vec![
+        (index + 1).to_string().into(),
+        owner.node.to_string().into(),
+        owner.name.clone().into(),
+        address.into(),
+    ]
 }
 
 fn to_json(owner: &NodeInfo) -> Value {

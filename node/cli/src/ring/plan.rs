@@ -96,6 +96,9 @@ impl Plan<'_> {
             };
             output.line(format_args!("staged: {change}{first}"))?;
         }
+        for change in self.region_changes() {
+            output.line(output.styled(Style::Warning, change))?;
+        }
         let roles = view.pending_roles();
         let row = |(name, zone, share): (String, String, Share)| -> Vec<TableCell> {
             let Share {
@@ -110,7 +113,7 @@ impl Plan<'_> {
                 .collect()
         };
         let nodes = self.moves.shares().map(|(node, share)| {
-            let zone = roles.role(node).map(|role| role.zone.to_string());
+            let zone = roles.role(node).map(|role| role.zone.full_name());
             row((view.name(node), zone.unwrap_or_default(), share))
         });
         let headings = ["NODE", "ZONE", "PARTITIONS", "AFTER", "RECEIVES"];
@@ -159,6 +162,7 @@ impl Plan<'_> {
         json!({
             "v": 1,
             "staged": changes(view, &view.staged),
+            "regions": self.region_changes(),
             "nodes": self.moves.shares().map(node).collect::<Vec<_>>(),
             "copies": self.moves.copies(),
             "least_copies": self.moves.least(),
@@ -171,12 +175,29 @@ impl Plan<'_> {
         })
     }
 
+    /// Says which regions come and go.
+    fn region_changes(&self) -> Vec<String> {
+        let (before, after) = (&**self.view.ring.oldest(), &self.target);
+        let only_in = |layout: &Layout, other: &Layout| -> Vec<String> {
+            let only = layout
+                .regions()
+                .filter(|it| other.regions().all(|known| known != *it));
+            only.map(ToString::to_string).collect()
+        };
+        let added = only_in(after, before).into_iter();
+        let added = added.map(|it| format!("region {it} is added, and gets a copy of all data"));
+        let gone = only_in(before, after).into_iter();
+        added
+            .chain(gone.map(|it| format!("region {it} keeps no data")))
+            .collect()
+    }
+
     /// Returns the copies in each zone, before and after.
     fn zones(&self) -> BTreeMap<String, (usize, usize)> {
         let (old, new) = (self.view.ring.oldest().roles(), self.view.pending_roles());
         let mut zones: BTreeMap<String, (usize, usize)> = BTreeMap::new();
         for (node, share) in self.moves.shares() {
-            let zone = |roles: &Roles| roles.role(node).map(|role| role.zone.to_string());
+            let zone = |roles: &Roles| roles.role(node).map(|role| role.zone.full_name());
             if let Some(zone) = zone(old).filter(|_| share.before > 0) {
                 zones.entry(zone).or_default().0 += share.before;
             }
@@ -250,7 +271,7 @@ impl Plan<'_> {
 /// Describes each role that differs from the one before.
 fn changes(view: &RingView<'_>, roles: &Roles) -> Vec<String> {
     let describe = |(node, role): (NodeId, &NodeRole)| {
-        let (name, zone, weight) = (view.name(node), &role.zone, role.weight);
+        let (name, zone, weight) = (view.name(node), role.zone.full_name(), role.weight);
         match role.state {
             NodeState::Joining | NodeState::Normal => {
                 format!("{name} has weight {weight} in zone {zone}")

@@ -56,7 +56,7 @@ fn describe_loss(group: &BucketGroup, loss: Loss, zone: &Zone) -> Option<String>
             format!("{all} partitions of {group} lose all owners and {most} their majority")
         }
     };
-    Some(format!("{what} (zone {zone})"))
+    Some(format!("{what} (zone {})", zone.full_name()))
 }
 
 #[cfg(test)]

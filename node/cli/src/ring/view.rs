@@ -112,7 +112,12 @@ impl<'a> RingView<'a> {
     /// Estimates the size of one copy of a partition, in bytes.
     pub(super) fn bytes_per_copy(&self) -> u64 {
         let layout = self.ring.oldest();
-        let owners: usize = self.counts().into_iter().map(|n| layout.width(n)).sum();
+        let of_n = |n| {
+            layout
+                .regions()
+                .filter_map(move |it| layout.width_in(it, n))
+        };
+        let owners: usize = self.counts().into_iter().flat_map(of_n).sum();
         let copies = owners * layout.q_bits().partition_count() as usize;
         let members = self.members.values().filter_map(MemberReport::own);
         let bytes: u64 = members.map(|member| member.disk_bytes).sum();

@@ -25,7 +25,7 @@ use utoipa::{IntoParams, OpenApi};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::forms::{Encoding, Field};
+use crate::forms::{Encoding, Field, Scope};
 use crate::problem::Problem;
 use crate::state::Gateway;
 pub(crate) use pages::list_keys;
@@ -35,7 +35,7 @@ pub(crate) use pages::list_keys;
 #[openapi(
     info(title = "Starling", description = "The keys and the status of a cluster."),
     security(("token" = [])),
-    components(schemas(Problem, Encoding, Field, write::Durability, watch::WatchEvent)),
+    components(schemas(Problem, Encoding, Field, Scope, write::Durability, watch::WatchEvent)),
 )]
 struct Document;
 

@@ -11,7 +11,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::read::Entry;
 use super::{BucketPath, KeyPath};
-use crate::forms::{Bytes, Contents, Encoding, Field, Item, KeyName};
+use crate::forms::{Bytes, Contents, Encoding, Field, Item, KeyName, Scope};
 use crate::problem::Problem;
 use crate::state::Shared;
 use starling::{Bucket, Key, Kind, Scan};
@@ -49,6 +49,7 @@ pub(super) struct ScanOptions {
     /// How many replicas must answer.
     #[param(minimum = 1, maximum = 7)]
     r: Option<u8>,
+    scope: Option<Scope>,
 }
 
 /// Some keys, in no particular order. A page may be empty without being the last.
@@ -240,6 +241,9 @@ impl ScanOptions {
             scan.page_size(self.limit.unwrap_or(100).into()),
             |scan, r| scan.r(r),
         );
+        if let Some(scope) = self.scope {
+            scan = scan.scope(scope.into());
+        }
         scan = self.cursor.iter().fold(scan, |scan, it| scan.resume(it));
         let (mut page, mut bytes) = (Vec::new(), 0);
         while page.len() < limit

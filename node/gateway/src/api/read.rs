@@ -10,7 +10,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::conditions::{Conditions, etag};
 use super::{CONTEXT, KeyPath};
-use crate::forms::{Bytes, Contents, Encoding};
+use crate::forms::{Bytes, Contents, Encoding, Scope};
 use crate::problem::Problem;
 use crate::state::{Gateway, Shared};
 use starling::{Key, State as Held};
@@ -25,6 +25,7 @@ pub(super) struct ReadOptions {
     /// How many replicas must answer.
     #[param(minimum = 1, maximum = 7)]
     r: Option<u8>,
+    scope: Option<Scope>,
 }
 
 /// A key with what it holds.
@@ -196,7 +197,10 @@ async fn read(
         let state = Held::Value(vec![ByteBuf::from(found.value)]);
         return Ok((tag, show(&key, state, None, Some(found.version))?).into_response());
     }
-    let query = gateway.client.bucket(&path.bucket).state(&key, bucket.kind);
+    let mut query = gateway.client.bucket(&path.bucket).state(&key, bucket.kind);
+    if let Some(scope) = options.scope {
+        query = query.scope(scope.into());
+    }
     let found = options
         .r
         .into_iter()

@@ -13,6 +13,7 @@ use super::conditions::{self, Conditions, Tags, etag};
 use super::read::RawValue;
 use super::{CONTEXT, KeyPath, header};
 use crate::forms::Encoding;
+use crate::forms::Scope;
 use crate::problem::Problem;
 use crate::state::{Gateway, Shared};
 use starling::wire::{Edit, Mutation};
@@ -28,6 +29,7 @@ pub(super) struct WriteOptions {
     /// How many replicas must have the write.
     #[param(minimum = 1, maximum = 7)]
     w: Option<u8>,
+    scope: Option<Scope>,
     durability: Option<Durability>,
     /// The time to live, such as `90s` or `7d`; `never` overrides the default of the bucket.
     ttl: Option<String>,
@@ -217,6 +219,9 @@ impl<'a> Writing<'a> {
         }
         if let Some(w) = self.options.w {
             write = write.w(w);
+        }
+        if let Some(scope) = self.options.scope {
+            write = write.scope(scope.into());
         }
         if let Some(durability) = self.options.durability {
             write = write.durability(durability.into());

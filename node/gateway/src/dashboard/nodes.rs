@@ -38,7 +38,7 @@ fn card(view: &View, member: &MemberSummary) -> Markup {
     html! {
         section.card id={ "node-" (status.node) } {
             div.heading { h2 { (status.name) } (badge(member.style, &member.state)) }
-            p.muted { "zone " (status.zone) " · " (status.address) }
+            p.muted { "zone " (member.zone) " · " (status.address) }
             div.heading {
                 span { "Phi " strong { (phi) } } span.muted { "suspected above " (threshold) }
             }

@@ -27,6 +27,7 @@ pub(super) async fn page(State(gateway): Shared) -> Response {
             ]))
             (plot::card(&view, "Errors", "per second", &[("failed", &|it| Some(it.failures))]))
         }
+        div #regions data-live { @if let Some(summary) = &view.summary { (regions(summary)) } }
         section.card {
             h2 { "Nodes" }
             ul #members .tiles data-live {
@@ -34,7 +35,7 @@ pub(super) async fn page(State(gateway): Shared) -> Response {
                     li id={ "node-" (member.status.node) } {
                         div {
                             a href={ "/nodes#node-" (member.status.node) } { (member.status.name) }
-                            span.muted { "zone " (member.status.zone) }
+                            span.muted { "zone " (member.zone) }
                         }
                         (badge(member.style, &member.state))
                         @if gateway.settings.demo.is_some() { (demo::node_button(member)) }
@@ -62,6 +63,30 @@ fn health(view: &View, summary: &Summary) -> Markup {
     }
 }
 
+fn regions(summary: &Summary) -> Markup {
+    html! {
+        @if !summary.regions.is_empty() {
+            section.card {
+                h2 { "Regions" }
+                ul.tiles {
+                    @for region in &summary.regions {
+                        @let (style, state) = region.state_word();
+                        @let nodes = count(region.nodes, "node");
+                        li {
+                            div {
+                                strong { (region.name) }
+                                span.muted { (region.reachable) " of " (nodes) }
+                                span.muted { "behind: " (region.lag_text()) }
+                            }
+                            (badge(style, state))
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
 fn sentence(summary: &Summary) -> String {
     let present = summary.members.iter().filter(|it| it.state != "removed");
     let (all, partitions) = (present.clone().count(), summary.health.partitions);
@@ -80,6 +105,9 @@ fn sentence(summary: &Summary) -> String {
             count(all, "node"),
             partitions.all
         ),
+        Verdict::Degraded if !summary.regions.is_empty() => {
+            format!("Every request with a local quorum succeeds, but {trouble}.")
+        }
         Verdict::Degraded => format!("Every request succeeds, but {trouble}."),
         Verdict::Unavailable => {
             let failing = partitions.unavailable + partitions.below_quorum;

@@ -74,10 +74,7 @@ impl Picture<'_> {
             .enumerate()
             .filter(|(_, it)| it.state != "removed")
         {
-            zones
-                .entry(&member.status.zone)
-                .or_default()
-                .push((at, member));
+            zones.entry(&member.zone).or_default().push((at, member));
         }
         html! {
             @if summary.has_plan {

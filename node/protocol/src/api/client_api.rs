@@ -15,9 +15,10 @@ use crate::messages::ExpandsArchives;
 use crate::vnode::Limits;
 use crdt::dots::DotSet;
 use ring::{
-    Layout, LayoutId, MemberMap, MemberState, NodeId, ReplicaCount, Ring, RingState, Roles, VnodeId,
+    Layout, LayoutId, MemberMap, MemberState, NodeId, Region, ReplicaCount, Ring, RingState, Roles,
+    VnodeId,
 };
-use wire::{Bucket, Durability, Failure, MemberAddress, Topology};
+use wire::{AllRegions, Bucket, Durability, Failure, MemberAddress, Topology};
 
 /// Checks the requests of clients to one node, and makes the responses.
 #[derive(Debug)]
@@ -57,6 +58,8 @@ pub(super) struct ClusterView {
     pub(super) members: MemberMap,
     /// The roles that operators want. Those of the ring follow them step by step.
     roles: Roles,
+    /// The region of this node.
+    home: Region,
     pub(super) gate: Gate,
     pub(super) access: AccessRules,
 }
@@ -90,6 +93,7 @@ impl ClientApi {
             buckets: state.buckets.clone(),
             members: state.members.clone(),
             roles: ring.roles().clone(),
+            home: region_of(ring.roles(), &state.members, self.node).clone(),
             gate: state.gate,
             access: state.access.clone(),
         });
@@ -146,9 +150,12 @@ impl ClientApi {
     pub(super) fn topology(&self) -> Result<Topology, Failure> {
         let cluster = self.cluster()?;
         let layout = cluster.ring.layout();
-        let plain = layout.for_clients();
+        let encode = |layout: &Layout| {
+            let bytes = rmp_serde::to_vec(layout).map_err(|error| failure::of_layout(&error))?;
+            Ok::<_, Failure>(ByteBuf::from(bytes))
+        };
+        let plain = layout.for_clients_in(&cluster.home);
         let plain = plain.map_err(|error| failure::of_layout(&error))?;
-        let encoded = rmp_serde::to_vec(&plain).map_err(|error| failure::of_layout(&error))?;
         let member = |member: &ring::Member| MemberAddress {
             node: member.id.0,
             name: member.name.as_str().to_owned(),
@@ -157,10 +164,23 @@ impl ClientApi {
         let describe = |record| describe_bucket(record, layout);
         let present = cluster.members.iter();
         let present = present.filter(|member| member.state != MemberState::Removed);
+        let serving = layout.serving_region(&cluster.home);
+        let (near, far): (Vec<_>, Vec<_>) =
+            present.partition(|it| cluster.region_of(it.id) == serving);
+        let regions = if cluster.has_named_regions() {
+            Some(AllRegions {
+                home: cluster.home.to_string(),
+                layout: encode(layout)?,
+                members: far.into_iter().map(member).collect(),
+            })
+        } else {
+            None
+        };
         Ok(Topology {
+            regions,
             cluster: ByteBuf::from(cluster.ring.cluster().0.to_be_bytes().to_vec()),
-            layout: ByteBuf::from(encoded),
-            members: present.map(member).collect(),
+            layout: encode(&plain)?,
+            members: near.into_iter().map(member).collect(),
             buckets: cluster.buckets.iter().map(describe).collect(),
         })
     }
@@ -186,6 +206,29 @@ impl ClientApi {
 }
 
 impl ClusterView {
+    /// Returns the region of a member.
+    pub(super) fn region_of(&self, node: NodeId) -> &Region {
+        region_of(&self.roles, &self.members, node)
+    }
+
+    /// Returns whether a member is in another region than the default one.
+    pub(super) fn has_named_regions(&self) -> bool {
+        self.members
+            .iter()
+            .any(|it| !self.region_of(it.id).is_default())
+    }
+
+    /// Returns a majority of the owners that a key really has in this region. In a small one they
+    /// are fewer than n.
+    pub(super) fn majority(&self, n: ReplicaCount) -> u8 {
+        let layout = self.ring.layout();
+        majority(
+            layout
+                .width_in(&self.home, n)
+                .unwrap_or_else(|| layout.width(n)),
+        )
+    }
+
     /// Returns the bucket of a request.
     pub(super) fn bucket(&self, name: &str) -> Result<&BucketRecord, Failure> {
         let record = self.buckets.find(name);
@@ -205,7 +248,7 @@ impl ClusterView {
 /// Returns a bucket as clients see it. By default r and w are a majority of the owners, so that
 /// every read overlaps with every write.
 pub(crate) fn describe_bucket(record: &BucketRecord, layout: &Layout) -> Bucket {
-    let (majority, defaults) = (majority(layout, record.n), record.life.defaults);
+    let (majority, defaults) = (majority(layout.width(record.n)), record.life.defaults);
     Bucket {
         name: record.name.clone(),
         kind: record.kind,
@@ -226,9 +269,15 @@ pub(crate) fn describe_bucket(record: &BucketRecord, layout: &Layout) -> Bucket 
     }
 }
 
-/// Returns a majority of the owners that a key really has. In a small cluster they are fewer than
-/// n.
-pub(super) fn majority(layout: &Layout, n: ReplicaCount) -> u8 {
-    // A width is at most 7.
-    u8::try_from(coordinator::majority(layout.width(n))).unwrap_or(u8::MAX)
+fn majority(owners: usize) -> u8 {
+    // A region has at most 7.
+    u8::try_from(coordinator::majority(owners)).unwrap_or(u8::MAX)
+}
+
+/// Returns the region of a node. The one in its configuration counts only until it has a role.
+fn region_of<'a>(roles: &'a Roles, members: &'a MemberMap, node: NodeId) -> &'a Region {
+    static DEFAULT: Region = Region::DEFAULT;
+    let zone = roles.role(node).map(|role| &role.zone);
+    let zone = zone.or_else(|| members.member(node).map(|member| &member.zone));
+    zone.map_or(&DEFAULT, |zone| zone.region())
 }

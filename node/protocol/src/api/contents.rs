@@ -52,7 +52,10 @@ impl ClientApi {
         });
         let (vnode, r) = (location.vnode, location.read_quorum(contents.r)?);
         let deadline = deadline(now, contents.timeout_ms)?;
-        let operation = ReadOperation::new(vnode, selection, r, deadline);
+        let operation = ReadOperation {
+            scope: Some(contents.scope),
+            ..ReadOperation::new(vnode, selection, r, deadline)
+        };
         let query = StateQuery::new(contents.kind, location.bucket.siblings, now);
         Ok(Accepted::operation(
             ClientOperation::Read(operation),

@@ -13,6 +13,7 @@ use crate::cluster::Feature;
 use crate::coordinator::{ClientOperation, OperationError, ReadDone, ReadOperation};
 use crate::keys::{KeyPrefix, StrongRow, data_range, successor};
 use crate::messages::{Range, Selection};
+use crate::quorum::LiveOwners;
 use crate::time::Moment;
 use crdt::Row;
 use ring::{BucketId, PartitionId, ReplicaCount, VnodeId};
@@ -45,9 +46,18 @@ impl ClientApi {
         } else if !bucket.is_strong() && rows == StrongRow::Lease {
             return Err(failure::not_strong(bucket));
         }
-        let r = quorum(cluster, bucket, "r", keys.r.or(bucket.life.defaults.r))?;
+        let (r, scope) = match LiveOwners::of(&cluster.ring, vnode).filter(|_| bucket.is_strong()) {
+            Some(voters) => (voters.majority(), None),
+            None => (
+                quorum(cluster, bucket, "r", keys.r.or(bucket.life.defaults.r))?,
+                Some(keys.scope),
+            ),
+        };
         let deadline = deadline(now, keys.timeout_ms)?;
-        let operation = ReadOperation::new(vnode, selection, r, deadline);
+        let operation = ReadOperation {
+            scope,
+            ..ReadOperation::new(vnode, selection, r, deadline)
+        };
         let listing = Listing {
             bucket: bucket.storage_id(),
             now_ms: now.wall_ms,

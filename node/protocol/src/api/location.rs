@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde_bytes::ByteBuf;
 
-use super::client_api::{ClientApi, ClusterView, majority};
+use super::client_api::{ClientApi, ClusterView};
 use super::failure;
 use super::token::Scope;
 use crate::cluster::BucketRecord;
@@ -136,7 +136,7 @@ pub(super) fn quorum(
 ) -> Result<u8, Failure> {
     let n = bucket.n;
     match asked {
-        None => Ok(majority(cluster.ring.layout(), n)),
+        None => Ok(cluster.majority(n)),
         Some(count) if (1..=u8::from(n)).contains(&count) => Ok(count),
         Some(count) => Err(failure::bad_request(&format_args!(
             "{parameter} = {count} is out of range; nothing was done: bucket {} has n = {n}, so \

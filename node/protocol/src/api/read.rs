@@ -59,6 +59,7 @@ impl ClientApi {
         let (vnode, r) = (location.vnode, quorum(&location, read)?);
         let operation = ReadOperation {
             local: read.local,
+            scope: Some(read.scope),
             is_costly: matches!(read.part, Part::Count(_)),
             // The samples of two replicas have different rows, which says nothing of the replicas.
             repair: (read.part != Part::Estimate).then_some(location.prefix),
@@ -99,6 +100,10 @@ impl ClientApi {
 fn quorum(location: &KeyLocation<'_>, read: &ReadRequest) -> Result<u8, Failure> {
     let bad = |what: &dyn fmt::Display| Err(failure::bad_request(what));
     match (read.local, read.monotonic, &read.part, read.r) {
+        (true, ..) if !read.scope.is_local() => bad(
+            &"`local` and the scope `each` cannot be combined; nothing was read: a local read has \
+              one replica",
+        ),
         (true, true, _, _) => bad(
             &"`local` and `monotonic` cannot be combined; nothing was read: one replica says \
               nothing of the others",

@@ -246,6 +246,7 @@ mod tests {
             page: Page::default(),
             r: None,
             timeout_ms: 1,
+            scope: wire::Scope::Local,
         })
     }
 

@@ -33,7 +33,10 @@ impl ClientApi {
         let selection = Selection::Range(keys_of_scan(&location, scan));
         let (vnode, r) = (location.vnode, location.read_quorum(scan.r)?);
         let deadline = deadline(now, scan.timeout_ms)?;
-        let operation = ReadOperation::new(vnode, selection, r, deadline);
+        let operation = ReadOperation {
+            scope: Some(scan.scope),
+            ..ReadOperation::new(vnode, selection, r, deadline)
+        };
         let page = ScanPage {
             query: StateQuery::new(scan.kind, location.bucket.siblings, now),
             bucket: location.bucket.storage_id(),

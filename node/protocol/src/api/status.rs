@@ -101,6 +101,7 @@ impl ClientApi {
             Ok(cluster) => cluster,
             Err(failure) => return Response::Failed(failure),
         };
+        let has_regions = cluster.has_named_regions();
         let (here, others): (Vec<_>, Vec<_>) = cluster
             .members
             .iter()
@@ -108,7 +109,7 @@ impl ClientApi {
         let here = here.into_iter().map(|member| MemberStatus {
             reachable: true,
             note: input.note.clone(),
-            ..with_report(&input.here, cluster.listed(member))
+            ..with_report(&input.here, cluster.listed(member, has_regions))
         });
         let unreached = PeerStatus {
             note: "not reached yet".to_owned(),
@@ -117,7 +118,7 @@ impl ClientApi {
         let peers = others.into_iter().filter_map(|member| {
             let peer = input.peers.get(&member.id).unwrap_or(&unreached);
             let is_shown = peer.reachable || cluster.is_member(member.id);
-            is_shown.then(|| peer_status(peer, cluster.listed(member)))
+            is_shown.then(|| peer_status(peer, cluster.listed(member, has_regions)))
         });
         let layout = cluster.ring.layout();
         Response::Status(Status {
@@ -140,7 +141,7 @@ impl ClusterView {
     }
 
     /// Returns what a member's record and the layout say of it.
-    fn listed(&self, member: &Member) -> MemberStatus {
+    fn listed(&self, member: &Member, has_regions: bool) -> MemberStatus {
         let layout = self.ring.layout();
         let vnodes = layout.vnodes_of(member.id, &[layout.n()]).count();
         let address = member.addresses.first();
@@ -151,6 +152,10 @@ impl ClusterView {
             node: member.id.0,
             name: member.name.as_str().to_owned(),
             zone: zone.as_str().to_owned(),
+            region: match has_regions {
+                true => self.region_of(member.id).to_string(),
+                false => String::new(),
+            },
             address: address.map(ToString::to_string).unwrap_or_default(),
             vnodes: u32::try_from(vnodes).unwrap_or(u32::MAX),
             rows: member.load.rows,

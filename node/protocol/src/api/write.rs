@@ -43,7 +43,9 @@ impl ClientApi {
             sort: first.sort.clone(),
         };
         let location = self.locate_anywhere(&write.bucket, &key)?;
-        let sloppy = write.sloppy.unwrap_or(location.bucket.sloppy);
+        // A stand-in here would not make up for an owner in another region.
+        let needs_others = !write.scope.is_local() && location.cluster.ring.has_regions();
+        let sloppy = write.sloppy.unwrap_or(location.bucket.sloppy) && !needs_others;
         if !sloppy {
             // A node that owns nothing may take a sloppy write if it reaches no owner. Only the
             // coordinator knows that.
@@ -77,6 +79,7 @@ impl ClientApi {
             vnode: location.vnode,
             w: location.quorum("w", write.w.or(defaults.w))?,
             pw: location.owner_quorum("pw", write.pw)?,
+            scope: write.scope,
             sloppy,
             durability: write.durability.unwrap_or_else(|| defaults.durability()),
             read_back: read_back.transpose()?,

@@ -113,6 +113,7 @@ fn serves_only_its_sender(request: &PeerRequest) -> bool {
             !matches!(&**call, StrongCall::Vote(vote) if vote.delta.is_some())
         }
         PeerRequest::Replicate(_)
+        | PeerRequest::Relay(_)
         | PeerRequest::Again(_)
         | PeerRequest::Absorb(_)
         | PeerRequest::Keep(_)

@@ -161,6 +161,7 @@ impl Input {
                 | Self::Strong { .. }
                 | Self::Request {
                     request: PeerRequest::Replicate(_)
+                        | PeerRequest::Relay(_)
                         | PeerRequest::Read(_)
                         | PeerRequest::Strong(..),
                     ..

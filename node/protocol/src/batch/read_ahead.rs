@@ -20,10 +20,8 @@ impl Input {
                     visit(row.as_bytes(), &overwrites);
                 },
             );
-        } else if let Self::Request {
-            request: PeerRequest::Replicate(replicate),
-            ..
-        } = self
+        } else if let Self::Request { request, .. } = self
+            && let Some(replicate) = request.as_replicate()
         {
             for change in &replicate.changes {
                 visit(change.event.row.as_bytes(), &|dot| change.overwrites(dot));

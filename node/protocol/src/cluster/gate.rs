@@ -39,6 +39,8 @@ pub enum Feature {
     Watches,
     /// The context of a trace in the requests between nodes.
     Traces,
+    /// Roles with a region, and relays.
+    Regions,
 }
 
 impl Gate {
@@ -59,7 +61,8 @@ impl Gate {
             | Feature::BoundedGrowth
             | Feature::StrongKeys
             | Feature::Watches
-            | Feature::Traces => 3,
+            | Feature::Traces
+            | Feature::Regions => 3,
         };
         self.format >= since
     }

@@ -3,13 +3,15 @@
 //! A write is acknowledged when a majority of its owners has it. So removing nodes loses none as
 //! long as every majority has a member that stays, answers and is intact. An owner that is merely
 //! silent does not count: it may be lost too, or be removed on the other side of a network cut.
+//!
+//! That holds for each region by itself, since a write may have been acknowledged in any one alone.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
 use crate::coordinator::majority;
 use crate::health::{BucketGroup, Conditions, Fraction};
-use ring::{Layout, NodeId, NodeRole, PreferenceList, Roles, VnodeId};
+use ring::{Layout, NodeId, NodeRole, PreferenceList, Region, Roles, VnodeId};
 use wire::AcceptedHarm;
 
 /// The cluster, as a node has found it by asking all others.
@@ -49,6 +51,13 @@ pub enum Harm {
         before: usize,
         /// The copies afterwards.
         after: usize,
+    },
+    /// A new region would hold fewer copies than the others. Its name may be mistyped.
+    SmallRegion {
+        /// The region.
+        region: Region,
+        /// The number of its nodes.
+        nodes: usize,
     },
     /// A node that gets a share refuses writes.
     FullDisk {
@@ -110,7 +119,8 @@ impl Survey<'_> {
             .any(|(node, role)| role.may_own() || may_own(wanted, node));
         let moved = self.buckets.iter().filter(|_| moves_data);
         let drained = moved.filter_map(|group| self.drained_owners(group, &after));
-        Harms(of_buckets.chain(full).chain(drained).collect())
+        let small = self.small_regions(wanted, &after);
+        Harms(of_buckets.chain(small).chain(full).chain(drained).collect())
     }
 
     /// Returns the harm if a node stops serving clients.
@@ -121,7 +131,8 @@ impl Survey<'_> {
         };
         let outages = self.buckets.iter().filter_map(|group| {
             let vnodes = self.vnodes(group);
-            let alone = vnodes.filter(|(_, it)| it.contains(node) && !it.iter().any(serves));
+            let is_alone = |it: &PreferenceList| it.contains(node) && !it.iter().any(serves);
+            let alone = vnodes.filter(|(_, groups)| groups.iter().any(is_alone));
             Some(Harm::Outage {
                 keys: self.fraction(alone.count())?,
                 buckets: group.clone(),
@@ -133,24 +144,24 @@ impl Survey<'_> {
     fn loss(&self, group: &BucketGroup, wanted: &Roles, staged: &Roles) -> Option<Harm> {
         let is_given_up = |node| staged.is_removed(node) && !self.answers(node);
         let (mut lost, mut at_risk, mut absent) = (0, 0, BTreeSet::new());
-        for (vnode, owners) in self.vnodes(group) {
-            let present = owners.iter().filter(|node| !wanted.is_removed(*node));
+        for (vnode, groups) in self.vnodes(group) {
             let is_intact = |node: &NodeId| {
-                self.conditions
-                    .get(node)
-                    .is_some_and(|it| it.counts_for(group, vnode))
+                let condition = self.conditions.get(node);
+                condition.is_some_and(|it| it.counts_for(group, vnode))
             };
-            let (intact, others): (Vec<NodeId>, Vec<NodeId>) = present.partition(is_intact);
-            // Single writes may ask for a majority although the default is higher.
-            let w = majority(owners.len()).min(group.w.map_or(usize::MAX, usize::from));
-            if owners.len() - intact.len() >= w && owners.iter().any(is_given_up) {
-                *(if intact.is_empty() {
-                    &mut lost
-                } else {
-                    &mut at_risk
-                }) += 1;
-                absent.extend(others);
+            let (mut has_copy, mut is_at_risk) = (false, false);
+            for owners in groups {
+                let present = owners.iter().filter(|node| !wanted.is_removed(*node));
+                let (intact, others): (Vec<NodeId>, Vec<NodeId>) = present.partition(is_intact);
+                // Single writes may ask for a majority although the default is higher.
+                let w = majority(owners.len()).min(group.w.map_or(usize::MAX, usize::from));
+                has_copy |= !intact.is_empty();
+                if owners.len() - intact.len() >= w && owners.iter().any(is_given_up) {
+                    is_at_risk = true;
+                    absent.extend(others);
+                }
             }
+            *(if has_copy { &mut at_risk } else { &mut lost }) += usize::from(is_at_risk);
         }
         let mut absent: Vec<String> = absent.into_iter().map(self.name_of).collect();
         absent.sort();
@@ -163,52 +174,78 @@ impl Survey<'_> {
     }
 
     fn fewer_copies(&self, group: &BucketGroup, wanted: &Roles, after: &Roles) -> Option<Harm> {
-        let copies = |roles: &Roles| {
-            let owners = roles.iter().filter(|(_, role)| role.may_own());
-            owners.count().min(group.n.into())
-        };
-        // Copies that a join has not made yet are not given up if it is taken back.
-        let before = copies(wanted).min(self.layout.width(group.n));
-        let after = copies(after);
-        let is_lost = |quorum: u8| (after + 1..=before).contains(&quorum.into());
-        let loses_default = [group.r, group.w].into_iter().flatten().any(is_lost);
-        (majority(after) < majority(before) || loses_default).then(|| Harm::FewerCopies {
-            buckets: group.clone(),
-            before,
-            after,
+        after.regions().into_iter().find_map(|region| {
+            let copies = |roles: &Roles| owners_in(roles, region).len().min(group.n.into());
+            // Copies that a join has not made yet are not given up if it is taken back.
+            let before = copies(wanted).min(self.layout.width_in(region, group.n)?);
+            let after = copies(after);
+            let is_lost = |quorum: u8| (after + 1..=before).contains(&quorum.into());
+            let loses_default = [group.r, group.w].into_iter().flatten().any(is_lost);
+            (majority(after) < majority(before) || loses_default).then(|| Harm::FewerCopies {
+                buckets: group.clone(),
+                before,
+                after,
+            })
         })
+    }
+
+    fn small_regions(&self, wanted: &Roles, after: &Roles) -> Vec<Harm> {
+        let (before, usual) = (wanted.regions(), self.layout.width(self.layout.n()));
+        let new = after
+            .regions()
+            .into_iter()
+            .filter(|it| !before.contains(it));
+        let small = new.filter_map(|region| {
+            let (nodes, region) = (owners_in(after, region).len(), region.clone());
+            (nodes < usual).then_some(Harm::SmallRegion { region, nodes })
+        });
+        small.collect()
     }
 
     /// Counts nodes instead of making the layout: that can take seconds, and the steps on the way
     /// to it have other owners again.
     fn drained_owners(&self, group: &BucketGroup, after: &Roles) -> Option<Harm> {
-        let owners = after.iter().filter(|(_, role)| role.may_own());
-        let owners: Vec<NodeId> = owners.map(|(node, _)| node).collect();
         let is_drained = |node: &NodeId| self.conditions.get(node).is_some_and(|it| it.is_drained);
-        let drained = owners.iter().copied().filter(is_drained);
-        let mut nodes: Vec<String> = drained.map(self.name_of).collect();
-        nodes.sort();
-        let copies = owners.len().min(group.n.into());
-        (nodes.len() >= copies.max(1)).then(|| Harm::DrainedOwners {
-            buckets: group.clone(),
-            nodes,
+        after.regions().into_iter().find_map(|region| {
+            let owners = owners_in(after, region);
+            let drained = owners.iter().copied().filter(is_drained);
+            let mut nodes: Vec<String> = drained.map(self.name_of).collect();
+            nodes.sort();
+            (nodes.len() >= owners.len().min(group.n.into())).then(|| Harm::DrainedOwners {
+                buckets: group.clone(),
+                nodes,
+            })
         })
     }
 
-    fn vnodes(&self, group: &BucketGroup) -> impl Iterator<Item = (VnodeId, PreferenceList)> {
-        let n = group.n;
-        self.layout
-            .q_bits()
-            .partitions()
-            .filter_map(move |partition| {
-                Some((VnodeId { n, partition }, self.layout.owners(n, partition)?))
-            })
+    /// Returns each vnode with the groups of owners among which quorums are counted.
+    fn vnodes(&self, group: &BucketGroup) -> impl Iterator<Item = (VnodeId, Vec<PreferenceList>)> {
+        let (n, layout) = (group.n, self.layout);
+        layout.q_bits().partitions().map(move |partition| {
+            let groups = if group.is_strong {
+                Vec::from_iter(layout.owners(n, partition))
+            } else {
+                layout
+                    .owners_by_region(n, partition)
+                    .map(|(_, it)| it)
+                    .collect()
+            };
+            (VnodeId { n, partition }, groups)
+        })
     }
 
     fn fraction(&self, partitions: usize) -> Option<Fraction> {
         let all = self.layout.q_bits().partition_count();
         Fraction::nonzero(u32::try_from(partitions).unwrap_or(all), all)
     }
+}
+
+/// Returns the nodes of a region that may own partitions.
+fn owners_in(roles: &Roles, region: &Region) -> Vec<NodeId> {
+    let owners = roles
+        .iter()
+        .filter(|(_, it)| it.may_own() && it.zone.region() == region);
+    owners.map(|(node, _)| node).collect()
 }
 
 impl Harm {
@@ -226,6 +263,10 @@ impl Harm {
             }
             Self::FewerCopies { .. } => {
                 "Let other nodes join in the same plan, or add --accept-fewer-copies"
+            }
+            Self::SmallRegion { .. } => {
+                "Check node.region, let more nodes join in the same plan, or add \
+                 --accept-fewer-copies"
             }
             Self::FullDisk { .. } => "Free space on that disk, or repair it, first",
             Self::DrainedOwners { .. } => "End the drain first, with `starling node drain --undo`",
@@ -258,27 +299,24 @@ impl fmt::Display for Harm {
                 buckets,
                 before,
                 after,
-            } if majority(*after) == majority(*before)
-                || buckets
-                    .w
-                    .is_some_and(|w| usize::from(w) > majority(*before)) =>
-            {
+            } => {
                 write!(
                     f,
-                    "It would leave {after} of {before} copies of every key of {buckets}, too few \
-                     for the default r or w, which `starling bucket set` lowers"
-                )
+                    "It would leave {after} of {before} copies of every key of {buckets}, "
+                )?;
+                let (from, to) = (majority(*before), majority(*after));
+                if from == to || buckets.w.is_some_and(|w| usize::from(w) > from) {
+                    f.write_str(
+                        "too few for the default r or w, which `starling bucket set` lowers",
+                    )
+                } else {
+                    write!(f, "and lower the default w from {from} to {to}")
+                }
             }
-            Self::FewerCopies {
-                buckets,
-                before,
-                after,
-            } => write!(
+            Self::SmallRegion { region, nodes } => write!(
                 f,
-                "It would leave {after} of {before} copies of every key of {buckets}, and lower \
-                 the default w from {} to {}",
-                majority(*before),
-                majority(*after)
+                "It would add region {region} and copy all data there, to {nodes} {} only",
+                if *nodes == 1 { "node" } else { "nodes" }
             ),
             Self::FullDisk { node } => {
                 write!(f, "It would give data to {node}, whose disk refuses writes")
@@ -313,7 +351,7 @@ impl Harms {
     pub fn beyond(mut self, accepted: AcceptedHarm) -> Option<Self> {
         self.0.retain(|harm| match harm {
             Harm::Loss { .. } => !accepted.data_loss,
-            Harm::FewerCopies { .. } => !accepted.fewer_copies,
+            Harm::FewerCopies { .. } | Harm::SmallRegion { .. } => !accepted.fewer_copies,
             Harm::FullDisk { .. } | Harm::DrainedOwners { .. } | Harm::Outage { .. } => true,
         });
         (!self.is_empty()).then_some(self)

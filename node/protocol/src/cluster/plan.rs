@@ -12,8 +12,9 @@ use crate::cluster::secret::Secret;
 use crate::cluster::state::{ClusterState, StateError};
 use ring::change::Stage;
 use ring::{
-    Address, ClusterId, Incarnation, Layout, LayoutError, Load, Member, MemberMap, MemberMapError,
-    MemberName, MemberState, NodeId, NodeRole, QBits, ReplicaCount, RingState, Roles, Zone,
+    Address, ClusterId, Incarnation, Layout, LayoutError, Load, MAX_REGIONS, Member, MemberMap,
+    MemberMapError, MemberName, MemberState, NodeId, NodeRole, QBits, ReplicaCount, RingState,
+    Roles, Zone,
 };
 
 /// The plan of a new cluster. Every node computes the same state from it.
@@ -90,6 +91,9 @@ impl ClusterState {
                 .map_err(PlanError::Members)?;
             roles.insert(member.node, &member.role(author));
         }
+        if roles.regions().len() > MAX_REGIONS {
+            return Err(PlanError::TooManyRegions);
+        }
         let layout = Layout::first(roles, plan.q_bits, plan.n).map_err(PlanError::Layout)?;
         let mut state = Self {
             cluster: plan.cluster,
@@ -161,6 +165,8 @@ pub enum PlanError {
         /// Which.
         node: NodeId,
     },
+    /// Its members are in too many regions.
+    TooManyRegions,
     /// A member record breaks a bound.
     Members(MemberMapError),
     /// The partitions cannot be assigned to these nodes.
@@ -184,6 +190,10 @@ impl fmt::Display for PlanError {
                 f,
                 "the plan does not say where node {node} is; nothing was initialised: give it an \
                  address"
+            ),
+            Self::TooManyRegions => write!(
+                f,
+                "a cluster can have {MAX_REGIONS} regions at most; nothing was initialised"
             ),
             Self::Members(error) => error.fmt(f),
             Self::Layout(error) => error.fmt(f),

@@ -4,7 +4,8 @@ use thiserror::Error;
 
 use super::{Harm, Harms, RingPlan, Survey};
 use ring::{
-    InvalidZone, MemberMap, NodeId, NodeRole, NodeState, RingState, RoleStamp, Roles, Zone,
+    InvalidZone, MAX_REGIONS, MemberMap, NodeId, NodeRole, NodeState, Region, RingState, RoleStamp,
+    Roles, Zone,
 };
 use wire::{AcceptedHarm, Role, RoleChange};
 
@@ -27,7 +28,7 @@ pub enum RingError {
     /// No node has this id.
     #[error(
         "there is no node {node}; nothing was changed: start it first, with a seed in its \
-             configuration"
+         configuration"
     )]
     Unknown {
         /// The id.
@@ -45,7 +46,7 @@ pub enum RingError {
     /// The node has no share of the data.
     #[error(
         "node {node} has no share of the data; nothing was changed: `starling ring join` gives it \
-             one"
+         one"
     )]
     NoRole {
         /// The node.
@@ -63,6 +64,32 @@ pub enum RingError {
     /// The name of the zone is not valid.
     #[error("{0}; nothing was changed")]
     Zone(InvalidZone),
+    /// A node is configured for another region than the role that it would get.
+    #[error(
+        "node {node} is in region {configured}, and this role in region {region}; nothing was \
+         changed: correct node.region, or run `starling ring revert`; a node that has had a role \
+         moves only by being removed, and joining as a new node"
+    )]
+    OtherRegion {
+        /// The node.
+        node: NodeId,
+        /// The region in its configuration, or of its last role.
+        configured: Region,
+        /// The region of the role.
+        region: Region,
+    },
+    /// There would be too many regions.
+    #[error(
+        "a cluster can have {MAX_REGIONS} regions at most; nothing was changed: check node.region \
+         of the nodes that join"
+    )]
+    TooManyRegions,
+    /// Older nodes could not read a role with a region.
+    #[error(
+        "regions need a newer format than the cluster uses; nothing was changed: upgrade all \
+         nodes, and run `starling upgrade finish`"
+    )]
+    RegionsBeforeUpgrade,
     /// No node would own anything.
     #[error("no node would own any data; nothing was changed: let another node join first")]
     NoOwner,
@@ -182,12 +209,15 @@ pub fn retire(
     }
 }
 
-/// Checks that some node owns data when the staged roles are applied.
+/// Checks that some node owns data when the staged roles are applied, and not too many regions do.
 fn check_owners(wanted: &Roles, staged: &Roles) -> Result<(), RingError> {
     let mut roles = wanted.clone();
     roles.join(staged);
-    let has_owner = roles.iter().any(|(_, role)| role.may_own());
-    has_owner.then_some(()).ok_or(RingError::NoOwner)
+    match roles.regions().len() {
+        0 => Err(RingError::NoOwner),
+        1..=MAX_REGIONS => Ok(()),
+        _ => Err(RingError::TooManyRegions),
+    }
 }
 
 /// A plan that gets changes.
@@ -204,7 +234,10 @@ impl Staging<'_> {
                 let node = NodeId(*node);
                 let mut role = self.new_role(node)?;
                 role.weight = weight.unwrap_or(role.weight);
-                role.zone = zone.as_deref().map_or(Ok(role.zone), parse_zone)?;
+                if let Some(zone) = zone {
+                    role.zone = parse_zone(zone, &role)?;
+                }
+                self.check_region(node, &role)?;
                 (node, role)
             }
             RoleChange::Leave { node } => (
@@ -222,6 +255,7 @@ impl Staging<'_> {
                     return Err(RingError::HasRole { node: new });
                 }
                 self.new_role(new)?;
+                self.check_region(new, &place)?;
                 let removed = self.removed(lost)?;
                 self.stage(lost, removed);
                 let state = NodeState::Normal;
@@ -234,13 +268,11 @@ impl Staging<'_> {
                     ..self.role(NodeId(*node))?
                 },
             ),
-            RoleChange::Zone { node, zone } => (
-                NodeId(*node),
-                NodeRole {
-                    zone: parse_zone(zone)?,
-                    ..self.role(NodeId(*node))?
-                },
-            ),
+            RoleChange::Zone { node, zone } => {
+                let role = self.role(NodeId(*node))?;
+                let zone = parse_zone(zone, &role)?;
+                (NodeId(*node), NodeRole { zone, ..role })
+            }
         };
         self.stage(node, role);
         Ok(())
@@ -297,11 +329,30 @@ impl Staging<'_> {
         self.new_role(node).map(|role| NodeRole { state, ..role })
     }
 
+    /// Refuses a role in another region than the node's: its data and its clients would be far
+    /// from each other.
+    fn check_region(&self, node: NodeId, role: &NodeRole) -> Result<(), RingError> {
+        let configured = self.asked.members.member(node).map(|it| &it.zone);
+        let known = self.wanted.role(node).map(|it| &it.zone);
+        let mut zones = configured.into_iter().chain(known);
+        zones
+            .find(|zone| zone.region() != role.zone.region())
+            .map_or(Ok(()), |zone| {
+                Err(RingError::OtherRegion {
+                    node,
+                    configured: zone.region().clone(),
+                    region: role.zone.region().clone(),
+                })
+            })
+    }
+
     fn is_known(&self, node: NodeId) -> bool {
         self.asked.members.member(node).is_some()
     }
 }
 
-fn parse_zone(text: &str) -> Result<Zone, RingError> {
-    Zone::new(text.to_owned()).map_err(RingError::Zone)
+/// Returns a zone in the region of a role.
+fn parse_zone(text: &str, role: &NodeRole) -> Result<Zone, RingError> {
+    let zone = Zone::new(text.to_owned()).map_err(RingError::Zone)?;
+    Ok(zone.in_region(role.zone.region().clone()))
 }

@@ -8,7 +8,7 @@ use crate::cluster::{ClusterReply, ClusterRequest, ClusterState};
 use crate::coordinator::{Coordinator, PeerHealth};
 use crate::replica::Input;
 use ring::gossip::GossipTransmit;
-use ring::{MemberMap, MemberState, NodeId, Ring};
+use ring::{MemberMap, MemberState, NodeId, Region, Ring};
 use wire::Response;
 
 /// What the driver of a [`Control`](super::Control) must do.
@@ -183,4 +183,6 @@ pub struct MemberGauge {
     pub phi: f64,
     /// It is not alive and owns nothing, so it is no longer shown.
     pub is_former: bool,
+    /// Its region, if it owns data in another one than this node.
+    pub other_region: Option<Region>,
 }

@@ -31,10 +31,10 @@ impl Control {
     /// Returns the state of a member as this node sees it.
     #[must_use]
     pub fn view_of(&self, now: Time, id: NodeId) -> MemberView {
-        let now = now.since_start();
-        let Some(status) = self.gossip.status(now, id) else {
+        let Some(status) = self.status_of(now, id) else {
             return MemberView::default();
         };
+        let now = now.since_start();
         let suspicions = self.gossip.suspicions(now, id).into_iter();
         let suspected_by = suspicions.map(|suspicion| Suspecting {
             node: suspicion.observer.0,
@@ -55,7 +55,7 @@ impl Control {
 fn record_info(member: &Member) -> RecordInfo {
     RecordInfo {
         name: member.name.as_str().to_owned(),
-        zone: member.zone.as_str().to_owned(),
+        zone: member.zone.full_name(),
         addresses: member.addresses.iter().map(ToString::to_string).collect(),
         http: member
             .http

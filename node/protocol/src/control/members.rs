@@ -16,14 +16,16 @@ use crate::coordinator::PeerHealth;
 use crate::time::{Moment, Time};
 use crdt::Hlc;
 use ring::change::Stage;
-use ring::gossip::{GossipError, GossipEvent};
-use ring::{Incarnation, Member, MemberState, NodeId, NodeRole};
+use ring::gossip::{GossipError, GossipEvent, MemberStatus};
+use ring::{Incarnation, Member, MemberState, NodeId, NodeRole, Region};
 
 /// What this node knows of its peers beyond gossip.
 #[derive(Debug, Default)]
 pub(super) struct Peers {
     /// The peers that this node has a connection to.
     connected: BTreeSet<NodeId>,
+    /// When the connection to each of the others ended.
+    lost_at: BTreeMap<NodeId, Time>,
     /// The health of the peers as it was last published.
     health: BTreeMap<NodeId, PeerHealth>,
     /// When to review all members next.
@@ -43,6 +45,7 @@ impl Control {
     /// Carry out the effects before anything else uses the connection: they start with the hello.
     pub fn handle_connected(&mut self, now: Moment, peer: NodeId, is_seed: bool) {
         self.peers.connected.insert(peer);
+        self.peers.lost_at.remove(&peer);
         self.exchange.handle_reachable(now, peer, true);
         let time = now.time.since_start();
         if is_seed {
@@ -53,7 +56,9 @@ impl Control {
 
     /// Handles the end of the connection to a peer.
     pub fn handle_disconnected(&mut self, now: Moment, peer: NodeId) {
-        self.peers.connected.remove(&peer);
+        if self.peers.connected.remove(&peer) {
+            self.peers.lost_at.insert(peer, now.time);
+        }
         self.exchange.handle_reachable(now, peer, false);
     }
 
@@ -93,9 +98,21 @@ impl Control {
         self.peers.is_connected(peer) && self.peers.health.get(&peer) != Some(&PeerHealth::Down)
     }
 
+    /// Returns the status of a member. Nobody here observes those in other regions, so one of them
+    /// also counts as down while there is no connection to it.
+    pub(super) fn status_of(&self, now: Time, node: NodeId) -> Option<MemberStatus> {
+        let mut status = self.gossip.status(now.since_start(), node)?;
+        let is_cut_off = !self.gossip.is_observed_nearby(node) && !self.peers.is_connected(node);
+        if is_cut_off && status.state < MemberState::Down {
+            let lost_at = self.peers.lost_at.get(&node).copied().unwrap_or_default();
+            (status.state, status.since) = (MemberState::Down, lost_at.since_start());
+        }
+        Some(status)
+    }
+
     /// Returns whether a node is this one, or is alive and not suspected.
     pub(super) fn is_up(&self, now: Time, node: NodeId) -> bool {
-        let status = self.gossip.status(now.since_start(), node);
+        let status = self.status_of(now, node);
         node == self.here.node || status.is_some_and(|status| status.state == MemberState::Alive)
     }
 
@@ -235,12 +252,15 @@ impl Control {
             })
         };
         let gauge = |member: &Member| {
-            let status = self.gossip.status(now.since_start(), member.id)?;
+            let status = self.status_of(now, member.id)?;
             Some(MemberGauge {
                 id: member.id,
                 name: member.name.as_str().to_owned(),
                 state: status.state,
                 phi: status.phi.unwrap_or(0.0),
+                other_region: self
+                    .other_region_of(member.id)
+                    .filter(|_| owns_data(member.id)),
                 is_former: status.state != MemberState::Alive && !owns_data(member.id),
             })
         };
@@ -251,6 +271,14 @@ impl Control {
             local_health: self.gossip.health().score(),
         };
         self.emit(Effect::Notice(notice));
+    }
+
+    fn other_region_of(&self, node: NodeId) -> Option<Region> {
+        let ring = self.ring.used.as_ref().filter(|it| it.has_regions())?;
+        let region = ring.region_of(node);
+        region
+            .filter(|_| region != ring.region_of(self.here.node))
+            .cloned()
     }
 
     /// Announces this node as if it had just started, because it hears no peer. A second process

@@ -188,6 +188,14 @@ impl Control {
                  data is still on its disk: stop it"
             );
         }
+        let configured = self.gossip.own().zone.region();
+        if let Some(region) = ring
+            .region_of(self.here.node)
+            .filter(|it| *it != configured)
+        {
+            tracing::warn!(%region, %configured, "this node stays in the region of its role; \
+                correct node.region");
+        }
         self.ring.step_size.handle_layout(now, newest);
         for &node in ring.removed().iter() {
             self.gossip.remove(now.since_start(), node);

@@ -13,7 +13,7 @@ use crate::api::failure;
 use crate::cluster::{self, AppliedPlan, Asked, Feature, Gate, RingError, RingPlan};
 use crate::time::{Moment, Time};
 use ring::change::Stage;
-use ring::{Member, MemberState, NodeId, RingState};
+use ring::{Member, MemberState, NodeId, RingState, Roles};
 use wire::{
     AcceptedHarm, AppliedChange, Failure, Response, RingNode, RingReport, RingRequest, Role,
 };
@@ -41,7 +41,8 @@ impl Control {
             RingRequest::Show => return self.show_ring(now.time, ticket),
             RingRequest::Stage(changes) => {
                 let asked = self.asked(now, operator);
-                result = cluster::stage(ring.roles(), &mut plan, asked, &changes);
+                result = cluster::stage(ring.roles(), &mut plan, asked, &changes)
+                    .and_then(|()| self.check_gate(&plan.staged(ring.roles())));
             }
             RingRequest::AcceptLoss
                 if self
@@ -94,6 +95,17 @@ impl Control {
         });
         let applied = applied.unwrap_or(Err(RingError::NothingStaged));
         self.finish_ring_request(now, ticket, applied);
+    }
+
+    /// Refuses roles that older nodes could not read.
+    fn check_gate(&self, staged: &Roles) -> Result<(), RingError> {
+        let is_open = self.state().is_some_and(|it| it.gate.has(Feature::Regions));
+        let are_plain = staged
+            .iter()
+            .all(|(_, role)| role.zone.region().is_default());
+        (is_open || are_plain)
+            .then_some(())
+            .ok_or(RingError::RegionsBeforeUpgrade)
     }
 
     /// Returns a node that the plan gives data, and that does not support the cluster's format.
@@ -166,9 +178,8 @@ impl Control {
     }
 
     fn is_gone(&self, now: Time, node: NodeId) -> bool {
-        let now = now.since_start();
-        self.gossip.status(now, node).is_some_and(|status| {
-            status.state == MemberState::Down && now.saturating_sub(status.since) >= GONE_AFTER
+        self.status_of(now, node).is_some_and(|status| {
+            status.state == MemberState::Down && now.since(Time::at(status.since)) >= GONE_AFTER
         })
     }
 

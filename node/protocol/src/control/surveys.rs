@@ -11,7 +11,7 @@ use crate::api::NodeReport;
 use crate::cluster::Survey;
 use crate::health::{BucketGroup, Conditions, Coverage, PartitionState};
 use crate::time::{Moment, Time};
-use ring::NodeId;
+use ring::{NodeId, PreferenceList};
 use wire::{AcceptedHarm, CertifiedKey, Role};
 
 /// The reports of nodes.
@@ -142,16 +142,26 @@ impl Control {
         let mut absent: BTreeSet<NodeId> = self.other_members().collect();
         absent.retain(|&node| !self.is_up(now, node));
         let groups = BucketGroup::all(&self.all_buckets());
-        let mut counts: BTreeSet<_> = groups.iter().map(|group| group.n).collect();
-        counts.extend(counts.is_empty().then(|| layout.n()));
+        let mut kinds: BTreeSet<_> = groups.iter().map(|it| (it.n, it.is_strong)).collect();
+        kinds.extend(kinds.is_empty().then(|| (layout.n(), false)));
+        let home = layout.serving_region(self.gossip.own().zone.region());
+        let state_of = |owners: PreferenceList| {
+            let up = owners.iter().filter(|it| !absent.contains(it)).count();
+            PartitionState::with_owners(up, owners.len())
+        };
         let state = |partition| {
-            let lists = counts
-                .iter()
-                .filter(|_| !absent.is_empty())
-                .filter_map(|&n| layout.owners(n, partition));
-            let states = lists.map(|owners| {
-                let up = owners.iter().filter(|it| !absent.contains(it)).count();
-                PartitionState::with_owners(up, owners.len())
+            let kinds = kinds.iter().filter(|_| !absent.is_empty());
+            let states = kinds.filter_map(|&(n, is_strong)| {
+                let all = state_of(layout.owners(n, partition)?);
+                let (_, local) = layout
+                    .owners_by_region(n, partition)
+                    .find(|it| it.0 == home)?;
+                // The loss of another region fails only the requests for strong keys.
+                Some(if is_strong {
+                    all
+                } else {
+                    state_of(local).min(all.max(PartitionState::BelowN))
+                })
             });
             states.min().unwrap_or(PartitionState::Complete)
         };

@@ -33,7 +33,7 @@ pub(crate) enum InFlight {
     /// A write.
     Write(Box<Write>),
     /// An inspection.
-    Inspect(Inspect),
+    Inspect(Box<Inspect>),
 }
 
 impl InFlight {
@@ -60,6 +60,13 @@ impl InFlight {
             Self::Write(write) => write.handle_ack(from, acked, out),
             Self::Confirmation(confirmation) => confirmation.handle_ack(now, from, acked, out),
             Self::ClocksFirst(_) | Self::Read(_) | Self::Inspect(_) => {}
+        }
+    }
+
+    /// Handles a relay's answer which owners have a write.
+    pub(crate) fn handle_relayed(&mut self, relay: NodeId, acked: &[NodeId], out: &mut Outbox) {
+        if let Self::Write(write) = self {
+            write.handle_relayed(relay, acked, out);
         }
     }
 

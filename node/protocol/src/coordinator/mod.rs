@@ -24,6 +24,7 @@ mod polls;
 mod reachability;
 mod read;
 mod read_repair;
+mod relays;
 mod routes;
 mod session;
 mod stand_ins;
@@ -39,6 +40,7 @@ use rustc_hash::FxHashMap;
 
 use crate::batch::Output;
 use crate::messages::{PeerReply, RowsRead, StrongError, StrongFailure};
+use crate::mutants::mutant;
 use crate::quorum::Quorum;
 use crate::time::{Moment, Time};
 use admission::Admission;
@@ -49,6 +51,7 @@ use outbox::Outbox;
 use polls::Polls;
 use reachability::Reachability;
 use read::{Read, ReadParts, ReadTimeouts};
+use relays::Relays;
 use ring::latency::LatencyTracker;
 use ring::{NodeId, Ring};
 use routes::Routes;
@@ -122,6 +125,10 @@ impl Coordinator {
             let in_flight = self.in_flight.values_mut();
             in_flight.for_each(|operation| operation.forget_before(oldest));
         }
+        self.outbox.distant = ring
+            .iter()
+            .flat_map(|it| it.distant_from(self.node))
+            .collect();
         self.ring = ring;
         self.last_before_ring = self.last_begun;
     }
@@ -195,23 +202,52 @@ impl Coordinator {
             return Err(OperationError::Overloaded);
         }
         let ring = self.ring.as_ref();
-        let owners = ring.and_then(|ring| LiveOwners::of(ring, operation.vnode()));
+        let owners = ring.and_then(|ring| self.owners_for(ring, operation));
         let may_coordinate = |owners: &LiveOwners| {
             let owners = owners.read();
             owners.contains(self.node) || (operation.is_sloppy() && !self.peers.reaches_any(owners))
         };
-        owners
+        let owners = owners
             .filter(may_coordinate)
-            .ok_or(OperationError::NotOwner)
+            .ok_or(OperationError::NotOwner)?;
+        if self.lacks_other_region(&owners, operation) {
+            return Err(OperationError::RegionUnavailable);
+        }
+        Ok(owners)
+    }
+
+    fn owners_for(&self, ring: &Ring, operation: &ClientOperation) -> Option<LiveOwners> {
+        let (vnode, here) = (operation.vnode(), self.node);
+        let Some(scope) = operation.scope() else {
+            return LiveOwners::of(ring, vnode);
+        };
+        let owners = LiveOwners::in_scope(ring, vnode, here, scope)?;
+        mutant!(EachSkipsUnreachableRegion => if self.lacks_other_region(&owners, operation) {
+            return LiveOwners::in_scope(ring, vnode, here, wire::Scope::Local);
+        });
+        Some(owners)
+    }
+
+    /// Returns whether an operation can reach its quorum in this region, and not in another one.
+    fn lacks_other_region(&self, owners: &LiveOwners, operation: &ClientOperation) -> bool {
+        let distant = &self.outbox.distant;
+        let Some(quorum) = operation.strict_quorum().filter(|_| !distant.is_empty()) else {
+            return false;
+        };
+        let (Quorum::Read(required) | Quorum::Write(required)) = quorum;
+        let is_reached = |node| node == self.node || self.peers.is_reachable(node);
+        owners.count(quorum, is_reached) < required
+            && owners.count(quorum, |node| is_reached(node) || distant.contains(&node)) >= required
     }
 
     fn begin(&mut self, now: Moment, ticket: u64, operation: ClientOperation, owners: LiveOwners) {
         self.last_begun = self.last_begun.max(ticket);
         let (here, vnode, out) = (self.node, operation.vnode(), &mut self.outbox);
-        let rank = |node| out.pace.rank(now.time.since_start(), node);
+        let rank = |node| out.rank(now.time, node);
         let asked: Vec<NodeId> = match &operation {
             ClientOperation::Write(_) | ClientOperation::Strong(_) => owners.all(),
-            ClientOperation::Read(_) | ClientOperation::Inspect(_) | ClientOperation::Poll(_) => {
+            ClientOperation::Read(_) => owners.in_read_layout().collect(),
+            ClientOperation::Inspect(_) | ClientOperation::Poll(_) => {
                 owners.read().iter().collect()
             }
         };
@@ -238,7 +274,7 @@ impl Coordinator {
             ClientOperation::Inspect(operation) => {
                 let owners = owners.read();
                 let inspect = Inspect::new(now.time, ticket, &operation, owners, &reachable, out);
-                InFlight::Inspect(inspect)
+                InFlight::Inspect(Box::new(inspect))
             }
         };
         self.in_flight.insert(ticket, in_flight);
@@ -296,15 +332,28 @@ impl Coordinator {
     ) -> Write {
         self.admission.handle_write_begun();
         let ring = self.ring.as_ref().filter(|_| operation.sloppy);
+        let regions = self
+            .ring
+            .as_ref()
+            .map(|it| it.distant_owners(self.node, operation.vnode));
+        let quorum = (&owners, operation.w.max(operation.pw));
+        let relays = regions
+            .filter(|regions| !regions.is_empty())
+            .map(|regions| {
+                let until = now.after(self.config.ask_next_after + 2 * self.outbox.crossing());
+                Box::new(Relays::new(regions, quorum, reachable, until))
+            });
         let routes = Routes {
             here: self.node,
+            relays,
             owners,
             reachable,
-            stand_ins: ring
-                .map_or_else(Vec::new, |ring| self.peers.stand_ins(ring, operation.vnode)),
+            stand_ins: ring.map_or_else(Vec::new, |ring| {
+                self.peers.stand_ins(ring, self.node, operation.vnode)
+            }),
         };
         let owners_until = now.after(self.config.stand_in_after);
-        let mut write = Write::new(now, ticket, operation, routes, owners_until);
+        let mut write = Write::new(now, ticket, operation, routes, owners_until, &self.outbox);
         write.begin(&mut self.outbox);
         write
     }
@@ -317,15 +366,20 @@ impl Coordinator {
         reachable: Vec<NodeId>,
         owners: LiveOwners,
     ) -> Read {
-        let (here, vnode, pace) = (self.node, operation.vnode, &mut self.outbox.pace);
-        pace.handle_started();
-        let timeouts = ReadTimeouts {
-            hedge_after: pace.hedge_delay(),
+        self.outbox.pace.handle_started();
+        let (here, vnode, out) = (self.node, operation.vnode, &self.outbox);
+        let mut timeouts = ReadTimeouts {
+            hedge_after: out.pace.hedge_delay(),
             ask_next_after: self.config.ask_next_after,
         };
-        let session = MissingEvents::new(now, operation.session.as_ref(), &owners);
+        if owners.spans_regions() {
+            // A hedge would send a second copy across the link, long before the first can be back.
+            timeouts.ask_next_after += out.crossing();
+            timeouts.hedge_after = timeouts.ask_next_after;
+        }
+        let session = MissingEvents::new(now, operation.session.as_ref(), &owners, out);
         let confirmed_by = operation.monotonic.map(|_| {
-            let rank = |node| pace.rank(now.since_start(), node);
+            let rank = |node| out.rank(now, node);
             let all = owners.all().into_iter();
             self.peers.sort_owners(here, vnode, all, rank)
         });
@@ -379,6 +433,9 @@ impl Coordinator {
         let failed = match reply {
             Some(PeerReply::Rows(rows)) => return self.handle_rows(now, ticket, from, Ok(rows)),
             Some(PeerReply::Acked) => return self.handle_ack(now, ticket, from, true),
+            Some(PeerReply::Relayed(acked)) => {
+                return self.update(now, ticket, |it, out| it.handle_relayed(from, &acked, out));
+            }
             Some(PeerReply::Refused(refusal)) => {
                 let operation = self.in_flight.get_mut(&ticket);
                 if operation

@@ -190,13 +190,17 @@ impl Confirmation {
         let idle = idle.filter(|peer| !self.pulling.get(peer).is_some_and(may_end));
         let is_here = self.holding.contains(&self.here);
         let asked: Vec<NodeId> = if is_here {
-            let needed = if self.owners.are_changing() {
-                // The ones that are asked first may all be in one layout.
+            let needed = if self.owners.are_changing() || self.owners.spans_regions() {
+                // The ones that are asked first may all be in one layout or region.
                 self.peers.len()
             } else {
                 usize::from(self.operation.r.saturating_sub(self.holding()))
             };
-            let lacking = idle.filter(|peer| !self.holding.contains(peer));
+            let counts = |peer| {
+                self.owners
+                    .counts_towards(peer, Quorum::Write(self.operation.r))
+            };
+            let lacking = idle.filter(|peer| !self.holding.contains(peer) && counts(*peer));
             lacking.take(needed).collect()
         } else {
             idle.filter(|peer| self.sources.contains(peer))

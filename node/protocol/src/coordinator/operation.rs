@@ -8,12 +8,13 @@ use crate::keys::{KeyPrefix, RowKey};
 use crate::messages::{
     Poll, PollAnswer, ReadRows, Refusal, RowsRead, Selection, StrongCommand, StrongFailure,
 };
+use crate::quorum::Quorum;
 use crate::time::Time;
 use crate::vnode::{Command, Rejected};
 use crdt::dots::DotSet;
 use crdt::{Context, Row};
 use ring::{NodeId, VnodeId};
-use wire::{Durability, StrongResponse};
+use wire::{Durability, Scope, StrongResponse};
 
 /// A client's request for data, which the server has checked.
 #[derive(Debug, Clone)]
@@ -72,6 +73,25 @@ impl ClientOperation {
         }
     }
 
+    /// Returns the regions that need a quorum; `None` if the owners of all count together.
+    pub(crate) fn scope(&self) -> Option<Scope> {
+        match self {
+            Self::Read(read) => read.scope,
+            Self::Write(write) => Some(write.scope),
+            Self::Poll(_) => Some(Scope::Local),
+            Self::Inspect(_) | Self::Strong(_) => None,
+        }
+    }
+
+    /// Returns the quorum of owners without which a read or a write fails.
+    pub(crate) fn strict_quorum(&self) -> Option<Quorum> {
+        match self {
+            Self::Read(read) => read.scope.map(|_| Quorum::Read(read.r)),
+            Self::Write(write) if !write.sloppy => Some(Quorum::Write(write.w.max(write.pw))),
+            Self::Write(_) | Self::Inspect(_) | Self::Strong(_) | Self::Poll(_) => None,
+        }
+    }
+
     /// Returns whether stand-ins may take the place of unreachable owners.
     #[must_use]
     pub fn is_sloppy(&self) -> bool {
@@ -99,6 +119,8 @@ pub struct ReadOperation {
     pub selection: Selection,
     /// The number of owners that must answer.
     pub r: u8,
+    /// The regions in which they must. With `None` the owners of all regions count together.
+    pub scope: Option<Scope>,
     /// Reads this node's replica and no other.
     pub local: bool,
     /// The selection may have many rows, or its row is not in memory. So it pays to compare clocks
@@ -123,6 +145,7 @@ impl ReadOperation {
             vnode,
             selection,
             r,
+            scope: Some(Scope::Local),
             local: false,
             is_costly: false,
             repair: None,
@@ -134,7 +157,10 @@ impl ReadOperation {
 
     /// Does the read compare clocks first? Sessions and monotonic reads need the rows of all.
     pub(super) fn asks_clocks_first(&self) -> bool {
-        self.is_costly && self.session.is_none() && self.monotonic.is_none()
+        self.is_costly
+            && self.scope == Some(Scope::Local)
+            && self.session.is_none()
+            && self.monotonic.is_none()
     }
 
     /// Returns the request for one owner. The owner leaves out values that are longer than
@@ -165,6 +191,8 @@ pub struct WriteOperation {
     pub w: u8,
     /// The number of owners that must have it. It may be below `w` only in a sloppy write.
     pub pw: u8,
+    /// The regions in which they must.
+    pub scope: Scope,
     /// Lets stand-ins take the place of unreachable owners.
     pub sloppy: bool,
     /// How durable the write must be at each node that counts.
@@ -261,6 +289,9 @@ pub enum OperationError {
         /// The number of owners that the operation needs.
         required: u8,
     },
+    /// Enough owners can be reached in this node's region, but too few in another one. Nothing was
+    /// done.
+    RegionUnavailable,
     /// Too few owners and stand-ins can be reached. Nothing was done.
     TooFewStandIns {
         /// The number of reachable owners.
@@ -308,6 +339,8 @@ pub enum OperationError {
         acks: u8,
         /// The number of nodes that the client asked for.
         required: u8,
+        /// Whether it asked for as many in several regions. `acks` are those of the worst one.
+        spans_regions: bool,
     },
 }
 

@@ -1,7 +1,8 @@
 //! What a coordinator sends: inputs to this node's replica, and calls to peers.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use rustc_hash::FxHashMap;
 
@@ -10,7 +11,7 @@ use crate::coordinator::OperationResult;
 use crate::messages::{PeerReply, PeerRequest, ReadRows, Selection};
 use crate::time::Time;
 use crdt::dots::Archive;
-use ring::latency::LatencyTracker;
+use ring::latency::{LatencyTracker, PeerRank};
 use ring::{NodeId, VnodeId};
 
 /// What the event loop must do for the coordinator.
@@ -53,8 +54,12 @@ pub(crate) struct Outbox {
     calls: FxHashMap<u64, Call>,
     /// The archives that this node's vnodes use.
     archives: FxHashMap<VnodeId, Arc<Archive>>,
-    /// How fast the peers answer.
+    /// How fast the peers in this node's region answer.
     pub(crate) pace: LatencyTracker,
+    /// The nodes in other regions.
+    pub(crate) distant: BTreeSet<NodeId>,
+    /// How fast those answer.
+    distant_pace: LatencyTracker,
     /// The number of hedged reads.
     pub(crate) hedged: u64,
     /// How often an owner was asked for values that it had left out.
@@ -82,6 +87,8 @@ impl Outbox {
             calls: FxHashMap::default(),
             archives: FxHashMap::default(),
             pace,
+            distant: BTreeSet::new(),
+            distant_pace: LatencyTracker::new(LONGEST_CROSSING),
             hedged: 0,
             values_fetched: 0,
         }
@@ -90,6 +97,30 @@ impl Outbox {
     /// Returns this node.
     pub(crate) fn node(&self) -> NodeId {
         self.node
+    }
+
+    /// Returns whether a peer is in another region, and its rank there or here.
+    pub(crate) fn rank(&self, now: Time, peer: NodeId) -> (bool, PeerRank) {
+        let is_distant = self.distant.contains(&peer);
+        let pace = if is_distant {
+            &self.distant_pace
+        } else {
+            &self.pace
+        };
+        (is_distant, pace.rank(now.since_start(), peer))
+    }
+
+    /// Returns how much longer than a neighbour a peer in another region may take to answer.
+    pub(crate) fn crossing(&self) -> Duration {
+        self.distant_pace.hedge_delay()
+    }
+
+    fn pace_of(&mut self, peer: NodeId) -> &mut LatencyTracker {
+        if self.distant.contains(&peer) {
+            &mut self.distant_pace
+        } else {
+            &mut self.pace
+        }
     }
 
     /// Records which archive a vnode of this node uses. Peers leave it out of their answers.
@@ -212,9 +243,10 @@ impl Outbox {
         if let Some(begun) = timed_from {
             let question = (begun.since_start(), call);
             if reply.is_some() {
-                self.pace.handle_answer(now.since_start(), to, question);
+                self.pace_of(to)
+                    .handle_answer(now.since_start(), to, question);
             } else {
-                self.pace.handle_failure(to, question);
+                self.pace_of(to).handle_failure(to, question);
             }
         }
         Some((ticket, to))
@@ -230,7 +262,8 @@ impl Outbox {
         let call = self.next_call;
         self.next_call += 1;
         if let Some(begun) = timed_from {
-            self.pace.handle_sent(to, (begun.since_start(), call));
+            self.pace_of(to)
+                .handle_sent(to, (begun.since_start(), call));
         }
         self.calls.insert(
             call,
@@ -247,3 +280,6 @@ impl Outbox {
 
 /// The number of no operation.
 const NO_OPERATION: u64 = u64::MAX;
+
+/// The round trip to another region that is assumed until it is measured.
+const LONGEST_CROSSING: Duration = Duration::from_millis(500);

@@ -5,7 +5,7 @@
 //! is considered down is avoided too, although its connection may seem to stand for up to five
 //! seconds. A peer that is suspected, or that went down too often recently, is asked last. So is a
 //! peer that leaves this node's reads unanswered. The faster of the other peers come first. Of two
-//! equally fast peers, the one whose vnode lags comes last.
+//! equally fast peers, the one whose vnode lags comes last. Peers in other regions come after all.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -74,7 +74,7 @@ impl Reachability {
         here: NodeId,
         vnode: VnodeId,
         owners: impl Iterator<Item = NodeId>,
-        rank: impl Fn(NodeId) -> PeerRank,
+        rank: impl Fn(NodeId) -> (bool, PeerRank),
     ) -> Vec<NodeId> {
         let is_reachable = |node: &NodeId| *node == here || self.is_reachable(*node);
         let mut reachable: Vec<NodeId> = owners.filter(is_reachable).collect();
@@ -84,11 +84,12 @@ impl Reachability {
                 .is_some_and(|of| of.contains(&vnode))
         };
         reachable.sort_by_cached_key(|&node| {
-            let (rank, health) = (rank(node), self.health_of(node));
+            let ((is_distant, rank), health) = (rank(node), self.health_of(node));
             let is_slow = rank.is_stalled();
             let distance = node.0.wrapping_sub(here.0);
             (
                 node != here,
+                is_distant,
                 is_slow,
                 health,
                 rank,
@@ -106,9 +107,9 @@ impl Reachability {
     }
 
     /// Returns the reachable nodes that may stand in for the owners of a vnode, best first.
-    pub(crate) fn stand_ins(&self, ring: &Ring, vnode: VnodeId) -> Vec<NodeId> {
+    pub(crate) fn stand_ins(&self, ring: &Ring, here: NodeId, vnode: VnodeId) -> Vec<NodeId> {
         let (token, _) = vnode.partition.range(ring.layout().q_bits());
-        let mut nodes = ring.stand_ins(vnode.n, token, MOST_STAND_INS);
+        let mut nodes = ring.stand_ins_in(ring.region_of(here), vnode.n, token, MOST_STAND_INS);
         nodes.retain(|&node| self.is_reachable(node));
         nodes.sort_by_key(|&node| self.health_of(node));
         nodes
@@ -145,7 +146,7 @@ mod tests {
     /// Returns that order a second after the start.
     fn order_at(peers: &Reachability, pace: &LatencyTracker) -> Vec<u64> {
         let owners = [4, 3, 5, 1].map(NodeId).into_iter();
-        let rank = |node| pace.rank(Duration::from_secs(1), node);
+        let rank = |node| (false, pace.rank(Duration::from_secs(1), node));
         let order = peers
             .sort_owners(NodeId(5), vnode(0), owners, rank)
             .into_iter();
@@ -176,7 +177,7 @@ mod tests {
             .iter()
             .for_each(|&peer| peers.set_connected(peer, true));
         let pace = LatencyTracker::new(Duration::from_millis(50));
-        let rank = |node| pace.rank(Duration::ZERO, node);
+        let rank = |node| (false, pace.rank(Duration::ZERO, node));
         let asked = |here| peers.sort_owners(here, vnode(0), owners.into_iter(), rank)[1];
         assert_eq!(owners.map(asked), [2, 5, 7].map(NodeId));
     }

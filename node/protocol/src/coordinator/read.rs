@@ -1,6 +1,9 @@
 //! A quorum read. It asks the `r` best owners and joins their rows. An owner that fails or takes
 //! too long is replaced by the next one. Shortly before that, if the budget allows, the read is
 //! hedged: it asks one more owner, and the first answers count.
+//!
+//! With several regions in its scope it asks `r` owners of each, and replaces an owner by one of
+//! the same region.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
@@ -27,7 +30,9 @@ pub(crate) struct Read {
     live: LiveOwners,
     /// The owners that may be asked, best first.
     owners: Vec<NodeId>,
-    /// How many of them have been asked.
+    /// The owners outside of the scope. They are asked only for what a session has seen.
+    beyond: Vec<NodeId>,
+    /// How many of the `owners` have been asked.
     asked: usize,
     /// The owners that [`Read::poll_transmit`] returns next.
     to_ask: VecDeque<NodeId>,
@@ -99,12 +104,18 @@ impl Read {
             owners.truncate(1);
         }
         let required = operation.r;
+        let is_beyond = |node: &mut NodeId| !live.counts_towards(*node, Quorum::Read(required));
+        let beyond = owners.extract_if(.., is_beyond).collect();
         let reachable = live.count(Quorum::Read(required), |node| owners.contains(&node));
         let refused = (reachable < required).then_some(OperationError::Unavailable {
             reachable,
             required,
         });
-        let asked = usize::from(if refused.is_some() { 0 } else { required });
+        let asked = if refused.is_some() {
+            0
+        } else {
+            move_quorum_first(&mut owners, &live, required)
+        };
         let to_ask: VecDeque<NodeId> = owners.iter().copied().take(asked).collect();
         let ReadTimeouts {
             hedge_after,
@@ -115,6 +126,7 @@ impl Read {
             operation,
             live,
             owners,
+            beyond,
             asked,
             outstanding: to_ask.iter().copied().collect(),
             to_ask,
@@ -163,6 +175,7 @@ impl Read {
         }
         // Enough owners have answered, but they lack what the session has seen: ask the others.
         if self.outstanding.is_empty() {
+            self.owners.append(&mut self.beyond);
             self.ask_next();
         }
         let is_round_over = self.outstanding.is_empty();
@@ -170,7 +183,7 @@ impl Read {
             if is_round_over {
                 session.handle_round_end(now);
             } else {
-                session.handle_waiting(now);
+                session.handle_waiting(now, self.outstanding.iter());
             }
         }
     }
@@ -225,6 +238,7 @@ impl Read {
         if now >= self.operation.deadline {
             self.timed_out = true;
         } else if self.session.as_mut().is_some_and(|s| s.handle_timeout(now)) {
+            self.owners.append(&mut self.beyond);
             self.to_ask = self.owners.iter().copied().collect();
             self.outstanding = self.owners.iter().copied().collect();
         } else if now >= self.ask_next_at {
@@ -363,6 +377,9 @@ impl Read {
         // next one sends them instead.
         let mut replies = self.replies.values();
         self.wants_all_values |= replies.all(|reply| !reply.left_out.is_empty());
+        if self.live.spans_regions() {
+            self.move_most_useful_first();
+        }
         if let Some(&next) = self.owners.get(self.asked) {
             self.asked += 1;
             self.outstanding.insert(next);
@@ -370,15 +387,52 @@ impl Read {
         }
     }
 
+    /// Sorts the owners that were not asked: first those of a region where too few are left to
+    /// answer, then those of a region that has not answered yet.
+    fn move_most_useful_first(&mut self) {
+        let (mut left, r) = (
+            self.owners.split_off(self.asked),
+            Quorum::Read(self.operation.r),
+        );
+        let may_count = |node| self.has_counted(node) || self.outstanding.contains(node);
+        left.sort_by_key(|&node| {
+            let is_expected = self.live.lacking_beside(node, r, may_count) == 0;
+            (
+                is_expected,
+                self.live.lacking_beside(node, r, |it| self.has_counted(it)) == 0,
+            )
+        });
+        self.owners.append(&mut left);
+    }
+
     /// Returns the number of replies that count towards `r`.
     fn counted(&self) -> u8 {
+        let r = Quorum::Read(self.operation.r);
+        self.live.count(r, |node| self.has_counted(node))
+    }
+
+    fn has_counted(&self, owner: NodeId) -> bool {
         let counts = |reply: &RowsRead| !reply.catching_up || self.operation.local;
-        let has_answered = |node| self.replies.get(&node).is_some_and(counts);
-        self.live
-            .count(Quorum::Read(self.operation.r), has_answered)
+        self.replies.get(&owner).is_some_and(counts)
     }
 
     fn join_replies(&mut self, answered: u8) -> ReadDone {
         answer(&mut self.operation, mem::take(&mut self.replies), answered)
     }
+}
+
+/// Moves the best owners that make up the quorum to the front. Returns how many they are.
+fn move_quorum_first(owners: &mut [NodeId], live: &LiveOwners, r: u8) -> usize {
+    if !live.spans_regions() {
+        return r.into();
+    }
+    let mut chosen = 0;
+    for place in 0..owners.len() {
+        let is_chosen = |node| owners[..chosen].contains(&node);
+        if live.lacking_beside(owners[place], Quorum::Read(r), is_chosen) > 0 {
+            owners[chosen..=place].rotate_right(1);
+            chosen += 1;
+        }
+    }
+    chosen
 }

@@ -1,5 +1,6 @@
 //! The nodes that a write can go to, and what decides which of them count.
 
+use crate::coordinator::relays::Relays;
 use crate::coordinator::{OperationError, Tally, WriteOperation};
 use crate::quorum::LiveOwners;
 use crate::vnode::{Action, Sending};
@@ -15,6 +16,8 @@ pub(crate) struct Routes<'a> {
     pub(crate) reachable: &'a [NodeId],
     /// The other reachable nodes that may stand in for owners, best first. Empty in a strict write.
     pub(crate) stand_ins: Vec<NodeId>,
+    /// `None` if there is only one region.
+    pub(crate) relays: Option<Box<Relays>>,
 }
 
 /// Returns the events of a write.

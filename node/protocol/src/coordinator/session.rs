@@ -6,24 +6,29 @@
 //! so the owners are asked again until the deadline.
 //!
 //! An event is lost if an owner made it and all owners answer repeatedly that they lack it: a disk
-//! or a machine has failed. An event that a stand-in made may still arrive.
+//! or a machine has failed. An event that a stand-in made may still arrive. The owners in
+//! other regions are asked last, but they are asked: an event may still be on the link.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::batch::Held;
 use crate::coordinator::OperationError;
+use crate::coordinator::outbox::Outbox;
 use crate::mutants::mutant;
 use crate::quorum::LiveOwners;
 use crate::time::Time;
 use crdt::dots::DotSet;
-use ring::{NodeId, PreferenceList};
+use ring::NodeId;
 
 /// The events that a session has seen and that no owner is known to hold yet.
 #[derive(Debug)]
 pub(crate) struct MissingEvents {
     dots: DotSet,
-    owners: PreferenceList,
+    owners: Vec<NodeId>,
+    /// Those of them that are in other regions, and how much longer they take to answer.
+    distant: Vec<NodeId>,
+    crossing: Duration,
     /// The makers of these events that were removed from the cluster. They count as owners that
     /// have answered.
     removed: Vec<NodeId>,
@@ -38,7 +43,12 @@ pub(crate) struct MissingEvents {
 
 impl MissingEvents {
     /// Creates the check for a session that has seen these events. `None` if it has seen nothing.
-    pub(crate) fn new(now: Time, seen: Option<&DotSet>, owners: &LiveOwners) -> Option<Self> {
+    pub(crate) fn new(
+        now: Time,
+        seen: Option<&DotSet>,
+        owners: &LiveOwners,
+        out: &Outbox,
+    ) -> Option<Self> {
         mutant!(SessionUnchecked => return None);
         let dots = seen.filter(|seen| !seen.is_empty())?.clone();
         let mut makers: Vec<NodeId> = dots.actors().map(|actor| NodeId(actor.node)).collect();
@@ -47,7 +57,12 @@ impl MissingEvents {
         Some(Self {
             removed: makers,
             dots,
-            owners: *owners.read(),
+            owners: owners.in_read_layout().collect(),
+            distant: owners
+                .in_read_layout()
+                .filter(|it| out.distant.contains(it))
+                .collect(),
+            crossing: out.crossing(),
             begun: now,
             answered: BTreeSet::new(),
             rounds: 0,
@@ -69,11 +84,11 @@ impl MissingEvents {
 
     /// Ends a round: no owner is left to ask. The next round begins after a pause.
     pub(crate) fn handle_round_end(&mut self, now: Time) {
-        let have_all_answered = self.owners.iter().all(|node| self.answered.contains(&node));
+        let have_all_answered = self.owners.iter().all(|node| self.has_answered(*node));
         let mut makers = self.dots.actors();
         let made_by_owners = makers.all(|actor| {
             let maker = NodeId(actor.node);
-            self.owners.contains(maker) || self.removed.contains(&maker)
+            self.owners.contains(&maker) || self.removed.contains(&maker)
         });
         self.is_lost |= have_all_answered
             && made_by_owners
@@ -85,9 +100,23 @@ impl MissingEvents {
     }
 
     /// Limits how long this round waits for the owners that have not answered.
-    pub(crate) fn handle_waiting(&mut self, now: Time) {
+    pub(crate) fn handle_waiting(&mut self, now: Time, owners: impl Iterator<Item = NodeId>) {
+        let patience = self.patience_with(owners);
         self.next_round_at
-            .get_or_insert_with(|| now.after(PEER_TIMEOUT));
+            .get_or_insert_with(|| now.after(patience));
+    }
+
+    fn has_answered(&self, owner: NodeId) -> bool {
+        mutant!(SessionLostAfterLocalOwners => if self.distant.contains(&owner) { return true });
+        self.answered.contains(&owner)
+    }
+
+    fn patience_with(&self, mut owners: impl Iterator<Item = NodeId>) -> Duration {
+        if owners.any(|owner| self.distant.contains(&owner)) {
+            PEER_TIMEOUT + self.crossing
+        } else {
+            PEER_TIMEOUT
+        }
     }
 
     /// Begins the next round if its time has come, and returns whether it did.
@@ -161,7 +190,7 @@ impl CatchUp {
     /// Chooses the next peer to pull from.
     pub(crate) fn next_peer(&mut self, now: Time) -> Option<NodeId> {
         let peer = self.not_asked.pop_front();
-        let until = now.after(PEER_TIMEOUT);
+        let until = now.after(self.missing.patience_with(peer.into_iter()));
         self.pull = Some(PullFrom { peer, until });
         peer
     }

@@ -27,6 +27,11 @@ impl Tally {
         }
     }
 
+    /// Returns whether the write needs its quorum in several regions.
+    pub(crate) fn spans_regions(&self) -> bool {
+        self.owners.spans_regions()
+    }
+
     /// Stops counting the owners of layouts that are older than this one.
     pub fn forget_before(&mut self, layout: LayoutId) {
         self.owners.forget_before(layout);

@@ -13,6 +13,7 @@ use crate::batch::{Held, Input, WriteError};
 use crate::coordinator::join::Joined;
 use crate::coordinator::late_owners::LateOwners;
 use crate::coordinator::outbox::Outbox;
+use crate::coordinator::relays::Relays;
 use crate::coordinator::routes::{
     Routes, changes_bounded_counter, count, dots_of, is_conditional, unavailable,
 };
@@ -37,6 +38,7 @@ pub(crate) struct Write {
     owners: u8,
     /// The owners in all live layouts beside this node.
     other_owners: Vec<NodeId>,
+    relays: Option<Box<Relays>>,
     /// Owners that do not know yet that they are, or lack what the write builds on. `None` while
     /// the owners of the key do not change.
     late_owners: Option<LateOwners>,
@@ -76,12 +78,14 @@ impl Write {
         mut operation: WriteOperation,
         routes: Routes<'_>,
         owners_until: Time,
+        out: &Outbox,
     ) -> Self {
         let Routes {
             here,
             owners,
             reachable,
             mut stand_ins,
+            relays,
         } = routes;
         let stands_in = !owners.read().contains(here);
         stand_ins.retain(|&node| node != here);
@@ -104,7 +108,7 @@ impl Write {
             tally.fail(node);
         }
         let mut failed = unavailable(&operation, &tally, stand_ins.len(), stands_in);
-        let missing = MissingEvents::new(now, operation.session.as_ref(), &owners);
+        let missing = MissingEvents::new(now, operation.session.as_ref(), &owners, out);
         if stands_in && missing.is_some() {
             failed = failed.or(Some(OperationError::SessionBehind));
         }
@@ -114,6 +118,7 @@ impl Write {
             here,
             owners: count(owners.read().len()),
             other_owners: all.into_iter().filter(is_other).collect(),
+            relays: relays.filter(|_| !stands_in),
             late_owners: owners.are_changing().then(LateOwners::default),
             stands_in,
             tally,
@@ -281,17 +286,43 @@ impl Write {
     }
 
     fn send_to_owners(&mut self, request: PeerRequest, out: &mut Outbox) {
-        out.call(
-            self.ticket,
-            &self.other_owners,
-            request,
-            self.operation.deadline,
-        );
+        let (ticket, deadline) = (self.ticket, self.operation.deadline);
+        if let Some(relays) = &mut self.relays {
+            let mut direct = self.other_owners.clone();
+            direct.retain(|owner| !out.distant.contains(owner));
+            if let PeerRequest::Replicate(replicate) = &request {
+                relays.send(ticket, replicate, deadline, out);
+            } else {
+                direct.extend(relays.take_counted());
+            }
+            out.call(ticket, &direct, request, deadline);
+        } else {
+            out.call(ticket, &self.other_owners, request, deadline);
+        }
         self.ask_stand_ins(out);
+    }
+
+    /// Handles a relay's answer which owners have the write. It names none if it has failed.
+    pub(crate) fn handle_relayed(&mut self, relay: NodeId, acked: &[NodeId], out: &mut Outbox) {
+        acked.iter().for_each(|&owner| self.tally.ack(owner));
+        let relays = self.relays.as_mut();
+        if let Some((owners, request)) = relays.and_then(|it| it.handle_answer(relay, acked)) {
+            out.call(self.ticket, &owners, request, self.operation.deadline);
+        }
+    }
+
+    /// Returns whether a node is a relay whose answer is awaited.
+    fn awaits_relay(&self, node: NodeId) -> bool {
+        self.relays
+            .as_ref()
+            .is_some_and(|relays| relays.awaits(node))
     }
 
     /// Handles a node's answer whether it has the write.
     pub(crate) fn handle_ack(&mut self, from: NodeId, acked: bool, out: &mut Outbox) {
+        if self.awaits_relay(from) {
+            return self.handle_relayed(from, &[], out);
+        }
         let is_stand_in = self.stand_ins.is_asked(from);
         match (is_stand_in, acked) {
             (true, true) => self.stand_ins.ack(from),
@@ -343,6 +374,9 @@ impl Write {
             self.ask_stand_ins(out);
         }
         self.ask_late_owners(now, out);
+        while let Some(relay) = self.relays.as_ref().and_then(|it| it.overdue(now)) {
+            self.handle_relayed(relay, &[], out);
+        }
         if let Some(catch_up) = &mut self.catch_up
             && catch_up.handle_timeout(now)
         {
@@ -369,7 +403,11 @@ impl Write {
             let possible = self.tally.possible_towards(w) + self.stand_ins.possible();
             let is_impossible = self.tally.is_impossible() || possible < w;
             let (acks, required) = if acks < w { (acks, w) } else { (owners, pw) };
-            let below = OperationError::BelowQuorum { acks, required };
+            let below = OperationError::BelowQuorum {
+                acks,
+                required,
+                spans_regions: self.tally.spans_regions(),
+            };
             return (self.timed_out || is_impossible).then_some(Err(below));
         }
         if self.operation.read_back.is_some() && self.rows.is_none() {
@@ -391,7 +429,8 @@ impl Write {
         let owners_until = self.owners_until.filter(|_| !self.stand_ins.is_exhausted());
         let catch_up = self.catch_up.as_ref().and_then(CatchUp::poll_timeout);
         let late = self.late_owners.as_ref().and_then(LateOwners::poll_timeout);
-        let earlier = owners_until.into_iter().chain(catch_up).chain(late);
+        let relays = self.relays.as_ref().and_then(|it| it.poll_timeout());
+        let earlier = [owners_until, catch_up, late, relays].into_iter().flatten();
         earlier.fold(self.operation.deadline, Time::min)
     }
 
@@ -404,6 +443,9 @@ impl Write {
         refusal: Refusal,
         out: &mut Outbox,
     ) -> bool {
+        if self.awaits_relay(from) {
+            return false;
+        }
         if let (Refusal::UnknownArchive, Some(whole)) = (refusal, &self.whole) {
             let request = PeerRequest::Replicate(whole.clone());
             out.call(self.ticket, &[from], request, self.operation.deadline);

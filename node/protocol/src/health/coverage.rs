@@ -3,6 +3,9 @@
 //!
 //! A stand-in that reaches no owner at all coordinates sloppy writes too. That is not counted on,
 //! because it ends as soon as its own network works again.
+//!
+//! The clients of each region need a quorum there, so the worst region counts. One of which no node
+//! has reported is left out: it may only be cut off from here.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +14,8 @@ use super::condition::{Condition, Conditions};
 use super::report::{MemberReport, MemberReports};
 use crate::coordinator::MOST_STAND_INS;
 use crate::quorum::{LiveOwners, Quorum, majority};
-use ring::{ClusterId, NodeId, QBits, Ring, RingState, VnodeId};
+use ring::{ClusterId, NodeId, QBits, Region, Ring, RingState, VnodeId};
+use wire::Scope;
 
 /// The number of partitions, by how many of their owners take part.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -48,6 +52,8 @@ pub(super) struct Quorums {
     ring: Ring,
     coordinators: BTreeMap<NodeId, Reach>,
     conditions: Conditions,
+    /// The regions that have all partitions, and of which a node has reported.
+    regions: BTreeSet<Region>,
 }
 
 /// The ring that a coordinator works by, and the nodes that it reaches.
@@ -107,7 +113,15 @@ impl Quorums {
             let ring = ring_by(report.reads(state).id());
             Some((NodeId(node), Reach { ring, nodes }))
         });
+        let reporting = reports
+            .keys()
+            .filter_map(|&node| ring.region_of(NodeId(node)));
+        let is_serving = |region: &&Region| {
+            ring.layouts()
+                .all(|layout| layout.serving_region(region) == *region)
+        };
         Self {
+            regions: reporting.filter(is_serving).cloned().collect(),
             bits: state.newest().q_bits(),
             coordinators: coordinators.collect(),
             ring,
@@ -131,14 +145,32 @@ impl Quorums {
         states.collect()
     }
 
-    /// A client tries one owner after the other, so the best coordinator counts.
     fn state(&self, vnode: VnodeId, group: &BucketGroup) -> PartitionState {
+        let regions = self.regions.iter().filter(|_| self.ring.has_regions());
+        let worst = regions
+            .map(|it| self.state_in(Some(it), vnode, group))
+            .min();
+        worst.unwrap_or_else(|| self.state_in(None, vnode, group))
+    }
+
+    /// A client tries one owner after the other, so the best coordinator of its region counts.
+    fn state_in(
+        &self,
+        region: Option<&Region>,
+        vnode: VnodeId,
+        group: &BucketGroup,
+    ) -> PartitionState {
         let (mut reads, mut writes) = (PartitionState::Unavailable, PartitionState::BelowQuorum);
         for node in self.ring.all_owners(vnode.n, vnode.partition) {
-            let Some(reach) = self.coordinators.get(&node) else {
+            let is_inside = region.is_none() || region == self.ring.region_of(node);
+            let Some(reach) = self.coordinators.get(&node).filter(|_| is_inside) else {
                 continue;
             };
-            let owners = LiveOwners::of(&reach.ring, vnode);
+            let owners = if group.is_strong {
+                LiveOwners::of(&reach.ring, vnode)
+            } else {
+                LiveOwners::in_scope(&reach.ring, vnode, node, Scope::Local)
+            };
             let Some(owners) = owners.filter(|owners| owners.read().contains(node)) else {
                 continue;
             };
@@ -159,7 +191,7 @@ impl Quorums {
     ) -> PartitionState {
         let counts =
             |node| reach.nodes.contains(&node) && self.condition(node).counts_for(group, vnode);
-        let r = group.r.unwrap_or_else(|| owners.majority());
+        let r = self.default_quorum(group.r, owners, vnode);
         // The read of a strong key needs the votes of every live layout.
         let quorum = if group.is_strong {
             Quorum::Write(r)
@@ -183,14 +215,17 @@ impl Quorums {
         group: &BucketGroup,
     ) -> PartitionState {
         let acks = |node| reach.nodes.contains(&node) && self.condition(node).is_writable(vnode);
-        let w = group.w.unwrap_or_else(|| owners.majority());
+        let w = self.default_quorum(group.w, owners, vnode);
         if owners.all().into_iter().all(acks) && !lacks_owners(w, owners, vnode) {
             return PartitionState::Complete;
         }
         let lacking = usize::from(w.saturating_sub(owners.count(Quorum::Write(w), acks)));
         let of_stand_ins = || {
             let (token, _) = vnode.partition.range(self.bits);
-            let stand_ins = reach.ring.stand_ins(vnode.n, token, MOST_STAND_INS);
+            let region = reach.ring.region_of(owners.read().first());
+            let stand_ins = reach
+                .ring
+                .stand_ins_in(region, vnode.n, token, MOST_STAND_INS);
             stand_ins.into_iter().filter(|node| acks(*node)).count()
         };
         if lacking == 0 || (group.is_sloppy && of_stand_ins() >= lacking) {
@@ -198,6 +233,15 @@ impl Quorums {
         } else {
             PartitionState::BelowQuorum
         }
+    }
+
+    /// Returns a bucket's r or w. Nodes report a majority as that of the largest region.
+    fn default_quorum(&self, reported: Option<u8>, owners: &LiveOwners, vnode: VnodeId) -> u8 {
+        let of_largest = majority(self.ring.layout().width(vnode.n));
+        let is_majority = |it: &u8| self.ring.has_regions() && usize::from(*it) == of_largest;
+        reported
+            .filter(|it| !is_majority(it))
+            .unwrap_or_else(|| owners.majority())
     }
 
     /// A node that has not reported but that others reach is taken to be sound.

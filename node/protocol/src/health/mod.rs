@@ -62,7 +62,7 @@ pub struct BucketHealth {
     pub group: BucketGroup,
     /// The states of their partitions.
     pub partitions: Coverage,
-    /// How many owners each key has, in the live layout that gives it the fewest.
+    /// How many owners each key has, in the live layout and region that give it the fewest.
     pub copies: usize,
     /// This many nodes have left that the buckets tolerate less than they were created for.
     pub lacks_nodes: bool,
@@ -82,7 +82,11 @@ impl Assessment {
         let mut worst = BTreeMap::new();
         let mut assessed = Vec::new();
         for group in groups {
-            let widths = ring.layouts().map(|layout| layout.width(group.n));
+            let widths = ring.layouts().flat_map(|layout| {
+                layout
+                    .regions()
+                    .filter_map(|it| layout.width_in(it, group.n))
+            });
             let copies = widths.min().unwrap_or_default();
             let exists = !group.names.is_empty();
             let lacks_nodes = exists && copies < wanted_copies(ring, group.n);
@@ -145,7 +149,9 @@ impl BucketHealth {
 fn wanted_copies(ring: &RingState, n: ReplicaCount) -> usize {
     // A node whose first role gives it no share has never had one.
     let has_left = |role: &NodeRole| !role.may_own() && role.stamp.counter > 1;
-    if ring.roles().iter().any(|(_, role)| has_left(role)) {
+    let regions = ring.roles().regions();
+    let mut roles = ring.roles().iter();
+    if roles.any(|(_, role)| has_left(role) && regions.contains(role.zone.region())) {
         usize::from(n).min(TOLERANT)
     } else {
         0

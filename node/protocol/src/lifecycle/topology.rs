@@ -1,5 +1,7 @@
 //! Which vnodes this node owns, and who else owns them.
 
+use std::collections::BTreeSet;
+
 use crate::batch::StrongScope;
 use crate::shards::Shard;
 use ring::change::Phase;
@@ -13,6 +15,8 @@ pub(crate) struct Topology {
     bits: QBits,
     /// `None` until the node has been told.
     ring: Option<Ring>,
+    /// The nodes in other regions.
+    distant: BTreeSet<NodeId>,
     phase: Phase,
     /// All nodes have filled their new vnodes in the present change of the ring.
     are_filled: bool,
@@ -26,6 +30,7 @@ impl Topology {
             shard,
             bits: QBits::DEFAULT,
             ring: None,
+            distant: BTreeSet::new(),
             phase: Phase::Idle,
             are_filled: false,
             strong: StrongScope::default(),
@@ -73,6 +78,22 @@ impl Topology {
     pub(crate) fn all_owners(&self, id: VnodeId) -> Vec<NodeId> {
         let ring = self.ring.as_ref();
         ring.map_or_else(Vec::new, |ring| ring.all_owners(id.n, id.partition))
+    }
+
+    /// Returns the nodes in other regions.
+    pub(crate) fn distant(&self) -> &BTreeSet<NodeId> {
+        &self.distant
+    }
+
+    /// Is a node in another region?
+    pub(crate) fn is_distant(&self, node: NodeId) -> bool {
+        self.distant.contains(&node)
+    }
+
+    /// Returns the owners of a vnode in each other region. None of the lists is empty.
+    pub(crate) fn distant_owners(&self, id: VnodeId) -> Vec<Vec<NodeId>> {
+        let ring = self.ring.as_ref();
+        ring.map_or_else(Vec::new, |ring| ring.distant_owners(self.node, id))
     }
 
     /// Returns the first owner of a vnode. `None` while the ring changes.
@@ -153,6 +174,7 @@ impl Topology {
 
     pub(crate) fn set_ring(&mut self, ring: Ring) {
         self.bits = ring.layout().q_bits();
+        self.distant = ring.distant_from(self.node);
         self.ring = Some(ring);
     }
 }

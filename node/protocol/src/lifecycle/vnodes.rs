@@ -375,6 +375,7 @@ impl Vnodes {
     ) -> Result<Vnode, SourceError> {
         let mut vnode = Vnode::recover(id, self.vnode_setup(may_lack_writes), source)?;
         vnode.set_owners(self.topology.other_owners(id));
+        vnode.set_distant(self.topology.distant());
         vnode.set_heir(self.topology.heir(id));
         vnode.set_dropped(&self.dropped);
         vnode.set_filling(self.topology.is_filling(id));

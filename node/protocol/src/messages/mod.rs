@@ -3,6 +3,7 @@
 //! | request | reply | purpose |
 //! |---|---|---|
 //! | [`Replicate`] | [`PeerReply::Acked`] | write: new deltas with their dots |
+//! | [`Relay`] | [`PeerReply::Relayed`] | the same for all owners in another region |
 //! | [`Again`] | [`PeerReply::Acked`] | a repeated operation: pull its events if they are missing |
 //! | [`Absorb`] | [`PeerReply::Acked`] | hinted handoff: rows with their dots |
 //! | [`Kept`] | [`PeerReply::Acked`] | deltas, or a repeated operation, for a stand-in |
@@ -31,7 +32,7 @@ use crate::event::Event;
 use crate::keys::{KeyPrefix, RowKey};
 use crdt::dots::DotSet;
 use crdt::{Clock, Dot, Row};
-use ring::VnodeId;
+use ring::{NodeId, VnodeId};
 use wire::Durability;
 
 pub use reading::{Range, ReadRows, RowsRead, Selection};
@@ -81,6 +82,22 @@ pub enum PeerRequest {
     Strong(VnodeId, Box<StrongCall>),
     /// Asks for entries of a journal.
     Journal(CopyJournal),
+    /// Stores new deltas, and forwards them. Only sent behind the gate.
+    Relay(Box<Relay>),
+}
+
+impl PeerRequest {
+    /// Returns the deltas that an owner is asked to store.
+    #[must_use]
+    pub fn as_replicate(&self) -> Option<&Replicate> {
+        if let Self::Replicate(replicate) = self {
+            Some(replicate)
+        } else if let Self::Relay(relay) = self {
+            Some(&relay.replicate)
+        } else {
+            None
+        }
+    }
 }
 
 /// The reply to a [`PeerRequest`].
@@ -104,6 +121,8 @@ pub enum PeerReply {
     Strong(StrongReply),
     /// Answers [`PeerRequest::Journal`]. Without events, the journal knows no more of them.
     Journal(ChangedRows),
+    /// Answers [`PeerRequest::Relay`] with the owners that have acknowledged.
+    Relayed(Vec<NodeId>),
 }
 
 /// Why a peer refused a request.
@@ -167,6 +186,18 @@ pub struct Replicate {
     /// name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub archives: Vec<(usize, u64)>,
+}
+
+/// New deltas for all owners in the receiver's region.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Relay {
+    /// The deltas.
+    pub replicate: Replicate,
+    /// The other owners.
+    pub to: Vec<NodeId>,
+    /// The answer waits until so many have acknowledged, the receiver included, or all have
+    /// answered.
+    pub needed: usize,
 }
 
 /// Asks for rights to spend from a bounded counter. If the receiver grants some, they arrive as a
@@ -263,6 +294,9 @@ pub struct Differences {
     pub unknown: Vec<VnodeId>,
     /// The receiver's own wall clock, uncorrected, in milliseconds since the Unix epoch.
     pub wall_ms: u64,
+    /// Pulls from other regions have brought the receiver something in the last seconds.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pulls_from_afar: bool,
 }
 
 /// A vnode that differs, or whose durable clock has advanced, or that is not fully synced.

@@ -17,7 +17,7 @@ use crate::time::Time;
 use crdt::Clock;
 
 /// The clocks of a vnode in the last seconds, the oldest first: at most one for each [`SPACING`] in
-/// [`OVERDUE`], and two more.
+/// [`OVERDUE`], and two more. Some older ones are kept while another region lacks their events.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ClockHistory {
     recorded: VecDeque<(Time, Clock)>,
@@ -30,16 +30,44 @@ impl ClockHistory {
         if self.recorded.back().is_none_or(is_new) {
             self.recorded.push_back((now, clock.clone()));
         }
-        while self.recorded.get(1).is_some_and(|(at, _)| is_old(now, *at)) {
-            self.recorded.pop_front();
+    }
+
+    /// Forgets old clocks. The first one that each of the `lagging` clocks lacks stays, and later
+    /// ones at distances that grow with their age: some forty in a day.
+    pub(super) fn forget(&mut self, now: Time, lagging: &[&Clock]) {
+        let old = self.recorded.partition_point(|(at, _)| is_old(now, *at));
+        if old < 2 {
+            return;
         }
+        let firsts: Vec<usize> = lagging
+            .iter()
+            .map(|clock| self.first_lacked(clock))
+            .collect();
+        let (mut place, mut last_kept) = (0, None);
+        self.recorded.retain(|(at, _)| {
+            let is_apart = last_kept.is_some_and(|last| at.since(last) >= now.since(*at) / 4);
+            let is_kept = place + 1 >= old || firsts.contains(&place) || is_apart;
+            place += 1;
+            last_kept = if is_kept { Some(*at) } else { last_kept };
+            is_kept
+        });
+    }
+
+    fn first_lacked(&self, clock: &Clock) -> usize {
+        self.recorded.partition_point(|(_, it)| clock.covers(it))
+    }
+
+    /// Returns for how long, at least, this vnode has had an event that another clock lacks.
+    pub(super) fn lag_of(&self, now: Time, clock: &Clock) -> Duration {
+        let first_lacked = self.recorded.get(self.first_lacked(clock));
+        first_lacked.map_or(Duration::ZERO, |(at, _)| now.since(*at))
     }
 
     /// Returns how many events another clock lacks that this vnode has had for [`OVERDUE`]. For as
     /// long after its start a vnode knows of none.
     pub(super) fn overdue_in(&self, now: Time, clock: &Clock) -> u64 {
-        let oldest = self.recorded.front().filter(|(at, _)| is_old(now, *at));
-        oldest.map_or(0, |(_, recorded)| recorded.missing_from(clock).len())
+        let newest = self.recorded.iter().rfind(|(at, _)| is_old(now, *at));
+        newest.map_or(0, |(_, recorded)| recorded.missing_from(clock).len())
     }
 }
 
@@ -110,6 +138,7 @@ mod tests {
         let mut history = ClockHistory::default();
         for second in 0..100 {
             history.record(at(second * 1_000), &seen(if second < 50 { 1 } else { 2 }));
+            history.forget(at(second * 1_000), &[]);
             assert!(history.recorded.len() <= 7);
         }
         assert_eq!(history.recorded.len(), 1);

@@ -59,6 +59,8 @@ pub struct PeerView {
     missing_since: Time,
     /// It was fully synced when it reported its clock.
     pub(crate) is_fully_synced: bool,
+    /// It is in another region.
+    pub(crate) is_distant: bool,
     /// It has become an owner, and was not fully synced since. What it lacks is on its way.
     is_new: bool,
     /// A fingerprint has shown that its clock has changed since.
@@ -126,6 +128,13 @@ impl Owners {
             });
         }
         self.catch_up.end_if_done(self.peers.keys().copied());
+    }
+
+    /// Sets which nodes are in other regions.
+    pub(crate) fn set_distant(&mut self, distant: &BTreeSet<NodeId>) {
+        for (node, view) in &mut self.peers {
+            view.is_distant = distant.contains(node);
+        }
     }
 
     /// Has this vnode been told who the other owners are?
@@ -280,6 +289,17 @@ impl Owners {
         (is_due && !view.missing.is_empty()).then(|| view.missing.clone())
     }
 
+    /// Returns since when events are missing here that a peer has. They may arrive by other ways.
+    pub(crate) fn missing_since(&mut self, peer: NodeId, clock: &Clock) -> Option<Time> {
+        self.catch_up_with(peer, clock);
+        let view = self
+            .peers
+            .get_mut(&peer)
+            .filter(|it| !it.missing.is_empty())?;
+        view.missing = view.missing.difference(clock.dots());
+        (!view.missing.is_empty()).then_some(view.missing_since)
+    }
+
     /// Records that a pull from a peer was answered or has failed. If the peer has more, it is
     /// asked again at once. Otherwise what is still missing waits for the next comparison.
     pub(crate) fn handle_pulled(&mut self, peer: NodeId, has_more: bool, clock: &Clock) {
@@ -307,6 +327,7 @@ impl Owners {
     pub(crate) fn durable_everywhere(&self) -> DotSet {
         let mut everywhere = self.durable.dots().clone();
         for view in self.peers.values() {
+            mutant!(TrimIgnoresDistantOwners => if view.is_distant { continue });
             everywhere = everywhere.intersection(view.durable.dots());
         }
         everywhere
@@ -360,7 +381,10 @@ impl Owners {
 
     /// Remembers this vnode's clock, so that later it is known which events are old.
     pub(crate) fn record_clock(&mut self, now: Time, clock: &Clock) {
+        let distant = self.peers.values().filter(|it| it.is_distant && !it.is_new);
         self.history.record(now, clock);
+        let lagging: Vec<&Clock> = distant.map(|view| &view.clock).collect();
+        self.history.forget(now, &lagging);
     }
 
     /// Returns how far each other owner and this vnode are apart.
@@ -374,6 +398,17 @@ impl Owners {
             };
             (node, lag)
         })
+    }
+
+    /// Returns for how long this vnode has had an event that most of these owners lack.
+    pub(crate) fn lag_of_majority(&self, now: Time, owners: &[NodeId]) -> Duration {
+        let views = owners.iter().filter_map(|owner| self.peers.get(owner));
+        let lags = views.filter(|view| !view.is_new);
+        let mut lags: Vec<_> = lags
+            .map(|view| self.history.lag_of(now, &view.clock))
+            .collect();
+        lags.sort_unstable();
+        lags.get(lags.len() / 2).copied().unwrap_or_default()
     }
 
     /// Records the incarnation under which a peer compares clocks. Returns whether it has

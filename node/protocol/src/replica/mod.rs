@@ -190,6 +190,7 @@ impl Replica {
         self.stand_in().load_hints(source);
         self.ring_work.handle_failure();
         self.syncs.handle_failure();
+        self.peers.forwarded.clear();
         let mut pending = std::mem::take(&mut self.pending);
         self.rights_queue.give_up(&mut pending);
         self.strong.give_up(&mut pending);
@@ -348,13 +349,14 @@ impl Replica {
         self.vnodes.topology.set_ring(ring);
         self.vnodes.drop_unowned(batch);
         self.vnodes.start_new(&owned, batch);
-        let mut peers = BTreeSet::new();
+        let (mut peers, distant) = (BTreeSet::new(), self.vnodes.topology.distant().clone());
         for id in owned {
             let others = self.vnodes.other_owners(id);
             peers.extend(&others);
             let heir = self.vnodes.topology.heir(id);
             if let Some(vnode) = self.vnodes.get_mut(&id) {
                 vnode.set_owners(others);
+                vnode.set_distant(&distant);
                 vnode.set_heir(heir);
             }
         }

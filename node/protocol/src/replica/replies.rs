@@ -33,6 +33,10 @@ impl Replica {
             return self
                 .strong()
                 .handle_reply(id, errand, (from, tag), reply, batch);
+        } else if let Purpose::Forward(to, asked) = call.purpose {
+            let forwarded = &mut self.peers.forwarded;
+            forwarded.handle_reply((to, asked), from, reply.as_ref(), batch);
+            return Ok(());
         } else if let Purpose::Confirm(id) = call.purpose {
             self.watches()
                 .handle_confirmation((id, from), reply.as_ref(), batch);
@@ -84,6 +88,7 @@ impl Replica {
             | (Purpose::Spread, None)
             | (
                 Purpose::Again(_)
+                | Purpose::Forward(..)
                 | Purpose::Hint(_)
                 | Purpose::Scrub(_)
                 | Purpose::Strong(..)
@@ -115,6 +120,7 @@ impl Replica {
             // The requests that waited for these calls have ended, too.
             Purpose::PullKey(..)
             | Purpose::Spread
+            | Purpose::Forward(..)
             | Purpose::Again(_)
             | Purpose::Grant(..)
             | Purpose::Sync(_)

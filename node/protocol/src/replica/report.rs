@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::AddAssign;
+use std::time::Duration;
 
 use crate::journal::Journal;
 use crate::lifecycle::{Quarantine, Unreadable};
@@ -13,7 +14,7 @@ use crate::replication::Past;
 use crate::shards::Shard;
 use crate::time::Time;
 use crate::vnode::Vnode;
-use ring::{NodeId, VnodeId};
+use ring::{NodeId, Region, VnodeId};
 
 /// What watches cost a replica.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -138,6 +139,28 @@ impl Replica {
             .flat_map(|vnode| vnode.owners().lags(now, vnode.clock()))
         {
             lags.entry(peer).or_default().add(lag);
+        }
+        lags
+    }
+
+    /// Returns how far each other region is behind this node: the age of the oldest event here that
+    /// is not known to be at a majority of its owners there.
+    #[must_use]
+    pub fn region_lags(&self, now: Time) -> BTreeMap<Region, Duration> {
+        let topology = &self.vnodes.topology;
+        let Some(ring) = topology.ring().filter(|ring| ring.has_regions()) else {
+            return BTreeMap::new();
+        };
+        let home = ring.region_of(topology.node());
+        let others = ring.newest().regions().filter(|it| Some(*it) != home);
+        let mut lags: BTreeMap<_, _> = others.map(|it| (it.clone(), Duration::ZERO)).collect();
+        for vnode in self.vnodes.awake() {
+            for owners in topology.distant_owners(vnode.id()) {
+                let region = owners.first().and_then(|owner| ring.region_of(*owner));
+                if let Some(lag) = region.and_then(|region| lags.get_mut(region)) {
+                    *lag = vnode.owners().lag_of_majority(now, &owners).max(*lag);
+                }
+            }
         }
         lags
     }

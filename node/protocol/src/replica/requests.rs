@@ -48,6 +48,9 @@ impl Replica {
                     .strong()
                     .handle_request(from, call, id, *request, batch);
             }
+            PeerRequest::Relay(relay) => {
+                return self.replication().relay((from, call), *relay, batch);
+            }
             PeerRequest::Replicate(replicate) => {
                 self.replication().replicate(from, &replicate, batch)?
             }
@@ -61,7 +64,9 @@ impl Replica {
                 PeerReply::Acked
             }
             PeerRequest::Compare(prints) => {
-                let differences = self.replication().differences(from, &prints);
+                let differences = self
+                    .replication()
+                    .differences(batch.now.time, from, &prints);
                 self.peers.compare_hurried(&mut self.vnodes, batch);
                 PeerReply::Differences(differences)
             }

@@ -5,6 +5,7 @@ mod config;
 mod confirmation;
 mod pace;
 mod peers;
+mod relay;
 mod stamps;
 mod wall_clock;
 
@@ -15,10 +16,11 @@ use crate::keys::KeyPrefix;
 use crate::lifecycle::Vnodes;
 use crate::messages::{
     Absorb, Bundle, Change, Differences, Fingerprint, PeerReply, PeerRequest, PullKey, Refusal,
-    Replicate,
+    Relay, Replicate,
 };
 use crate::mutants::mutant;
 use crate::storage::SourceError;
+use crate::time::Time;
 use crdt::kinds::Leaf;
 use ring::{NodeId, VnodeId};
 use wire::Durability;
@@ -237,22 +239,44 @@ impl Replication<'_> {
         if changes.is_empty() {
             return;
         }
-        for peer in self.vnodes.other_owners(id) {
-            let replicate = Replicate {
-                vnode: id,
-                durability: Durability::Memory,
-                changes: changes.to_vec(),
-                archives: Vec::new(),
-            };
-            let request = PeerRequest::Replicate(replicate);
+        let replicate = || Replicate {
+            vnode: id,
+            durability: Durability::Memory,
+            changes: changes.to_vec(),
+            archives: Vec::new(),
+        };
+        let mut neighbours = self.vnodes.other_owners(id);
+        neighbours.retain(|owner| !self.vnodes.topology.is_distant(*owner));
+        for peer in neighbours {
+            let request = PeerRequest::Replicate(replicate());
             self.peers.call(peer, Purpose::Spread, request, batch);
+        }
+        for mut to in self.vnodes.topology.distant_owners(id) {
+            let reachable = to.iter().position(|it| self.peers.is_reachable(*it));
+            let relay = to.remove(reachable.unwrap_or(0));
+            let (replicate, needed) = (replicate(), 0);
+            let request = PeerRequest::Relay(Box::new(Relay {
+                replicate,
+                to,
+                needed,
+            }));
+            self.peers.notify(relay, request, batch);
         }
     }
 
     /// Returns which of a peer's vnodes differ from those of this node.
-    pub(crate) fn differences(&mut self, from: NodeId, prints: &[Fingerprint]) -> Differences {
+    pub(crate) fn differences(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        prints: &[Fingerprint],
+    ) -> Differences {
         let mut differences = Differences {
             wall_ms: self.hlc.own_wall_ms(),
+            pulls_from_afar: self
+                .peers
+                .pulled_from_afar
+                .is_some_and(|at| now.since(at) < self.config.patience),
             ..Differences::default()
         };
         for print in prints {

@@ -9,6 +9,7 @@ use crate::keys::KeyPrefix;
 use crate::lifecycle::Vnodes;
 use crate::messages::{CopyJournal, Fingerprint, PeerReply, PeerRequest};
 use crate::replication::confirmation::WaitingRequest;
+use crate::replication::relay::Forwarded;
 use crate::time::Time;
 use ring::{NodeId, VnodeId};
 
@@ -20,6 +21,9 @@ pub(crate) struct Peers {
     calls: BTreeMap<u64, Call>,
     next_tag: u64,
     call_timeout: Duration,
+    pub(crate) forwarded: Forwarded,
+    /// When a pull from another region last brought something.
+    pub(crate) pulled_from_afar: Option<Time>,
 }
 
 impl Peers {
@@ -29,6 +33,8 @@ impl Peers {
             calls: BTreeMap::new(),
             next_tag: 0,
             call_timeout,
+            forwarded: Forwarded::default(),
+            pulled_from_afar: None,
         }
     }
 
@@ -167,17 +173,26 @@ impl Peers {
         request: PeerRequest,
         batch: &mut Batch<'_>,
     ) -> u64 {
-        let tag = self.next_tag;
-        self.next_tag += 1;
-        let deadline = batch.now.time.after(self.call_timeout);
+        let tag = self.notify(to, request, batch);
         let call = Call {
             peer: to,
             purpose,
             begun: batch.now.time,
-            deadline,
+            deadline: batch.now.time.after(self.call_timeout),
         };
         self.calls.insert(tag, call);
-        let until = deadline;
+        tag
+    }
+
+    /// Sends a request whose reply is ignored. Returns its tag.
+    pub(crate) fn notify(
+        &mut self,
+        to: NodeId,
+        request: PeerRequest,
+        batch: &mut Batch<'_>,
+    ) -> u64 {
+        let (tag, until) = (self.next_tag, batch.now.time.after(self.call_timeout));
+        self.next_tag += 1;
         batch.outputs.push(Output::Call {
             to,
             tag,
@@ -185,6 +200,14 @@ impl Peers {
             until,
         });
         tag
+    }
+
+    /// Returns when a peer last said that it pulls from other regions.
+    pub(crate) fn last_pull_from_afar(&self, peer: NodeId) -> Time {
+        self.states
+            .get(&peer)
+            .map(|it| it.pulled_from_afar)
+            .unwrap_or_default()
     }
 }
 
@@ -202,6 +225,8 @@ pub(crate) struct PeerState {
     pub(crate) silent_since: Option<Time>,
     /// Since when the peer cannot be reached; `None` if the last comparison reached it.
     pub(crate) cut_since: Option<Time>,
+    /// When the peer last said that it pulls from other regions.
+    pub(crate) pulled_from_afar: Time,
     /// The vnodes in which the peer lags far behind this node, as last heard.
     pub(crate) behind: BTreeSet<VnodeId>,
     /// Vnodes to compare as soon as the comparison in progress is answered.
@@ -217,6 +242,7 @@ impl PeerState {
             compared: BTreeMap::new(),
             silent_since: Some(now),
             cut_since: None,
+            pulled_from_afar: Time::default(),
             behind: BTreeSet::new(),
             hurried: BTreeSet::new(),
         }
@@ -266,6 +292,8 @@ pub(crate) enum Purpose {
     Page(VnodeId),
     /// To send events that no client asked for.
     Spread,
+    /// To forward the write that this peer has sent with this call.
+    Forward(NodeId, u64),
     /// To pull what is missing of a repeated operation.
     Again(Box<WaitingRequest>),
     /// To get rights of a bounded counter.
@@ -322,6 +350,7 @@ impl Purpose {
             Self::Pull(_) | Self::PullKey(..) | Self::Page(_) => true,
             Self::Compare
             | Self::Spread
+            | Self::Forward(..)
             | Self::Grant(..)
             | Self::Sync(_)
             | Self::Again(_)
@@ -342,6 +371,7 @@ impl Call {
             Purpose::Compare
             | Purpose::PullKey(..)
             | Purpose::Spread
+            | Purpose::Forward(..)
             | Purpose::Grant(..)
             | Purpose::Sync(_)
             | Purpose::Again(_)

@@ -7,7 +7,8 @@
 //!   PullKey         ------>  brings that row for certain, if it has not come yet
 //! ```
 //!
-//! The owner with the most rights is asked first, and then as many others as are needed. If an
+//! The owner with the most rights is asked first, and then as many others as are needed; those in
+//! other regions last. If an
 //! owner does not answer at once, the next one is asked too.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -162,9 +163,13 @@ impl RightsHandler<'_> {
         if let Ok(Some(shortage)) = &shortage {
             vnode.note_uneven(&shortage.counter);
         }
-        let Ok(Some(shortage)) = self.vnodes.checked(id, shortage)? else {
+        let Ok(Some(mut shortage)) = self.vnodes.checked(id, shortage)? else {
             return Ok(None);
         };
+        let topology = &self.vnodes.topology;
+        shortage
+            .holders
+            .sort_by_key(|it| topology.is_distant(it.node));
         let counter = (id, shortage.counter.clone());
         let retry_at = self.with_search(&counter, |handler, search| {
             let plan = handler.ask_owners(&counter, &shortage, search, batch);

@@ -168,6 +168,7 @@ impl Dispatcher {
             (Some(PeerReply::Differences(mut all)), PeerReply::Differences(more)) => {
                 all.differing.extend(more.differing);
                 all.unknown.extend(more.unknown);
+                all.pulls_from_afar |= more.pulls_from_afar;
                 PeerReply::Differences(all)
             }
             (Some(PeerReply::Differences(_)) | None, reply) => reply,
@@ -186,6 +187,7 @@ impl Dispatcher {
 fn vnode_of(request: &PeerRequest) -> Option<VnodeId> {
     Some(match request {
         PeerRequest::Replicate(replicate) => replicate.vnode,
+        PeerRequest::Relay(relay) => relay.replicate.vnode,
         PeerRequest::Again(again) => again.vnode,
         PeerRequest::Keep(kept) => kept.vnode(),
         PeerRequest::Grant(grant) => grant.vnode,

@@ -10,11 +10,11 @@
 
 use std::time::Duration;
 
+use super::ASK_AGAIN;
 use super::decide::Attempt;
 use super::partition::{Halt, Next, Owner};
 use super::takeover::{Role, Term};
 use super::votes::Round;
-use super::{ASK_AGAIN, PATIENCE};
 use crate::batch::{Output, Pending};
 use crate::messages::{
     PeerReply, Refusal, StrongCall, StrongCommand, StrongError, StrongFailure, StrongReply,
@@ -196,7 +196,8 @@ impl Owner<'_, '_> {
             } if term.is_none() && self.other_proposer().is_none_or(|node| node == call.0) => {
                 // The call stays open: a proposer that is only slow still answers it.
                 if overdue_at <= now {
-                    (self.state.suspect, overdue_at) = (Some(call.0), now.after(PATIENCE));
+                    (self.state.suspect, overdue_at) =
+                        (Some(call.0), now.after(self.state.view.patience));
                 }
                 next.wake(overdue_at);
                 Step::Forwarded { call, overdue_at }
@@ -253,10 +254,15 @@ impl Owner<'_, '_> {
                 left_ms,
             };
             let call = (proposer, self.call(proposer, Errand::Job(number), forward));
-            let overdue_at = now.after(PATIENCE.saturating_add(job.command.action.wait()));
+            let overdue_at = now.after(
+                self.state
+                    .view
+                    .patience
+                    .saturating_add(job.command.action.wait()),
+            );
             (job.step, job.may_be_applied) = (Step::Forwarded { call, overdue_at }, true);
             next.wake(overdue_at);
-        } else if !is_ready && now.since(job.since) >= PATIENCE {
+        } else if !is_ready && now.since(job.since) >= self.state.view.patience {
             let has_room = self.config.limits.room.takes_writes();
             job.step = Step::Done(Err(if has_room {
                 StrongError::NotReady

@@ -233,3 +233,5 @@ fn refuse(waiting: Pending, refusal: Refusal, pending: &mut Vec<Pending>, batch:
 const ASK_AGAIN: Duration = Duration::from_millis(25);
 /// How long a proposer counts as active after it was heard, and how long it may take to answer.
 const PATIENCE: Duration = Duration::from_millis(200);
+/// The same with several regions, where a forwarded command takes two round trips between them.
+const PATIENCE_ACROSS_REGIONS: Duration = Duration::from_secs(1);

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::{PATIENCE, PATIENCE_ACROSS_REGIONS};
 use crate::messages::Standing;
 use crate::mutants::mutant;
 use crate::quorum::{LiveOwners, Quorum};
@@ -23,6 +25,8 @@ pub(super) struct View {
     pub(super) others: Vec<NodeId>,
     /// The owners in the oldest live layout.
     pub(super) oldest: Vec<NodeId>,
+    /// How long a proposer may be silent before another owner takes over.
+    pub(super) patience: Duration,
 }
 
 /// A question to the other owners, and their answers.
@@ -63,6 +67,11 @@ impl View {
             here,
             digest: xxh3_64(&bytes),
             others,
+            patience: if ring.has_regions() {
+                PATIENCE_ACROSS_REGIONS
+            } else {
+                PATIENCE
+            },
             oldest: lists
                 .iter()
                 .min_by_key(|(layout, _)| *layout)?

@@ -1,9 +1,9 @@
 //! Giving votes, and collecting them.
 
+use super::ASK_AGAIN;
 use super::partition::{Halt, Next, Owner};
 use super::poll::Poll;
 use super::takeover::Role;
-use super::{ASK_AGAIN, PATIENCE};
 use crate::batch::{Output, Pending};
 use crate::keys::{RowKey, StrongRow};
 use crate::messages::{
@@ -48,7 +48,10 @@ impl Owner<'_, '_> {
         let busy_with = if is_ready && matches!(self.state.role, Role::Proposer(_)) {
             Some(self.state.view.here)
         } else {
-            let recent = self.state.heard.filter(|&(_, at)| now.since(at) < PATIENCE);
+            let recent = self
+                .state
+                .heard
+                .filter(|&(_, at)| now.since(at) < self.state.view.patience);
             recent.map(|(proposer, _)| proposer)
         };
         let standing = self.read(|vnode, stage| {

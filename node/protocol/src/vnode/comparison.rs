@@ -36,6 +36,11 @@ impl Vnode {
         self.owners.set_peers(&others);
     }
 
+    /// Sets which nodes are in other regions, after the owners.
+    pub(crate) fn set_distant(&mut self, distant: &BTreeSet<NodeId>) {
+        self.owners.set_distant(distant);
+    }
+
     /// The other owners and what is known of them.
     pub fn peers(&self) -> impl Iterator<Item = (NodeId, &PeerView)> {
         self.owners.peers()
@@ -205,6 +210,11 @@ impl Vnode {
             want,
             have: self.clock.clone(),
         })
+    }
+
+    /// Returns since when events are missing here that a peer has.
+    pub(crate) fn missing_since(&mut self, peer: NodeId) -> Option<Time> {
+        self.owners.missing_since(peer, &self.clock)
     }
 
     /// Handles the end of a pull from a peer, answered or not. `more` says that the peer has more

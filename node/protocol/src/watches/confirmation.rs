@@ -2,7 +2,7 @@
 //! leave a cursor that no owner can continue.
 //!
 //! The pages of a vnode share their calls: each owner is asked about the whole clock, once at a
-//! time. One that lacks events pulls them before it answers.
+//! time. One that lacks events pulls them before it answers. Only owners in this region count.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,6 +11,7 @@ use super::WatchHandler;
 use crate::batch::Batch;
 use crate::messages::{Again, ChangePage, PeerReply, PeerRequest, Poll, PollAnswer, Refusal};
 use crate::mutants::mutant;
+use crate::owners::PeerView;
 use crate::replication::{Peers, Purpose};
 use crate::time::Time;
 use crate::vnode::Vnode;
@@ -73,19 +74,19 @@ impl Round {
     fn count(&self, held: &Held, vnode: &Vnode) -> (usize, usize) {
         mutant!(ShownUnconfirmed => return (1, 1));
         let shown = &held.page.position.shown;
-        let holders = vnode.peers().filter(|(node, view)| {
+        let holders = neighbours(vnode).filter(|(node, view)| {
             let has_confirmed = |owner: &Owner| owner.holds.covers(shown);
             view.durable().dots().covers(shown) || self.owners.get(node).is_some_and(has_confirmed)
         });
         (
             1 + holders.count(),
-            usize::from(held.r).min(1 + vnode.peers().count()),
+            usize::from(held.r).min(1 + neighbours(vnode).count()),
         )
     }
 
     fn ask(&mut self, vnode: &Vnode, peers: &mut Peers, batch: &mut Batch<'_>) {
         let (id, clock) = (vnode.id(), vnode.clock().dots());
-        for (node, view) in vnode.peers() {
+        for (node, view) in neighbours(vnode) {
             let owner = self.owners.entry(node).or_default();
             let dots = clock.difference(view.durable().dots());
             if owner.asked.is_none()
@@ -214,6 +215,10 @@ impl WatchHandler<'_> {
             unconfirmed.by_vnode.insert(id, round);
         }
     }
+}
+
+fn neighbours(vnode: &Vnode) -> impl Iterator<Item = (NodeId, &PeerView)> {
+    vnode.peers().filter(|(_, view)| !view.is_distant)
 }
 
 /// The bytes of all pages that wait. Further polls wait unread.

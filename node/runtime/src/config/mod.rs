@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use protocol::retries::RetryWindow;
-use ring::{Address, MemberName, QBits, ReplicaCount, Zone};
+use ring::{Address, MemberName, QBits, Region, ReplicaCount, Zone};
 
 pub use error::ConfigError;
 pub use units::{DiskShare, RowCount, ShardCount, Size, TimeSpan};
@@ -53,7 +53,10 @@ pub struct NodeSection {
     #[serde(deserialize_with = "units::path")]
     pub data_dir: PathBuf,
     /// The failure domain.
+    #[serde(deserialize_with = "units::zone")]
     pub zone: Zone,
+    /// The region that the zone is in.
+    pub region: Region,
     /// Its share of the data, relative to the other nodes' weights.
     pub weight: u32,
     /// Nodes to contact if none of the known members can be reached.
@@ -264,6 +267,7 @@ impl Default for NodeSection {
             name: MemberName::default(),
             data_dir: PathBuf::from("/var/lib/starling"),
             zone: Zone::default(),
+            region: Region::default(),
             weight: 100,
             seeds: Vec::new(),
             shards: ShardCount::ONE,

@@ -117,6 +117,11 @@ pub(super) fn path<'de, D: Deserializer<'de>>(source: D) -> Result<PathBuf, D::E
     Ok(text.into())
 }
 
+/// Parses the name of a zone alone. Its region has a key of its own.
+pub(super) fn zone<'de, D: Deserializer<'de>>(source: D) -> Result<ring::Zone, D::Error> {
+    ring::Zone::new(String::deserialize(source)?).map_err(D::Error::custom)
+}
+
 /// How many rows one operation may change: 1 to 100,000.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "u32", into = "u32")]

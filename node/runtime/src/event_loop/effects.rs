@@ -109,6 +109,7 @@ impl EventLoop {
                 local_health,
             } => {
                 members.iter().for_each(|member| metrics.show(member));
+                self.metrics.regions.show_members(&members);
                 metrics.health.set(local_health.into());
                 self.metrics
                     .verdict

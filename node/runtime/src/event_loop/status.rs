@@ -1,6 +1,7 @@
 //! What only the runtime can say of a node: its statistics, its readiness and its connections.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use super::EventLoop;
 use crate::http::Statistics;
@@ -9,7 +10,7 @@ use protocol::cluster::Gate;
 use protocol::control::{Reports, Subject};
 use protocol::health::{Condition, Impairment};
 use protocol::time::Time;
-use ring::VnodeId;
+use ring::{Region, VnodeId};
 use wire::{Formats, HintStatus, NodeStatus, Overdue, Response, ScrubStatus, Vitals, VnodeStatus};
 
 impl EventLoop {
@@ -87,6 +88,12 @@ impl EventLoop {
         let statistics = self.health.statistics();
         let lags = statistics.lags.iter();
         let overdue = lags.filter(|(_, lag)| lag.overdue_there > 0);
+        let in_ms = |(region, lag): (&Region, &Duration)| {
+            (
+                region.to_string(),
+                u64::try_from(lag.as_millis()).unwrap_or(u64::MAX),
+            )
+        };
         let state = self.control.state();
         Response::NodeStatus(NodeStatus {
             formats: state.map(|state| Formats {
@@ -100,6 +107,7 @@ impl EventLoop {
                 free_bytes: statistics.free_bytes,
                 failures: self.metrics.requests.failures(),
                 latencies: self.metrics.requests.latencies(),
+                region_lags_ms: statistics.region_lags.iter().map(in_ms).collect(),
                 settings: self.config.borrow().shared_settings(),
             }),
             status,

@@ -101,6 +101,10 @@ impl Statistics {
             of_peer.missing_there += lag.missing_there;
             of_peer.overdue_there += lag.overdue_there;
         }
+        for (region, &lag) in &other.region_lags {
+            let known = self.region_lags.entry(region.clone()).or_default();
+            *known = lag.max(*known);
+        }
         self.stamps_ahead += other.stamps_ahead;
         self.room = self.room.max(other.room);
         self.scrub = ScrubCounts {

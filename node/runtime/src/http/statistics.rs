@@ -2,6 +2,7 @@
 //! committer publishes them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use crdt::clock::ClockSize;
 use protocol::disk_space::Room;
@@ -10,7 +11,7 @@ use protocol::replica::{Lag, LogUsage, Quarantine, Replica, ScrubCounts, Unreada
 use protocol::storage::Table;
 use protocol::time::Time;
 use protocol::vnode::Vnode;
-use ring::{NodeId, VnodeId};
+use ring::{NodeId, Region, VnodeId};
 use store::{Backlog, EngineStatistics};
 
 /// The state of a node's vnodes and store at one moment.
@@ -47,6 +48,8 @@ pub(crate) struct Statistics {
     pub(crate) hints_damaged: BTreeSet<String>,
     /// This node's events that each peer lacks, and vice versa.
     pub(crate) lags: BTreeMap<NodeId, Lag>,
+    /// How far each other region is behind this node.
+    pub(crate) region_lags: BTreeMap<Region, Duration>,
     /// The approximate number of rows.
     pub(crate) rows: u64,
     /// The number of events in the dotlog.
@@ -145,6 +148,7 @@ impl Statistics {
             hints_delivered: replica.hints().delivered(),
             hints_damaged: damaged_hints(replica.hints()),
             lags: replica.lags(now),
+            region_lags: replica.region_lags(now),
             rows: engine.rows_of(Table::Data),
             events: replica.awake().map(Vnode::logged_events).sum(),
             log: replica.log_usage(),

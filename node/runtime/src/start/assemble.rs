@@ -214,7 +214,7 @@ fn control_setup(opened: &Opened, started: &Started) -> ControlSetup {
             node: opened.here.node,
             name: node.name.clone(),
             addresses,
-            zone: node.zone.clone(),
+            zone: node.zone.clone().in_region(node.region.clone()),
             weight: node.weight,
         },
         http: particular(started.http),

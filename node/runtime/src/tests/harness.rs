@@ -230,6 +230,7 @@ impl Caller<'_> {
             timeout_ms: 5_000,
             sloppy: None,
             pw: None,
+            scope: wire::Scope::Local,
         };
         self.ask(&Request::Write(write))
     }
@@ -262,6 +263,7 @@ fn read(name: &str) -> ReadRequest {
         timeout_ms: 5_000,
         pr: None,
         monotonic: false,
+        scope: wire::Scope::Local,
     }
 }
 

@@ -207,7 +207,7 @@ fn zones(summary: &Summary) -> Vec<Finding> {
         layout
             .q_bits()
             .partitions()
-            .filter_map(move |it| layout.owners(n, it))
+            .flat_map(move |it| layout.owners_by_region(n, it).map(|(_, owners)| owners))
     });
     let lists: Vec<_> = lists.collect();
     if members.iter().filter(|it| it.status.vnodes > 0).count() == 2 {
@@ -219,7 +219,7 @@ fn zones(summary: &Summary) -> Vec<Finding> {
     }
     let mut zones: BTreeMap<&str, Vec<&MemberSummary>> = BTreeMap::new();
     for member in members {
-        zones.entry(&member.status.zone).or_default().push(member);
+        zones.entry(&member.zone).or_default().push(member);
     }
     let finding = |(zone, inside): (&str, Vec<&MemberSummary>)| {
         let is_outside = |node: &NodeId| inside.iter().all(|it| it.status.node != node.0);

@@ -64,7 +64,7 @@ pub(super) fn decode_member(bytes: &[u8]) -> ReadResult<Member> {
         return Err(MalformedMessage::Record);
     }
     let mut reader = Reader::new(bytes);
-    let mut member = Member {
+    let member = Member {
         id: NodeId(reader.u64()?),
         incarnation: read_incarnation(&mut reader)?,
         state: if reader.flag()? {
@@ -87,8 +87,8 @@ pub(super) fn decode_member(bytes: &[u8]) -> ReadResult<Member> {
         hlc_offset_ms: unzigzag(reader.varint()?),
         extension: Vec::new(),
     };
-    let tail = Member::of_tail(reader.rest());
-    (member.stage, member.extension) = tail.ok_or(MalformedMessage::Record)?;
+    let member = member.with_tail(reader.rest());
+    let member = member.ok_or(MalformedMessage::Record)?;
     member
         .check()
         .map_err(|_refused| MalformedMessage::Record)?;

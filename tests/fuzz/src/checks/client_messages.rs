@@ -188,6 +188,7 @@ pub(super) fn write(kind: Kind, sequence: u64) -> WriteRequest {
         timeout_ms: TIMEOUT_MS,
         sloppy: None,
         pw: None,
+        scope: wire::Scope::Local,
     }
 }
 
@@ -220,6 +221,7 @@ pub(super) fn read(kind: Kind, part: Part) -> ReadRequest {
         timeout_ms: TIMEOUT_MS,
         pr: None,
         monotonic: false,
+        scope: wire::Scope::Local,
     }
 }
 
@@ -244,6 +246,7 @@ pub(super) fn scan(kind: Kind) -> ScanRequest {
         },
         r: None,
         timeout_ms: TIMEOUT_MS,
+        scope: wire::Scope::Local,
     }
 }
 
@@ -254,6 +257,7 @@ pub(super) fn keys(kind: Kind) -> KeysRequest {
         cursor: None,
         r: None,
         timeout_ms: TIMEOUT_MS,
+        scope: wire::Scope::Local,
     }
 }
 
@@ -265,6 +269,7 @@ pub(super) fn contents(kind: Kind) -> ContentsRequest {
         cursor: None,
         r: None,
         timeout_ms: TIMEOUT_MS,
+        scope: wire::Scope::Local,
     }
 }
 

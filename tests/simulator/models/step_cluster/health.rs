@@ -249,6 +249,7 @@ impl Run {
                 read_back: None,
                 session: None,
                 deadline,
+                scope: wire::Scope::Local,
             })
         } else {
             let selection = Selection::Key(prefix);

@@ -127,6 +127,8 @@ pub(crate) struct Committed<'a> {
 pub(crate) struct AnsweredRead<'a> {
     pub(crate) subject: usize,
     pub(crate) r: u8,
+    /// The region in which it has its quorum; `None` for each.
+    pub(crate) region: Option<usize>,
     /// When the coordinator began the read.
     pub(crate) began: Instant,
     pub(crate) done: &'a ReadDone,

@@ -15,6 +15,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
         done,
         subject,
         began,
+        region,
         is_monotonic: true,
         ..
     }) = observation
@@ -23,7 +24,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
     };
     // Nodes hide expired versions by their own clocks, so these may disappear at different times.
     let is_permanent = |dot| ledger.entry(dot).is_some_and(|e| e.expires_ms.is_none());
-    for MonotonicResult { versions, gone, .. } in earlier_reads(ledger, *subject, *began) {
+    for MonotonicResult { versions, gone, .. } in earlier_reads(ledger, *subject, *region, *began) {
         for &dot in versions.iter().filter(|dot| is_permanent(**dot)) {
             is_seen(dot, done, ledger).map_err(|what| {
                 format!("a monotonic read shows less than an earlier one: {what}")
@@ -43,8 +44,10 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
 pub(crate) fn earlier_reads(
     ledger: &Ledger,
     subject: usize,
+    region: Option<usize>,
     began: Instant,
 ) -> impl Iterator<Item = &MonotonicResult> {
     let shown = ledger.shown(subject).iter();
+    let shown = shown.filter(move |it| it.region.zip(region).is_none_or(|(a, b)| a == b));
     shown.filter(move |shown| shown.at <= began && shown.revoked == ledger.revoked())
 }

@@ -1,4 +1,5 @@
-//! If `r + w > n`, a read sees every acknowledged write, or what replaced it.
+//! If `r + w > n`, a read sees every acknowledged write, or what replaced it. With regions, that
+//! holds if one region is in the scopes of both.
 //!
 //! This is guaranteed while at least `w` of the nodes that acknowledged the write are still bound
 //! by their acknowledgement when the read begins. A crash releases a node from it if the crash
@@ -52,8 +53,15 @@ pub(crate) fn must_see(answered: &AnsweredRead<'_>, acked: &Acked, ledger: &Ledg
     let is_logged = ledger.operations[acked.operation].durability >= Durability::Wal;
     let is_strict = is_logged && ledger.plan.waits_for_all && !ledger.has_unknown_loss;
     let needed = if is_strict { 1 } else { usize::from(acked.w) };
-    let holding = |dot| ledger.owners_holding(dot, answered.subject, answered.began);
-    let is_held = acked.dots.iter().all(|&dot| holding(dot) >= needed);
+    let regions = 0..ledger.plan.regions.count;
+    let is_in = |scope: Option<usize>, region| scope.is_none_or(|it| it == region);
+    let mut shared = regions.filter(|&it| is_in(answered.region, it) && is_in(acked.region, it));
+    // Counting the holders alone would excuse a write that never had its quorum in the region.
+    let is_intact = ledger.plan.regions.count > 1 && acked.revoked == Some(ledger.revoked());
+    let is_held = shared.any(|region| {
+        let holding = |dot| ledger.owners_holding(dot, answered.subject, region, answered.began);
+        is_intact || acked.dots.iter().all(|&dot| holding(dot) >= needed)
+    });
     acked.at <= answered.began && overlaps && is_held
 }
 

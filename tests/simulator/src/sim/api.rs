@@ -62,6 +62,7 @@ impl Simulation {
                 timeout_ms,
                 pr: None,
                 monotonic: asked.is_monotonic,
+                scope: asked.scope,
             })
         } else {
             SessionWork::Write(WriteRequest {
@@ -80,6 +81,7 @@ impl Simulation {
                 timeout_ms,
                 sloppy: Some(asked.min_owners.is_some()),
                 pw: asked.min_owners,
+                scope: asked.scope,
             })
         };
         encode(&match work {

@@ -17,6 +17,8 @@ use wire::Siblings;
 pub(crate) struct Attempt {
     pub(crate) operation: usize,
     pub(crate) client: usize,
+    /// The coordinator.
+    pub(crate) node: usize,
     pub(crate) began: Instant,
     /// How long the client waits.
     pub(crate) until: Instant,
@@ -82,6 +84,7 @@ impl Simulation {
                 vnode,
                 selection,
                 r: asked.quorum,
+                scope: Some(asked.scope),
                 local: false,
                 is_costly: operation.is_multiple_of(8),
                 repair: Some(subject.prefix.clone()),
@@ -115,6 +118,7 @@ impl Simulation {
             command,
             w,
             pw,
+            scope: self.ledger.operations[operation].scope,
             sloppy,
             durability,
             read_back,

@@ -182,6 +182,7 @@ impl Simulation {
             Attempt {
                 operation,
                 client,
+                node: to,
                 began: now,
                 revoked: self.ledger.revoked(),
                 until: self.nodes[to].virtual_time(order.deadline()),
@@ -260,27 +261,10 @@ impl Simulation {
         let Some(attempt) = self.attempts.get(&ticket).cloned() else {
             return;
         };
+        self.check_failure(&attempt, &outcome);
         match &outcome {
             OperationResult::Read(Ok(done)) => self.observe_read(&attempt, done),
-            OperationResult::Written(Ok(done)) => {
-                let Attempt {
-                    operation, dots, ..
-                } = attempt;
-                let asked = &self.ledger.operations[operation];
-                let w = match asked.min_owners {
-                    // Later reads overlap with the owners that have the write, not with stand-ins.
-                    Some(_) => done.acks - done.stand_ins,
-                    None => asked.quorum,
-                };
-                self.coverage
-                    .add("a stand-in acknowledged a write", u64::from(done.stand_ins));
-                self.ledger.ack(Acked {
-                    operation,
-                    dots,
-                    w,
-                    at: now,
-                });
-            }
+            OperationResult::Written(Ok(done)) => self.record_ack(&attempt, done),
             OperationResult::Written(Err(OperationError::BelowQuorum { .. })) => {
                 self.coverage.count("a write was applied below its quorum");
             }
@@ -300,6 +284,27 @@ impl Simulation {
         });
         let result = Some(outcome);
         self.answer(attempt.client, ticket, Answer { result, response });
+    }
+
+    fn record_ack(&mut self, attempt: &Attempt, done: &WriteDone) {
+        let asked = &self.ledger.operations[attempt.operation];
+        let w = match asked.min_owners {
+            // Later reads overlap with the owners that have the write, not with stand-ins.
+            Some(_) => done.acks - done.stand_ins,
+            None => asked.quorum,
+        };
+        self.coverage
+            .add("a stand-in acknowledged a write", u64::from(done.stand_ins));
+        let acked = Acked {
+            operation: attempt.operation,
+            dots: attempt.dots.clone(),
+            w,
+            region: self.region_of_attempt(attempt),
+            revoked: (!done.repeated).then_some(attempt.revoked),
+            at: self.queue.now(),
+        };
+        self.check_quorums(&acked);
+        self.ledger.ack(acked);
     }
 
     /// Delivers the outcome of an attempt to its client.

@@ -8,6 +8,7 @@ use super::node::SimProcess;
 use super::operators::Command;
 use super::plan::Plan;
 use super::queue::{Instant, MS};
+use super::regions::zone_of;
 use super::simulation::{CLUSTER, SimEvent, Simulation, Step};
 use super::state_file::StateWriter;
 use super::strong_clients::BUCKET;
@@ -23,7 +24,7 @@ use protocol::replica::Input;
 use protocol::time::Moment;
 use ring::change::Phase;
 use ring::gossip::{Delivery, GossipError};
-use ring::{Address, MemberName, MemberState, NodeId, ReplicaCount, Zone};
+use ring::{Address, MemberName, MemberState, NodeId, ReplicaCount};
 use wire::Kind;
 
 /// What a process has above its coordinator.
@@ -93,7 +94,7 @@ impl Simulation {
                 node: here.id,
                 instance,
             },
-            member: member(here.id),
+            member: member(&self.plan, here.id),
             http: None,
             stored: here.state_file.clone(),
             last_stamp: here.past.stamp,
@@ -301,7 +302,7 @@ impl Simulation {
     }
 
     fn send_control(&mut self, from: usize, to: usize, body: Body, delivery: Delivery) {
-        let mut delay = self.delay();
+        let mut delay = self.delay() + self.crossing(from, to);
         if self.loses_message() {
             // A stream mostly repeats what is lost. Otherwise its connection breaks.
             if delivery == Delivery::Datagram || self.chance(0.2) {
@@ -446,7 +447,7 @@ pub(crate) fn first_state(owners: &[NodeId], run: &Plan) -> ClusterState {
     let plan = InitPlan {
         cluster: CLUSTER,
         secret: Secret::new([7; 16]),
-        members: owners.iter().copied().map(member).collect(),
+        members: owners.iter().map(|&id| member(run, id)).collect(),
         q_bits: bits(),
         n,
         gate: Some(InitGate::newest(false)),
@@ -475,12 +476,12 @@ pub(crate) fn bucket_of(kind: Kind) -> String {
     format!("{kind:?}")
 }
 
-fn member(node: NodeId) -> InitMember {
+fn member(plan: &Plan, node: NodeId) -> InitMember {
     InitMember {
         node,
         name: MemberName::new(format!("n{}", node.0 - 1)).expect("a valid name"),
         addresses: vec![Address::new(format!("n{}.test:7400", node.0 - 1)).expect("an address")],
-        zone: Zone::new("z").expect("a valid zone"),
+        zone: zone_of(plan, node),
         weight: 100,
     }
 }

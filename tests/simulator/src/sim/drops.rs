@@ -70,6 +70,7 @@ impl Simulation {
             timeout_ms: 1_000,
             sloppy: None,
             pw: None,
+            scope: wire::Scope::Local,
         }));
         let (here, now) = (&mut self.nodes[node], self.queue.now());
         let (moment, is_paused) = (here.moment(now), here.paused_until > now);

@@ -35,7 +35,11 @@ impl Simulation {
             2..9 => 2,
             _ => 3,
         };
-        let may_be_sloppy = self.plan.sloppy_writes && self.nodes.len() > N && !changes.is_empty();
+        let scope = self.choose_scope();
+        let may_be_sloppy = self.plan.sloppy_writes
+            && self.nodes.len() > N
+            && !changes.is_empty()
+            && scope.is_local();
         let min_owners = if may_be_sloppy && self.chance(0.6) {
             Some(self.random.u8(0..=1))
         } else {
@@ -59,6 +63,7 @@ impl Simulation {
             changes,
             ttl_ms,
             quorum,
+            scope,
             min_owners,
             durability,
             is_monotonic,

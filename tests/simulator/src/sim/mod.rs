@@ -42,6 +42,7 @@
 //! | `drops` | full stack: a bucket that is filled, emptied and dropped |
 //! | `strong_clients`, `voters` | full stack: strong keys and leases, and their faults |
 //! | `watchers` | full stack: consumers of changes, and their copies |
+//! | `regions` | long links, cuts and scopes; regions that join and leave |
 //! | `owners` | who is bound by which promises while the ring changes |
 //! | `ledger`, `record` | the record of everything that happened |
 //! | `convergence` | heals all faults and waits until nothing changes |
@@ -73,6 +74,7 @@ mod owners;
 mod plan;
 pub(crate) mod queue;
 mod record;
+pub(crate) mod regions;
 pub(crate) mod replicas;
 mod seed_runner;
 pub(crate) mod sessions;
@@ -145,7 +147,9 @@ impl fmt::Display for RunFailure {
             at % 1_000_000
         )?;
         writeln!(f, "  plan: {plan}")?;
-        let variable = if plan.watch_keep.is_some() {
+        let variable = if plan.regions.count > 1 {
+            "STARLING_REGION_SEED"
+        } else if plan.watch_keep.is_some() {
             "STARLING_WATCH_SEED"
         } else if plan.has_strong_keys {
             "STARLING_STRONG_SEED"
@@ -218,6 +222,14 @@ pub fn run_with_strong_keys(seed: u64, verbose: bool) -> RunResult {
 /// If an invariant is violated.
 pub fn run_with_watchers(seed: u64, verbose: bool) -> RunResult {
     Simulation::new(Plan::with_watchers(seed), None, verbose).run()
+}
+
+/// Runs one seed with several regions. Records a log if `verbose` is set.
+///
+/// # Errors
+/// If an invariant is violated.
+pub fn run_with_regions(seed: u64, verbose: bool) -> RunResult {
+    Simulation::new(regions::plan_with_regions(seed), None, verbose).run()
 }
 
 /// Runs a plan over real connections. Records a log if `verbose` is set.

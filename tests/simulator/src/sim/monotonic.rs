@@ -19,6 +19,8 @@ use wire::Durability;
 pub(crate) struct MonotonicResult {
     /// When it was answered.
     pub(crate) at: Instant,
+    /// The region in which it was confirmed; `None` for each.
+    pub(crate) region: Option<usize>,
     /// How many promises had been revoked when it began. If that number has grown, a node may have
     /// lost data that this read relied on.
     pub(crate) revoked: u64,
@@ -109,14 +111,16 @@ impl Simulation {
     ) {
         let versions = done.rows.values().flat_map(|row| row.versions().keys());
         let versions: BTreeSet<Dot> = versions.copied().collect();
-        let mut gone = BTreeSet::new();
-        for earlier in monotonic_reads::earlier_reads(&self.ledger, subject, attempt.began) {
+        let (mut gone, region) = (BTreeSet::new(), self.region_of_attempt(attempt));
+        for earlier in monotonic_reads::earlier_reads(&self.ledger, subject, region, attempt.began)
+        {
             self.coverage.count("a monotonic read was checked");
             gone.extend(earlier.versions.difference(&versions));
             gone.extend(earlier.gone.difference(&versions));
         }
         let shown = MonotonicResult {
             at: self.queue.now(),
+            region,
             revoked: attempt.revoked,
             versions,
             gone,

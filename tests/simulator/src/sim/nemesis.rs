@@ -27,6 +27,7 @@ impl Simulation {
         match fault {
             FaultKind::Cut => self.cut_one_way(node),
             FaultKind::Isolate => self.isolate(node),
+            FaultKind::CutRegion => self.cut_region(node),
             FaultKind::ProcessCrash => self.crash(node, Crash::Process),
             FaultKind::MachineCrash => self.crash(node, Crash::Machine),
             // The only intact copy of data that is damaged elsewhere may be on this disk.
@@ -95,7 +96,7 @@ impl Simulation {
         }
     }
 
-    fn cut(&mut self, from: usize, to: usize, duration: Instant) {
+    pub(super) fn cut(&mut self, from: usize, to: usize, duration: Instant) {
         self.coverage.count("a link was cut");
         *self.cuts.entry((from, to)).or_default() += 1;
         self.update_wire_cut(from, to);

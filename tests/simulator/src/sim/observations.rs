@@ -104,6 +104,7 @@ impl Simulation {
         let answered = AnsweredRead {
             subject,
             r,
+            region: self.region_of_attempt(attempt),
             began: attempt.began,
             done,
             is_monotonic,

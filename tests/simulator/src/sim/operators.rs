@@ -8,6 +8,7 @@ use super::N;
 use super::api::encode;
 use super::control::Asker;
 use super::queue::{Instant, SECOND};
+use super::regions::{nodes_in, region_of};
 use super::simulation::{SimEvent, Simulation, Step};
 use crate::invariants::Observation;
 use protocol::access::Requester;
@@ -104,8 +105,13 @@ impl Simulation {
         let owners = roles
             .iter()
             .filter(|(id, role)| role.may_own() && !is_leaving(*id));
-        let has_spare = owners.count() > N;
+        let owners: Vec<usize> = owners.map(|(id, _)| self.index_of(id)).collect();
         let (chosen, choice) = (self.random.usize(..self.nodes.len()), self.random.u32(..10));
+        if let Some(changes) = self.change_region(chosen, &roles) {
+            return self.stage(by, changes, AcceptedHarm::default());
+        }
+        let neighbours = nodes_in(&self.plan, region_of(&self.plan, chosen));
+        let has_spare = owners.iter().filter(|it| neighbours.contains(it)).count() > N;
         let id = self.nodes[chosen].id;
         let may_own = roles.role(id).is_some_and(NodeRole::may_own);
         if self.removing == Some(chosen) || (may_own && !has_spare && choice < 8) {
@@ -124,7 +130,7 @@ impl Simulation {
                 RoleChange::Join { node, weight, zone }
             }
         };
-        self.stage(by, change, AcceptedHarm::default());
+        self.stage(by, vec![change], AcceptedHarm::default());
     }
 
     /// An operator wants to get rid of a node. It may be down for good, cut off, or running.
@@ -165,7 +171,7 @@ impl Simulation {
                 data_loss: !self.plan.has_strong_keys,
                 fewer_copies: true,
             };
-            self.stage(by, RoleChange::Remove { node: id.0 }, accepted);
+            self.stage(by, vec![RoleChange::Remove { node: id.0 }], accepted);
         }
     }
 
@@ -189,8 +195,8 @@ impl Simulation {
         staying.find_map(|node| Some((node, self.stack(node)?.control.state()?.clone())))
     }
 
-    fn stage(&mut self, node: usize, change: RoleChange, accepted: AcceptedHarm) {
-        let request = Request::Ring(RingRequest::Stage(vec![change]));
+    fn stage(&mut self, node: usize, changes: Vec<RoleChange>, accepted: AcceptedHarm) {
+        let request = Request::Ring(RingRequest::Stage(changes));
         self.command(node, &request, |state| {
             Command::Stage(Box::new(state.clone()), accepted)
         });

@@ -8,6 +8,7 @@ use std::fmt;
 use fastrand::Rng;
 
 use super::queue::{Instant, MS, SECOND};
+use super::regions::Regions;
 use super::wire::LinkFaults;
 use wire::Kind;
 
@@ -18,6 +19,8 @@ pub struct Plan {
     pub seed: u64,
     /// The number of nodes. Each key has three owners among them.
     pub(crate) nodes: usize,
+    /// The regions, among which the nodes are divided.
+    pub(crate) regions: Regions,
     /// Whether nodes have their control machine, and requests go through the API.
     pub(crate) full_stack: bool,
     /// Whether operators change which nodes own something.
@@ -91,6 +94,8 @@ pub(crate) enum FaultKind {
     Cut,
     /// A node is disconnected from all others.
     Isolate,
+    /// A region is disconnected from all others.
+    CutRegion,
     /// A process is killed and restarted.
     ProcessCrash,
     /// A machine loses power.
@@ -151,6 +156,7 @@ impl Plan {
             } else {
                 random.usize(4..=5)
             },
+            regions: Regions::ONE,
             full_stack: false,
             changes_ring: false,
             is_long_lived: false,
@@ -304,8 +310,10 @@ impl Plan {
     }
 
     /// Returns the description of each option, and whether it is enabled.
-    fn switches(&self) -> [(bool, &'static str); 21] {
+    fn switches(&self) -> [(bool, &'static str); 23] {
         [
+            (self.regions.count == 2, "two regions"),
+            (self.regions.count == 3, "three regions"),
             (self.over_wire, "over real connections"),
             (self.full_stack, "the full stack"),
             (self.changes_ring, "a changing ring"),

@@ -42,18 +42,16 @@ impl Simulation {
                     self.record_write(*ticket, written)?;
                 }
                 Output::Call {
-                    request: PeerRequest::Replicate(replicate),
-                    ..
-                } => {
-                    replicate
-                        .changes
-                        .iter()
-                        .for_each(|change| self.record_internal_event(change));
-                }
-                Output::Call {
                     request: PeerRequest::Strong(_, call),
                     ..
                 } => self.record_proposal(call),
+                Output::Call { request, .. } => {
+                    let changes = request
+                        .as_replicate()
+                        .into_iter()
+                        .flat_map(|it| &it.changes);
+                    changes.for_each(|change| self.record_internal_event(change));
+                }
                 _ => {}
             }
         }
@@ -279,6 +277,11 @@ impl Simulation {
                     replicate.durability,
                 )
             }
+            PeerRequest::Relay(relay) => {
+                self.coverage.count("a write was relayed");
+                let replicate = PeerRequest::Replicate(relay.replicate.clone());
+                return self.record_request(node, call, &replicate);
+            }
             PeerRequest::Again(again) | PeerRequest::Keep(Kept::Again(again)) => {
                 (again.dots.iter().collect(), again.durability)
             }
@@ -296,6 +299,9 @@ impl Simulation {
     /// Records the promises and the coverage of an answer to a peer.
     pub(crate) fn promise_answer(&mut self, node: usize, call: u64, reply: &PeerReply) {
         match reply {
+            PeerReply::Relayed(acked) if acked.contains(&self.nodes[node].id) => {
+                self.promise_answer(node, call, &PeerReply::Acked);
+            }
             PeerReply::Acked => {
                 let process = self.nodes[node].process.as_ref();
                 let stored = process.and_then(|process| process.peer_writes.get(&call).cloned());

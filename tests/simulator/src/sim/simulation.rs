@@ -15,13 +15,14 @@ use super::node::{SimNode, wall_ms};
 use super::owners::NodeRing;
 use super::plan::{FaultKind, Plan};
 use super::queue::{Instant, MS, Queue, SECOND};
+use super::regions::{nodes_in, zone_of};
 use super::strong_clients::{StrongClients, StrongEvent};
 use super::trace::Trace;
 use super::watchers::{WatchStep, Watchers};
 use super::wire::Wire;
 use super::{N, Report, RunFailure, RunResult, bits};
 use crate::invariants::{Observation, TABLE};
-use crate::rings::of_equal_nodes;
+use crate::rings::of_zones;
 use protocol::control::StoredState;
 use protocol::coordinator::CoordinatorConfig;
 use protocol::keys::KeyPrefix;
@@ -149,12 +150,14 @@ pub(crate) type InvariantViolation = (&'static str, String);
 
 impl Simulation {
     pub(crate) fn new(plan: Plan, wire: Option<Box<dyn Wire>>, verbose: bool) -> Self {
-        let owning = if plan.changes_ring {
+        let owning = if plan.changes_ring && plan.regions.count > 1 {
+            nodes_in(&plan, usize::from(plan.seed.is_multiple_of(3))).end
+        } else if plan.changes_ring {
             N + usize::try_from(plan.seed % 3).unwrap_or(0)
         } else {
             plan.nodes
         };
-        let ring = ring_of(owning.min(plan.nodes));
+        let ring = ring_of(&plan, owning.min(plan.nodes));
         let subjects = subjects_of(&plan, &ring);
         let ids: Vec<NodeId> = (1..).map(NodeId).take(plan.nodes).collect();
         let rings = ids.iter().filter(|_| plan.changes_ring);
@@ -436,9 +439,9 @@ impl Simulation {
     }
 }
 
-fn ring_of(nodes: usize) -> Ring {
-    let nodes = u64::try_from(nodes).unwrap_or(u64::MAX);
-    of_equal_nodes(CLUSTER, nodes, bits(), ReplicaCount::DEFAULT)
+fn ring_of(plan: &Plan, nodes: usize) -> Ring {
+    let zones = (1..).map(|id| zone_of(plan, NodeId(id))).take(nodes);
+    of_zones(CLUSTER, zones, bits(), ReplicaCount::DEFAULT)
 }
 
 /// Returns the keys of a run: several of each kind, spread over the partitions.

@@ -48,11 +48,8 @@ impl fmt::Display for RequestSummary<'_> {
             PeerRequest::Repair { vnode, .. } => write!(f, "repair of {:?}", vnode.partition),
             PeerRequest::Compare(prints) => write!(f, "compare {} clocks", prints.len()),
             PeerRequest::Pull(pull) => {
-                write!(
-                    f,
-                    "pull of {:?} for {:016x}:",
-                    pull.vnode.partition, pull.incarnation
-                )?;
+                let (partition, incarnation) = (pull.vnode.partition, pull.incarnation);
+                write!(f, "pull of {partition:?} for {incarnation:016x}:")?;
                 ranges(&pull.want, f)
             }
             PeerRequest::PullKey(pull) => write!(f, "pull of a key of {:?}", pull.vnode.partition),
@@ -65,6 +62,10 @@ impl fmt::Display for RequestSummary<'_> {
                 )
             }
             PeerRequest::Strong(vnode, call) => write!(f, "{:?}: {call:?}", vnode.partition),
+            PeerRequest::Relay(relay) => {
+                write!(f, "relay to {:?}, {} needed: ", relay.to, relay.needed)?;
+                RequestSummary(&PeerRequest::Replicate(relay.replicate.clone())).fmt(f)
+            }
             PeerRequest::Journal(copy) => write!(f, "{copy:?}"),
             PeerRequest::Examine(examine) => {
                 let ranges = examine.bounds.len().saturating_sub(1);
@@ -109,6 +110,7 @@ impl fmt::Display for ReplySummary<'_> {
             }
             PeerReply::Examined(examined) => write!(f, "content: {:x?}", examined.digests),
             PeerReply::Strong(reply) => write!(f, "{reply:?}"),
+            PeerReply::Relayed(acked) => write!(f, "relayed, acked by {acked:?}"),
             PeerReply::Journal(rows) => write!(f, "journal of {:?}", rows.events),
             PeerReply::Refused(refusal) => write!(f, "refused: {refusal:?}"),
         }

@@ -307,6 +307,7 @@ impl Simulation {
                 timeout_ms: 1,
                 pr: None,
                 monotonic: false,
+                scope: wire::Scope::Local,
             }));
             let accepted = api.accept(
                 here.moment(self.queue.now()),
@@ -378,10 +379,7 @@ impl Simulation {
             if is_kept && it.r > 1 && !self.ledger.has_loss {
                 self.violation = Some((
                     INVARIANT,
-                    format!(
-                        "w{watcher} is reset, and nothing was \
-                 lost"
-                    ),
+                    format!("w{watcher} is reset, and nothing was lost"),
                 ));
             }
             it.restart_at(WatchStart::Snapshot);

@@ -35,7 +35,7 @@ impl StepCluster {
                         request,
                         until,
                     } if self.reaches(at, to) && !self.unresponsive.contains(&to) => {
-                        self.bytes += encoded(&request);
+                        self.count_bytes(at, to, &request);
                         waiting.push_back((to, self.arrival(at, to, tag, request, until)));
                     }
                     Output::Call { to, .. } if self.unresponsive.contains(&to) => {}
@@ -44,7 +44,7 @@ impl StepCluster {
                         waiting.push_back((at, Input::Reply { from, tag, reply }));
                     }
                     Output::Answer { to, call, reply } if call != TEST_CALL => {
-                        self.bytes += encoded(&reply);
+                        self.count_bytes(at, to, &reply);
                         let (from, tag, reply) = (at, call >> 8, Some(reply));
                         waiting.push_back((to, Input::Reply { from, tag, reply }));
                     }
@@ -131,12 +131,26 @@ impl StepCluster {
     pub fn take_bytes(&mut self) -> usize {
         std::mem::take(&mut self.bytes)
     }
-}
 
-pub(super) fn encoded(message: &impl serde::Serialize) -> usize {
-    codec::encode(message)
-        .expect("every message can be encoded")
-        .len()
+    /// Returns how many of those bytes went from one region to another, since the last call.
+    pub fn take_link_bytes(&mut self) -> usize {
+        std::mem::take(&mut self.link_bytes)
+    }
+
+    pub(super) fn count_bytes(
+        &mut self,
+        from: NodeId,
+        to: NodeId,
+        message: &impl serde::Serialize,
+    ) {
+        let bytes = codec::encode(message)
+            .expect("every message can be encoded")
+            .len();
+        self.bytes += bytes;
+        if self.ring.region_of(from) != self.ring.region_of(to) {
+            self.link_bytes += bytes;
+        }
+    }
 }
 
 /// The call id of requests that a test sends by itself.

@@ -60,6 +60,8 @@ pub struct StepCluster {
     sequence: u64,
     failures: usize,
     bytes: usize,
+    /// The bytes of the messages between regions.
+    link_bytes: usize,
     /// Takes the place of the next reply of its variant.
     forged_reply: Option<PeerReply>,
     strong: strong::Strong,
@@ -133,6 +135,7 @@ impl StepCluster {
             sequence: 0,
             failures: 0,
             bytes: 0,
+            link_bytes: 0,
             forged_reply: None,
             strong: strong::Strong::default(),
             polled: BTreeMap::new(),

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::messages::encoded;
 use super::{StepCluster, TOKEN};
 use crdt::kinds::Leaf;
 use crdt::{Context, Dot, OpId};
@@ -174,6 +173,7 @@ impl StepCluster {
             read_back: None,
             session: None,
             deadline: now.time.after(Duration::from_secs(1)),
+            scope: wire::Scope::Local,
         });
         match self.operate(at, sequence, operation) {
             OperationResult::Written(done) => done,
@@ -205,9 +205,9 @@ impl StepCluster {
                 Effect::Call { calls, request, .. } => {
                     for (to, call) in calls {
                         let request = self.reaches(at, to).then(|| request.clone());
-                        self.bytes += request.as_ref().map_or(0, encoded);
+                        request.iter().for_each(|it| self.count_bytes(at, to, it));
                         let reply = request.and_then(|request| self.ask(at, to, request));
-                        self.bytes += reply.as_ref().map_or(0, encoded);
+                        reply.iter().for_each(|it| self.count_bytes(to, at, it));
                         self.node_mut(at).coordinator.handle_reply(now, call, reply);
                     }
                 }

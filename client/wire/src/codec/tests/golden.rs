@@ -30,6 +30,7 @@ fn read_request() -> Request {
         timeout_ms: 500,
         pr: Some(1),
         monotonic: true,
+        scope: crate::Scope::Local,
     })
 }
 
@@ -66,6 +67,7 @@ pub(super) fn write_request() -> Request {
         timeout_ms: 1000,
         sloppy: Some(true),
         pw: Some(1),
+        scope: crate::Scope::Local,
     })
 }
 
@@ -98,6 +100,7 @@ fn scan_request() -> Request {
         page: page(),
         r: None,
         timeout_ms: 500,
+        scope: crate::Scope::Local,
     })
 }
 
@@ -108,6 +111,7 @@ fn keys_request() -> Request {
         cursor: None,
         r: Some(1),
         timeout_ms: 500,
+        scope: crate::Scope::Local,
     })
 }
 

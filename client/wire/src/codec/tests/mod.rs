@@ -238,6 +238,7 @@ fn any_write() -> impl Strategy<Value = WriteRequest> {
                 timeout_ms,
                 sloppy,
                 pw,
+                scope: crate::Scope::Local,
             }
         },
     )

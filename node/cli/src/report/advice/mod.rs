@@ -3,7 +3,7 @@
 
 mod buckets;
 
-use super::{ClusterReport, SILENT, phi_text};
+use super::{ClusterReport, RegionState, SILENT, phi_text};
 use crate::text::{format_age, group_digits};
 use buckets::bucket_advice;
 pub(super) use buckets::bucket_notes;
@@ -23,10 +23,21 @@ pub(super) fn advice(cluster: &ClusterReport) -> Vec<String> {
     // A member that answers this command is neither down nor unreachable.
     let is_known =
         |member: &&MemberStatus| member.reachable || !cluster.reports.contains_key(&member.node);
-    let known: Vec<&MemberStatus> = members.iter().filter(is_known).collect();
+    let (mut cut_off, home) = (
+        cluster.regions(),
+        members.first().map_or("", |it| &it.region),
+    );
+    let is_near = |member: &&MemberStatus| cut_off.is_empty() || member.region == home;
+    let known: Vec<&MemberStatus> = members.iter().filter(is_known).filter(is_near).collect();
+    cut_off.retain(|region| region.state == RegionState::Unreachable);
+    let is_cut_off = |node: u64| {
+        let member = members.iter().find(|member| member.node == node);
+        member.is_some_and(|member| cut_off.iter().any(|it| it.name == member.region))
+    };
     let split = split_advice(viewer, &known);
     let is_split = split.is_some();
     let mut advice = bucket_advice(&cluster.health);
+    advice.extend(cut_off.iter().map(|it| cluster.region_advice(it, home)));
     advice.extend(split);
     let served = match cluster.health.verdict {
         Verdict::Healthy | Verdict::Degraded => " Other nodes serve its keys.",
@@ -35,8 +46,10 @@ pub(super) fn advice(cluster: &ClusterReport) -> Vec<String> {
     for member in members {
         let reasons = cluster.reasons(member.node);
         let has_answered = cluster.reports.contains_key(&member.node);
-        if let Some(&by) = unreached.get(&member.node) {
-            advice.push(link_advice(name_of(by), member));
+        if is_cut_off(member.node) {
+            // The advice on its region says it all.
+        } else if let Some(&by) = unreached.get(&member.node) {
+            advice.extend((!is_cut_off(by)).then(|| link_advice(name_of(by), member)));
         } else if member.reachable || !(is_split || has_answered) {
             advice.extend(state_advice(viewer, member, served));
         }
@@ -49,7 +62,7 @@ pub(super) fn advice(cluster: &ClusterReport) -> Vec<String> {
         // One that receives vnodes lacks their writes until the transfer is done.
         let report = cluster.reports.get(&member.node);
         let fetches = report.is_some_and(|report| !report.only_receives(&cluster.ring));
-        if fetches && !reasons.iter().any(|reason| reason.refuses_writes) {
+        if fetches && cut_off.is_empty() && !reasons.iter().any(|reason| reason.refuses_writes) {
             let overdue = overdue(&cluster.reports, member.node);
             advice.extend(lag_advice(&member.name, overdue));
         }

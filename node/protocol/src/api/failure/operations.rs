@@ -36,6 +36,7 @@ pub(crate) fn of_operation(error: OperationError, work: Work) -> Failure {
                 Work::Write => "ask for fewer replicas, or allow stand-ins with a sloppy write",
             },
         ),
+        OperationError::RegionUnavailable => region_unreachable(),
         OperationError::TooFewStandIns {
             owners,
             stand_ins,
@@ -64,14 +65,19 @@ pub(crate) fn of_operation(error: OperationError, work: Work) -> Failure {
                  applied, and would then reach all replicas: try again with the same operation id",
             )
         },
-        OperationError::BelowQuorum { acks, required } => Failure {
+        OperationError::BelowQuorum {
+            acks,
+            required,
+            spans_regions,
+        } => Failure {
             outcome: Outcome::AppliedBelowQuorum { acks, required },
             ..refused(
                 FailureKind::QuorumNotReached,
                 format!(
-                    "only {acks} of the requested {required} replicas have the write; it is not \
+                    "only {acks} of the requested {required} replicas {}have the write; it is not \
                      rolled back and will reach all of them: try again with the same operation id \
-                     to wait for more"
+                     to wait for more",
+                    if spans_regions { "in one region " } else { "" }
                 ),
             )
         },
@@ -120,6 +126,15 @@ fn unconfirmed(holding: u8, required: u8) -> Failure {
              others could not fetch it in time; nothing was returned: try again, allow more time, \
              or read without `monotonic`"
         ),
+    )
+}
+
+fn region_unreachable() -> Failure {
+    refused(
+        FailureKind::Unavailable,
+        "too few of the key's owners can be reached in another region; nothing was done: try again \
+         later, or ask for a quorum in the local region only"
+            .to_owned(),
     )
 }
 

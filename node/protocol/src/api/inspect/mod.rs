@@ -226,6 +226,7 @@ fn absent(node: NodeId, name: String, error: OperationError) -> ReplicaState {
         OperationError::TooFewAnswers { .. } => "it did not answer in time".to_owned(),
         OperationError::NotOwner
         | OperationError::Overloaded
+        | OperationError::RegionUnavailable
         | OperationError::Rejected(_)
         | OperationError::Refused(_)
         | OperationError::Unconfirmed { .. }

@@ -50,6 +50,7 @@ fn listing(bucket: &str, cursor: Option<ByteBuf>) -> Request {
         cursor,
         r: None,
         timeout_ms: 1_000,
+        scope: wire::Scope::Local,
     })
 }
 

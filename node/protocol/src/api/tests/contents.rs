@@ -25,6 +25,7 @@ fn asked(kind: Kind, cursor: Option<ByteBuf>) -> Request {
         cursor,
         r: None,
         timeout_ms: 1_000,
+        scope: wire::Scope::Local,
     })
 }
 

@@ -120,6 +120,7 @@ fn read(bucket: &str, kind: Kind) -> ReadRequest {
         timeout_ms: 1_000,
         pr: None,
         monotonic: false,
+        scope: wire::Scope::Local,
     }
 }
 
@@ -160,6 +161,7 @@ fn write_edits(bucket: &str, edits: Vec<Edit>) -> WriteRequest {
         timeout_ms: 1_000,
         sloppy: None,
         pw: None,
+        scope: wire::Scope::Local,
     }
 }
 

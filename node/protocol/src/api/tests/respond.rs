@@ -260,7 +260,11 @@ fn a_refused_spend_says_what_is_left_and_when_to_retry() {
 #[test]
 fn only_a_write_that_may_be_applied_says_so() {
     let (acks, required) = (1, 2);
-    let below = written(OperationError::BelowQuorum { acks, required });
+    let below = written(OperationError::BelowQuorum {
+        acks,
+        required,
+        spans_regions: false,
+    });
     assert_eq!(
         below.outcome,
         Applied::AppliedBelowQuorum { acks, required }

@@ -28,6 +28,7 @@ fn scan(bucket: &str, limit: u32) -> Request {
         },
         r: None,
         timeout_ms: 1_000,
+        scope: wire::Scope::Local,
     })
 }
 
@@ -38,6 +39,7 @@ fn listing(cursor: Option<ByteBuf>) -> Request {
         cursor,
         r: None,
         timeout_ms: 1_000,
+        scope: wire::Scope::Local,
     })
 }
 

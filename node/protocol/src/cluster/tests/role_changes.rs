@@ -3,7 +3,7 @@
 use crate::cluster::tests::{node, plan};
 use crate::cluster::{Asked, ClusterState, RingError, RingPlan, Survey, apply, stage};
 use crate::health::Condition;
-use ring::{NodeState, RingState};
+use ring::{Member, NodeState, Region, RingState};
 use wire::{AcceptedHarm, RingRequest, RoleChange};
 
 /// Asks node 1 of a cluster of three without buckets, of which no other node answers.
@@ -99,4 +99,39 @@ fn impossible_changes_are_refused() {
     let all = [1, 2, 3].map(|node| RoleChange::Leave { node });
     let refused = ask(&mut ring, &mut plan, &RingRequest::Stage(all.to_vec()));
     assert_eq!(refused, Err(RingError::NoOwner));
+}
+
+#[test]
+fn a_node_gets_no_role_in_another_region_and_five_regions_are_the_most() {
+    let mut members = ClusterState::from_plan(&plan([1, 2, 3])).unwrap().members;
+    let like = members.member(node(1)).unwrap().clone();
+    for id in 4..=8 {
+        let region = Region::new(format!("region-{id}")).unwrap();
+        let (id, zone) = (node(id), like.zone.clone().in_region(region));
+        members
+            .insert(Member {
+                id,
+                zone,
+                ..like.clone()
+            })
+            .unwrap();
+    }
+    let staged = |changes: &[RoleChange]| {
+        let asked = Asked {
+            operator: None,
+            here: node(1),
+            members: &members,
+            wall_ms: 5,
+        };
+        stage(first().roles(), &mut RingPlan::default(), asked, changes)
+    };
+    let replaced = staged(&[RoleChange::Replace { lost: 3, new: 4 }]);
+    assert!(matches!(replaced, Err(RingError::OtherRegion { .. })));
+    let joins = [4, 5, 6, 7, 8].map(|node| RoleChange::Join {
+        node,
+        weight: None,
+        zone: None,
+    });
+    assert_eq!(staged(&joins[..4]), Ok(()));
+    assert_eq!(staged(&joins), Err(RingError::TooManyRegions));
 }

@@ -9,7 +9,7 @@ use crate::messages::codec::{MessageError, decode, encode};
 use crate::messages::{
     Absorb, Again, Bundle, Change, Cursor, Difference, Differences, Examine, Examined, Fingerprint,
     Grant, KeyedRecord, KeyedRow, Page, PeerReply, PeerRequest, Pull, PullKey, Pulled, Range,
-    ReadRows, Refusal, Replicate, RowsRead, Selection, Sync,
+    ReadRows, Refusal, Relay, Replicate, RowsRead, Selection, Sync,
 };
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
@@ -115,6 +115,15 @@ fn examine() -> Examine {
     }
 }
 
+fn replicate() -> Replicate {
+    Replicate {
+        vnode: VNODE,
+        durability: Durability::Synced,
+        changes: vec![change(), change()],
+        archives: Vec::new(),
+    }
+}
+
 fn requests() -> Vec<PeerRequest> {
     let (vnode, durability, incarnation) = (VNODE, Durability::Synced, 8);
     let pull_key = PullKey {
@@ -124,12 +133,12 @@ fn requests() -> Vec<PeerRequest> {
         have: clock(),
     };
     vec![
-        PeerRequest::Replicate(Replicate {
-            vnode,
-            durability,
-            changes: vec![change(), change()],
-            archives: Vec::new(),
-        }),
+        PeerRequest::Replicate(replicate()),
+        PeerRequest::Relay(Box::new(Relay {
+            replicate: replicate(),
+            to: vec![ring::NodeId(4)],
+            needed: 2,
+        })),
         PeerRequest::Again(Again {
             vnode,
             durability,
@@ -216,6 +225,7 @@ fn replies() -> Vec<PeerReply> {
         differing: vec![difference],
         unknown: vec![vnode],
         wall_ms: 1_700_000_000_000,
+        pulls_from_afar: false,
     };
     let rows = RowsRead {
         rows: bundle().rows,
@@ -246,6 +256,7 @@ fn replies() -> Vec<PeerReply> {
     };
     vec![
         PeerReply::Acked,
+        PeerReply::Relayed(vec![ring::NodeId(4)]),
         PeerReply::Rows(rows),
         PeerReply::Differences(differences),
         PeerReply::Pulled(Box::new(pulled)),

@@ -13,6 +13,10 @@
 //! few that take turns. These find what a peer cannot tell: that its vnode is out of use, or that
 //! it cannot call this node.
 //!
+//! A backlog crosses the link between two regions once. The first reachable owner in a region pulls
+//! it, and the others pull it from that one. They cross the link themselves only when it has
+//! brought nothing across for five seconds.
+//!
 //! One comparison with a peer is under way at a time, one pull for a vnode, and a few pulls for a
 //! node. A call that fails is forgotten: the next comparison starts over.
 
@@ -23,6 +27,7 @@ use std::collections::BTreeSet;
 use crate::batch::{Batch, Output};
 use crate::lifecycle::Vnodes;
 use crate::messages::{Difference, Differences, Fingerprint, Page, PeerRequest, Pulled};
+use crate::mutants::mutant;
 use crate::repair::ring_change::RingWork;
 use crate::replication::{
     Call, Pace, Peers, Purpose, ReplicaConfig, Replication, Stamps, Unanswered,
@@ -145,6 +150,7 @@ impl AntiEntropy<'_> {
 
     /// Returns the next page of a vnode's full sync, or else the pull that is due for it.
     fn next_pull(&mut self, id: VnodeId, now: Time) -> Option<(NodeId, Purpose, PeerRequest)> {
+        let relay = self.relay_of(id);
         let vnode = self.vnodes.get_mut(&id)?;
         if vnode.is_being_filled() && !self.pace.allows_more(now) {
             return None;
@@ -152,16 +158,41 @@ impl AntiEntropy<'_> {
         if let Some((source, sync)) = vnode.next_page() {
             return Some((source, Purpose::Page(id), PeerRequest::Sync(sync)));
         }
-        let mut peers: Vec<NodeId> = vnode.peers().map(|(peer, _)| peer).collect();
+        let peers = vnode.peers().map(|(peer, view)| (peer, view.is_distant));
+        let mut peers: Vec<(NodeId, bool)> = peers.collect();
         if !peers.is_empty() {
             // Each vnode begins with another owner, so that all of them send.
             let first = usize::try_from(id.partition.0).unwrap_or(0) % peers.len();
             peers.rotate_left(first);
         }
-        peers.into_iter().find_map(|peer| {
+        peers.sort_by_key(|&(_, is_distant)| is_distant);
+        peers.into_iter().find_map(|(peer, is_distant)| {
+            if let Some(relay) = relay.filter(|_| is_distant) {
+                let since = vnode
+                    .missing_since(peer)?
+                    .max(self.peers.last_pull_from_afar(relay));
+                if now.since(since) < self.config.patience {
+                    return None;
+                }
+            }
             let pull = vnode.due_pull(now, peer, self.config.pull_delay)?;
             Some((peer, Purpose::Pull(id), PeerRequest::Pull(pull)))
         })
+    }
+
+    /// Returns the neighbour that pulls a vnode's events from other regions; `None` if this node
+    /// does.
+    fn relay_of(&self, id: VnodeId) -> Option<NodeId> {
+        mutant!(EveryOwnerPullsFromAfar => return None);
+        let (topology, here) = (&self.vnodes.topology, self.vnodes.topology.node());
+        if topology.distant().is_empty() {
+            return None;
+        }
+        let is_able = |&owner: &NodeId| {
+            owner == here || (!topology.is_distant(owner) && !self.peers.is_silent(owner))
+        };
+        let first = topology.all_owners(id).into_iter().find(is_able);
+        first.filter(|&owner| owner != here)
     }
 
     /// Handles the answer to a comparison. Vnodes that it does not mention have equal clocks.
@@ -179,6 +210,9 @@ impl AntiEntropy<'_> {
         if let Some(asked) = peer.compares_since.take() {
             let wall_ms = differences.wall_ms;
             self.hlc.observe_wall_clock(asked, from, wall_ms);
+        }
+        if differences.pulls_from_afar {
+            peer.pulled_from_afar = batch.now.time;
         }
         peer.silent_since = None;
         peer.cut_since = None;
@@ -244,7 +278,7 @@ impl AntiEntropy<'_> {
             return Ok(());
         }
         let id = pulled.vnode;
-        self.note_received(id, pulled.bundle.size(), call.begun, batch);
+        self.note_received(id, pulled.bundle.size(), call, batch);
         let absorbed =
             self.replication()
                 .absorb_bundle(id, &pulled.bundle, Durability::Memory, batch)?;
@@ -277,7 +311,7 @@ impl AntiEntropy<'_> {
         if is_short(page, &self.config.limits) {
             self.pace.handle_client(batch.now.time);
         }
-        self.note_received(page.vnode, page.size(), call.begun, batch);
+        self.note_received(page.vnode, page.size(), call, batch);
         let hlc = self
             .hlc
             .observe(page.bundle.events.iter().map(|event| event.hlc), batch.now);
@@ -301,11 +335,21 @@ impl AntiEntropy<'_> {
         }
     }
 
-    /// Notes data that another owner has sent, and that it was asked for at `begun`. If that fills
+    /// Notes data that another owner has sent in answer to a call. If that fills
     /// a new vnode, it goes to the log at once, so that a kill of this process costs none of it.
-    fn note_received(&mut self, id: VnodeId, bytes: usize, begun: Time, batch: &mut Batch<'_>) {
+    fn note_received(&mut self, id: VnodeId, bytes: usize, call: &Call, batch: &mut Batch<'_>) {
+        let is_distant = self.vnodes.topology.is_distant(call.peer);
+        if bytes > 0 && is_distant {
+            self.peers.pulled_from_afar = Some(batch.now.time);
+        }
         if self.vnodes.get(&id).is_some_and(Vnode::is_being_filled) {
             let need = self.vnodes.topology.need_for(id);
+            // Both nodes rest while a part is on a long link.
+            let begun = if is_distant {
+                batch.now.time
+            } else {
+                call.begun
+            };
             self.pace
                 .handle_received(batch.now.time, begun, bytes, need);
             batch.barrier = batch.barrier.max(Durability::Wal);

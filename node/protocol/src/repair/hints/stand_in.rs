@@ -138,7 +138,9 @@ impl StandIn<'_> {
         let here = self.vnodes.topology.node();
         for (owner, prints) in self.hints.compare(batch.now.time, every) {
             if owner == here {
-                let differences = self.replication().differences(here, &prints);
+                let differences = self
+                    .replication()
+                    .differences(batch.now.time, here, &prints);
                 self.hints
                     .handle_differences(batch.now.time, here, differences);
                 continue;

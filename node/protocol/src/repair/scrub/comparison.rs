@@ -131,6 +131,7 @@ impl Question {
                     | PeerReply::Examined(_)
                     | PeerReply::Strong(_)
                     | PeerReply::Journal(_)
+                    | PeerReply::Relayed(_)
                     | PeerReply::Refused(_),
                 )
                 | None,

@@ -80,6 +80,10 @@ fn is_quick(Queued { input, bytes }: &Queued) -> bool {
             request: PeerRequest::Replicate(replicate),
             ..
         } => replicate.durability,
+        Input::Request {
+            request: PeerRequest::Relay(relay),
+            ..
+        } => relay.replicate.durability,
         // Votes wait for the syncer, not for a barrier.
         Input::Strong { .. }
         | Input::Request {
@@ -87,7 +91,7 @@ fn is_quick(Queued { input, bytes }: &Queued) -> bool {
             ..
         }
         | Input::Reply {
-            reply: Some(PeerReply::Strong(_) | PeerReply::Acked),
+            reply: Some(PeerReply::Strong(_) | PeerReply::Acked | PeerReply::Relayed(_)),
             ..
         } => Durability::Memory,
         Input::Poll { poll, .. } => return !poll.scans(),
@@ -112,6 +116,7 @@ fn is_large(Queued { input, bytes }: &Queued) -> bool {
             | PeerRequest::PullKey(_)
             | PeerRequest::Repair { .. }
             | PeerRequest::Replicate(_)
+            | PeerRequest::Relay(_)
             | PeerRequest::Again(_)
             | PeerRequest::Keep(_)
             | PeerRequest::Read(_)

@@ -148,6 +148,7 @@ mod tests {
             state: MemberState::Down,
             phi: 12.5,
             is_former: false,
+            other_region: None,
         });
         let mut text = String::new();
         prometheus_client::encoding::text::encode(&mut text, &registry).expect("text");

@@ -23,6 +23,7 @@ pub(super) const GROUPS: [(&str, Register); 8] = [
         metrics.vnodes.register(registry);
         metrics.strong.register(registry);
         metrics.watches.register(registry);
+        metrics.regions.register(registry);
     }),
     ("Replication", replication),
     ("Hints", |metrics, registry| {

@@ -8,6 +8,7 @@ mod groups;
 mod hints;
 mod large_values;
 mod outcome;
+mod regions;
 mod register;
 mod requests;
 mod strong;
@@ -37,6 +38,7 @@ use large_values::LargeValueMetrics;
 pub(crate) use outcome::outcome;
 use protocol::health::{Coverage, Problem};
 use protocol::replica::Lag;
+use regions::RegionMetrics;
 use register::set;
 use requests::RequestCounts;
 use ring::{MemberState, NodeId};
@@ -76,6 +78,7 @@ pub struct Metrics {
     vnodes: VnodeMetrics,
     strong: StrongMetrics,
     watches: WatchMetrics,
+    pub(crate) regions: RegionMetrics,
     /// What `starling status` says.
     pub(crate) verdict: VerdictMetrics,
     /// The spans that did not reach the collector.
@@ -177,6 +180,7 @@ impl Metrics {
             vnodes: VnodeMetrics::default(),
             strong: StrongMetrics::default(),
             watches: WatchMetrics::default(),
+            regions: RegionMetrics::default(),
             verdict: VerdictMetrics::default(),
             dropped_spans: Counter::default(),
             gossip: GossipMetrics::default(),
@@ -265,6 +269,7 @@ impl Metrics {
         self.vnodes.show(statistics);
         self.strong.show(statistics);
         self.watches.show(statistics);
+        self.regions.show(statistics);
     }
 
     /// Returns the text of `/metrics`.
@@ -292,6 +297,7 @@ pub fn metric_groups() -> Vec<(&'static str, String)> {
         name: "n1".to_owned(),
         state: MemberState::Alive,
         phi: 0.0,
+        other_region: None,
     });
     let text = |(heading, register): (_, Register)| {
         let mut registry = Registry::with_prefix("starling");

@@ -233,6 +233,7 @@ impl RequestHandler {
                 | PeerReply::Examined(_)
                 | PeerReply::Strong(_)
                 | PeerReply::Journal(_)
+                | PeerReply::Relayed(_)
                 | PeerReply::Refused(_),
             )
             | None => return,

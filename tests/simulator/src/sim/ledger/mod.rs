@@ -11,6 +11,7 @@ use bytes::Bytes;
 use crate::sim::monotonic::MonotonicResult;
 use crate::sim::plan::Plan;
 use crate::sim::queue::Instant;
+use crate::sim::regions::region_of;
 use crdt::kinds::cleared;
 use crdt::kinds::map::Path;
 use crdt::{Context, Dot, OpId};
@@ -18,7 +19,7 @@ use protocol::event::Event;
 use protocol::keys::{KeyPrefix, RowKey};
 use protocol::vnode::{Action, FieldEdit};
 use ring::VnodeId;
-use wire::{Durability, Key, Kind};
+use wire::{Durability, Key, Kind, Scope};
 
 /// The record of a run.
 #[derive(Debug)]
@@ -84,6 +85,7 @@ pub(crate) struct SimOperation {
     /// The time to live of the written versions.
     pub(crate) ttl_ms: Option<u64>,
     pub(crate) quorum: u8,
+    pub(crate) scope: Scope,
     /// For a sloppy write: how many owners must acknowledge it. Stand-ins may replace the others.
     pub(crate) min_owners: Option<u8>,
     pub(crate) durability: Durability,
@@ -181,6 +183,11 @@ pub(crate) struct Acked {
     pub(crate) operation: usize,
     pub(crate) dots: Vec<Dot>,
     pub(crate) w: u8,
+    /// The region in which it has its quorum; `None` for each.
+    pub(crate) region: Option<usize>,
+    /// How many promises had been revoked when it began. `None` for a retry, which may rely on
+    /// older ones.
+    pub(crate) revoked: Option<u64>,
     pub(crate) at: Instant,
 }
 
@@ -333,13 +340,30 @@ impl Ledger {
         self.promises.get(&dot).map_or(0, BTreeMap::len)
     }
 
-    /// Returns how many owners of a key have held an event without interruption since `since`.
-    pub(crate) fn owners_holding(&self, dot: Dot, subject: usize, since: Instant) -> usize {
+    /// Returns how many of them are in a region.
+    pub(crate) fn holders_in(&self, dot: Dot, region: usize) -> usize {
+        let holders = self.promises.get(&dot).into_iter().flat_map(BTreeMap::keys);
+        holders
+            .filter(|&&it| region_of(&self.plan, it) == region)
+            .count()
+    }
+
+    /// Returns how many owners of a key in a region have held an event without interruption since
+    /// `since`.
+    pub(crate) fn owners_holding(
+        &self,
+        dot: Dot,
+        subject: usize,
+        region: usize,
+        since: Instant,
+    ) -> usize {
         let owners = &self.subjects[subject].owners;
         let holders = self.promises.get(&dot).into_iter().flatten();
         let holders = holders.filter(|(node, promise)| {
             // An owner that lost the event and received it again may have answered in between.
-            owners.contains(node) && promise.since <= since
+            owners.contains(node)
+                && region_of(&self.plan, **node) == region
+                && promise.since <= since
         });
         holders.count()
     }

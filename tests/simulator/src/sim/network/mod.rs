@@ -238,7 +238,7 @@ impl Simulation {
             }
             return;
         }
-        self.dispatch(message);
+        self.dispatch(message, self.crossing(from, to));
     }
 
     /// Sends a message between a client and a node.
@@ -246,20 +246,20 @@ impl Simulation {
         if self.loses_message() {
             self.coverage.count("a message was lost");
         } else {
-            self.dispatch(message);
+            self.dispatch(message, 0);
         }
     }
 
-    fn dispatch(&mut self, message: SimMessage) {
+    fn dispatch(&mut self, message: SimMessage, crossing: Instant) {
         let may_repeat = self.plan.duplicates > 0 && !self.is_healed;
         if may_repeat && self.random.u64(0..1_000) < self.plan.duplicates {
             self.coverage.count("a message was delivered twice");
             // Some duplicates arrive much later.
-            let delay = self.delay() * if self.chance(0.2) { 20 } else { 1 };
+            let delay = crossing + self.delay() * if self.chance(0.2) { 20 } else { 1 };
             self.queue
                 .after(delay, SimEvent::MessageArrives(Box::new(message.clone())));
         }
-        let delay = self.delay();
+        let delay = crossing + self.delay();
         self.queue
             .after(delay, SimEvent::MessageArrives(Box::new(message)));
     }
