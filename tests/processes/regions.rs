@@ -49,6 +49,7 @@ async fn a_region_joins_under_load_and_takes_over_from_one_that_leaves() -> anyh
     ensure!(!uses_west(&east), "a client has left its region");
     succeed(&cluster, "status", "BEHIND").await?;
     succeed(&cluster, "put values each x --scope each", "").await?;
+    until_says(&cluster, "watch values --scope each", "omit --scope").await?;
     ensure!(west.bucket("values").get("each").await?.single()?.is_some());
     let metrics = fetch(cluster.nodes()[0].http(), "/metrics").await?.1;
     ensure!(metrics.contains("starling_region_lag_seconds{region=\"west\"}"));
@@ -115,6 +116,7 @@ async fn a_lost_region_is_omitted_from_a_backup_and_removed() -> anyhow::Result<
         "region west",
     )
     .await?;
+    succeed(&cluster, "backup list copies", "without west").await?;
     until_says(
         &cluster,
         "backup create copies --without-region default",

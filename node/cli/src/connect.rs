@@ -96,6 +96,14 @@ pub struct RequestOptions {
 }
 
 impl GlobalOptions {
+    /// Refuses `--scope each` for a watch, which shows what has arrived in its region.
+    pub fn refuse_scope_of_watch(&self) -> anyhow::Result<()> {
+        match self.scope {
+            ScopeOption::Each => bail!(UsageError(NO_SCOPE.to_owned())),
+            ScopeOption::Local => Ok(()),
+        }
+    }
+
     /// Returns how to print.
     pub fn output(&self) -> Output {
         Output::new(self.request.json, self.color)
@@ -252,3 +260,5 @@ const NO_CA: &str = "no certificate authority was specified, so nothing was sent
                      or set STARLING_CA (connections always use TLS)";
 const UNPAIRED_KEY: &str = "--cert and --key must be used together; nothing was sent: pass both or \
                             neither";
+const NO_SCOPE: &str =
+    "a watch shows the writes of other regions as they arrive; nothing was done: omit --scope";

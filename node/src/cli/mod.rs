@@ -235,6 +235,9 @@ fn execute(cli: Cli, output: Output) -> anyhow::Result<ExitCode> {
     if !matches!(command, Command::Data(_)) {
         global.request.refuse_session()?;
     }
+    if matches!(command, Command::Watch(_)) {
+        global.refuse_scope_of_watch()?;
+    }
     let exit = match command {
         Command::Lock(options) => {
             return with_client(&global, async |it| lock::run(&it, options, output).await);

@@ -10,7 +10,7 @@ use protocol::cluster::{MAX_BUCKETS, MAX_STATE};
 use protocol::coordinator::{MAX_POLLS, MAX_POLLS_OF_CLIENT, MAX_STRONG_OPERATIONS};
 use protocol::proposals::MAX_CONTENDERS;
 use protocol::replica::ReplicaConfig;
-use ring::{MAX_MEMBERS, QBits, ReplicaCount};
+use ring::{MAX_MEMBERS, MAX_REGIONS, QBits, ReplicaCount};
 use runtime::config::Config;
 use runtime::http::{MAX_BUCKET_LABELS, MAX_CLIENT_LABELS};
 use starling::{MAX_SESSION_BYTES, wire};
@@ -233,6 +233,11 @@ fn nodes() -> Vec<Row> {
             "nodes",
             count(MAX_MEMBERS),
             "Tests run 16 real ones and 200 simulated ones",
+        ),
+        (
+            "regions",
+            count(MAX_REGIONS),
+            "Each holds n copies of every key",
         ),
         (
             "partitions",

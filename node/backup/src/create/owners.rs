@@ -270,9 +270,6 @@ fn overlap(nodes: usize) -> usize {
     nodes.div_ceil(2).max(1)
 }
 
-const TIMEOUT: Duration = Duration::from_secs(5);
-const PATIENCE: Duration = Duration::from_secs(30);
-
 /// Refuses to omit a region that does not exist, or the one whose nodes would send the pages.
 pub(super) fn check_omitted(client: &Client, without: &BTreeSet<String>) -> Result<(), Error> {
     let map = client.topology();
@@ -288,8 +285,12 @@ pub(super) fn check_omitted(client: &Client, without: &BTreeSet<String>) -> Resu
     let wrong = without.iter().find(|it| !others.contains(&it.as_str()));
     wrong.map_or(Ok(()), |name| {
         Err(Error::Refused(format!(
-            "region {name} cannot be omitted; nothing was done: name a region that `starling \
-             status` lists, and not that of the seed"
+            "region {name} cannot be omitted; nothing was done: the regions beside that of the \
+             seed are [{}]",
+            others.join(", ")
         )))
     })
 }
+
+const TIMEOUT: Duration = Duration::from_secs(5);
+const PATIENCE: Duration = Duration::from_secs(30);

@@ -128,6 +128,8 @@ async fn list(
         let age = wall().saturating_sub(Duration::from_millis(id.began_ms()));
         let lacks = (manifest.unreadable > 0)
             .then(|| format!("lacks {} parts of keys", manifest.unreadable));
+        let omitted = names(&manifest.omitted_regions).join(", ");
+        let lacks = lacks.or_else(|| (!omitted.is_empty()).then(|| format!("without {omitted}")));
         let cells = [
             id.to_string(),
             format_age(u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::ClusterReport;
 use crate::output::Style;
 use crate::text::format_age;
-use ring::{NodeId, Region};
+use ring::{MemberState, NodeId, Region};
 use starling::wire::MemberStatus;
 
 /// What `status` says of one region.
@@ -114,14 +114,18 @@ impl ClusterReport {
     pub(super) fn region_advice(&self, region: &RegionSummary, home: &str) -> String {
         let name = &region.name;
         let members: Vec<&MemberStatus> = self.members_in(name).collect();
-        let lost_ms = members.iter().map(|it| it.view.for_ms).min().unwrap_or(0);
+        // Until a member is declared down, its time is that of an earlier state.
+        let down_for =
+            |it: &&MemberStatus| (it.view.state == MemberState::Down).then_some(it.view.for_ms);
+        let lost_ms = members.iter().filter_map(down_for).min();
         let next = if members.iter().any(|it| self.reports.contains_key(&it.node)) {
             "repair the link between the regions; their nodes are up".to_owned()
         } else {
             let address = members.first().map_or("", |it| &it.address);
             let names: Vec<&str> = members.iter().map(|it| it.name.as_str()).collect();
             format!(
-                "look at it from there: starling status --seed {address}; only if it is lost for \
+                "run `starling status` with a seed there, such as {address}; only if it is lost \
+                 for \
                  good: starling ring remove {}",
                 names.join(" ")
             )
@@ -130,7 +134,7 @@ impl ClusterReport {
             "→ Region {name} has been unreachable from {home} for {}. Requests with a local quorum \
              go on, and the regions exchange their writes when the link is back. Requests for \
              each region fail, and the ring cannot change.\n  Next: {next}",
-            format_age(lost_ms)
+            lost_ms.map_or_else(|| "a moment".to_owned(), format_age)
         )
     }
 }

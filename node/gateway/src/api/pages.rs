@@ -14,7 +14,7 @@ use super::{BucketPath, KeyPath};
 use crate::forms::{Bytes, Contents, Encoding, Field, Item, KeyName, Scope};
 use crate::problem::Problem;
 use crate::state::Shared;
-use starling::{Bucket, Key, Kind, Scan};
+use starling::{Key, Keys, Kind, Scan};
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -25,6 +25,7 @@ pub(super) struct ListOptions {
     /// The page ends soon after so many keys; 100 by default.
     #[param(minimum = 1, maximum = 1_000)]
     limit: Option<u16>,
+    scope: Option<Scope>,
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -88,8 +89,12 @@ pub(super) async fn get_keys(
     Path(path): Path<BucketPath>,
     Query(options): Query<ListOptions>,
 ) -> Result<Json<KeyPage>, Problem> {
-    let bucket = gateway.client.bucket(path.bucket);
-    let (keys, next) = list_keys(&bucket, options.cursor.as_deref(), limit(options.limit)?).await?;
+    let all = gateway.client.bucket(path.bucket).keys();
+    let all = options
+        .scope
+        .into_iter()
+        .fold(all, |keys, it| keys.scope(it.into()));
+    let (keys, next) = list_keys(all, options.cursor.as_deref(), limit(options.limit)?).await?;
     Ok(Json(KeyPage {
         keys: keys.iter().map(KeyName::from).collect(),
         next,
@@ -99,13 +104,11 @@ pub(super) async fn get_keys(
 /// Returns about `limit` keys, and the cursor after them. A cursor exists only between the pages of
 /// nodes, and a small bucket beside a large one has many empty ones.
 pub(crate) async fn list_keys(
-    bucket: &Bucket,
+    all: Keys,
     cursor: Option<&str>,
     limit: usize,
 ) -> Result<(Vec<Key>, Option<String>), Problem> {
-    let mut listing = cursor
-        .into_iter()
-        .fold(bucket.keys(), |keys, it| keys.resume(it));
+    let mut listing = cursor.into_iter().fold(all, |keys, it| keys.resume(it));
     let mut keys = Vec::new();
     let fill = async {
         while (keys.len() < limit || !listing.is_between_pages())

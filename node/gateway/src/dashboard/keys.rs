@@ -132,7 +132,7 @@ fn buckets(map: &ClusterMap) -> Markup {
 }
 
 async fn listing(gateway: &Gateway, bucket: &str, cursor: Option<&str>) -> Result<Markup, Problem> {
-    let (mut keys, cursor) = list_keys(&gateway.client.bucket(bucket), cursor, 60).await?;
+    let (mut keys, cursor) = list_keys(gateway.client.bucket(bucket).keys(), cursor, 60).await?;
     keys.sort();
     Ok(html! {
         section.card {

@@ -111,8 +111,14 @@ fn sentence(summary: &Summary) -> String {
         Verdict::Degraded => format!("Every request succeeds, but {trouble}."),
         Verdict::Unavailable => {
             let failing = partitions.unavailable + partitions.below_quorum;
+            // Often only strong keys, or the clients of one region.
+            let requests = if summary.regions.is_empty() {
+                "Requests"
+            } else {
+                "Some requests"
+            };
             format!(
-                "Requests fail in {failing} of {} partitions: {trouble}.",
+                "{requests} fail in {failing} of {} partitions: {trouble}.",
                 partitions.all
             )
         }

@@ -10,7 +10,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::plan::InitMember;
-use ring::{MemberName, NodeId};
+use ring::{MemberName, NodeId, Region};
 
 /// The cluster that a node is configured to form.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,6 +58,8 @@ pub enum Obstacle {
     OtherShape(MemberName),
     /// This node has not found the same nodes.
     OtherSeeds(MemberName),
+    /// This node's region would hold fewer copies than another one. Its name may be mistyped.
+    SmallRegion(MemberName, Region),
 }
 
 /// Returns the first members in the order of their ids, given the answers of all seeds of `here`.
@@ -89,7 +91,28 @@ pub fn founders(
         &mut |it| !it.found.iter().eq(answers.keys()),
         Obstacle::OtherSeeds,
     )?;
-    Ok(answers.values().map(|it| it.member.clone()).collect())
+    let members: Vec<InitMember> = answers.values().map(|it| it.member.clone()).collect();
+    check_regions(&members, shape.n)?;
+    Ok(members)
+}
+
+/// A node never changes its region, so a typing error would be expensive.
+fn check_regions(members: &[InitMember], n: u8) -> Result<(), Obstacle> {
+    let copies = |member: &InitMember| {
+        let neighbours = members
+            .iter()
+            .filter(|it| it.zone.region() == member.zone.region());
+        neighbours.count().min(n.into())
+    };
+    let most = members.iter().map(copies).max();
+    let smallest = members.iter().min_by_key(|it| copies(it));
+    let small = smallest.filter(|it| Some(copies(it)) < most);
+    small.map_or(Ok(()), |it| {
+        Err(Obstacle::SmallRegion(
+            it.name.clone(),
+            it.zone.region().clone(),
+        ))
+    })
 }
 
 impl fmt::Display for Obstacle {
@@ -111,6 +134,11 @@ impl fmt::Display for Obstacle {
                 f,
                 "{name} has not found the same nodes yet; if this lasts, compare node.seeds"
             ),
+            Self::SmallRegion(name, region) => write!(
+                f,
+                "region {region} of {name} has too few nodes for all copies; check node.region, \
+                 or form the cluster without it and let it join afterwards"
+            ),
         }
     }
 }
@@ -120,10 +148,14 @@ mod tests {
     use super::{
         BTreeMap, InitMember, Introduction, MemberName, NodeId, Obstacle, Shape, founders,
     };
-    use ring::Zone;
+    use ring::{Region, Zone};
 
     fn name(node: u64) -> MemberName {
         MemberName::new(format!("n{node}")).unwrap()
+    }
+
+    fn mistyped() -> Region {
+        Region::new("wset").unwrap()
     }
 
     fn answers(nodes: &[u64]) -> BTreeMap<NodeId, Introduction> {
@@ -179,6 +211,10 @@ mod tests {
             change(answers.get_mut(&NodeId(3)).unwrap());
             founders(NodeId(1), &answers).unwrap_err()
         };
+        assert_eq!(
+            judge(|it| it.member.zone = Zone::default().in_region(mistyped())),
+            Obstacle::SmallRegion(name(3), mistyped())
+        );
         assert_eq!(judge(|it| it.is_empty = false), Obstacle::NotEmpty(name(3)));
         assert_eq!(
             judge(|it| it.member.name = name(1)),

@@ -66,9 +66,9 @@ pub enum RingError {
     Zone(InvalidZone),
     /// A node is configured for another region than the role that it would get.
     #[error(
-        "node {node} is in region {configured}, and this role in region {region}; nothing was \
-         changed: correct node.region, or run `starling ring revert`; a node that has had a role \
-         moves only by being removed, and joining as a new node"
+        "node {node} is in region {configured}, and cannot own data of region {region}; nothing \
+         was changed: choose a node of that region; one that has had a role moves only by being \
+         removed, and joining as a new node"
     )]
     OtherRegion {
         /// The node.

@@ -193,8 +193,8 @@ impl Control {
             .region_of(self.here.node)
             .filter(|it| *it != configured)
         {
-            tracing::warn!(%region, %configured, "this node stays in the region of its role; \
-                correct node.region");
+            tracing::warn!(%region, %configured, "a node cannot change its region, so node.region \
+                is ignored: set it back, or remove this node and let a new one join");
         }
         self.ring.step_size.handle_layout(now, newest);
         for &node in ring.removed().iter() {

@@ -64,6 +64,8 @@ pub struct BucketHealth {
     pub partitions: Coverage,
     /// How many owners each key has, in the live layout and region that give it the fewest.
     pub copies: usize,
+    /// There are several regions, and requests need a quorum in their own. The worst one counts.
+    pub is_regional: bool,
     /// This many nodes have left that the buckets tolerate less than they were created for.
     pub lacks_nodes: bool,
 }
@@ -82,12 +84,8 @@ impl Assessment {
         let mut worst = BTreeMap::new();
         let mut assessed = Vec::new();
         for group in groups {
-            let widths = ring.layouts().flat_map(|layout| {
-                layout
-                    .regions()
-                    .filter_map(|it| layout.width_in(it, group.n))
-            });
-            let copies = widths.min().unwrap_or_default();
+            let copies = ring.layouts().map(|layout| copies_in(layout, group));
+            let copies = copies.min().unwrap_or_default();
             let exists = !group.names.is_empty();
             let lacks_nodes = exists && copies < wanted_copies(ring, group.n);
             let states = quorums.states(group, lacks_nodes);
@@ -99,6 +97,7 @@ impl Assessment {
                 group: group.clone(),
                 partitions: states.into_iter().collect(),
                 copies,
+                is_regional: !group.is_strong && ring.newest().regions().count() > 1,
                 lacks_nodes,
             }));
         }
@@ -133,6 +132,18 @@ impl Assessment {
             report.status.members.retain(|member| member.node != node.0);
         }
         Self::of(ring, buckets, &others)
+    }
+}
+
+/// Returns the number of owners among which the requests to some buckets need a quorum.
+fn copies_in(layout: &Layout, group: &BucketGroup) -> usize {
+    let widths = layout
+        .regions()
+        .filter_map(|it| layout.width_in(it, group.n));
+    if group.is_strong {
+        widths.sum()
+    } else {
+        widths.min().unwrap_or_default()
     }
 }
 

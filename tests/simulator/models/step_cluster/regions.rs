@@ -8,6 +8,7 @@ use crdt::{Context, OpId};
 use protocol::coordinator::{
     ClientOperation, OperationError, OperationResult, ReadOperation, WriteOperation,
 };
+use protocol::health::{Assessment, BucketGroup, MemberReports};
 use protocol::messages::Selection;
 use protocol::mutants::{Mutant, assert_catches};
 use protocol::time::Time;
@@ -228,4 +229,16 @@ fn the_lag_of_a_region_is_the_age_of_what_most_of_its_owners_lack() {
     cluster.heal();
     cluster.advance(8);
     assert_eq!(lag(&cluster), Duration::ZERO);
+}
+
+#[test]
+fn a_region_of_one_node_has_one_copy_but_strong_keys_count_all() {
+    let state = RingState::new(ring(4).layout().clone());
+    let groups = [false, true].map(|is_strong| BucketGroup {
+        is_strong,
+        names: vec!["any".to_owned()],
+        ..BucketGroup::empty(N)
+    });
+    let health = Assessment::of(&state, &groups, &MemberReports::new());
+    assert!(health.buckets.iter().map(|it| it.copies).eq([1, 4]));
 }

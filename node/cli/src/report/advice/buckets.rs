@@ -13,9 +13,17 @@ pub(in crate::report) fn bucket_notes(health: &Assessment) -> impl Iterator<Item
     let is_healthy = health.verdict == Verdict::Healthy;
     let buckets = health.buckets.iter();
     let fragile = buckets.filter(move |buckets| is_healthy && !buckets.tolerates_a_stop());
-    fragile.map(|BucketHealth { group, copies, .. }| {
-        let copies = copies_text(*copies);
-        format!("note: with {copies} of each key, requests to {group} fail while an owner is down")
+    fragile.map(|buckets| {
+        let (group, copies) = (&buckets.group, copies_text(buckets.copies));
+        let place = if buckets.is_regional {
+            "in the smallest region, "
+        } else {
+            ""
+        };
+        format!(
+            "note: {place}with {copies} of each key, requests to {group} fail while an owner is \
+             down"
+        )
     })
 }
 
@@ -28,8 +36,13 @@ fn outage(buckets: &BucketHealth) -> Option<String> {
         Some(all) if all == keys => "none of their owners is serving clients".to_owned(),
         Some(some) => format!("too few of their owners are available, and for {some} none is"),
     };
+    let place = if buckets.is_regional {
+        " in some region"
+    } else {
+        ""
+    };
     Some(format!(
-        "→ Requests fail for {keys} of the keys of {}: {why}.",
+        "→ Requests fail{place} for {keys} of the keys of {}: {why}.",
         buckets.group
     ))
 }

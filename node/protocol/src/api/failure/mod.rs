@@ -44,8 +44,8 @@ pub(crate) fn bucket_below_majority(name: &str, holders: usize, required: usize)
             FailureKind::QuorumNotReached,
             format!(
                 "only {holders} of the required {required} nodes confirmed bucket {name}; it may \
-                 exist, and would then reach all nodes: create it again when more nodes are \
-                 reachable, which is safe"
+                 exist, and would then reach all nodes: create it again, with the same \
+                 properties, when more nodes are reachable"
             ),
         )
     }

@@ -23,7 +23,6 @@ pub(super) const GROUPS: [(&str, Register); 8] = [
         metrics.vnodes.register(registry);
         metrics.strong.register(registry);
         metrics.watches.register(registry);
-        metrics.regions.register(registry);
     }),
     ("Replication", replication),
     ("Hints", |metrics, registry| {
@@ -31,6 +30,7 @@ pub(super) const GROUPS: [(&str, Register); 8] = [
     }),
     ("Members", |metrics, registry| {
         metrics.gossip.register(registry);
+        metrics.regions.register(registry);
     }),
 ];
 

@@ -41,7 +41,7 @@ use protocol::replica::Lag;
 use regions::RegionMetrics;
 use register::set;
 use requests::RequestCounts;
-use ring::{MemberState, NodeId};
+use ring::{MemberState, NodeId, Region};
 use strong::StrongMetrics;
 use verdict::VerdictMetrics;
 use vnodes::VnodeMetrics;
@@ -269,7 +269,7 @@ impl Metrics {
         self.vnodes.show(statistics);
         self.strong.show(statistics);
         self.watches.show(statistics);
-        self.regions.show(statistics);
+        self.regions.show(&statistics.region_lags);
     }
 
     /// Returns the text of `/metrics`.
@@ -291,14 +291,19 @@ pub fn metric_groups() -> Vec<(&'static str, String)> {
     metrics.verdict.show_readiness(false, &[Problem::NoCluster]);
     metrics.verdict.show_partitions(Coverage::default());
     metrics.access.bucket("carts");
-    metrics.gossip.show(&protocol::control::MemberGauge {
+    let member = protocol::control::MemberGauge {
         is_former: false,
         id: NodeId(1),
         name: "n1".to_owned(),
         state: MemberState::Alive,
         phi: 0.0,
-        other_region: None,
-    });
+        other_region: Some(Region::DEFAULT),
+    };
+    metrics.gossip.show(&member);
+    metrics.regions.show_members(&[member]);
+    metrics
+        .regions
+        .show(&[(Region::DEFAULT, Duration::ZERO)].into());
     let text = |(heading, register): (_, Register)| {
         let mut registry = Registry::with_prefix("starling");
         register(&metrics, &mut registry);

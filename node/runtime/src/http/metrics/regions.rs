@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
+use std::time::Duration;
 
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-use crate::http::statistics::Statistics;
 use protocol::control::MemberGauge;
-use ring::MemberState;
+use ring::{MemberState, Region};
 
 type Labels = [(&'static str, String); 1];
 
@@ -30,9 +30,9 @@ impl RegionMetrics {
         registry.register("region_nodes_up", nodes_up, self.nodes_up.clone());
     }
 
-    pub(super) fn show(&self, statistics: &Statistics) {
+    pub(super) fn show(&self, lags: &BTreeMap<Region, Duration>) {
         self.lag.clear();
-        for (region, lag) in &statistics.region_lags {
+        for (region, lag) in lags {
             let labels = [("region", region.to_string())];
             self.lag.get_or_create(&labels).set(lag.as_secs_f64());
         }
