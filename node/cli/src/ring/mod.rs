@@ -70,7 +70,7 @@ pub enum RingCommand {
     /// Remove nodes permanently; the others take over their copies. Staged until `apply`.
     Remove {
         /// The nodes. One that still answers hands over its data first. They can never rejoin.
-        #[arg(required = true)]
+        #[arg(required = true, value_name = "NODE")]
         nodes: Vec<String>,
         #[command(flatten)]
         now: ApplyOption,
