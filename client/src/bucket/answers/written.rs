@@ -32,12 +32,13 @@ impl Written {
 
     /// The key's state at the coordinator after the write, if it was
     /// [requested](crate::Write::return_value). After a write to a field of a map it is the state
-    /// of the whole map.
+    /// of the whole map. The write succeeds without it if the state does not fit in a response,
+    /// could not be read in time, or if a stand-in coordinated.
     pub fn state(&self) -> Option<&State> {
         self.info.state.as_ref()
     }
 
-    /// The counter's value at the coordinator after the write, if it was requested.
+    /// The counter's value at the coordinator after the write, if there is a [state](Self::state).
     pub fn count(&self) -> Option<i64> {
         match self.info.state {
             Some(State::Counter(value)) => Some(value),

@@ -73,7 +73,7 @@ pub struct WriteOptions {
     no_ttl: bool,
     /// Print the key's state at the coordinator after the write.
     #[arg(long)]
-    return_value: bool,
+    pub(super) return_value: bool,
     /// Id of the operation. If the outcome of a write is unknown, repeat it with the same id: it
     /// counts once.
     #[arg(long, value_name = "ID", conflicts_with = "idempotency_key")]

@@ -44,6 +44,8 @@ fn print(
     }
     if let Some(state) = &state {
         print_state(state, output)?;
+    } else if options.return_value {
+        output.note("the write succeeded, but the key's state could not be returned: read the key");
     }
     if written.stand_ins() > 0 {
         output.note(stand_in_note(written));

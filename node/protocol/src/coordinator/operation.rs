@@ -267,7 +267,8 @@ pub struct WriteDone {
     pub stand_ins: u8,
     /// The number of owners of the key.
     pub owners: u8,
-    /// The rows that the client asked for, as this node's replica shows them.
+    /// The rows that the client asked for, as this node's replica shows them. `None` too if it
+    /// could not read them in time.
     pub rows: Option<BTreeMap<RowKey, Row>>,
     /// The operation had been entered before, so this was a retry.
     pub repeated: bool,

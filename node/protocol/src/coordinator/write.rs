@@ -352,11 +352,14 @@ impl Write {
         }
     }
 
-    /// Handles the rows that this node's replica has read back.
+    /// Handles the rows that this node's replica has read back. The write succeeds even if they
+    /// cannot be read, for instance because they do not fit in a message.
     pub(crate) fn handle_rows(&mut self, from: NodeId, rows: Result<RowsRead, OperationError>) {
-        if from == self.here
-            && let Ok(rows) = rows
-        {
+        if from != self.here {
+            return;
+        }
+        self.operation.read_back = None;
+        if let Ok(rows) = rows {
             if let Some(seen) = &mut self.operation.session {
                 seen.join(rows.clock.dots());
             }
@@ -410,8 +413,8 @@ impl Write {
             };
             return (self.timed_out || is_impossible).then_some(Err(below));
         }
-        if self.operation.read_back.is_some() && self.rows.is_none() {
-            return self.timed_out.then_some(Err(OperationError::Unknown));
+        if self.operation.read_back.is_some() && !self.timed_out {
+            return None;
         }
         Some(Ok(WriteDone {
             contexts: std::mem::take(&mut entered.contexts),

@@ -11,6 +11,7 @@ mod health;
 mod hints;
 mod housekeeping;
 mod quiet_vnodes;
+mod read_back;
 mod regions;
 mod restocks;
 mod ring_changes;
