@@ -18,7 +18,7 @@ const RUNNER: SeedRunner = SeedRunner {
 #[test]
 fn fixed_seeds_violate_no_invariant_with_regions() {
     RUNNER
-        .run_all((0..FIXED).chain([STRONG_KEYS_WHILE_A_REGION_JOINS]))
+        .run_all((0..FIXED).chain(ONCE_FAILED))
         .assert_has(SOMETIMES);
 }
 
@@ -58,8 +58,15 @@ fn replay() {
 /// The number of seeds that always run, from 0.
 const FIXED: u64 = 96;
 
-/// In this run, strong keys once waited until the owners in a new region had all data.
-const STRONG_KEYS_WHILE_A_REGION_JOINS: u64 = 185_169_432_871_150;
+/// The seeds that have found a bug.
+const ONCE_FAILED: [u64; 3] = [
+    // Strong keys waited until the owners in a new region had all data.
+    185_169_432_871_150,
+    // A relay acknowledged a write whose vnode it had left meanwhile.
+    23_656_106_164_947,
+    // A write timed out because the state that it was to return was too large.
+    23_656_106_165_593,
+];
 
 /// The paths that the fixed seeds must take at least once.
 const SOMETIMES: &[&str] = &[

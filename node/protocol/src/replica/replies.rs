@@ -35,7 +35,7 @@ impl Replica {
                 .handle_reply(id, errand, (from, tag), reply, batch);
         } else if let Purpose::Forward(to, asked) = call.purpose {
             let forwarded = &mut self.peers.forwarded;
-            forwarded.handle_reply((to, asked), from, reply.as_ref(), batch);
+            forwarded.handle_reply((to, asked), from, reply.as_ref(), &self.vnodes, batch);
             return Ok(());
         } else if let Purpose::Confirm(id) = call.purpose {
             self.watches()

@@ -108,9 +108,13 @@ impl Replica {
                 self.strong()
                     .handle_reply(id, errand, (call.peer, tag), None, batch)?;
             } else if let Purpose::Forward(to, asked) = call.purpose {
-                self.peers
-                    .forwarded
-                    .handle_reply((to, asked), call.peer, None, batch);
+                self.peers.forwarded.handle_reply(
+                    (to, asked),
+                    call.peer,
+                    None,
+                    &self.vnodes,
+                    batch,
+                );
             } else if let Purpose::Confirm(id) = call.purpose {
                 self.watches()
                     .handle_confirmation((id, call.peer), None, batch);

@@ -8,11 +8,13 @@
 use std::collections::BTreeMap;
 
 use crate::batch::{Batch, Output};
+use crate::lifecycle::Vnodes;
 use crate::messages::{PeerReply, PeerRequest, Relay};
 use crate::mutants::mutant;
 use crate::replication::{Purpose, Replication};
 use crate::storage::SourceError;
-use ring::NodeId;
+use crdt::Actor;
+use ring::{NodeId, VnodeId};
 
 /// The relayed writes whose coordinators wait for acknowledgements, by the call of each. Every one
 /// has a call of its own in flight, and ends with the last of those.
@@ -21,6 +23,9 @@ pub(crate) struct Forwarded(BTreeMap<(NodeId, u64), Acks>);
 
 #[derive(Debug)]
 struct Acks {
+    /// The vnode that has stored the write here, and its actor then.
+    stored_by: Option<(VnodeId, Actor)>,
+    /// The other owners that have it.
     acked: Vec<NodeId>,
     needed: usize,
     /// The number of owners that have not answered.
@@ -39,6 +44,7 @@ impl Forwarded {
         (to, call): (NodeId, u64),
         owner: NodeId,
         reply: Option<&PeerReply>,
+        vnodes: &Vnodes,
         batch: &mut Batch<'_>,
     ) {
         let Some(acks) = self.0.get_mut(&(to, call)) else {
@@ -48,7 +54,7 @@ impl Forwarded {
         acks.acked
             .extend((reply == Some(&PeerReply::Acked)).then_some(owner));
         if acks.is_final() {
-            let reply = PeerReply::Relayed(std::mem::take(&mut acks.acked));
+            let reply = PeerReply::Relayed(acks.holders(vnodes));
             batch.outputs.push(Output::Answer { to, call, reply });
             self.0.remove(&(to, call));
         }
@@ -57,7 +63,18 @@ impl Forwarded {
 
 impl Acks {
     fn is_final(&self) -> bool {
-        self.acked.len() >= self.needed || self.awaited == 0
+        self.acked.len() + usize::from(self.stored_by.is_some()) >= self.needed || self.awaited == 0
+    }
+
+    /// Returns the owners that have the write. While this node waited, it may have left the vnode
+    /// or found it damaged; one that has started since has another actor.
+    fn holders(&self, vnodes: &Vnodes) -> Vec<NodeId> {
+        let is_same = |&(id, actor): &_| vnodes.get(&id).is_some_and(|it| it.actor() == actor);
+        let here = self
+            .stored_by
+            .filter(is_same)
+            .map(|_| vnodes.topology.node());
+        here.into_iter().chain(self.acked.iter().copied()).collect()
     }
 }
 
@@ -78,8 +95,10 @@ impl Replication<'_> {
         let is_stored = self.replicate(from, &replicate, batch)? == PeerReply::Acked;
         let mut owners = self.vnodes.other_owners(replicate.vnode);
         owners.retain(|owner| to.contains(owner));
+        let vnode = self.vnodes.get(&replicate.vnode).filter(|_| is_stored);
         let acks = Acks {
-            acked: Vec::from_iter(is_stored.then(|| self.vnodes.topology.node())),
+            stored_by: vnode.map(|vnode| (vnode.id(), vnode.actor())),
+            acked: Vec::new(),
             needed,
             awaited: owners.len(),
         };
@@ -94,10 +113,10 @@ impl Replication<'_> {
             }
         }
         mutant!(RelayAcksForOthers => {
-            return Ok(Some(PeerReply::Relayed([acks.acked, owners].concat())));
+            return Ok(Some(PeerReply::Relayed([acks.holders(self.vnodes), owners].concat())));
         });
         if is_final {
-            return Ok(Some(PeerReply::Relayed(acks.acked)));
+            return Ok(Some(PeerReply::Relayed(acks.holders(self.vnodes))));
         }
         self.peers.forwarded.0.insert((from, call), acks);
         Ok(None)

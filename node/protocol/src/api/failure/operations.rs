@@ -133,7 +133,7 @@ fn region_unreachable() -> Failure {
     refused(
         FailureKind::Unavailable,
         "too few of the key's owners can be reached in another region; nothing was done: try again \
-         later, or ask for a quorum in the local region only"
+         later, or ask for a quorum in the local region only; `starling status` names the region"
             .to_owned(),
     )
 }
