@@ -19,7 +19,8 @@ use wire::Formats;
 pub struct Gate {
     /// The format.
     pub format: u8,
-    /// When it was turned on, in milliseconds since the Unix epoch. 0 if the cluster started so.
+    /// When [`Feature::Access`] was turned on, in milliseconds since the Unix epoch. 0 if the
+    /// cluster started with it. Later formats keep this time.
     pub opened_ms: u64,
 }
 
@@ -41,16 +42,30 @@ pub enum Feature {
     Traces,
     /// Roles with a region, and relays.
     Regions,
+    /// Changes of buckets that are decided by ballots.
+    BucketBallots,
+    /// Removals that first fetch what other owners have, and the purge of clears behind a gap.
+    CompleteRemovals,
 }
 
 impl Gate {
     /// The newest format of this version.
-    pub const SUPPORTED: u8 = 3;
+    pub const SUPPORTED: u8 = 4;
     /// The gate of a cluster that an earlier release has created.
     pub const CLOSED: Self = Self {
         format: Formats::UNREPORTED.in_use,
         opened_ms: 0,
     };
+
+    /// Returns this gate with the newest format turned on at `now_ms`.
+    #[must_use]
+    pub fn opened(self, now_ms: u64) -> Self {
+        let has_access = self.has(Feature::Access);
+        Self {
+            format: Self::SUPPORTED,
+            opened_ms: if has_access { self.opened_ms } else { now_ms },
+        }
+    }
 
     /// Returns whether a feature is turned on.
     #[must_use]
@@ -63,6 +78,7 @@ impl Gate {
             | Feature::Watches
             | Feature::Traces
             | Feature::Regions => 3,
+            Feature::BucketBallots | Feature::CompleteRemovals => 4,
         };
         self.format >= since
     }

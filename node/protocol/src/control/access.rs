@@ -87,11 +87,9 @@ impl Control {
         if !older.is_empty() || !silent.is_empty() {
             return Err(failure::upgrade_incomplete(&older, &silent));
         }
-        let open = Gate {
-            format: Gate::SUPPORTED,
-            opened_ms: now.wall_ms,
-        };
-        let opened = self.exchange.change_access(now, |gate, _| *gate = open);
+        let opened = self
+            .exchange
+            .change_access(now, |gate, _| *gate = gate.opened(now.wall_ms));
         opened.map_err(|too_large| failure::bad_request(&too_large))
     }
 
