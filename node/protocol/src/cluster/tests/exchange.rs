@@ -290,7 +290,7 @@ fn strangers_and_mistaken_plans_are_refused() {
     assert_eq!(ask(3, ClusterRequest::Hello(hello)), wrong);
     let absent = ClusterReply::Refused(ClusterRefusal::NotInPlan {
         node: node(1),
-        supports: 3,
+        supports: crate::cluster::Gate::SUPPORTED,
     });
     assert_eq!(ask(2, ClusterRequest::Init(plan([2, 3]))), absent);
     let mut strange = plan([1, 2]);

@@ -125,7 +125,7 @@ fn the_gate_opens_only_when_every_node_with_a_role_answers_that_it_may() {
     cluster.node(4).supports = 0;
     cluster.reconnect(3);
     assert_eq!(cluster.unconfirmed(1, NodeTask::FinishUpgrade), []);
-    assert_eq!(format(&mut cluster).unwrap()[0], 3);
+    assert_eq!(format(&mut cluster).unwrap()[0], Gate::SUPPORTED);
     let gate = cluster.state(1).gate;
     assert_eq!(cluster.unconfirmed(2, NodeTask::FinishUpgrade), []);
     assert_eq!(cluster.state(3).gate, gate, "it opens once");
