@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::keys::{KeyPrefix, RowKey};
-use crate::messages::Change;
+use crate::messages::{Change, RowsRead, Selection};
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::kinds::map::Path;
@@ -29,6 +29,8 @@ pub struct Command {
     /// The time to live of what is written, in milliseconds, from the first try on; `None` for
     /// ever.
     pub ttl_ms: Option<u64>,
+    /// The rows to answer with, as this vnode shows them right after the write.
+    pub read_back: Option<Selection>,
 }
 
 /// A key to change.
@@ -100,6 +102,7 @@ impl Command {
             digest: 0,
             age_ms: 0,
             ttl_ms: None,
+            read_back: None,
         }
     }
 
@@ -239,6 +242,8 @@ pub struct Written {
     pub contexts: Vec<Context>,
     /// The operation had been applied before: this is a retry, and it counts once.
     pub repeated: bool,
+    /// The rows of [`Command::read_back`]. `None` too if they cannot be read.
+    pub rows: Option<Box<RowsRead>>,
 }
 
 /// What a coordinator sends to the other owners.

@@ -82,7 +82,6 @@ impl ClientApi {
             scope: write.scope,
             sloppy,
             durability: write.durability.unwrap_or_else(|| defaults.durability()),
-            read_back: read_back.transpose()?,
             session: None,
             deadline: deadline(now, write.timeout_ms)?,
             command: Command {
@@ -92,6 +91,7 @@ impl ClientApi {
                 digest,
                 age_ms: write.age_ms,
                 ttl_ms: asked_ttl(write.ttl_ms.or(defaults.ttl_ms)),
+                read_back: read_back.transpose()?,
             },
         };
         let query = StateQuery::new(kind, location.bucket.siblings, now);

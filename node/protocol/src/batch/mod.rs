@@ -24,6 +24,8 @@ pub(crate) struct Batch<'a> {
     pub(crate) outputs: Vec<Output>,
     pub(crate) touched: Vec<VnodeId>,
     pub(crate) read_ahead: Vec<ReadAhead>,
+    /// The bytes of the rows that writes return.
+    pub(crate) read_back_bytes: usize,
 }
 
 impl<'a> Batch<'a> {
@@ -37,6 +39,7 @@ impl<'a> Batch<'a> {
             outputs: Vec::with_capacity(inputs),
             touched: Vec::with_capacity(inputs),
             read_ahead: Vec::new(),
+            read_back_bytes: 0,
         }
     }
 

@@ -49,8 +49,8 @@ impl InFlight {
             Self::ClocksFirst(read) => read.handle_rows(now.time, from, rows, out),
             Self::Read(read) => read.handle_rows(now.time, from, rows),
             Self::Confirmation(confirmation) => confirmation.handle_rows(now, from, rows, out),
-            Self::Write(write) => write.handle_rows(from, rows),
             Self::Inspect(inspect) => inspect.handle_rows(from, rows),
+            Self::Write(_) => {}
         }
     }
 

@@ -197,8 +197,6 @@ pub struct WriteOperation {
     pub sloppy: bool,
     /// How durable the write must be at each node that counts.
     pub durability: Durability,
-    /// The rows to answer with, as this node's replica shows them after the write.
-    pub read_back: Option<Selection>,
     /// The events of the vnode that the session has seen. This node must hold them before it
     /// writes.
     pub session: Option<DotSet>,
@@ -267,8 +265,8 @@ pub struct WriteDone {
     pub stand_ins: u8,
     /// The number of owners of the key.
     pub owners: u8,
-    /// The rows that the client asked for, as this node's replica shows them. `None` too if it
-    /// could not read them in time.
+    /// The rows that the client asked for, as this node's replica showed them right after the
+    /// write. `None` too if it could not read them.
     pub rows: Option<BTreeMap<RowKey, Row>>,
     /// The operation had been entered before, so this was a retry.
     pub repeated: bool,

@@ -7,8 +7,6 @@
 //! owners hold. So a put without a context becomes a sibling, and a removal without a context is
 //! refused, as are conditional writes.
 
-use std::collections::BTreeMap;
-
 use crate::batch::{Held, Input, WriteError};
 use crate::coordinator::join::Joined;
 use crate::coordinator::late_owners::LateOwners;
@@ -20,12 +18,11 @@ use crate::coordinator::routes::{
 use crate::coordinator::session::{CatchUp, MissingEvents};
 use crate::coordinator::stand_ins::StandIns;
 use crate::coordinator::{OperationError, Tally, WriteDone, WriteOperation};
-use crate::keys::RowKey;
-use crate::messages::{Again, Kept, PeerRequest, ReadRows, Refusal, Replicate, RowsRead};
+use crate::messages::{Again, Kept, PeerRequest, Refusal, Replicate, RowsRead};
 use crate::time::Time;
 use crate::vnode::{Command, Sending, Written};
+use crdt::Context;
 use crdt::dots::DotSet;
-use crdt::{Context, Row};
 use ring::{LayoutId, NodeId};
 
 /// A write in flight.
@@ -55,8 +52,6 @@ pub(crate) struct Write {
     /// Waits until this node holds what the session has seen. `None` once it does.
     catch_up: Option<CatchUp>,
     entered: Option<Entered>,
-    /// The rows that the client wants to see after the write, once they are read.
-    rows: Option<BTreeMap<RowKey, Row>>,
     failed: Option<OperationError>,
     timed_out: bool,
 }
@@ -67,6 +62,7 @@ struct Entered {
     contexts: Vec<Context>,
     dots: DotSet,
     repeated: bool,
+    rows: Option<Box<RowsRead>>,
 }
 
 impl Write {
@@ -99,7 +95,7 @@ impl Write {
             operation.pw = operation.w;
         }
         if stands_in {
-            operation.read_back = None;
+            operation.command.read_back = None;
         }
         let mut tally = Tally::new(owners.clone(), operation.pw);
         let all = owners.all();
@@ -128,7 +124,6 @@ impl Write {
             owners_until: operation.sloppy.then_some(owners_until),
             catch_up: missing.map(|missing| CatchUp::new(missing, here, reachable)),
             entered: None,
-            rows: None,
             failed,
             timed_out: false,
             operation,
@@ -150,13 +145,14 @@ impl Write {
 
     /// Hands the command to this node's replica. That happens once, so it takes the targets along.
     fn enter(&mut self, out: &mut Outbox) {
-        let targets = std::mem::take(&mut self.operation.command.targets);
+        let command = &mut self.operation.command;
         out.submit(Input::Write {
             ticket: self.ticket,
             vnode: self.operation.vnode,
             command: Command {
-                targets,
-                ..self.operation.command
+                targets: std::mem::take(&mut command.targets),
+                read_back: command.read_back.take(),
+                ..*command
             },
             durability: self.operation.durability,
             stands_in: self.stands_in,
@@ -197,6 +193,7 @@ impl Write {
             sending,
             contexts,
             repeated,
+            rows,
         } = match result {
             Ok(written) => written,
             Err(WriteError::Rejected(rejected)) => {
@@ -211,11 +208,13 @@ impl Write {
         let dots = dots_of(&sending);
         if let Some(seen) = &mut self.operation.session {
             seen.join(&dots);
+            rows.iter().for_each(|read| seen.join(read.clock.dots()));
         }
         self.entered = Some(Entered {
             contexts,
             dots,
             repeated,
+            rows,
         });
         if self.stands_in {
             self.stand_ins.ack(self.here);
@@ -223,9 +222,6 @@ impl Write {
             self.tally.ack(self.here);
         }
         self.send(sending, out);
-        if self.failed.is_none() {
-            self.read_back(out);
-        }
     }
 
     fn send(&mut self, sending: Sending, out: &mut Outbox) {
@@ -333,42 +329,6 @@ impl Write {
         self.ask_stand_ins(out);
     }
 
-    /// Reads the rows that the client wants to see.
-    fn read_back(&self, out: &mut Outbox) {
-        if let Some(selection) = &self.operation.read_back {
-            let read = ReadRows {
-                vnode: self.operation.vnode,
-                selection: selection.clone(),
-                whole_clock: self.operation.session.is_some(),
-                durable: None,
-                bodies_up_to: None,
-                archive: None,
-            };
-            out.submit(Input::Read {
-                ticket: self.ticket,
-                read,
-                until: self.operation.deadline,
-            });
-        }
-    }
-
-    /// Handles the rows that this node's replica has read back. The write succeeds even if they
-    /// cannot be read, for instance because they do not fit in a message.
-    pub(crate) fn handle_rows(&mut self, from: NodeId, rows: Result<RowsRead, OperationError>) {
-        if from != self.here {
-            return;
-        }
-        self.operation.read_back = None;
-        if let Ok(rows) = rows {
-            if let Some(seen) = &mut self.operation.session {
-                seen.join(rows.clock.dots());
-            }
-            let mut joined = Joined::default();
-            joined.add(rows);
-            self.rows = Some(joined.finish().rows);
-        }
-    }
-
     /// Handles the time that [`Write::poll_timeout`] named.
     pub(crate) fn handle_timeout(&mut self, now: Time, out: &mut Outbox) {
         self.timed_out |= now >= self.operation.deadline;
@@ -413,15 +373,17 @@ impl Write {
             };
             return (self.timed_out || is_impossible).then_some(Err(below));
         }
-        if self.operation.read_back.is_some() && !self.timed_out {
-            return None;
-        }
+        let rows = entered.rows.take().map(|read| {
+            let mut joined = Joined::default();
+            joined.add(*read);
+            joined.finish().rows
+        });
         Some(Ok(WriteDone {
             contexts: std::mem::take(&mut entered.contexts),
             acks,
             stand_ins,
             owners: self.owners,
-            rows: self.rows.take(),
+            rows,
             repeated: entered.repeated,
             seen: self.operation.session.take().unwrap_or_default(),
         }))

@@ -15,8 +15,8 @@ use crate::event::Event;
 use crate::keys::KeyPrefix;
 use crate::lifecycle::Vnodes;
 use crate::messages::{
-    Absorb, Bundle, Change, Differences, Fingerprint, PeerReply, PeerRequest, PullKey, Refusal,
-    Relay, Replicate,
+    Absorb, Bundle, Change, Differences, Fingerprint, KeyedRow, PeerReply, PeerRequest, PullKey,
+    Refusal, Relay, Replicate,
 };
 use crate::mutants::mutant;
 use crate::storage::SourceError;
@@ -53,6 +53,9 @@ impl Replication<'_> {
         if keys.any(|key| self.vnodes.dropped().has_key(key)) {
             return Ok(Err(WriteError::Refused(Refusal::Dropped)));
         }
+        if command.read_back.is_some() && batch.read_back_bytes >= READ_BACK_BYTES {
+            return Ok(Err(WriteError::Refused(Refusal::Overloaded)));
+        }
         let hlc = self.hlc.stamp(batch.now.wall_ms);
         let written =
             self.vnodes
@@ -60,6 +63,7 @@ impl Replication<'_> {
                     let mut written = vnode.write(hlc, command, limits, stage)?;
                     if let Ok(written) = &mut written {
                         vnode.shorten_contexts(command, written, stage)?;
+                        written.rows = vnode.read_back(command, limits, stage);
                     }
                     Ok(written)
                 })?;
@@ -69,12 +73,12 @@ impl Replication<'_> {
         };
         batch.barrier = batch.barrier.max(durability);
         batch.touched.push(id);
-        if let Ok(Written {
-            sending: Sending::Changes(changes),
-            ..
-        }) = &written
-        {
-            log_rights(changes, batch);
+        if let Ok(written) = &written {
+            if let Sending::Changes(changes) = &written.sending {
+                log_rights(changes, batch);
+            }
+            let rows = written.rows.iter().flat_map(|read| &read.rows);
+            batch.read_back_bytes += rows.map(KeyedRow::size).sum::<usize>();
         }
         Ok(written.map_err(WriteError::Rejected))
     }
@@ -303,3 +307,7 @@ pub(crate) fn log_rights(changes: &[Change], batch: &mut Batch<'_>) {
         batch.barrier = batch.barrier.max(Durability::Wal);
     }
 }
+
+/// The bytes of rows that one batch reads for the answers to its writes. All other writes wait for
+/// that, so further writes that want rows are refused.
+const READ_BACK_BYTES: usize = 32 << 20;

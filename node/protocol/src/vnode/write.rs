@@ -4,7 +4,7 @@
 use crate::command::{Action, Command, FieldEdit, Rejected, Sending, Written};
 use crate::event::{Event, Operation};
 use crate::keys::RowKey;
-use crate::messages::Change;
+use crate::messages::{Change, ReadRows, RowsRead};
 use crate::storage::{SourceError, Stage};
 use crate::vnode::plan::{Body, Plan, Planner};
 use crate::vnode::{Limits, Vnode};
@@ -90,6 +90,27 @@ impl Vnode {
         Ok(())
     }
 
+    /// Reads the rows that the client of a write wants to see, before another write changes them.
+    /// The write stands even if they cannot be read, for instance because they do not fit in a
+    /// message.
+    pub(crate) fn read_back(
+        &self,
+        command: &Command,
+        limits: &Limits,
+        stage: &Stage<'_>,
+    ) -> Option<Box<RowsRead>> {
+        let read = ReadRows {
+            vnode: self.id,
+            selection: command.read_back.clone()?,
+            // A session has seen everything in it.
+            whole_clock: true,
+            durable: None,
+            bodies_up_to: None,
+            archive: None,
+        };
+        self.read(&read, limits, stage).ok()?.ok().map(Box::new)
+    }
+
     /// Returns the command under its other id, if only that one has a record.
     fn under_other_id(
         &self,
@@ -172,6 +193,7 @@ impl Vnode {
                 Sending::Held(self.owners.durable_holders(dots))
             },
             repeated: true,
+            rows: None,
         })
     }
 
@@ -236,6 +258,7 @@ impl Vnode {
             },
             contexts,
             repeated: false,
+            rows: None,
         })
     }
 }

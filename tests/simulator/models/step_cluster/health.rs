@@ -246,7 +246,6 @@ impl Run {
                 pw: 0,
                 sloppy,
                 durability: Durability::Wal,
-                read_back: None,
                 session: None,
                 deadline,
                 scope: wire::Scope::Local,

@@ -2,36 +2,69 @@
 
 use bytes::Bytes;
 
+use crdt::kinds::counter::Share;
 use protocol::coordinator::{ClientOperation, OperationResult, WriteDone, WriteOperation};
 use protocol::messages::Selection;
 use protocol::replica::ReplicaConfig;
 use protocol::time::Time;
-use protocol::vnode::Action;
+use protocol::vnode::{Action, Command};
 use simulator::step_cluster::{StepCluster, command};
 use wire::{Durability, Scope};
 
 const MESSAGE_BYTES: usize = 1_000;
 
-/// Adds a sibling that takes up most of a message.
-fn add_sibling(cluster: &mut StepCluster, sequence: u64) -> WriteDone {
-    let [first, ..] = cluster.nodes::<3>();
-    let value = Bytes::from(vec![7; MESSAGE_BYTES * 2 / 3]);
-    let write = WriteOperation {
+/// Returns a write that returns the state of its key.
+fn returning(cluster: &StepCluster, sequence: u64, action: Action) -> ClientOperation {
+    ClientOperation::Write(WriteOperation {
         vnode: cluster.vnode(),
-        command: command(sequence, Action::Put(value)),
+        command: Command {
+            read_back: Some(Selection::Key(cluster.prefix("k"))),
+            ..command(sequence, action)
+        },
         w: 3,
         pw: 0,
         scope: Scope::Local,
         sloppy: false,
         durability: Durability::Wal,
-        read_back: Some(Selection::Key(cluster.prefix("k"))),
         session: None,
         deadline: Time::NEVER,
-    };
-    match cluster.operate(first, sequence, ClientOperation::Write(write)) {
+    })
+}
+
+fn done(result: OperationResult) -> WriteDone {
+    match result {
         OperationResult::Written(Ok(done)) => done,
         other => panic!("{other:?}"),
     }
+}
+
+/// Adds a sibling that takes up most of a message.
+fn add_sibling(cluster: &mut StepCluster, sequence: u64) -> WriteDone {
+    let [first, ..] = cluster.nodes::<3>();
+    let value = Bytes::from(vec![7; MESSAGE_BYTES * 2 / 3]);
+    let write = returning(cluster, sequence, Action::Put(value));
+    done(cluster.operate(first, sequence, write))
+}
+
+#[test]
+fn concurrent_increments_each_return_the_count_after_their_own() {
+    let mut cluster = StepCluster::new(3, 3, ReplicaConfig::default());
+    let [first, ..] = cluster.nodes::<3>();
+    let increment = |sequence| {
+        (
+            sequence,
+            returning(&cluster, sequence, Action::Increment(1)),
+        )
+    };
+    let increments = (1..=40).map(increment).collect();
+    let count = |result| {
+        let rows = done(result).rows.unwrap();
+        let shares = rows.values().map(|row| Share::of(row).unwrap());
+        shares.map(|share| share.added().total).sum()
+    };
+    let results = cluster.operate_all(first, increments).into_values();
+    let counts: Vec<i128> = results.map(count).collect();
+    assert_eq!(counts, Vec::from_iter(1..=40));
 }
 
 #[test]

@@ -68,7 +68,6 @@ fn put(
         scope,
         sloppy: false,
         durability: Durability::Wal,
-        read_back: None,
         session: None,
         deadline: Time::NEVER,
     };

@@ -45,6 +45,7 @@ impl RetriedOperation {
             digest: u32::try_from(id).unwrap_or(u32::MAX),
             age_ms: 0,
             ttl_ms: None,
+            read_back: None,
         };
         Self {
             command,

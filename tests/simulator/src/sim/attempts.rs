@@ -109,10 +109,10 @@ impl Simulation {
             digest: u32::try_from(asked.id.sequence).unwrap_or(u32::MAX),
             age_ms: (now - asked.invoked).div_ceil(MS),
             ttl_ms: asked.ttl_ms,
+            read_back: (self.random.f64() < 0.2).then_some(selection),
         };
         let (w, durability) = (asked.quorum, asked.durability);
         let (pw, sloppy) = (asked.min_owners.unwrap_or(0), asked.min_owners.is_some());
-        let read_back = (self.random.f64() < 0.2).then_some(selection);
         ClientOperation::Write(WriteOperation {
             vnode,
             command,
@@ -121,7 +121,6 @@ impl Simulation {
             scope: self.ledger.operations[operation].scope,
             sloppy,
             durability,
-            read_back,
             session,
             deadline,
         })

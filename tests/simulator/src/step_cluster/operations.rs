@@ -1,5 +1,6 @@
 //! Writes and reads, at the replica of one node or through its coordinator.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -170,7 +171,6 @@ impl StepCluster {
             pw,
             sloppy,
             durability: Durability::Wal,
-            read_back: None,
             session: None,
             deadline: now.time.after(Duration::from_secs(1)),
             scope: wire::Scope::Local,
@@ -191,9 +191,25 @@ impl StepCluster {
         ticket: u64,
         operation: ClientOperation,
     ) -> OperationResult {
-        let now = self.now();
-        let coordinator = &mut self.node_mut(at).coordinator;
-        coordinator.handle_operation(now, ticket, operation);
+        let mut results = self.operate_all(at, vec![(ticket, operation)]);
+        results.remove(&ticket).expect("it has its own ticket")
+    }
+
+    /// Begins several operations at once, and returns their results by their tickets.
+    ///
+    /// # Panics
+    /// If the coordinator waits for something although all calls are answered.
+    pub fn operate_all(
+        &mut self,
+        at: NodeId,
+        operations: Vec<(u64, ClientOperation)>,
+    ) -> BTreeMap<u64, OperationResult> {
+        let (now, count) = (self.now(), operations.len());
+        for (ticket, operation) in operations {
+            let coordinator = &mut self.node_mut(at).coordinator;
+            coordinator.handle_operation(now, ticket, operation);
+        }
+        let mut results = BTreeMap::new();
         while let Some(effect) = self.node_mut(at).coordinator.poll_effect() {
             match effect {
                 Effect::Repairs { .. } => {}
@@ -211,7 +227,12 @@ impl StepCluster {
                         self.node_mut(at).coordinator.handle_reply(now, call, reply);
                     }
                 }
-                Effect::Finished { result, .. } => return result,
+                Effect::Finished { ticket, result } => {
+                    results.insert(ticket, result);
+                    if results.len() == count {
+                        return results;
+                    }
+                }
             }
         }
         panic!("the coordinator never answers the operation")

@@ -319,6 +319,7 @@ fn batch(op: u64, changed: Vec<(KeyPrefix, Vec<FieldEdit>)>) -> Command {
         digest,
         age_ms: 0,
         ttl_ms: None,
+        read_back: None,
     }
 }
 
