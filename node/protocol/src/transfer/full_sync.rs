@@ -73,7 +73,7 @@ impl FullSync {
         let brought = unlogged.missing_from(clock);
         let beyond_bases = brought.difference(&bases);
         if std::mem::take(&mut self.has_contexts) {
-            self.settle_pass.begin(vnode, Clock::of(bases), stage);
+            self.settle_pass.begin(vnode, &bases, stage);
         }
         self.held_back.join(&brought.difference(&beyond_bases));
         beyond_bases
@@ -135,8 +135,8 @@ impl FullSync {
     }
 
     /// Has the last full sync left nothing to do?
-    pub(crate) fn is_over(&self) -> bool {
-        !self.is_under_way() && !self.settle_pass.is_due()
+    pub(crate) fn is_over(&self, clock: &Clock) -> bool {
+        !self.is_under_way() && !self.settle_pass.is_due(clock)
     }
 
     /// Will the full sync under way bring an event that is not here? Then the event must not come
@@ -227,7 +227,7 @@ impl FullSync {
         self.progress.as_mut()
     }
 
-    /// Returns the pass that settles the rows of the last sync.
+    /// Returns the pass that settles the rows of the last sync, and those above a gap.
     pub(crate) fn settle_pass(&mut self) -> &mut SettlePass {
         &mut self.settle_pass
     }

@@ -154,7 +154,7 @@ impl Vnode {
         stage: &Stage<'_>,
     ) -> Result<Row, SourceError> {
         mutant!(RepairOverwrites => return Ok(theirs.clone()));
-        let mine = self.rows.get(key, stage)?;
+        let mine = self.rows.get(key, &self.clock, stage)?;
         let kept = kept_clear(key, &mine, theirs);
         let mut joined = mine.clone();
         joined.fill(&self.clock);

@@ -47,7 +47,7 @@ impl Vnode {
 
     /// Stages a row that may show new versions.
     pub(crate) fn put_row(&mut self, key: &RowKey, row: &mut Row, stage: &mut Stage<'_>) {
-        self.rows.put(key, row, stage);
+        self.rows.put(key, row, &self.clock, stage);
         self.counters.handle_row(key);
         if self.journals.has_row(key.as_bytes()) {
             self.rows.expiry.expect(key, row);

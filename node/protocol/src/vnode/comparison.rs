@@ -175,7 +175,7 @@ impl Vnode {
             && *self.owners.durable() == self.clock
             && self.peers().all(|(peer, _)| self.agrees_with(peer))
             && self.owners.catch_up().is_over()
-            && self.full_sync.is_over()
+            && self.full_sync.is_over(&self.clock)
             && self.cuts.are_over()
             && self.missing_causes.is_empty()
             && self.records.is_idle()

@@ -167,7 +167,8 @@ impl Vnode {
         while self.next_expiry_ms().is_some_and(|at_ms| at_ms <= now_ms)
             && let Some((_, key)) = self.rows.expiry.watched.pop_first()
         {
-            let (before, mut expired) = (self.rows.get(&key, stage)?, Context::default());
+            let (before, mut expired) =
+                (self.rows.get(&key, &self.clock, stage)?, Context::default());
             let versions = before.versions().iter();
             versions
                 .filter(|(_, it)| it.is_expired(now_ms))

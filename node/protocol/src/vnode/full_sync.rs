@@ -6,8 +6,9 @@ use serde_bytes::ByteBuf;
 
 use crate::keys::{RowKey, successor};
 use crate::messages::{Bundle, Change, Cursor, KeyedRow, Page, Sync};
+use crate::owners::Clocks;
 use crate::storage::{SourceError, Stage, Table, decode_keyed};
-use crate::transfer::{FullSync, Unexplained, with_more_context};
+use crate::transfer::{FullSync, SettlePass, Unexplained, with_more_context};
 use crate::vnode::{Limits, Vnode};
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
@@ -267,7 +268,7 @@ impl Vnode {
         Ok(step.entries.len())
     }
 
-    /// Settles the next rows after a full sync. Returns how many it has read.
+    /// Settles the next rows that no entry of the event log marks. Returns how many it has read.
     ///
     /// # Errors
     /// When the store cannot be read: the batch is given up.
@@ -276,13 +277,26 @@ impl Vnode {
         limits: &Limits,
         stage: &mut Stage<'_>,
     ) -> Result<usize, SourceError> {
-        // Before that the clock does not explain the contexts yet.
-        let pass = self.full_sync.settle_pass();
-        if !self.owners.are_covered_by(&self.clock) || !self.clock.covers(pass.named()) {
-            return Ok(0);
-        }
-        let (range, rows) = (self.rows.range(), limits.rows_at_once / 4);
-        pass.step(self.id, range, &self.clock, rows, stage)
+        let (id, range) = (self.id, self.rows.range());
+        let (pass, clocks) = self.settle_pass();
+        pass.step(id, range, clocks, limits.rows_at_once / 4, stage)
+    }
+
+    /// Has rows settled later that keep these dots in their contexts.
+    pub(super) fn settle_later(&mut self, context: &DotSet, stage: &mut Stage<'_>) {
+        let id = self.id;
+        let (pass, clocks) = self.settle_pass();
+        pass.defer(id, context, clocks, stage);
+    }
+
+    fn settle_pass(&mut self) -> (&mut SettlePass, Clocks<'_>) {
+        let clocks = Clocks {
+            actor: self.actor,
+            seen: &self.clock,
+            unlogged: self.log.unlogged(),
+            owners: &self.owners,
+        };
+        (self.full_sync.settle_pass(), clocks)
     }
 
     /// Returns the events that are not here and whose effects rows here may show.

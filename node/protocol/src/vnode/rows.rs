@@ -8,7 +8,7 @@ use crate::mutants::mutant;
 use crate::storage::{SourceError, Stage};
 use crate::vnode::clears::Clears;
 use crate::vnode::expiry::ExpirySweep;
-use crdt::Row;
+use crdt::{Clock, Row};
 use ring::{QBits, VnodeId};
 
 /// The rows of one vnode.
@@ -50,22 +50,33 @@ impl Rows {
         key.vnode(self.bits) == Some((u8::from(self.vnode.n), self.vnode.partition))
     }
 
-    /// Reads a row without the versions that a clear has removed.
-    pub(crate) fn get(&self, key: &RowKey, stage: &Stage<'_>) -> Result<Row, SourceError> {
-        Ok(self.without_cleared(key, stage.row(key)?))
+    /// Reads a row without the versions that a clear has removed. `clock` is that of the vnode.
+    pub(crate) fn get(
+        &self,
+        key: &RowKey,
+        clock: &Clock,
+        stage: &Stage<'_>,
+    ) -> Result<Row, SourceError> {
+        Ok(self.without_cleared(key, stage.row(key)?, clock))
     }
 
     /// Returns a row from the store without the versions that a clear has removed.
-    pub(crate) fn without_cleared(&self, key: &RowKey, mut row: Row) -> Row {
-        self.clears.hide(key, &mut row);
+    pub(crate) fn without_cleared(&self, key: &RowKey, mut row: Row, clock: &Clock) -> Row {
+        self.clears.remove(key, &mut row, clock);
         row
     }
 
     /// Stages a row that may show new versions, without those that a clear has removed. If the row
     /// is that of a clear, what it clears is hidden from now on.
-    pub(super) fn put(&mut self, key: &RowKey, row: &mut Row, stage: &mut Stage<'_>) {
+    pub(super) fn put(
+        &mut self,
+        key: &RowKey,
+        row: &mut Row,
+        clock: &Clock,
+        stage: &mut Stage<'_>,
+    ) {
         mutant!(JoinChooses => crate::vnode::wrong::keep_latest_register(key, row));
-        self.clears.hide(key, row);
+        self.clears.remove(key, row, clock);
         if key.cleared().is_some() && Arc::make_mut(&mut self.clears).observe(key, row) {
             self.clears.mark(self.vnode, key, stage);
         }

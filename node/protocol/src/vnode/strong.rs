@@ -65,7 +65,7 @@ impl Vnode {
 
     /// Returns the proposal with the greatest ballot in a row.
     pub(crate) fn top(&self, key: &RowKey, stage: &Stage<'_>) -> Result<Option<Top>, SourceError> {
-        Top::of(&self.rows.get(key, stage)?)
+        Top::of(&self.rows.get(key, &self.clock, stage)?)
             .map_err(|error| SourceError::senseless(key.as_bytes(), error))
     }
 

@@ -115,9 +115,9 @@ impl Vnode {
     }
 
     /// Settles the row of an entry: strips from its context what the clock explains by now. False
-    /// if something is left.
+    /// if the entry has to stay for what is left.
     pub(super) fn settle(
-        &self,
+        &mut self,
         entry: &LogEntry,
         stage: &mut Stage<'_>,
     ) -> Result<bool, SourceError> {
@@ -127,6 +127,15 @@ impl Vnode {
         let mut row = stage.row(&entry.event.row)?;
         row.strip(&self.clock);
         stage.put_row(&entry.event.row, &row);
-        Ok(row.context().is_empty())
+        let left = row.context().dots();
+        if left.is_empty() {
+            return Ok(true);
+        }
+        // Above a lasting gap, every write to the row would leave its entry behind.
+        let is_deferred = self.clocks().do_gaps_last(left);
+        if is_deferred {
+            self.settle_later(left, stage);
+        }
+        Ok(is_deferred)
     }
 }

@@ -8,7 +8,9 @@
 //! ```
 //!
 //! Until it is forgotten, a clear also removes versions that are still on their way to this vnode.
-//! The clock does not know them yet, so the clear alone can tell that they are gone.
+//! The clock does not know them yet, so the clear alone can tell that they are gone. So a clear
+//! that covers lost events stays, in case they arrive after all. A gap *below* the events that it
+//! covers does not keep it: the few rows with such events keep them in their contexts.
 //!
 //! The rows of dropped buckets are hidden in the same places (`vnode::dropped`).
 
@@ -19,10 +21,10 @@ use std::ops::{Bound, ControlFlow};
 
 use crate::keys::{Bounds, DroppedBuckets, RowKey, cleared_key, cleared_range, row_of_cleared_key};
 use crate::storage::{Source, SourceError, Stage, Table};
-use crdt::Row;
 use crdt::codec::{DecodeError, Decoder, Encoder};
 use crdt::dots::DotSet;
 use crdt::kinds::{Leaf, cleared};
+use crdt::{Clock, Context, Row};
 use ring::VnodeId;
 
 /// The clears in effect by the keys of their rows, so that those of one key stand together.
@@ -131,6 +133,19 @@ impl Clears {
         row.versions().len() < before
     }
 
+    /// Removes the same versions for good, from a row of the vnode with this clock. The row then
+    /// says so without the clear, which may be forgotten. True if there was anything.
+    pub(crate) fn remove(&self, key: &RowKey, row: &mut Row, clock: &Clock) -> bool {
+        if self.is_dropped(key) {
+            return self.hide(key, row);
+        }
+        let before = row.versions().len();
+        for (_, clear) in self.covering(key) {
+            remove_versions(row, &clear.removed, clock);
+        }
+        row.versions().len() < before
+    }
+
     /// Returns whether a row is to be deleted with its bucket. That of a clear goes by its own
     /// rules, when the clear is forgotten.
     pub(crate) fn is_dropped(&self, key: &RowKey) -> bool {
@@ -184,6 +199,14 @@ impl Clears {
             .range((Bound::Included(first), Bound::Unbounded));
         rows.take_while(move |(of, _)| of.is_of(&prefix))
     }
+}
+
+/// Removes the versions with these dots from a row. Its context gets those above the bases (I2).
+fn remove_versions(row: &mut Row, gone: &DotSet, clock: &Clock) {
+    let removed = row.versions().keys().filter(|&&dot| gone.contains(dot));
+    let unexplained = removed.filter(|dot| dot.counter > clock.base(dot.actor));
+    row.join(&Row::delete(Context::of(unexplained.copied().collect())));
+    row.hide(gone);
 }
 
 /// Decodes the row key of a clear, and the dots of the versions that it removed.

@@ -14,7 +14,7 @@ use crate::keys::{Bounds, RowKey, cleared_key};
 use crate::messages::{Change, KeyedRow};
 use crate::mutants::mutant;
 use crate::storage::{SourceError, Stage, Table, decode_keyed, versions_of};
-use crate::vnode::clears::Clears;
+use crate::vnode::clears::{Clears, remove_versions};
 use crate::vnode::rows::Rows;
 use crate::vnode::{Limits, Vnode};
 use crdt::dots::DotSet;
@@ -34,11 +34,31 @@ pub(crate) struct Purged {
     pub(crate) own_changes: Vec<Change>,
 }
 
+/// The rows that a step of purging has changed.
+#[derive(Default)]
+struct PurgedRows {
+    /// The rows as they were before.
+    before: Vec<KeyedRow>,
+    /// What their contexts hold now.
+    contexts: DotSet,
+}
+
 impl Vnode {
     /// The clears in effect: a reader of this vnode's rows has to hide what they removed.
     #[must_use]
     pub fn clears(&self) -> &Arc<Clears> {
         &self.rows.clears
+    }
+
+    /// May it make another clear? Those that wait for lost events may never go, and do not count:
+    /// only what had seen such an event before the loss makes one.
+    pub(in crate::vnode) fn has_room_for_clear(&self, limits: &Limits) -> bool {
+        let will_go = |(_, removed): &(_, &DotSet)| {
+            let missing = removed.difference(self.clock.dots());
+            missing.is_empty() || !self.clocks().do_gaps_last(&missing)
+        };
+        let clears = &self.rows.clears;
+        clears.len() < limits.clears || clears.iter().filter(will_go).count() < limits.clears
     }
 
     /// Purges the next rows of a cleared range. When no range is left, forgets the clears that
@@ -61,8 +81,9 @@ impl Vnode {
                 ..Purged::default()
             });
         };
-        let (rows, mut own_changes) = (purged.len(), Vec::new());
-        for KeyedRow { key, row: before } in purged {
+        self.settle_later(&purged.contexts, stage);
+        let (rows, mut own_changes) = (purged.before.len(), Vec::new());
+        for KeyedRow { key, row: before } in purged.before {
             own_changes.extend(self.remove_aliases(hlc, &key, &before, &[], stage)?);
         }
         Ok(Purged {
@@ -81,14 +102,14 @@ impl Vnode {
     ) -> Result<bool, SourceError> {
         let mut done = Vec::new();
         for (key, removed) in self.rows.clears.iter() {
-            let row = stage.row(key)?;
-            if self.is_clear_done(key, &row, removed, limits, stage)? {
-                done.push((key.clone(), row));
+            if self.is_clear_done(key, removed, limits, stage)? {
+                done.push((key.clone(), stage.row(key)?));
             }
         }
         for (key, row) in &mut done {
             // The clock has the dots, so a row that does not show them says that they are gone.
-            row.hide(versions_of(row).dots());
+            remove_versions(row, versions_of(row).dots(), &self.clock);
+            self.settle_later(row.context().dots(), stage);
             stage.put_row(key, row);
             stage.delete(Table::Meta, cleared_key(self.id, key));
             Arc::make_mut(&mut self.rows.clears).by_key.remove(key);
@@ -97,23 +118,25 @@ impl Vnode {
     }
 
     /// May a clear whose range is purged be forgotten? Every owner must hold it durably, the clock
-    /// must explain all that it removed, so that nothing of it is on its way any more, and the
+    /// must have all that it removed, so that nothing of it is on its way any more, and the
     /// event log must hold no event of its row. A later clear has removed the earlier ones that it
     /// includes, so their events count, too.
     fn is_clear_done(
         &self,
         key: &RowKey,
-        row: &Row,
         removed: &DotSet,
         limits: &Limits,
         stage: &Stage<'_>,
     ) -> Result<bool, SourceError> {
         mutant!(ClearForgotten => return Ok(true));
-        let is_explained = self.clock.dots().bases().covers(removed);
-        if !is_explained || !self.owners.hold_durably(row) {
+        if !self.clock.dots().covers(removed) || !self.clocks().do_gaps_last(removed) {
             return Ok(false);
         }
-        let mut dots = versions_of(row).dots().clone();
+        let row = stage.row(key)?;
+        if !self.owners.hold_durably(&row) {
+            return Ok(false);
+        }
+        let mut dots = versions_of(&row).dots().clone();
         dots.join(removed);
         let logged = dots.difference(self.log.unlogged().dots());
         let limit = limits.events_per_pull;
@@ -123,26 +146,27 @@ impl Vnode {
 }
 
 impl Rows {
-    /// Removes what the clears hide from the next `rows` of a cleared range. Returns the changed
-    /// rows as they were before; `None` if no range is left to purge.
+    /// Removes what the clears hide from the next `rows` of a cleared range. Returns `None` if no
+    /// range is left to purge.
     fn purge(
         &mut self,
         clock: &Clock,
         rows: usize,
         stage: &mut Stage<'_>,
-    ) -> Result<Option<Vec<KeyedRow>>, SourceError> {
+    ) -> Result<Option<PurgedRows>, SourceError> {
         let Some((clear, (from, to))) = self.clears.unpurged() else {
             return Ok(None);
         };
         let step = stage.step(Table::Data, &from, &to, rows)?;
-        let mut purged = Vec::new();
+        let mut purged = PurgedRows::default();
         for (key, stored) in step.entries.iter() {
             let before = decode_keyed(key, stored)?;
             let mut row = before.row.clone();
-            if self.clears.hide(&before.key, &mut row) {
+            if self.clears.remove(&before.key, &mut row, clock) {
                 row.strip(clock);
                 stage.put_row(&before.key, &row);
-                purged.push(before);
+                purged.contexts.join(row.context().dots());
+                purged.before.push(before);
             }
         }
         Arc::make_mut(&mut self.clears).set_purged(&clear, step.next);

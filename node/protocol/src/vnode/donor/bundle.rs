@@ -169,8 +169,8 @@ impl<'a> BundleBuilder<'a> {
     /// of a version must not stay missing when the row that carries it has arrived.
     fn put_row(&mut self, key: RowKey) -> Result<Vec<Event>, SourceError> {
         let row = match self.read.remove(&key) {
-            Some(row) => self.donor.rows.without_cleared(&key, row),
-            None => self.donor.rows.get(&key, self.stage)?,
+            Some(row) => self.donor.rows.without_cleared(&key, row, self.donor.clock),
+            None => self.donor.rows.get(&key, self.donor.clock, self.stage)?,
         };
         let row = self.donor.full_sync.with_whole_context(&key, row);
         let mut events = Vec::new();

@@ -39,7 +39,7 @@ impl Planner<'_> {
         // covers.
         let may_clear = target.is_blind()
             && leaf != Some(Leaf::Share)
-            && self.vnode.clears().len() < self.limits.clears;
+            && self.vnode.has_room_for_clear(self.limits);
         let limit = if may_clear {
             self.limits.rows_cleared_singly
         } else {
@@ -89,7 +89,9 @@ impl Planner<'_> {
 
     /// Plans the removal of one row of a whole.
     fn erase(&mut self, target: &Target, key: RowKey, mut row: Row) -> Result<(), SourceError> {
-        self.vnode.clears().hide(&key, &mut row);
+        self.vnode
+            .clears()
+            .remove(&key, &mut row, &self.vnode.clock);
         let erased = map::erase(key.leaf(), &row);
         let erased = erased.map_err(|error| SourceError::senseless(key.as_bytes(), error))?;
         if let Some(Edit { body, context }) = erased {

@@ -178,7 +178,9 @@ impl<'a> Planner<'a> {
         let overwrites = |dot| target.put_overwrites(dot, self.retry.is_some());
         let current = match self.stage.overwritten(key.as_bytes(), &overwrites) {
             Some(outline) if self.place_of(key).is_none() => {
-                self.vnode.rows.without_cleared(key, outline)
+                self.vnode
+                    .rows
+                    .without_cleared(key, outline, &self.vnode.clock)
             }
             Some(_) | None => self.row(key)?,
         };
@@ -276,7 +278,7 @@ impl<'a> Planner<'a> {
 
     /// Reads a row and joins what is planned for it already.
     fn row(&self, key: &RowKey) -> Result<Row, SourceError> {
-        let mut row = self.vnode.rows.get(key, self.stage)?;
+        let mut row = self.vnode.rows.get(key, &self.vnode.clock, self.stage)?;
         if let Some(place) = self.place_of(key) {
             let plan = &self.plans[place];
             let delta = match &plan.body {
