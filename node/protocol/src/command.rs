@@ -7,7 +7,7 @@ use crate::messages::{Change, RowsRead, Selection};
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::kinds::map::Path;
-use crdt::kinds::rules::{Duplicates, Update};
+use crdt::kinds::rules::{Duplicates, RowLayout, Update};
 use crdt::{Actor, Context, Dot, OpId};
 use ring::NodeId;
 use wire::Siblings;
@@ -30,7 +30,20 @@ pub struct Command {
     /// ever.
     pub ttl_ms: Option<u64>,
     /// The rows to answer with, as this vnode shows them right after the write.
-    pub read_back: Option<Selection>,
+    pub read_back: Option<Box<Selection>>,
+    /// What the owners had that the coordinator asked before a removal. `None` if it asked none.
+    pub heard: Option<Box<Heard>>,
+}
+
+/// The clocks of the owners that a coordinator has heard before a removal, its own included.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Heard {
+    /// The events that any of them has.
+    pub by_any: DotSet,
+    /// The events that all of them have.
+    pub by_all: DotSet,
+    /// Every owner was heard, so an event that none of them has is lost.
+    pub is_everyone: bool,
 }
 
 /// A key to change.
@@ -41,7 +54,8 @@ pub struct Target {
     /// What the client has seen of it.
     pub context: Context,
     /// The client sent a context, perhaps an empty one: it has seen that there is nothing. A
-    /// removal without any context is *blind*, and removes what this vnode has seen.
+    /// removal without any context is *blind*, and removes what this vnode and the owners in
+    /// [`Command::heard`] have seen.
     pub has_context: bool,
     /// Write only if the context covers everything that the key shows here.
     pub only_if_current: bool,
@@ -72,7 +86,7 @@ pub enum Action {
     /// Updates rows of one leaf of the field.
     Update(Leaf, Vec<PartUpdate>),
     /// Removes one leaf of the field, or with `None` the field and all below it: the versions that
-    /// the context covers, or without a context those that this vnode has seen. Counters are reset.
+    /// the context covers, or without a context those that were seen. Counters are reset.
     Clear(Option<Leaf>),
 }
 
@@ -103,6 +117,7 @@ impl Command {
             age_ms: 0,
             ttl_ms: None,
             read_back: None,
+            heard: None,
         }
     }
 
@@ -112,6 +127,21 @@ impl Command {
     pub fn grows(&self) -> bool {
         let mut edits = self.targets.iter().flat_map(|target| &target.edits);
         edits.any(|edit| edit.action.grows())
+    }
+
+    /// Does it remove what the owners have, and not what a context names?
+    pub(crate) fn removes_blindly(&self) -> bool {
+        self.targets.iter().any(|target| {
+            let mut edits = target.edits.iter();
+            edits.any(|edit| target.removes_blindly(&edit.action))
+        })
+    }
+
+    /// Returns the keys from which it removes rows that it does not name.
+    pub(crate) fn targets_of_ranges(&self) -> impl Iterator<Item = &Target> {
+        let has_range =
+            |target: &&Target| target.edits.iter().any(|edit| edit.action.is_of_range());
+        self.targets.iter().filter(has_range)
     }
 
     /// What is left of the time to live. A retry expires when its first try would have.
@@ -171,14 +201,27 @@ impl Target {
         self.context.is_empty() && !self.has_context
     }
 
-    /// Returns what a removal covers: the client's context, or without one what this vnode has
-    /// `seen`.
-    pub(super) fn removal_context(&self, seen: Context) -> Context {
-        if self.is_blind() {
-            seen
-        } else {
-            self.context.clone()
-        }
+    /// Does an action remove what the owners have of this key? A conditional write does not: it is
+    /// checked against this vnode alone.
+    pub(crate) fn removes_blindly(&self, action: &Action) -> bool {
+        let removes = match action {
+            Action::Clear(_) => self.is_blind(),
+            // All updates of an action are of one sort.
+            Action::Update(leaf, updates) => updates.first().is_some_and(|(_, update)| {
+                match update {
+                    // Where a removal wins, it is a version that the opposite update removes.
+                    Update::Add | Update::Switch(true) => leaf.rules().vetoes,
+                    Update::Remove => leaf.rules().vetoes || self.is_blind(),
+                    Update::Switch(false) => true,
+                    Update::Assign(_)
+                    | Update::Insert(_)
+                    | Update::Offer(_)
+                    | Update::Observe(_) => false,
+                }
+            }),
+            Action::Put(_) | Action::Increment(_) | Action::Bounded(_) => false,
+        };
+        removes && !self.only_if_current
     }
 }
 
@@ -206,6 +249,12 @@ impl Action {
             }
             Self::Put(_) | Self::Increment(_) | Self::Bounded(_) | Self::Clear(_) => true,
         }
+    }
+
+    /// Does it remove a range of rows, of which it cannot name any?
+    pub(crate) fn is_of_range(&self) -> bool {
+        let has_one_row = |leaf: Leaf| matches!(leaf.rules().rows, RowLayout::One);
+        matches!(self, Self::Clear(leaf) if !leaf.is_some_and(has_one_row))
     }
 
     fn size(&self) -> usize {
@@ -297,6 +346,8 @@ pub enum Rejected {
     },
     /// The key shows something here that the context does not cover.
     NotCurrent,
+    /// The owners differ in a way that a removal cannot bridge here. It would leave something.
+    OwnersDiffer,
     /// The kind has no such change.
     NotOfKind,
     /// There is too little free disk space: see [`Room`](crate::disk_space::Room).

@@ -39,6 +39,10 @@ pub enum Mutant {
     JoinChooses,
     /// A clear is forgotten as soon as its rows are gone, although more may be on their way.
     ClearForgotten,
+    /// A removal covers what its coordinator shows, whatever the other owners have.
+    RemovalIgnoresOwners,
+    /// The delete of a collection ignores the part of its context that its coordinator lacks.
+    DeleteCoversOnlyRowsHere,
     /// The walk over expired rows throws their contexts away.
     ExpiryDropsContext,
     /// A vnode that is catching up counts towards r.

@@ -17,6 +17,7 @@ use super::selection::Field;
 use super::token::{Scope, SealedDots};
 use crate::cluster::Feature;
 use crate::coordinator::{ClientOperation, OperationError, WriteDone, WriteOperation};
+use crate::messages::Selection;
 use crate::time::Moment;
 use crate::vnode::{Action, Command, FieldEdit, Target};
 use crdt::kinds::list::Position;
@@ -72,9 +73,7 @@ impl ClientApi {
             });
         }
         let (kind, defaults) = (location.bucket.kind, location.bucket.life.defaults);
-        let path = Path::root();
-        let whole = Field { path: &path, kind };
-        let read_back = returns_value.then(|| whole.selection(&location.prefix, &Part::Whole));
+        let read_back = returns_value.then(|| whole_key(&location));
         let operation = WriteOperation {
             vnode: location.vnode,
             w: location.quorum("w", write.w.or(defaults.w))?,
@@ -91,7 +90,8 @@ impl ClientApi {
                 digest,
                 age_ms: write.age_ms,
                 ttl_ms: asked_ttl(write.ttl_ms.or(defaults.ttl_ms)),
-                read_back: read_back.transpose()?,
+                read_back: read_back.transpose()?.map(Box::new),
+                heard: None,
             },
         };
         let query = StateQuery::new(kind, location.bucket.siblings, now);
@@ -165,6 +165,12 @@ impl ClientApi {
     }
 }
 
+/// Selects all rows of a key.
+fn whole_key(location: &KeyLocation<'_>) -> Result<Selection, Failure> {
+    let (path, kind) = (&Path::root(), location.bucket.kind);
+    Field { path, kind }.selection(&location.prefix, &Part::Whole)
+}
+
 /// Opens the context token of a write. A write of one element may use the context of a read of that
 /// element, and a write of one field that of a read of the field. Other writes may not: those reads
 /// have seen nothing else of the key.
@@ -205,7 +211,7 @@ pub(super) fn edits(
         let is_reset = edit.kind == Kind::Counter && edit.mutation == Mutation::Delete;
         if is_reset && !item.context.is_empty() {
             return Err(failure::bad_request(
-                &"a counter is reset by what its coordinator sees; nothing was written: reset it \
+                &"a counter is reset by what its owners have; nothing was written: reset it \
                   without a context",
             ));
         }

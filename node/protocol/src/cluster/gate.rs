@@ -44,8 +44,6 @@ pub enum Feature {
     Regions,
     /// Changes of buckets that are decided by ballots.
     BucketBallots,
-    /// Removals that first fetch what other owners have, and the purge of clears behind a gap.
-    CompleteRemovals,
 }
 
 impl Gate {
@@ -78,7 +76,7 @@ impl Gate {
             | Feature::Watches
             | Feature::Traces
             | Feature::Regions => 3,
-            Feature::BucketBallots | Feature::CompleteRemovals => 4,
+            Feature::BucketBallots => 4,
         };
         self.format >= since
     }

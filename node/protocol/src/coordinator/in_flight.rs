@@ -3,12 +3,15 @@
 //! ```text
 //!   Read ── enough owners have answered ──> the answer
 //!     └──── of a monotonic read ──> Confirmation ── r owners hold what it shows ──> the answer
+//!
+//!   Hearing ── the clocks of w owners ──> Write ── w owners have it ──> the answer
 //! ```
 
 use std::time::Duration;
 
 use crate::batch::{Held, Input, WriteError};
 use crate::coordinator::clocks_first::ClocksFirst;
+use crate::coordinator::hearing::Hearing;
 use crate::coordinator::inspect::Inspect;
 use crate::coordinator::monotonic::Confirmation;
 use crate::coordinator::outbox::Outbox;
@@ -30,6 +33,8 @@ pub(crate) enum InFlight {
     Read(Box<Read>),
     /// A monotonic read that has its answer and waits for enough owners to hold it.
     Confirmation(Box<Confirmation>),
+    /// A removal that asks what the owners have.
+    Hearing(Box<Hearing>),
     /// A write.
     Write(Box<Write>),
     /// An inspection.
@@ -50,6 +55,7 @@ impl InFlight {
             Self::Read(read) => read.handle_rows(now.time, from, rows),
             Self::Confirmation(confirmation) => confirmation.handle_rows(now, from, rows, out),
             Self::Inspect(inspect) => inspect.handle_rows(from, rows),
+            Self::Hearing(hearing) => hearing.handle_rows(now.time, from, rows, out),
             Self::Write(_) => {}
         }
     }
@@ -59,7 +65,7 @@ impl InFlight {
         match self {
             Self::Write(write) => write.handle_ack(from, acked, out),
             Self::Confirmation(confirmation) => confirmation.handle_ack(now, from, acked, out),
-            Self::ClocksFirst(_) | Self::Read(_) | Self::Inspect(_) => {}
+            Self::ClocksFirst(_) | Self::Read(_) | Self::Hearing(_) | Self::Inspect(_) => {}
         }
     }
 
@@ -80,9 +86,11 @@ impl InFlight {
     ) -> bool {
         match self {
             Self::Write(write) => write.handle_refused(now, from, refusal, out),
-            Self::ClocksFirst(_) | Self::Read(_) | Self::Confirmation(_) | Self::Inspect(_) => {
-                false
-            }
+            Self::ClocksFirst(_)
+            | Self::Read(_)
+            | Self::Confirmation(_)
+            | Self::Hearing(_)
+            | Self::Inspect(_) => false,
         }
     }
 
@@ -91,6 +99,7 @@ impl InFlight {
         match self {
             Self::Write(write) => write.forget_before(layout),
             Self::Confirmation(confirmation) => confirmation.forget_before(layout),
+            Self::Hearing(hearing) => hearing.forget_before(layout),
             Self::Read(read) => read.forget_before(layout),
             Self::ClocksFirst(_) | Self::Inspect(_) => {}
         }
@@ -100,6 +109,7 @@ impl InFlight {
     pub(crate) fn handle_held(&mut self, now: Time, held: Held, out: &mut Outbox) {
         match self {
             Self::Write(write) => write.handle_held(now, held, out),
+            Self::Hearing(hearing) => hearing.handle_pulled(out),
             Self::Confirmation(confirmation) => confirmation.handle_held(now, held, out),
             Self::ClocksFirst(_) | Self::Read(_) | Self::Inspect(_) => {}
         }
@@ -126,6 +136,7 @@ impl InFlight {
                 read.handle_timeout(now);
             }
             Self::Confirmation(confirmation) => confirmation.handle_timeout(now, out),
+            Self::Hearing(hearing) => hearing.handle_timeout(now, out),
             Self::Write(write) => write.handle_timeout(now, out),
             Self::Inspect(inspect) => inspect.handle_timeout(now),
         }
@@ -172,6 +183,7 @@ impl InFlight {
             Self::Confirmation(confirmation) => {
                 confirmation.poll_result().map(OperationResult::Read)
             }
+            Self::Hearing(hearing) => hearing.failure().map(Err).map(OperationResult::Written),
             Self::Write(write) => write.poll_result().map(OperationResult::Written),
             Self::Inspect(inspect) => inspect.poll_result().map(OperationResult::Inspected),
         }
@@ -183,6 +195,7 @@ impl InFlight {
             Self::ClocksFirst(read) => read.poll_timeout(),
             Self::Read(read) => read.poll_timeout(),
             Self::Confirmation(confirmation) => confirmation.poll_timeout(),
+            Self::Hearing(hearing) => hearing.poll_timeout(),
             Self::Write(write) => write.poll_timeout(),
             Self::Inspect(inspect) => inspect.poll_timeout(),
         }

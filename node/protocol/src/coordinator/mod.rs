@@ -8,8 +8,10 @@
 
 mod admission;
 mod answer;
+mod begin_write;
 mod clocks_first;
 mod config;
+mod hearing;
 mod in_flight;
 mod inspect;
 mod join;
@@ -51,13 +53,10 @@ use outbox::Outbox;
 use polls::Polls;
 use reachability::Reachability;
 use read::{Read, ReadParts, ReadTimeouts};
-use relays::Relays;
 use ring::latency::LatencyTracker;
 use ring::{NodeId, Ring};
-use routes::Routes;
 use session::MissingEvents;
 use strong::StrongOperations;
-use write::Write;
 
 pub use crate::quorum::{LiveOwners, majority};
 pub use config::CoordinatorConfig;
@@ -268,9 +267,9 @@ impl Coordinator {
             ClientOperation::Read(operation) => {
                 InFlight::Read(Box::new(self.read(now.time, operation, reachable, owners)))
             }
-            ClientOperation::Write(operation) => InFlight::Write(Box::new(
-                self.write(now.time, ticket, operation, &reachable, owners),
-            )),
+            ClientOperation::Write(operation) => {
+                self.begin_write(now.time, ticket, operation, reachable, owners)
+            }
             ClientOperation::Inspect(operation) => {
                 let owners = owners.read();
                 let inspect = Inspect::new(now.time, ticket, &operation, owners, &reachable, out);
@@ -319,43 +318,6 @@ impl Coordinator {
         };
         self.outbox
             .finish(ticket, OperationResult::Polled(Err(error)));
-    }
-
-    /// Begins a write to the reachable owners, which are given best first.
-    fn write(
-        &mut self,
-        now: Time,
-        ticket: u64,
-        operation: WriteOperation,
-        reachable: &[NodeId],
-        owners: LiveOwners,
-    ) -> Write {
-        self.admission.handle_write_begun();
-        let ring = self.ring.as_ref().filter(|_| operation.sloppy);
-        let regions = self
-            .ring
-            .as_ref()
-            .map(|it| it.distant_owners(self.node, operation.vnode));
-        let quorum = (&owners, operation.w.max(operation.pw));
-        let relays = regions
-            .filter(|regions| !regions.is_empty())
-            .map(|regions| {
-                let until = now.after(self.config.ask_next_after + 2 * self.outbox.crossing());
-                Box::new(Relays::new(regions, quorum, reachable, until))
-            });
-        let routes = Routes {
-            here: self.node,
-            relays,
-            owners,
-            reachable,
-            stand_ins: ring.map_or_else(Vec::new, |ring| {
-                self.peers.stand_ins(ring, self.node, operation.vnode)
-            }),
-        };
-        let owners_until = now.after(self.config.stand_in_after);
-        let mut write = Write::new(now, ticket, operation, routes, owners_until, &self.outbox);
-        write.begin(&mut self.outbox);
-        write
     }
 
     /// Returns a new read of the reachable owners, which are given best first.
@@ -522,6 +484,10 @@ impl Coordinator {
         let Some(operation) = self.in_flight.get_mut(&ticket) else {
             return;
         };
+        if matches!(operation, InFlight::Hearing(hearing) if hearing.is_over()) {
+            self.end_hearing(now.time, ticket);
+            return self.advance(now, ticket);
+        }
         operation.advance_read(now, ticket, self.config.repair_after, &mut self.outbox);
         if let Some(result) = operation.poll_result() {
             self.in_flight.remove(&ticket);

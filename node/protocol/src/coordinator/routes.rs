@@ -34,10 +34,12 @@ pub(crate) fn dots_of(sending: &Sending) -> DotSet {
     }
 }
 
-/// Returns whether the write has a condition that its coordinator checks.
-pub(crate) fn is_conditional(operation: &WriteOperation) -> bool {
-    let mut targets = operation.command.targets.iter();
-    targets.any(|target| target.only_if_current)
+/// Returns whether the write depends on what its coordinator has: it checks a condition, or removes
+/// rows that it does not name. A stand-in has almost nothing.
+pub(crate) fn needs_owner(operation: &WriteOperation) -> bool {
+    let command = &operation.command;
+    command.targets.iter().any(|target| target.only_if_current)
+        || command.targets_of_ranges().next().is_some()
 }
 
 /// Returns whether the write changes a bounded counter. Stand-ins do not keep such writes.

@@ -5,7 +5,7 @@
 //! A sloppy write uses stand-ins for the copies that the reachable owners cannot provide. If no
 //! owner can be reached, this node enters the write as a stand-in itself. It sees nothing that the
 //! owners hold. So a put without a context becomes a sibling, and a removal without a context is
-//! refused, as are conditional writes.
+//! refused, as are conditional writes and removals of whole collections.
 
 use crate::batch::{Held, Input, WriteError};
 use crate::coordinator::join::Joined;
@@ -13,7 +13,7 @@ use crate::coordinator::late_owners::LateOwners;
 use crate::coordinator::outbox::Outbox;
 use crate::coordinator::relays::Relays;
 use crate::coordinator::routes::{
-    Routes, changes_bounded_counter, count, dots_of, is_conditional, unavailable,
+    Routes, changes_bounded_counter, count, dots_of, needs_owner, unavailable,
 };
 use crate::coordinator::session::{CatchUp, MissingEvents};
 use crate::coordinator::stand_ins::StandIns;
@@ -90,8 +90,7 @@ impl Write {
             stand_ins.clear();
         }
         operation.w = operation.w.max(operation.pw);
-        // A condition is checked against what the coordinator has. A stand-in has almost nothing.
-        if !operation.sloppy || (stands_in && is_conditional(&operation)) {
+        if !operation.sloppy || (stands_in && needs_owner(&operation)) {
             operation.pw = operation.w;
         }
         if stands_in {
@@ -152,6 +151,7 @@ impl Write {
             command: Command {
                 targets: std::mem::take(&mut command.targets),
                 read_back: command.read_back.take(),
+                heard: command.heard.take(),
                 ..*command
             },
             durability: self.operation.durability,

@@ -47,7 +47,7 @@ mod write;
 pub(crate) mod wrong;
 
 pub use crate::command::{
-    Action, Command, FieldEdit, PartUpdate, Rejected, Sending, Target, Written,
+    Action, Command, FieldEdit, Heard, PartUpdate, Rejected, Sending, Target, Written,
 };
 use crate::counters::rights::BoundedCounters;
 use crate::journal::Journals;

@@ -101,7 +101,7 @@ impl Vnode {
     ) -> Option<Box<RowsRead>> {
         let read = ReadRows {
             vnode: self.id,
-            selection: command.read_back.clone()?,
+            selection: *command.read_back.clone()?,
             // A session has seen everything in it.
             whole_clock: true,
             durable: None,

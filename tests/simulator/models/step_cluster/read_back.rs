@@ -18,7 +18,7 @@ fn returning(cluster: &StepCluster, sequence: u64, action: Action) -> ClientOper
     ClientOperation::Write(WriteOperation {
         vnode: cluster.vnode(),
         command: Command {
-            read_back: Some(Selection::Key(cluster.prefix("k"))),
+            read_back: Some(Box::new(Selection::Key(cluster.prefix("k")))),
             ..command(sequence, action)
         },
         w: 3,

@@ -46,6 +46,7 @@ impl RetriedOperation {
             age_ms: 0,
             ttl_ms: None,
             read_back: None,
+            heard: None,
         };
         Self {
             command,

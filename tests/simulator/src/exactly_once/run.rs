@@ -197,7 +197,11 @@ impl RetryRun {
         let written = owner.write(Hlc::at(self.now_ms), &operation.command);
         let written = match written {
             Ok(written) => written,
-            Err(Rejected::CounterOverflow | Rejected::TooManySiblings { .. }) => return Ok(()),
+            Err(
+                Rejected::CounterOverflow
+                | Rejected::TooManySiblings { .. }
+                | Rejected::OwnersDiffer,
+            ) => return Ok(()),
             Err(rejected) => return Err(format!("{id} was refused: {rejected:?}")),
         };
         operation.was_applied = true;

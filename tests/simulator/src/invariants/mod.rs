@@ -17,6 +17,7 @@
 //! | `naming` | a dot names one row and one operation, for ever | every commit |
 //! | `outcomes` | a write reported as *not applied* is not applied | the end |
 //! | `quorum_reads` | a read sees each write whose quorum overlaps its own | every read |
+//! | `removals` | an acknowledged removal has removed what its client meant | every read |
 //! | `retries` | a vnode that holds an operation's events recognises its retries | every write |
 //! | `sessions` | a session reads its own writes and never an older state | every read |
 //! | `spans` | an atomic batch arrives as a whole | every commit |
@@ -39,6 +40,7 @@ pub(crate) mod monotonic_reads;
 mod naming;
 mod outcomes;
 pub(crate) mod quorum_reads;
+mod removals;
 mod retries;
 mod sessions;
 mod spans;
@@ -180,6 +182,10 @@ pub(crate) const TABLE: &[Invariant] = &[
     Invariant {
         name: "quorum_reads",
         check: quorum_reads::check,
+    },
+    Invariant {
+        name: "removals",
+        check: removals::check,
     },
     Invariant {
         name: "monotonic_reads",

@@ -109,7 +109,8 @@ impl Simulation {
             digest: u32::try_from(asked.id.sequence).unwrap_or(u32::MAX),
             age_ms: (now - asked.invoked).div_ceil(MS),
             ttl_ms: asked.ttl_ms,
-            read_back: (self.random.f64() < 0.2).then_some(selection),
+            read_back: (self.random.f64() < 0.2).then(|| Box::new(selection)),
+            heard: None,
         };
         let (w, durability) = (asked.quorum, asked.durability);
         let (pw, sloppy) = (asked.min_owners.unwrap_or(0), asked.min_owners.is_some());

@@ -181,7 +181,7 @@ impl Simulation {
         };
         let is_of_row = |edit: &&FieldEdit| path.names().starts_with(edit.path.names());
         let is_put = leaf == Leaf::Value && !is_removal(event);
-        // Disabling a flag and resetting a counter remove what the vnode sees.
+        // Disabling a flag and resetting a counter remove what the owners have.
         let is_by_context = is_removal(event)
             && !matches!(leaf, Leaf::Share | Leaf::Flag)
             && edits.iter().filter(is_of_row).count() == 1

@@ -90,6 +90,8 @@ const SESSION_BEHIND: &str = "the owners that answered in time do not hold every
 const SESSION_LOST: &str = "all owners answered, and none holds what the session has seen: a disk \
                             or a machine has lost it; nothing was done: start a new session";
 
+const OWNERS_DIFFER: &str = "the key's owners have not caught up with each other, and this one \
+                             cannot remove everything yet; nothing was removed: try again";
 const TOO_MANY_ROWS: &str = "the key's rows do not fit in one response; nothing was changed: read \
                              it in pages, or read single elements";
 const DROPPED: &str = "the bucket was just emptied or dropped, and the request reached its earlier \
@@ -197,6 +199,7 @@ pub(super) fn of_rejected(rejected: Rejected) -> Failure {
             "the key has changes that the context does not cover; nothing was written: read it, \
              and decide again",
         ),
+        Rejected::OwnersDiffer => refused(FailureKind::Unavailable, OWNERS_DIFFER),
         Rejected::StillCopying => still_copying(),
         Rejected::DiskFull => refused(FailureKind::DiskFull, DISK_FULL),
         Rejected::TooManyRecords { limit } => busy(

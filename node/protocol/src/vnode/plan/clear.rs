@@ -3,18 +3,36 @@
 //! A few rows are removed one by one, each by an event that names exactly the versions that were
 //! seen. Many or large rows are removed by one clear ([`crdt::kinds::cleared`]). Only the counters
 //! among them are still reset one by one; marks tell where they are (`marks/in_maps`).
+//!
+//! A clear also takes over if some rows that have to go may exist only at other owners, because it
+//! does not have to name them. A counter cannot be reset without its increments, so a vnode that
+//! may lack some refuses.
 
-use crate::command::Target;
+use std::collections::BTreeSet;
+
+use crate::command::{Action, Heard, Rejected, Target};
+use crate::event::{Effect, Event};
 use crate::keys::{Bounds, RowKey};
 use crate::marks::in_maps;
 use crate::messages::KeyedRow;
+use crate::mutants::mutant;
 use crate::storage::{SourceError, Step, Table, decode_keyed, versions_of};
 use crate::vnode::plan::{Body, Checked, Planner};
-use crdt::Row;
+use crate::vnode::write::share_of;
+use crdt::dots::DotSet;
 use crdt::kinds::cleared::{self, ClearScope};
 use crdt::kinds::map::{self, Path};
-use crdt::kinds::rules::RowLayout;
 use crdt::kinds::{Edit, Leaf};
+use crdt::{Context, Row};
+
+/// Earlier removals from a key that some of the owners that were heard lack.
+#[derive(Default)]
+struct Unshared {
+    /// There are some, or may be.
+    has_removals: bool,
+    /// The shares of counters that they have reset.
+    resets: BTreeSet<RowKey>,
+}
 
 impl Planner<'_> {
     pub(super) fn clear(
@@ -23,44 +41,136 @@ impl Planner<'_> {
         path: &Path,
         leaf: Option<Leaf>,
     ) -> Checked<()> {
-        if let Some(leaf) = leaf.filter(|leaf| matches!(leaf.rules().rows, RowLayout::One)) {
-            // In a single row, the client's context may cover versions that are not here yet.
-            let key = target.prefix.row_at(path, leaf, &[]);
-            let row = self.row(&key)?;
-            let context = target.removal_context(versions_of(&row));
-            self.push(key, row, Body::None, context);
-            return Ok(Ok(()));
+        match leaf {
+            Some(leaf) if !Action::Clear(Some(leaf)).is_of_range() => {
+                let key = target.prefix.row_at(path, leaf, &[]);
+                let row = self.row(&key)?;
+                let context = self.removal_context(target, &row);
+                self.push(key, row, Body::None, context);
+                Ok(Ok(()))
+            }
+            Some(_) | None => self.clear_range(target, path, leaf),
         }
+    }
+
+    fn clear_range(&mut self, target: &Target, path: &Path, leaf: Option<Leaf>) -> Checked<()> {
         let range = match leaf {
             Some(leaf) => target.prefix.leaf_range(path, leaf),
             None => target.prefix.field_range(path),
         };
-        // A clear removes all that this vnode has seen, which may be more than a client's context
-        // covers.
-        let may_clear = target.is_blind()
-            && leaf != Some(Leaf::Share)
-            && self.vnode.has_room_for_clear(self.limits);
-        let limit = if may_clear {
-            self.limits.rows_cleared_singly
-        } else {
-            self.limits.rows_per_operation
-        };
+        let covered = self.covered_by(target);
+        let lacking = covered.difference(self.vnode.clock.dots());
+        let may_have_counters = leaf.is_none_or(|leaf| leaf == Leaf::Share);
+        if may_have_counters && !self.are_lost(&lacking) {
+            return Ok(Err(Rejected::OwnersDiffer));
+        }
         let (from, to) = &range;
+        let limit = self.limits.rows_cleared_singly;
         let step = self.stage.step(Table::Data, from, to, limit + 1)?;
-        if step.next.is_none() || !may_clear {
+        if leaf == Some(Leaf::Share) {
             return self.erase_all(target, step, to);
         }
+        let mut unshared = self.unshared(target, &range)?;
+        let needs_clear = !lacking.is_empty() || unshared.has_removals;
+        let prefers_clear = step.next.is_some() && target.is_blind();
+        let has_room = || self.vnode.has_room_for_clear(self.limits);
+        if !((needs_clear || prefers_clear) && has_room()) {
+            return match needs_clear {
+                true => Ok(Err(Rejected::OwnersDiffer)),
+                false => self.erase_all(target, step, to),
+            };
+        }
+        self.write_clear(target, path, leaf, &covered)?;
+        if leaf.is_some() {
+            return Ok(Ok(()));
+        }
+        for (key, stored) in step.entries.iter() {
+            let KeyedRow { key, row } = decode_keyed(key, stored)?;
+            // The search of the log may have ended before it found this one.
+            if key.leaf() == Leaf::Share && self.is_lacking_there(&row) {
+                unshared.resets.insert(key);
+            }
+        }
+        self.reset_shares(target, path, &range, unshared.resets)
+    }
+
+    /// Returns the events whose versions the removal of a range covers.
+    fn covered_by(&self, target: &Target) -> DotSet {
+        if !target.is_blind() {
+            let context = target.context.dots();
+            mutant!(DeleteCoversOnlyRowsHere => return context.intersection(self.vnode.clock.dots()));
+            return context.clone();
+        }
+        let mut seen = self.vnode.clock.dots().clone();
+        if let Some(disagreement) = self
+            .disagreement
+            .as_ref()
+            .filter(|_| !target.only_if_current)
+        {
+            seen.join(&disagreement.lacking_here);
+        }
+        seen
+    }
+
+    /// Is it certain that no owner has any of these events, which this vnode lacks?
+    fn are_lost(&self, lacking: &DotSet) -> bool {
+        let is_unknown = |heard: &Heard| heard.by_any.intersection(lacking).is_empty();
+        lacking.is_empty()
+            || self
+                .heard
+                .is_some_and(|heard| heard.is_everyone && is_unknown(heard))
+    }
+
+    /// Searches the events that other owners lack for removals from a range. The rows that those
+    /// have emptied are not here to be removed again.
+    fn unshared(&self, target: &Target, (from, to): &Bounds) -> Result<Unshared, SourceError> {
+        let Some(disagreement) = &self.disagreement else {
+            return Ok(Unshared::default());
+        };
+        let (vnode, limit) = (self.vnode, self.limits.events_per_pull);
+        let wanted = &disagreement.lacking_there;
+        let found = vnode.log.search(wanted, &vnode.clock, limit, self.stage)?;
+        let mut unshared = Unshared {
+            has_removals: found.is_cut || !found.unlogged.is_empty(),
+            resets: BTreeSet::new(),
+        };
+        let of_key = |event: &Event| event.row.is_of(&target.prefix);
+        for Event { row, operation, .. } in found.events.into_iter().filter(of_key) {
+            let is_removal = operation.is_none_or(|operation| operation.effect == Effect::Removal);
+            let is_within = (&from[..]..&to[..]).contains(&row.as_bytes());
+            unshared.has_removals |= row.leaf() == Leaf::Cleared || (is_removal && is_within);
+            if is_removal && is_within && row.leaf() == Leaf::Share {
+                unshared.resets.insert(row);
+            }
+        }
+        Ok(unshared)
+    }
+
+    /// Plans a clear that removes the versions of these events.
+    fn write_clear(
+        &mut self,
+        target: &Target,
+        path: &Path,
+        leaf: Option<Leaf>,
+        covered: &DotSet,
+    ) -> Result<(), SourceError> {
         let scope = leaf.map_or(ClearScope::Below, ClearScope::Leaf);
-        let seen = self.vnode.clock.dots();
         let key = target.prefix.cleared(path, scope);
         let row = self.row(&key)?;
-        let clear = cleared::clear(&row, seen);
+        let clear = cleared::clear(&row, covered);
         let Edit { body, context } =
             clear.map_err(|error| SourceError::senseless(key.as_bytes(), error))?;
         self.push(key, row, body.map_or(Body::None, Body::Bytes), context);
-        match leaf {
-            Some(_) => Ok(Ok(())),
-            None => self.reset_shares(target, path, &range),
+        Ok(())
+    }
+
+    /// Returns what the removal of a whole covers in one row.
+    fn removal_context(&self, target: &Target, row: &Row) -> Context {
+        if target.is_blind() {
+            self.widened(target, &Action::Clear(None), row, versions_of(row))
+        } else {
+            // It may cover versions that are not here yet.
+            target.context.clone()
         }
     }
 
@@ -94,35 +204,59 @@ impl Planner<'_> {
             .remove(&key, &mut row, &self.vnode.clock);
         let erased = map::erase(key.leaf(), &row);
         let erased = erased.map_err(|error| SourceError::senseless(key.as_bytes(), error))?;
-        if let Some(Edit { body, context }) = erased {
-            let (body, context) = match body {
-                Some(reset) => (Body::Reset(reset), context),
-                None => (Body::None, target.removal_context(context)),
-            };
-            self.push(key, row, body, context);
+        match erased {
+            Some(Edit {
+                body: Some(reset),
+                context,
+            }) => self.push(key, row, Body::Reset(reset), context),
+            Some(Edit { body: None, .. }) => {
+                let context = self.removal_context(target, &row);
+                self.push(key, row, Body::None, context);
+            }
+            None if key.leaf() == Leaf::Share && self.is_lacking_there(&row) => {
+                // It is reset already, but the other owners must acknowledge that too.
+                let (reset, context) = (share_of(&key, &row)?.encode(), versions_of(&row));
+                self.push(key, row, Body::Reset(reset), context);
+            }
+            None => {}
         }
         Ok(())
     }
 
-    /// Plans the reset of the counters at a path and below it. A counter that is a key of its own
-    /// has no mark.
-    fn reset_shares(&mut self, target: &Target, path: &Path, range: &Bounds) -> Checked<()> {
+    /// Does one of the owners that were heard lack a version of this row?
+    fn is_lacking_there(&self, row: &Row) -> bool {
+        self.disagreement.as_ref().is_some_and(|disagreement| {
+            let mut shown = row.versions().keys();
+            shown.any(|&dot| disagreement.lacking_there.contains(dot))
+        })
+    }
+
+    /// Plans the reset of the counters at a path and below it, and of the shares in `keys`. A
+    /// counter that is a key of its own has no mark.
+    fn reset_shares(
+        &mut self,
+        target: &Target,
+        path: &Path,
+        range: &Bounds,
+        mut keys: BTreeSet<RowKey>,
+    ) -> Checked<()> {
         let limit = self.limits.rows_per_operation;
-        let root = target.prefix.leaf_range(&Path::root(), Leaf::Share);
-        let mut keys = Vec::new();
+        let decode =
+            |key: &[u8]| RowKey::decode(key).map_err(|error| SourceError::corrupt(key, error));
         if path.names().is_empty() {
-            let own = self.stage.range(Table::Data, &root.0, &root.1, limit + 1)?;
-            keys.extend(own.into_iter().map(|(key, _)| key));
+            let (from, to) = target.prefix.leaf_range(path, Leaf::Share);
+            for (key, _) in self.stage.range(Table::Data, &from, &to, limit + 1)? {
+                keys.insert(decode(&key)?);
+            }
         }
         let (from, to) = in_maps::marks_range(range);
-        let marks = self.stage.range(Table::Meta, &from, &to, limit + 1)?;
-        let marked = marks.iter().map(|(mark, _)| in_maps::row_of_mark(mark));
-        keys.extend(marked.map(<[u8]>::to_vec));
+        for (mark, _) in self.stage.range(Table::Meta, &from, &to, limit + 1)? {
+            keys.insert(decode(in_maps::row_of_mark(&mark))?);
+        }
         if keys.len() > limit {
             return Ok(Err(self.too_many_rows()));
         }
         for key in keys {
-            let key = RowKey::decode(&key).map_err(|error| SourceError::corrupt(&key, error))?;
             let row = self.stage.row(&key)?;
             self.erase(target, key, row)?;
         }

@@ -9,6 +9,7 @@
 
 mod bounded;
 mod clear;
+mod disagreement;
 mod size;
 
 use std::collections::BTreeMap;
@@ -16,7 +17,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use crate::command::{Action, Command, FieldEdit, PENDING, Rejected, Target};
+use crate::command::{Action, Command, FieldEdit, Heard, PENDING, Rejected, Target};
 use crate::event::Effect;
 use crate::keys::RowKey;
 use crate::messages::KeyedRow;
@@ -31,6 +32,7 @@ use crdt::kinds::map::Path;
 use crdt::kinds::rules::{Duplicates, Update, UpdateError};
 use crdt::kinds::{Edit, Leaf};
 use crdt::{Context, Hlc, Row, Version};
+use disagreement::Disagreement;
 use wire::Siblings;
 
 /// The change of one row.
@@ -72,6 +74,9 @@ pub(crate) struct Planner<'a> {
     stage: &'a Stage<'a>,
     /// `None` for a first try.
     retry: Option<Retry>,
+    heard: Option<&'a Heard>,
+    /// `None` unless the command removes something while the owners differ.
+    disagreement: Option<Disagreement<'a>>,
     /// The index of the target at hand.
     target: usize,
     plans: Vec<Plan>,
@@ -129,6 +134,8 @@ impl<'a> Planner<'a> {
             limits,
             stage,
             retry: None,
+            heard: None,
+            disagreement: None,
             target: 0,
             plans: Vec::with_capacity(1),
             places: BTreeMap::new(),
@@ -137,8 +144,14 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns the changes of a command. `now_ms` is the time by the wall clock.
-    pub(super) fn plan(mut self, now_ms: u64, command: &Command) -> Checked<Vec<Plan>> {
+    pub(super) fn plan(mut self, now_ms: u64, command: &'a Command) -> Checked<Vec<Plan>> {
         self.retry = Retry::of(command, now_ms);
+        self.heard = command.heard.as_deref();
+        self.disagreement = Disagreement::of(command, &self.vnode.clock);
+        let prevents = |disagreement: &Disagreement<'_>| disagreement.prevents(command);
+        if self.disagreement.as_ref().is_some_and(prevents) {
+            return Ok(Err(Rejected::OwnersDiffer));
+        }
         for (index, target) in command.targets.iter().enumerate() {
             self.target = index;
             if target.only_if_current && !self.is_current(now_ms, target)? {
@@ -163,7 +176,7 @@ impl<'a> Planner<'a> {
             Action::Bounded(amount) => self.change_bounded(target, *amount),
             Action::Update(leaf, updates) => {
                 for (part, update) in updates {
-                    let updated = self.update(target, &row(*leaf, part), update)?;
+                    let updated = self.update(target, &edit.action, &row(*leaf, part), update)?;
                     if let Err(rejected) = updated.and_then(|()| self.check_size()) {
                         return Ok(Err(rejected));
                     }
@@ -233,7 +246,13 @@ impl<'a> Planner<'a> {
     /// Plans an update of a row as the rules of its kind say. An update that changes nothing is not
     /// written if every owner holds the row durably. Otherwise it is written once more, so that the
     /// owners can acknowledge it.
-    fn update(&mut self, target: &Target, key: &RowKey, update: &Update) -> Checked<()> {
+    fn update(
+        &mut self,
+        target: &Target,
+        action: &Action,
+        key: &RowKey,
+        update: &Update,
+    ) -> Checked<()> {
         let row = self.row(key)?;
         let apply = key.leaf().rules().apply;
         let made = match apply(&row, update) {
@@ -249,18 +268,29 @@ impl<'a> Planner<'a> {
             }
         };
         let mut siblings = RetrySiblings::default();
-        let context = if body.is_none() && *update == Update::Remove {
-            target.removal_context(context)
-        } else if body.is_some() {
+        let mut context = self.widened(target, action, &row, context);
+        if body.is_some() {
             siblings = self.retry_siblings(key, &row);
-            Context::of(context.dots().difference(&siblings.all))
+            context = Context::of(context.dots().difference(&siblings.all));
+        } else if *update == Update::Remove && !target.is_blind() {
+            context = target.context.clone();
         } else {
-            context
-        };
+            context.join(&target.context);
+        }
         let body = body.map_or(Body::None, Body::Bytes);
         self.push(key.clone(), row, body, context);
         self.leave_beside(key, &siblings);
         Ok(Ok(()))
+    }
+
+    /// Returns what an action covers in a row, where it would cover `shown` if all owners agreed.
+    fn widened(&self, target: &Target, action: &Action, row: &Row, mut shown: Context) -> Context {
+        if let Some(disagreement) = &self.disagreement
+            && target.removes_blindly(action)
+        {
+            disagreement.widen(&mut shown, row, &self.vnode.clock);
+        }
+        shown
     }
 
     /// Returns what the command must leave standing in a row because it is a retry.

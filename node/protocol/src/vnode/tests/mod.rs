@@ -320,6 +320,7 @@ fn batch(op: u64, changed: Vec<(KeyPrefix, Vec<FieldEdit>)>) -> Command {
         age_ms: 0,
         ttl_ms: None,
         read_back: None,
+        heard: None,
     }
 }
 

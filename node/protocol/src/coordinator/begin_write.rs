@@ -1,0 +1,83 @@
+//! How a write begins: at once, or after a [`Hearing`].
+
+use crate::coordinator::hearing::Hearing;
+use crate::coordinator::in_flight::InFlight;
+use crate::coordinator::relays::Relays;
+use crate::coordinator::routes::Routes;
+use crate::coordinator::write::Write;
+use crate::coordinator::{Coordinator, WriteOperation};
+use crate::quorum::LiveOwners;
+use crate::time::Time;
+use ring::NodeId;
+
+impl Coordinator {
+    /// Begins a client's write. The reachable owners are given best first.
+    pub(super) fn begin_write(
+        &mut self,
+        now: Time,
+        ticket: u64,
+        operation: WriteOperation,
+        reachable: Vec<NodeId>,
+        owners: LiveOwners,
+    ) -> InFlight {
+        self.admission.handle_write_begun();
+        if !Hearing::is_needed(&operation, &owners, self.node) {
+            let write = self.write(now, ticket, operation, &reachable, owners);
+            return InFlight::Write(Box::new(write));
+        }
+        let (usual, out) = (self.config.ask_next_after, &mut self.outbox);
+        let patience = match owners.spans_regions() {
+            true => usual + out.crossing(),
+            false => usual.min(out.pace.hedge_delay()),
+        };
+        let ask_all_at = now.after(patience);
+        let hearing = Hearing::begin(now, ticket, operation, owners, reachable, ask_all_at, out);
+        InFlight::Hearing(Box::new(hearing))
+    }
+
+    /// Replaces a hearing that is over by its write.
+    pub(super) fn end_hearing(&mut self, now: Time, ticket: u64) {
+        if let Some(InFlight::Hearing(hearing)) = self.in_flight.remove(&ticket) {
+            let (operation, owners, reachable) = hearing.into_write();
+            let write = self.write(now, ticket, operation, &reachable, owners);
+            self.in_flight
+                .insert(ticket, InFlight::Write(Box::new(write)));
+        }
+    }
+
+    /// Begins a write to the reachable owners, which are given best first.
+    fn write(
+        &mut self,
+        now: Time,
+        ticket: u64,
+        operation: WriteOperation,
+        reachable: &[NodeId],
+        owners: LiveOwners,
+    ) -> Write {
+        let ring = self.ring.as_ref().filter(|_| operation.sloppy);
+        let regions = self
+            .ring
+            .as_ref()
+            .map(|it| it.distant_owners(self.node, operation.vnode));
+        let quorum = (&owners, operation.w.max(operation.pw));
+        let relays = regions
+            .filter(|regions| !regions.is_empty())
+            .map(|regions| {
+                let until = now.after(self.config.ask_next_after + 2 * self.outbox.crossing());
+                Box::new(Relays::new(regions, quorum, reachable, until))
+            });
+        let routes = Routes {
+            here: self.node,
+            relays,
+            owners,
+            reachable,
+            stand_ins: ring.map_or_else(Vec::new, |ring| {
+                self.peers.stand_ins(ring, self.node, operation.vnode)
+            }),
+        };
+        let owners_until = now.after(self.config.stand_in_after);
+        let mut write = Write::new(now, ticket, operation, routes, owners_until, &self.outbox);
+        write.begin(&mut self.outbox);
+        write
+    }
+}

@@ -1,0 +1,320 @@
+//! The round before a removal, in which the coordinator hears what other owners have.
+//!
+//! ```text
+//!   the clocks of w owners ──> the write, which covers all of them
+//!                          └─> this node pulls what it lacks ──> the write
+//! ```
+//!
+//! Quorums overlap, so one of these owners has each write that was acknowledged before. A removal
+//! of a named row needs only its dot. The pull is for the other removals: ranges of rows, counters,
+//! and those that also write. If it fails, the vnode decides whether it can do without
+//! (`vnode/plan/clear.rs`).
+//!
+//! The removal of a range with a context asks on until it has found all events of the context.
+
+use std::collections::BTreeMap;
+
+use crate::batch::Input;
+use crate::command::{Heard, Rejected};
+use crate::coordinator::node_set::NodeSet;
+use crate::coordinator::outbox::Outbox;
+use crate::coordinator::{OperationError, WriteOperation};
+use crate::messages::{ReadRows, RowsRead, Selection};
+use crate::mutants::mutant;
+use crate::quorum::{LiveOwners, Quorum};
+use crate::time::Time;
+use crdt::dots::DotSet;
+use ring::{LayoutId, NodeId};
+
+/// A write that waits until it has heard enough owners.
+#[derive(Debug)]
+pub(crate) struct Hearing {
+    ticket: u64,
+    here: NodeId,
+    operation: WriteOperation,
+    owners: LiveOwners,
+    /// The reachable owners, best first.
+    reachable: Vec<NodeId>,
+    /// How many owners must be heard.
+    required: u8,
+    /// The events in the contexts of ranges that no owner has reported yet.
+    sought: DotSet,
+    asked: NodeSet,
+    /// The owners that were asked and have not answered.
+    outstanding: NodeSet,
+    /// When all other owners are asked too. `None` once they are.
+    ask_all_at: Option<Time>,
+    replies: BTreeMap<NodeId, RowsRead>,
+    /// The owners that this node is going to pull from; it waits for the last one. `None` until
+    /// enough have answered.
+    pulls: Option<Vec<NodeId>>,
+    failed: Option<OperationError>,
+}
+
+impl Hearing {
+    /// Returns whether a write that `here` coordinates has to hear owners first.
+    pub(super) fn is_needed(operation: &WriteOperation, owners: &LiveOwners, here: NodeId) -> bool {
+        mutant!(RemovalIgnoresOwners => return false);
+        let (command, required) = (&operation.command, required(operation));
+        mutant!(DeleteCoversOnlyRowsHere => if !command.removes_blindly() { return false });
+        let mut ranges = command.targets_of_ranges().peekable();
+        if ranges.peek().is_none() && !command.removes_blindly() {
+            return false;
+        }
+        let needs_others = owners.count(Quorum::Read(required), |node| node == here) < required;
+        let is_owner = owners.read().contains(here);
+        is_owner && (needs_others || ranges.any(|target| !target.context.is_empty()))
+    }
+
+    /// Asks the best owners that make up the quorum, and all others at `ask_all_at`.
+    pub(super) fn begin(
+        now: Time,
+        ticket: u64,
+        operation: WriteOperation,
+        owners: LiveOwners,
+        reachable: Vec<NodeId>,
+        ask_all_at: Time,
+        out: &mut Outbox,
+    ) -> Self {
+        let mut sought = DotSet::default();
+        for target in operation.command.targets_of_ranges() {
+            sought.join(target.context.dots());
+        }
+        let required = required(&operation);
+        let possible = owners.count(Quorum::Write(required), |node| reachable.contains(&node));
+        let mut hearing = Self {
+            ticket,
+            here: out.node(),
+            operation,
+            owners,
+            reachable,
+            required,
+            sought,
+            asked: NodeSet::default(),
+            outstanding: NodeSet::default(),
+            ask_all_at: Some(ask_all_at),
+            replies: BTreeMap::new(),
+            pulls: None,
+            failed: (possible < required).then_some(OperationError::Unavailable {
+                reachable: possible,
+                required,
+            }),
+        };
+        if hearing.failed.is_none() {
+            hearing.ask_quorum(now, out);
+        }
+        hearing
+    }
+
+    fn ask_quorum(&mut self, now: Time, out: &mut Outbox) {
+        self.ask(now, self.here, out);
+        for owner in self.reachable.clone() {
+            let is_asked = |node| self.asked.contains(node);
+            if self
+                .owners
+                .lacking_beside(owner, Quorum::Read(self.required), is_asked)
+                > 0
+            {
+                self.ask(now, owner, out);
+            }
+        }
+    }
+
+    fn ask_all(&mut self, now: Time, out: &mut Outbox) {
+        self.ask_all_at = None;
+        for owner in self.reachable.clone() {
+            if !self.sought.is_empty() || self.is_in_scope(owner) {
+                self.ask(now, owner, out);
+            }
+        }
+    }
+
+    fn ask(&mut self, now: Time, owner: NodeId, out: &mut Outbox) {
+        if self.asked.contains(owner) {
+            return;
+        }
+        self.asked.insert(owner);
+        self.outstanding.insert(owner);
+        let clock = ReadRows {
+            vnode: self.operation.vnode,
+            selection: Selection::nothing(),
+            whole_clock: true,
+            durable: None,
+            bodies_up_to: None,
+            archive: None,
+        };
+        out.read(now, self.ticket, owner, clock, self.operation.deadline);
+    }
+
+    /// Handles the clock of an owner, or its failure.
+    pub(super) fn handle_rows(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        reply: Result<RowsRead, OperationError>,
+        out: &mut Outbox,
+    ) {
+        if !self.outstanding.remove(from) {
+            return;
+        }
+        match reply {
+            Ok(reply) => {
+                self.sought = self.sought.difference(reply.clock.dots());
+                self.replies.insert(from, reply);
+            }
+            Err(error) if from == self.here => return self.fail(error),
+            Err(_) => {}
+        }
+        let has_quorum = self.count(|reply| !reply.catching_up) >= self.required;
+        if has_quorum && self.sought.is_empty() && self.replies.contains_key(&self.here) {
+            return self.end_round(out);
+        }
+        if self.outstanding.is_empty() {
+            self.ask_all(now, out);
+        }
+        if self.outstanding.is_empty() {
+            // Nobody is left to ask. An owner that is catching up counts for the write, so it has
+            // to do here too.
+            match self.count(|_| true) >= self.required {
+                true => self.end_round(out),
+                false => self.fail(self.too_few_answers(false)),
+            }
+        }
+    }
+
+    /// Stops asking, and begins to pull if that is worth it.
+    fn end_round(&mut self, out: &mut Outbox) {
+        if !self.outstanding.is_empty() {
+            // The write would take a call that fails for one of its own.
+            out.ignore_replies(self.ticket);
+            self.outstanding = NodeSet::default();
+        }
+        self.ask_all_at = None;
+        let command = &self.operation.command;
+        let mut pulls = Vec::new();
+        if command.grows() || command.targets_of_ranges().next().is_some() {
+            // The best owner comes last, and so is pulled from first.
+            let owners = self.reachable.iter().rev().copied();
+            pulls.extend(owners.filter(|&owner| !self.lacking_of(owner).is_empty()));
+        }
+        self.pulls = Some(pulls);
+        self.pull(out);
+    }
+
+    fn pull(&self, out: &mut Outbox) {
+        if let Some(&from) = self.pulls.as_ref().and_then(|pulls| pulls.last()) {
+            out.submit(Input::Hold {
+                ticket: self.ticket,
+                vnode: self.operation.vnode,
+                dots: self.lacking_of(from),
+                from: Some(from),
+            });
+        }
+    }
+
+    /// Handles the end of a pull, whether it has brought everything or not.
+    pub(super) fn handle_pulled(&mut self, out: &mut Outbox) {
+        self.pulls.as_mut().and_then(Vec::pop);
+        self.pull(out);
+    }
+
+    /// Handles the time that [`Hearing::poll_timeout`] named.
+    pub(super) fn handle_timeout(&mut self, now: Time, out: &mut Outbox) {
+        if now >= self.operation.deadline {
+            self.fail(
+                match self.count(|reply| !reply.catching_up) < self.required {
+                    true => self.too_few_answers(true),
+                    false => OperationError::Rejected(Rejected::OwnersDiffer),
+                },
+            );
+        } else if self.ask_all_at.is_some_and(|at| at <= now) {
+            self.ask_all(now, out);
+        }
+    }
+
+    /// Stops waiting for the owners of layouts that are older than this one.
+    pub(super) fn forget_before(&mut self, layout: LayoutId) {
+        self.owners.forget_before(layout);
+    }
+
+    /// Returns when to call [`Hearing::handle_timeout`].
+    pub(super) fn poll_timeout(&self) -> Time {
+        let deadline = self.operation.deadline;
+        self.ask_all_at.map_or(deadline, |at| at.min(deadline))
+    }
+
+    /// Returns why the write has failed, if it has. Nothing was written.
+    pub(super) fn failure(&self) -> Option<OperationError> {
+        self.failed
+    }
+
+    /// Returns whether the write can begin.
+    pub(super) fn is_over(&self) -> bool {
+        self.failed.is_none() && self.pulls.as_ref().is_some_and(Vec::is_empty)
+    }
+
+    /// Returns the write with what was heard, its owners, and those that are reachable.
+    pub(super) fn into_write(mut self) -> (WriteOperation, LiveOwners, Vec<NodeId>) {
+        self.operation.command.heard = Some(Box::new(self.heard()));
+        (self.operation, self.owners, self.reachable)
+    }
+
+    fn heard(&self) -> Heard {
+        let mut by_any = DotSet::default();
+        for reply in self.replies.values() {
+            by_any.join(reply.clock.dots());
+        }
+        // What a new disk lacks does not matter if a quorum has it.
+        let has_quorum = self.count(|reply| !reply.catching_up) >= self.required;
+        let counted = self.replies.values();
+        let counted = counted.filter(|reply| !has_quorum || !reply.catching_up);
+        let by_all = counted.fold(by_any.clone(), |all, reply| {
+            all.intersection(reply.clock.dots())
+        });
+        let has_answered =
+            |owner: &NodeId| self.replies.contains_key(owner) || self.owners.is_removed(*owner);
+        Heard {
+            by_any,
+            by_all,
+            is_everyone: self.owners.all().iter().all(has_answered),
+        }
+    }
+
+    /// Returns the events that an owner has reported and this node has not.
+    fn lacking_of(&self, owner: NodeId) -> DotSet {
+        match (self.replies.get(&owner), self.replies.get(&self.here)) {
+            (Some(theirs), Some(own)) => theirs.clock.missing_from(&own.clock),
+            (None, _) | (_, None) => DotSet::default(),
+        }
+    }
+
+    fn count(&self, counts: impl Fn(&RowsRead) -> bool) -> u8 {
+        let has_counted = |node| self.replies.get(&node).is_some_and(&counts);
+        self.owners.count(Quorum::Read(self.required), has_counted)
+    }
+
+    fn is_in_scope(&self, owner: NodeId) -> bool {
+        self.owners
+            .counts_towards(owner, Quorum::Read(self.required))
+    }
+
+    fn too_few_answers(&self, timed_out: bool) -> OperationError {
+        OperationError::TooFewAnswers {
+            answered: self.count(|reply| !reply.catching_up),
+            required: self.required,
+            timed_out,
+        }
+    }
+
+    fn fail(&mut self, error: OperationError) {
+        self.failed = Some(error);
+    }
+}
+
+/// Returns how many owners a write hears. A sloppy one must not depend on any.
+fn required(operation: &WriteOperation) -> u8 {
+    match operation.sloppy {
+        true => 0,
+        false => operation.w.max(operation.pw),
+    }
+}

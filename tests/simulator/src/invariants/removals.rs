@@ -1,0 +1,85 @@
+//! An acknowledged removal has removed: a read whose quorum overlaps its own shows nothing that the
+//! client meant to remove.
+//!
+//! That is what its context covers. Without a context, it is every write that was acknowledged
+//! before the removal began, if their quorums overlap too. This is judged by what clients sent and
+//! heard, not by the events that the removal made: it may have made none. It is checked until a
+//! node loses something.
+
+use super::quorum_reads::must_see;
+use super::{AnsweredRead, Observation};
+use crate::sim::N;
+use crate::sim::ledger::{Acked, KeyChange, Ledger};
+use crdt::Dot;
+use crdt::kinds::Leaf;
+use crdt::kinds::rules::Update;
+use protocol::keys::RowKey;
+use protocol::vnode::{Action, FieldEdit};
+
+pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<(), String> {
+    let Observation::Read(read) = observation else {
+        return Ok(());
+    };
+    if ledger.has_loss || ledger.revoked() > 0 {
+        return Ok(());
+    }
+    for removal in ledger.acked(read.subject) {
+        let operation = &ledger.operations[removal.operation];
+        let mut changes = operation.changes.iter();
+        let change = changes.find(|change| change.subject == read.subject);
+        if let Some(change) = change
+            && operation.min_owners.is_none()
+            && must_see(read, removal, ledger)
+            && let Some((row, dot)) = survivor(read, removal, change, ledger)
+        {
+            return Err(format!(
+                "{row} shows {dot} after the removal {}",
+                operation.id
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Returns a version that a read shows although this change was to remove it.
+fn survivor<'a>(
+    read: &AnsweredRead<'a>,
+    removal: &Acked,
+    change: &KeyChange,
+    ledger: &Ledger,
+) -> Option<(&'a RowKey, Dot)> {
+    let began = ledger.operations[removal.operation].invoked;
+    let was_acknowledged = |dot: Dot| {
+        ledger.acked(change.subject).iter().any(|write| {
+            let regions = write.region.zip(removal.region);
+            let overlaps = usize::from(write.w + removal.w) > N
+                && regions.is_none_or(|(written, removed)| written == removed);
+            overlaps && write.at < began && write.dots.contains(&dot)
+        })
+    };
+    // A token with an empty context says that the client has seen nothing, and removes nothing.
+    let is_meant = |dot: Dot| match change.context.is_empty() && change.token.is_empty() {
+        true => was_acknowledged(dot),
+        false => change.context.contains(dot),
+    };
+    let rows = read.done.rows.iter();
+    let removed = rows.filter(|(key, _)| change.edits.iter().any(|edit| removes(edit, key)));
+    removed
+        .flat_map(|(key, row)| row.versions().keys().map(move |&dot| (key, dot)))
+        .find(|&(_, dot)| is_meant(dot))
+}
+
+/// Returns whether an edit removes the versions of a row. A counter is reset by a new version.
+fn removes(edit: &FieldEdit, row: &RowKey) -> bool {
+    let is_of = |leaf: Leaf| row.path() == edit.path && row.leaf() == leaf;
+    match &edit.action {
+        _ if row.leaf() == Leaf::Share => false,
+        Action::Clear(None) => row.path().names().starts_with(edit.path.names()),
+        Action::Clear(Some(leaf)) => is_of(*leaf),
+        Action::Update(leaf, updates) => updates.iter().any(|(part, update)| {
+            let is_removal = matches!(update, Update::Remove | Update::Switch(false));
+            is_removal && !leaf.rules().vetoes && is_of(*leaf) && row.part() == part
+        }),
+        Action::Put(_) | Action::Increment(_) | Action::Bounded(_) => false,
+    }
+}
