@@ -22,6 +22,7 @@
 //!
 //! | folder | job |
 //! |---|---|
+//! | `log_queue` | the lines that wait for the reader of the log |
 //! | `config`, `http` | the configuration file; readiness and metrics |
 //! | `audit`, `spans` | the audit log; the export of traces |
 //! | `cluster_file` | the file `cluster.state`, and the thread that writes it |
@@ -31,7 +32,7 @@
 //! | `event_loop` | what only the first shard runs: it carries out the effects of `Control` |
 //! | `start` | opens, assembles and stops a node |
 //!
-//! [`Node::start`] starts a node, and [`send_init`] creates a cluster. Nothing here is global, so
+//! [`Node::start`] starts a node, and [`send_init`] creates a cluster. Only the log is global, so
 //! several nodes can run in one process.
 
 #![deny(clippy::expect_used)]
@@ -43,6 +44,7 @@ mod commit;
 pub mod config;
 mod event_loop;
 pub mod http;
+mod log_queue;
 pub mod net;
 pub mod peer_transport;
 mod shard;
@@ -53,6 +55,7 @@ mod tests;
 
 pub use audit::AUDIT_TARGET;
 pub use clock::Clock;
+pub use log_queue::{LOG_QUEUE_BYTES, LogQueue};
 pub use start::{
     Checked, FILES_NEEDED, InitAnswer, InitError, InitReport, Node, Paused, StartError, StopError,
     Stopper, check, send_init,

@@ -6,7 +6,7 @@
 //! demo` starts its nodes in this way. A service manager such as systemd is told when the node
 //! listens, that it still answers, and when it begins to stop.
 
-use std::io::Read;
+use std::io::{Read, Write};
 use std::net::SocketAddr;
 use std::thread;
 use std::time::Duration;
@@ -24,10 +24,9 @@ use tracing_subscriber::{EnvFilter, Layer, fmt, reload};
 
 use super::config::ConfigPath;
 use runtime::config::{LogFormat, LogLevel, LogSection};
-use runtime::{AUDIT_TARGET, Node, Stopper};
+use runtime::{AUDIT_TARGET, LogQueue, Node, Stopper};
 use starling_cli::exit::Exit;
 use starling_cli::http;
-use starling_cli::output::Output;
 use starling_cli::terminal::{Content, EscapingWriter};
 
 /// How to run a node.
@@ -51,9 +50,16 @@ struct Signals {
 }
 
 /// Runs a node.
-pub(crate) fn run(options: &ServerOptions, output: Output) -> anyhow::Result<Exit> {
+pub(crate) fn run(options: &ServerOptions) -> anyhow::Result<Exit> {
+    let log = LogQueue::start().context("the log cannot be started, so the node cannot run")?;
+    let result = serve(options, log);
+    LogQueue::drain();
+    result
+}
+
+fn serve(options: &ServerOptions, mut log: LogQueue) -> anyhow::Result<Exit> {
     let (config, warnings) = options.file.load()?;
-    let set_level = start_log(&config.log)?;
+    let set_level = start_log(&config.log, log)?;
     for warning in warnings {
         tracing::warn!("{warning}");
     }
@@ -94,7 +100,7 @@ pub(crate) fn run(options: &ServerOptions, output: Output) -> anyhow::Result<Exi
     // "Ready" means that the node listens, not that clients can use it: a new node waits for
     // `starling init`, however long that takes.
     notify(&[NotifyState::Ready, NotifyState::Status(&listening)]);
-    output.note(listening);
+    log.write_all(format!("{listening}\n").as_bytes())?;
     if let Some(timeout) = sd_notify::watchdog_enabled() {
         let http = node.http_address();
         thread::Builder::new()
@@ -132,16 +138,10 @@ fn log_filter(level: LogLevel) -> anyhow::Result<EnvFilter> {
 }
 
 /// Starts the log on stderr. Returns a function that changes its level.
-fn start_log(section: &LogSection) -> anyhow::Result<impl Fn(LogLevel) + use<>> {
+fn start_log(section: &LogSection, queue: LogQueue) -> anyhow::Result<impl Fn(LogLevel) + use<>> {
     let (filter, handle) = reload::Layer::new(log_filter(section.level)?);
     // Errors can quote text that a client has sent.
-    let stderr = |content| {
-        fmt::layer()
-            .with_writer(move || EscapingWriter(std::io::stderr(), content))
-            // Otherwise a failed write is reported on stderr, which panics once the terminal is
-            // gone.
-            .log_internal_errors(false)
-    };
+    let stderr = |content| fmt::layer().with_writer(move || EscapingWriter(queue, content));
     let log = match section.format {
         LogFormat::Text => stderr(Content::Lines).with_ansi(false).boxed(),
         LogFormat::Json => stderr(Content::Json).json().boxed(),
@@ -173,6 +173,7 @@ impl Signals {
         tracing::info!("shutting down; a second signal stops the node immediately");
         stop(stopper);
         self.wait_for_stop(&reload).await;
+        LogQueue::drain();
         std::process::exit(1);
     }
 

@@ -246,6 +246,11 @@ fn nodes() -> Vec<Row> {
              number cannot be changed later",
         ),
         (
+            "lines of the log that wait for their reader",
+            bytes(runtime::LOG_QUEUE_BYTES),
+            "new lines are dropped, and counted in `starling_dropped_log_lines_total`",
+        ),
+        (
             "event log, while an owner is down",
             format!("{} of the disk", String::from(config.limits.event_log)),
             "That owner [copies whole vnodes](../guarantees.md#an-owner-that-stays-down). \

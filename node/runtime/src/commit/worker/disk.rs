@@ -429,6 +429,7 @@ impl Worker {
                  system again, so that this node compares its data with the other owners"
             );
         }
+        crate::LogQueue::drain();
         std::process::abort()
     }
 

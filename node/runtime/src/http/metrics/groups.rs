@@ -5,6 +5,7 @@ use prometheus_client::registry::Registry;
 
 use super::Metrics;
 use super::register::register;
+use crate::log_queue::LogQueue;
 
 /// Registers one group of metrics.
 pub(super) type Register = fn(&Metrics, &mut Registry);
@@ -42,6 +43,8 @@ fn clients(metrics: &Metrics, registry: &mut Registry) {
     registry.register("operation_seconds", latency, metrics.latency.clone());
     let dropped = "Spans that were lost, because the collector failed or was too slow";
     registry.register("dropped_spans", dropped, metrics.dropped_spans.clone());
+    let dropped = "Lines of the log and the audit log that were lost, because stderr was not read";
+    registry.register("dropped_log_lines", dropped, LogQueue::dropped());
     let counters = [
         (
             "received_bytes",
