@@ -38,6 +38,7 @@ mod progress_bar;
 pub mod repair;
 pub mod report;
 pub mod ring;
+pub mod sigterm;
 pub mod status;
 pub mod terminal;
 pub mod text;

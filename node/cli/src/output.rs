@@ -7,6 +7,7 @@ use std::borrow::Cow;
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use clap::ValueEnum;
 use comfy_table::{Attribute, Cell, CellAlignment, Color as CellColor, Table, presets};
@@ -96,14 +97,16 @@ impl Output {
         if self.is_terminal {
             text = escape_controls(text.as_bytes(), Content::Lines);
         }
-        writeln!(io::stdout().lock(), "{}", with_colors(&text))
+        printing(|| writeln!(io::stdout().lock(), "{}", with_colors(&text)))
     }
 
     /// Prints bytes, and a line feed.
     pub(crate) fn bytes(self, bytes: &[u8], content: Content) -> io::Result<()> {
-        let mut stdout = io::stdout().lock();
-        stdout.write_all(&self.for_stdout(bytes, content))?;
-        stdout.write_all(b"\n")
+        printing(|| {
+            let mut stdout = io::stdout().lock();
+            stdout.write_all(&self.for_stdout(bytes, content))?;
+            stdout.write_all(b"\n")
+        })
     }
 
     /// Returns what to write to stdout for these bytes.
@@ -162,7 +165,7 @@ impl Output {
             table.add_row(row.into_iter().map(cell).collect::<Vec<_>>());
         }
         // The cells are escaped already, and the remaining escape sequences are the table's own.
-        writeln!(io::stdout().lock(), "{}", table.trim_fmt())
+        printing(|| writeln!(io::stdout().lock(), "{}", table.trim_fmt()))
     }
 
     fn cell_text(self, text: String) -> String {
@@ -176,7 +179,7 @@ impl Output {
     /// Prints a note to stderr. If that fails, the note is lost.
     pub fn note(self, text: impl Display) {
         let text = escape_controls(text.to_string().as_bytes(), Content::Lines);
-        writeln!(io::stderr().lock(), "{}", with_colors(&text)).unwrap_or_default();
+        printing(|| writeln!(io::stderr().lock(), "{}", with_colors(&text))).unwrap_or_default();
     }
 
     /// Applies a style to a text, if colour is on. The result is for [`Output::line`] and
@@ -216,10 +219,25 @@ impl<T: Into<String>> From<T> for TableCell {
     }
 }
 
+/// Returns whether a thread is printing, and perhaps waits for the reader.
+pub(crate) fn is_printing() -> bool {
+    PRINTING.load(Ordering::Relaxed) > 0
+}
+
+fn printing(print: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    PRINTING.fetch_add(1, Ordering::Relaxed);
+    let result = print();
+    PRINTING.fetch_sub(1, Ordering::Relaxed);
+    result
+}
+
 /// Turns the marks of [`Output::styled`] into escape sequences.
 fn with_colors(text: &str) -> String {
     text.replace(&*STYLE_MARK, "\u{1b}[")
 }
+
+/// How many threads are printing.
+static PRINTING: AtomicUsize = AtomicUsize::new(0);
 
 /// Stands for the start of a style's escape sequence until the text around it is escaped. It is
 /// random, so that no user's text can contain it.

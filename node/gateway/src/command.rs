@@ -79,7 +79,7 @@ pub async fn run(options: GatewayOptions, global: &GlobalOptions) -> anyhow::Res
     };
     let (mut interrupt, mut terminate) = (
         signal(SignalKind::interrupt())?,
-        signal(SignalKind::terminate())?,
+        starling_cli::sigterm::listen()?,
     );
     let client = builder.observer(Propagation).connect().await?;
     let settings = Settings {

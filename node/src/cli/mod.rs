@@ -243,7 +243,7 @@ fn execute(cli: Cli, output: Output) -> anyhow::Result<ExitCode> {
             return with_client(&global, async |it| lock::run(&it, options, output).await);
         }
         Command::Demo(options) => demo::run(&options, &global),
-        Command::Server(options) => server::run(&options, output),
+        Command::Server(options) => server::run(&options),
         Command::Gateway(options) => block_on(gateway::run(options, &global))?,
         Command::Init(options) => block_on(init::run(options, output))?,
         Command::Doctor(options) => doctor::run(&options, &global),

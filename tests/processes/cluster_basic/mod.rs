@@ -15,6 +15,7 @@ mod restart;
 #[cfg(feature = "rocksdb")]
 mod rolling_restart;
 mod slow_requests;
+mod unread_output;
 mod updates;
 
 use std::time::Duration;

@@ -8,7 +8,6 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use anyhow::{Context, bail, ensure};
 
 use super::config::shards_of;
-use super::signal::wait_until_frozen;
 use super::{
     Certificates, ConfigFile, Engine, LaunchOptions, Port, Signal, fetch, starling, until,
 };
@@ -179,14 +178,7 @@ impl Node {
     /// If no process runs, or the signal cannot be sent.
     pub fn signal(&self, signal: Signal) -> anyhow::Result<()> {
         let child = self.child.as_ref().context("no process is running")?;
-        let name = signal.option();
-        let pid = child.id().to_string();
-        let status = Command::new("kill").args([name, &pid]).status()?;
-        ensure!(status.success(), "kill {name} {pid} failed");
-        if signal == Signal::Stop {
-            wait_until_frozen(child.id())?;
-        }
-        Ok(())
+        signal.send(child.id())
     }
 
     /// Sets the binary of the node from its next start on. `None` is the one that is being tested.

@@ -1,6 +1,7 @@
 //! The signals that tests send to nodes.
 
 use std::fs;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
@@ -19,20 +20,32 @@ pub enum Signal {
 }
 
 impl Signal {
-    /// Returns the option of `kill` that sends it.
-    pub(super) fn option(self) -> &'static str {
-        match self {
+    /// Sends it to a process. After `Stop`, the process is frozen.
+    ///
+    /// # Errors
+    /// If there is no such process.
+    pub fn send(self, pid: u32) -> anyhow::Result<()> {
+        let option = match self {
             Self::Terminate => "-TERM",
             Self::Hangup => "-HUP",
             Self::Stop => "-STOP",
             Self::Continue => "-CONT",
+        };
+        let status = Command::new("kill")
+            .arg(option)
+            .arg(pid.to_string())
+            .status()?;
+        ensure!(status.success(), "kill {option} {pid} failed");
+        if self == Self::Stop {
+            wait_until_frozen(pid)?;
         }
+        Ok(())
     }
 }
 
 /// Waits until no thread of a process runs. `SIGSTOP` reaches one thread first, and on a busy
 /// machine the others answer requests until that one gets a core.
-pub(super) fn wait_until_frozen(pid: u32) -> anyhow::Result<()> {
+fn wait_until_frozen(pid: u32) -> anyhow::Result<()> {
     let begun = Instant::now();
     loop {
         let threads = fs::read_dir(format!("/proc/{pid}/task"))?.flatten();

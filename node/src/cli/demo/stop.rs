@@ -11,6 +11,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{self, UnboundedReceiver};
 
 use crate::cli::server::wait_until_stdin_closes;
+use starling_cli::sigterm;
 
 /// The requests to stop. None is missed after this was created.
 #[derive(Debug)]
@@ -20,11 +21,11 @@ impl StopRequests {
     /// Installs the signal handlers. With `watch_input`, the end of standard input also counts.
     pub(super) fn listen(watch_input: bool) -> anyhow::Result<Self> {
         let (sender, requests) = mpsc::unbounded_channel();
-        let hangup = (!is_hangup_ignored()).then(SignalKind::hangup);
-        let always = [SignalKind::interrupt(), SignalKind::terminate()];
-        for kind in always.into_iter().chain(hangup) {
+        let hangup = (!is_hangup_ignored()).then(|| signal(SignalKind::hangup()));
+        let always = [signal(SignalKind::interrupt()), sigterm::listen()];
+        for signal in always.into_iter().chain(hangup) {
             let mut signal =
-                signal(kind).context("signal handlers cannot be installed; nothing was started")?;
+                signal.context("signal handlers cannot be installed; nothing was started")?;
             let sender = sender.clone();
             tokio::spawn(async move {
                 while signal.recv().await.is_some() && sender.send(()).is_ok() {}

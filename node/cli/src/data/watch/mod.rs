@@ -74,10 +74,8 @@ impl WatchOptions {
 pub async fn run(client: &Client, options: WatchOptions, output: Output) -> anyhow::Result<Exit> {
     let mut cursors = CursorFile::open(options.cursor.clone())?;
     let mut watch = options.watch(client, &cursors);
-    let (mut interrupt, mut terminate) = (
-        signal(SignalKind::interrupt())?,
-        signal(SignalKind::terminate())?,
-    );
+    let (mut interrupt, mut terminate) =
+        (signal(SignalKind::interrupt())?, crate::sigterm::listen()?);
     let result = tokio::select! {
         result = follow(&mut watch, &mut cursors, options.once, output) => result,
         _ = interrupt.recv() => Ok(()),
