@@ -41,6 +41,11 @@ operation. Repeat it with --operation ID, and it counts once.";
 #[error("{0}")]
 pub struct UsageError(pub String);
 
+/// Too few nodes have answered, in other words than those of the client library.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct UnavailableError(pub(crate) String);
+
 /// The context of a write to a strong key that was refused for its version.
 #[derive(Debug, thiserror::Error)]
 #[error("the condition does not hold")]
@@ -55,6 +60,9 @@ impl Exit {
         for cause in error.chain() {
             if let Some(error) = cause.downcast_ref::<Error>() {
                 return Self::of_error(error);
+            }
+            if cause.is::<UnavailableError>() {
+                return Self::Unavailable;
             }
             if cause.is::<UsageError>() {
                 return Self::Usage;

@@ -13,10 +13,11 @@ use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::exit::Exit;
+use crate::exit::{Exit, UnavailableError};
 use crate::output::Output;
+use crate::sigterm;
 use crate::text::escape;
-use starling::{Client, Lease, parse_duration};
+use starling::{Client, Error, Lease, parse_duration};
 
 /// The lease to hold, and the command to run.
 #[derive(Debug, Clone, Args)]
@@ -53,7 +54,9 @@ pub async fn run(
     let mut signals = Signals::new()?;
     let request = bucket.lease(name).ttl(options.ttl).note(&options.note);
     let lease = tokio::select! {
-        lease = request.wait_at_most(options.wait.unwrap_or(Duration::MAX)) => lease?,
+        lease = request.wait_at_most(options.wait.unwrap_or(Duration::MAX)) => {
+            lease.map_err(|error| not_acquired(name, error))?
+        }
         () = signals.next() => {
             // The dropped request gives up its place in the queue. That takes a round trip, too.
             bucket.holder(name).await.unwrap_or_default();
@@ -97,6 +100,19 @@ pub async fn run(
     Ok(code
         .and_then(|code| u8::try_from(code).ok())
         .map_or(ExitCode::FAILURE, ExitCode::from))
+}
+
+/// Explains a request for a lease that has failed. The client library would say that it may still
+/// take effect, but the job never runs, and a lease that nobody renews expires.
+fn not_acquired(name: &str, error: Error) -> anyhow::Error {
+    if Exit::of_error(&error) != Exit::Unavailable {
+        return anyhow::Error::new(error).context("the command was not run");
+    }
+    let message = format!(
+        "lease {name} was not acquired, because too few of its owners answered in time; the \
+         command was not run: try again later, and see `starling status`"
+    );
+    UnavailableError(message).into()
 }
 
 /// Runs a command until it ends, or until the lease is lost (`None`). Either way, all processes of
@@ -148,13 +164,11 @@ fn start(command: &[OsString], lease: &Lease, watchdog: &Child) -> anyhow::Resul
 
 impl Signals {
     fn new() -> io::Result<Self> {
-        let mut kinds = vec![SignalKind::interrupt(), SignalKind::terminate()];
-        kinds.extend((!ignores_hangup()).then(SignalKind::hangup));
-        kinds
-            .into_iter()
-            .map(signal)
-            .collect::<Result<_, _>>()
-            .map(Self)
+        let mut signals = vec![signal(SignalKind::interrupt())?, sigterm::listen()?];
+        if !ignores_hangup() {
+            signals.push(signal(SignalKind::hangup())?);
+        }
+        Ok(Self(signals))
     }
 
     async fn next(&mut self) {

@@ -95,3 +95,19 @@ async fn keys_and_leases_move_to_a_new_node() -> anyhow::Result<()> {
     ensure!(lease.is_held() && holder.map(|it| it.fencing_token) == Some(lease.fencing_token()));
     cluster.finish()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lock_without_a_majority_says_that_the_job_was_not_run() -> anyhow::Result<()> {
+    let (mut cluster, _) = start().await?;
+    cluster.node(1).kill()?;
+    cluster.node(2).kill()?;
+    let refused = cluster
+        .run_line("lock jobs nightly --wait 0s -- echo ran")
+        .await?;
+    refused.expect(3, &["was not acquired", "the command was not run"])?;
+    ensure!(
+        refused.out.is_empty() && !refused.err.contains("take effect"),
+        "{refused:?}"
+    );
+    cluster.finish()
+}
