@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::batch::StrongScope;
 use crate::shards::Shard;
+use crate::vnode::Vnode;
 use ring::change::Phase;
 use ring::{NodeId, QBits, Ring, VnodeId};
 
@@ -129,6 +130,20 @@ impl Topology {
         matches!(self.phase, Phase::Fill(_))
             && self.is_new_owner(id)
             && self.ring.as_ref().is_some_and(is_changing)
+    }
+
+    /// Does a vnode fetch data that a change of the ring gives this node? It begins with that as
+    /// soon as the node knows the new layout, before the phase of filling.
+    pub(crate) fn is_receiving(&self, vnode: &Vnode) -> bool {
+        let id = vnode.id();
+        let is_given = |ring: &Ring| {
+            let owners = ring.owners(id.n, id.partition);
+            owners.is_some_and(|owners| !owners.contains(self.node)) && self.is_new_owner(id)
+        };
+        match vnode.filling() {
+            Some(_) => vnode.is_being_filled(),
+            None => vnode.is_catching_up() && self.ring.as_ref().is_some_and(is_given),
+        }
     }
 
     /// Returns why a vnode is filled.

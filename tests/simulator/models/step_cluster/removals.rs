@@ -166,7 +166,10 @@ fn a_set_stays_if_its_coordinator_deletes_only_the_rows_that_it_has() {
             removal = with_context(removal, read_without(&mut cluster, lagging).context);
         }
         write_without(&mut cluster, lagging, first, removal);
-        assert!(shows_write(&read_without(&mut cluster, first)), "{mutant:?}");
+        assert!(
+            shows_write(&read_without(&mut cluster, first)),
+            "{mutant:?}"
+        );
     }
     mutants::activate(None);
 }

@@ -90,6 +90,23 @@ fn records_count_towards_the_limit_of_a_transfer() {
 }
 
 #[test]
+fn the_limit_of_a_transfer_holds_before_all_nodes_know_the_new_layout() {
+    let mut config = ReplicaConfig::default();
+    config.limits.rows_per_page = 8;
+    let mut cluster = StepCluster::new(4, 3, config);
+    let [leaver, _, _, new] = cluster.nodes::<4>();
+    for key in 0..100 {
+        put(&mut cluster, leaver, &format!("key {key}"));
+    }
+    cluster.advance(30);
+    cluster.limit_transfers(new, 10);
+    begin_to_leave(&mut cluster, leaver);
+    cluster.advance_in_steps(50, 100);
+    let received = cluster.rows(new).len();
+    assert!((1..50).contains(&received), "{received}");
+}
+
+#[test]
 fn a_vnode_that_lags_all_the_time_does_not_keep_the_next_one_from_being_filled() {
     let config = ReplicaConfig {
         pulls: 1,

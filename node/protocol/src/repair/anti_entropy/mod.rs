@@ -119,7 +119,7 @@ impl AntiEntropy<'_> {
         let vnodes = self.vnodes.awake().filter(|vnode| vnode.may_pull());
         let vnodes = vnodes.map(|vnode| Candidate {
             id: vnode.id(),
-            is_being_filled: vnode.is_being_filled(),
+            is_being_filled: self.vnodes.topology.is_receiving(vnode),
         });
         let mut vnodes: Vec<Candidate> = vnodes.collect();
         self.pulls.order.sort(&mut vnodes);
@@ -135,7 +135,7 @@ impl AntiEntropy<'_> {
             }
             if !busy.contains(&vnode.id)
                 && (!vnode.is_being_filled || may_fill > 0)
-                && let Some((peer, purpose, request)) = self.next_pull(vnode.id, batch.now.time)
+                && let Some((peer, purpose, request)) = self.next_pull(vnode, batch.now.time)
             {
                 self.peers.call(peer, purpose, request, batch);
                 busy.push(vnode.id);
@@ -149,12 +149,12 @@ impl AntiEntropy<'_> {
     }
 
     /// Returns the next page of a vnode's full sync, or else the pull that is due for it.
-    fn next_pull(&mut self, id: VnodeId, now: Time) -> Option<(NodeId, Purpose, PeerRequest)> {
-        let relay = self.relay_of(id);
-        let vnode = self.vnodes.get_mut(&id)?;
-        if vnode.is_being_filled() && !self.pace.allows_more(now) {
+    fn next_pull(&mut self, vnode: Candidate, now: Time) -> Option<(NodeId, Purpose, PeerRequest)> {
+        if vnode.is_being_filled && !self.pace.allows_more(now) {
             return None;
         }
+        let (id, relay) = (vnode.id, self.relay_of(vnode.id));
+        let vnode = self.vnodes.get_mut(&id)?;
         if let Some((source, sync)) = vnode.next_page() {
             return Some((source, Purpose::Page(id), PeerRequest::Sync(sync)));
         }
@@ -342,7 +342,8 @@ impl AntiEntropy<'_> {
         if bytes > 0 && is_distant {
             self.peers.pulled_from_afar = Some(batch.now.time);
         }
-        if self.vnodes.get(&id).is_some_and(Vnode::is_being_filled) {
+        let is_receiving = |vnode: &Vnode| self.vnodes.topology.is_receiving(vnode);
+        if self.vnodes.get(&id).is_some_and(is_receiving) {
             let need = self.vnodes.topology.need_for(id);
             // Both nodes rest while a part is on a long link.
             let begun = if is_distant {
