@@ -367,5 +367,6 @@ pub(crate) fn failed(kind: FailureKind, outcome: Outcome) -> Action {
         outcome,
         message,
         retry_after_ms: 0,
+        code: None,
     }))
 }

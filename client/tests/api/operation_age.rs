@@ -24,6 +24,7 @@ fn refused_for_a_while(outcome: Outcome) -> Action {
         outcome,
         message: String::new(),
         retry_after_ms: 60,
+        code: None,
     }))
 }
 

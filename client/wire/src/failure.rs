@@ -1,7 +1,9 @@
 //! Failures: why a request failed, and whether it was applied.
 
 use std::borrow::Cow;
+use std::fmt;
 
+use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// A failed request.
@@ -15,6 +17,45 @@ pub struct Failure {
     pub message: String,
     /// How long to wait before trying again, in milliseconds. 0 if unknown.
     pub retry_after_ms: u32,
+    /// The exact cause, where the kind has several that programs need to tell apart.
+    pub code: Option<FailureCode>,
+}
+
+/// The cause of a failure, for programs. Later versions add codes, so treat an unknown one as none:
+/// the kind of the failure still says what to do.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct FailureCode(Cow<'static, str>);
+
+impl FailureCode {
+    /// The access rules do not allow the request.
+    pub const DENIED: Self = Self::of("denied");
+    /// The bucket was dropped, so it is no use to wait for it.
+    pub const DROPPED_BUCKET: Self = Self::of("dropped_bucket");
+    /// The node does not know the request, most likely because it runs an earlier release.
+    pub const UNKNOWN_REQUEST: Self = Self::of("unknown_request");
+    /// The request needs formats that `starling upgrade finish` turns on.
+    pub const UPGRADE_NOT_FINISHED: Self = Self::of("upgrade_not_finished");
+    /// The client has used up its quota. The node itself is not overloaded.
+    pub const OVER_QUOTA: Self = Self::of("over_quota");
+    /// The key has fewer owners than the request asks for, even with all of them up.
+    pub const TOO_FEW_OWNERS: Self = Self::of("too_few_owners");
+
+    const fn of(name: &'static str) -> Self {
+        Self(Cow::Borrowed(name))
+    }
+
+    /// Returns the name of the code, such as `over_quota`.
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Display for FailureCode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
 }
 
 /// What a failed write has done.
@@ -84,82 +125,170 @@ pub enum FailureKind {
 
 /// A failure as it travels.
 ///
-/// The first release decodes neither another kind nor another field. So [`FailureKind::Denied`]
-/// travels as a bad request, which no client retries, with a message that starts with [`DENIED`].
-#[derive(Serialize, Deserialize)]
-struct FailureRecord<'a> {
+/// The first release decodes neither another kind nor a longer array, but it skips unknown entries
+/// of a map. So a failure with a code travels as a map, and [`FailureKind::Denied`] as a bad
+/// request, which no client retries.
+#[derive(Deserialize)]
+struct FailureRecord {
     kind: FailureKind,
     outcome: Outcome,
-    message: Cow<'a, str>,
+    message: String,
     retry_after_ms: u32,
+    #[serde(default)]
+    code: Option<FailureCode>,
 }
 
 impl Serialize for Failure {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let (kind, message) = match self.kind {
-            FailureKind::Denied if self.message.starts_with(DENIED) => {
-                (FailureKind::BadRequest, Cow::from(&self.message))
-            }
-            FailureKind::Denied => {
-                let message = format!("{DENIED}{}", self.message);
-                (FailureKind::BadRequest, message.into())
-            }
-            kind => (kind, Cow::from(&self.message)),
+        let (kind, code) = match self.kind {
+            FailureKind::Denied => (FailureKind::BadRequest, Some(FailureCode::DENIED)),
+            kind => (kind, self.code.clone()),
         };
-        let record = FailureRecord {
-            kind,
-            outcome: self.outcome,
-            message,
-            retry_after_ms: self.retry_after_ms,
+        let Some(code) = code else {
+            return (kind, self.outcome, &self.message, self.retry_after_ms).serialize(serializer);
         };
-        record.serialize(serializer)
+        let prefix = match &code {
+            code if *code == FailureCode::DENIED => DENIED,
+            code if *code == FailureCode::DROPPED_BUCKET => DROPPED_BUCKET,
+            _ => "",
+        };
+        let message = self.message.strip_prefix(prefix).unwrap_or(&self.message);
+        let mut map = serializer.serialize_map(Some(5))?;
+        map.serialize_entry("kind", &kind)?;
+        map.serialize_entry("outcome", &self.outcome)?;
+        map.serialize_entry("message", &format!("{prefix}{message}"))?;
+        map.serialize_entry("retry_after_ms", &self.retry_after_ms)?;
+        map.serialize_entry("code", &code)?;
+        map.end()
     }
 }
 
 impl<'de> Deserialize<'de> for Failure {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let record = FailureRecord::deserialize(deserializer)?;
-        let kind = match record.kind {
-            FailureKind::BadRequest if record.message.starts_with(DENIED) => FailureKind::Denied,
-            kind => kind,
+        let code = record
+            .code
+            .or_else(|| code_of_earlier_release(record.kind, &record.message));
+        let kind = match code == Some(FailureCode::DENIED) {
+            true => FailureKind::Denied,
+            false => record.kind,
         };
         Ok(Self {
             kind,
             outcome: record.outcome,
-            message: record.message.into_owned(),
+            message: record.message,
             retry_after_ms: record.retry_after_ms,
+            code,
         })
     }
 }
 
-/// How the message of an [`UnknownBucket`](FailureKind::UnknownBucket) begins if the bucket was
-/// dropped, so that it is no use to wait for it. Earlier releases would not decode another kind.
+/// Returns the code that a node of 0.1.0 expresses by the beginning of its message.
+fn code_of_earlier_release(kind: FailureKind, message: &str) -> Option<FailureCode> {
+    match kind {
+        FailureKind::BadRequest if message.starts_with(DENIED) => Some(FailureCode::DENIED),
+        FailureKind::BadRequest if message.starts_with(MALFORMED) => {
+            Some(FailureCode::UNKNOWN_REQUEST)
+        }
+        FailureKind::UnknownBucket if message.starts_with(DROPPED_BUCKET) => {
+            Some(FailureCode::DROPPED_BUCKET)
+        }
+        _ => None,
+    }
+}
+
+/// How clients of 0.1.0 recognise [`FailureCode::DROPPED_BUCKET`]: its message begins with this.
 pub const DROPPED_BUCKET: &str = "dropped bucket: ";
 
-/// No other message of a bad request starts with this.
+/// How they recognise [`FailureCode::DENIED`].
 const DENIED: &str = "access denied: ";
+
+/// How they recognise [`FailureCode::UNKNOWN_REQUEST`]. `WireError::Malformed` begins with it.
+const MALFORMED: &str = "the message is malformed";
 
 #[cfg(test)]
 mod tests {
     use bytes::BytesMut;
+    use serde::{Deserialize, Serialize};
 
-    use super::{Failure, FailureKind, Outcome};
-    use crate::{decode, encode};
+    use super::{Failure, FailureCode, FailureKind, MALFORMED, Outcome};
+    use crate::{WireError, decode, decode_response, encode};
 
-    #[test]
-    fn a_denial_is_a_bad_request_for_earlier_releases() {
-        let denied = Failure {
-            kind: FailureKind::Denied,
+    /// A failure as all builds of 0.1.0 encode and decode it.
+    #[derive(Debug, Serialize, Deserialize)]
+    struct Released {
+        kind: FailureKind,
+        outcome: Outcome,
+        message: String,
+        retry_after_ms: u32,
+    }
+
+    fn encoded(message: &impl Serialize) -> BytesMut {
+        let mut bytes = BytesMut::new();
+        encode(message, &mut bytes).unwrap();
+        bytes
+    }
+
+    fn failure(kind: FailureKind, code: FailureCode) -> Failure {
+        Failure {
+            kind,
             outcome: Outcome::NotApplied,
             message: "no".to_owned(),
-            retry_after_ms: 0,
-        };
-        let mut bytes = BytesMut::new();
-        encode(&denied, &mut bytes).unwrap();
-        let earlier: (FailureKind, Outcome, String, u32) = decode(&bytes).unwrap();
-        assert_eq!(earlier.0, FailureKind::BadRequest);
-        assert_eq!(earlier.2, "access denied: no");
-        let present: Failure = decode(&bytes).unwrap();
-        assert_eq!((present.kind, present.message), (denied.kind, earlier.2));
+            retry_after_ms: 7,
+            code: Some(code),
+        }
+    }
+
+    #[test]
+    fn earlier_releases_get_the_kinds_and_prefixes_that_they_know() {
+        use FailureKind::{BadRequest, Denied, Overloaded, UnknownBucket};
+        let dropped = (UnknownBucket, FailureCode::DROPPED_BUCKET);
+        let later = (Overloaded, FailureCode::of("of_a_later_version"));
+        for ((kind, code), known, message) in [
+            (
+                (Denied, FailureCode::DENIED),
+                BadRequest,
+                "access denied: no",
+            ),
+            (dropped, UnknownBucket, "dropped bucket: no"),
+            (later, Overloaded, "no"),
+        ] {
+            let bytes = encoded(&failure(kind, code.clone()));
+            for earlier in [decode::<Released>(&bytes), decode_response(&bytes)] {
+                let earlier = earlier.unwrap();
+                assert_eq!((earlier.kind, earlier.retry_after_ms), (known, 7));
+                assert_eq!(earlier.message, message);
+            }
+            let present: Failure = decode_response(&bytes).unwrap();
+            assert_eq!(encoded(&present), bytes, "it can be passed on");
+            assert_eq!((present.kind, present.code), (kind, Some(code)));
+        }
+    }
+
+    #[test]
+    fn failures_of_earlier_releases_get_their_codes() {
+        use FailureKind::{BadRequest, UnknownBucket};
+        let reason = "unknown variant".to_owned();
+        let unknown = WireError::Malformed { reason }.to_string();
+        assert!(unknown.starts_with(MALFORMED));
+        for (kind, message, code) in [
+            (BadRequest, "access denied: no", Some(FailureCode::DENIED)),
+            (BadRequest, &unknown, Some(FailureCode::UNKNOWN_REQUEST)),
+            (BadRequest, "bucket malformed has n = 3", None),
+            (UnknownBucket, "there is no bucket b", None),
+            (
+                UnknownBucket,
+                "dropped bucket: no",
+                Some(FailureCode::DROPPED_BUCKET),
+            ),
+        ] {
+            let bytes = encoded(&Released {
+                kind,
+                outcome: Outcome::NotApplied,
+                message: message.to_owned(),
+                retry_after_ms: 0,
+            });
+            assert_eq!(decode_response::<Failure>(&bytes).unwrap().code, code);
+        }
     }
 }

@@ -162,6 +162,7 @@ fn failure() -> Response {
         },
         message: "no".to_owned(),
         retry_after_ms: 0,
+        code: None,
     })
 }
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use super::{busy, refused};
+use super::{busy, refused, with_code};
 use crate::access::Lack;
-use wire::{Failure, FailureKind, Outcome, Quota, Right, Role};
+use wire::{Failure, FailureCode, FailureKind, Outcome, Quota, Right, Role};
 
 /// The access rules do not allow a request.
 pub(crate) fn denied(who: &Role, lack: &Lack<'_>) -> Failure {
@@ -22,7 +22,7 @@ pub(crate) fn denied(who: &Role, lack: &Lack<'_>) -> Failure {
         }
     };
     let message = format!("{who} {lack}; nothing was done: {advice}");
-    refused(FailureKind::Denied, message)
+    with_code(FailureCode::DENIED, refused(FailureKind::Denied, message))
 }
 
 /// Returns the failure for a client that has used up its quota at this node.
@@ -40,7 +40,7 @@ pub fn over_quota(who: &Role, quota: Quota, wait: Duration) -> Failure {
          {wait_ms} ms, or have an admin raise it with `starling access limit`",
         limits.join(" and ")
     );
-    busy(wait_ms, message)
+    with_code(FailureCode::OVER_QUOTA, busy(wait_ms, message))
 }
 
 /// Returns a failure for a client that may not read the key.
@@ -61,7 +61,8 @@ pub(crate) fn gate_closed(lack: &str) -> Failure {
         "the cluster still uses the formats of an earlier release, which {lack}; nothing was \
          changed: upgrade all nodes, and run `starling upgrade finish`"
     );
-    refused(FailureKind::BadRequest, message)
+    let failure = refused(FailureKind::BadRequest, message);
+    with_code(FailureCode::UPGRADE_NOT_FINISHED, failure)
 }
 
 /// Some nodes with a role are not known to support the newest format.

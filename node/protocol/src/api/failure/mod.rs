@@ -18,7 +18,9 @@ pub(super) use operations::{Work, of_operation, session_behind, unknown_archive}
 use ring::NodeId;
 pub(super) use strong::{not_strong, only_strong, strong_without_r};
 pub(super) use watch::{watch_before_upgrade, watch_catching_up, watch_unconfirmed};
-use wire::{Failure, FailureKind, Kind, LimitError, Mutation, Outcome, SessionDone, WireError};
+use wire::{
+    Failure, FailureCode, FailureKind, Kind, LimitError, Mutation, Outcome, SessionDone, WireError,
+};
 
 /// A bucket cannot be used, or was not created or changed.
 pub(crate) fn of_bucket(error: &BucketError) -> Failure {
@@ -26,7 +28,11 @@ pub(crate) fn of_bucket(error: &BucketError) -> Failure {
         BucketError::NotInitialised => FailureKind::NotInitialised,
         BucketError::Conflict { .. } => FailureKind::WrongKind,
         BucketError::Newer { .. } => FailureKind::Unavailable,
-        BucketError::Unknown { .. } | BucketError::Dropped { .. } => FailureKind::UnknownBucket,
+        BucketError::Unknown { .. } => FailureKind::UnknownBucket,
+        BucketError::Dropped { .. } => {
+            let unknown = refused(FailureKind::UnknownBucket, error.to_string());
+            return with_code(FailureCode::DROPPED_BUCKET, unknown);
+        }
         BucketError::Full { .. } | BucketError::NoRoom => FailureKind::TooLarge,
         BucketError::Name(_)
         | BucketError::Unsuitable { .. }
@@ -123,15 +129,17 @@ pub(crate) fn of_layout(error: &dyn Display) -> Failure {
 
 /// The bytes are not a request.
 pub(super) fn undecodable(error: &WireError) -> Failure {
-    let kind = match error {
-        WireError::TooLarge { .. } => FailureKind::TooLarge,
-        WireError::Empty
-        | WireError::UnknownVersion { .. }
+    let failure = |kind| refused(kind, error.to_string());
+    match error {
+        WireError::TooLarge { .. } => failure(FailureKind::TooLarge),
+        WireError::Empty | WireError::Unencodable { .. } => failure(FailureKind::BadRequest),
+        WireError::UnknownVersion { .. }
         | WireError::Malformed { .. }
-        | WireError::TrailingBytes { .. }
-        | WireError::Unencodable { .. } => FailureKind::BadRequest,
-    };
-    refused(kind, error.to_string())
+        | WireError::TrailingBytes { .. } => with_code(
+            FailureCode::UNKNOWN_REQUEST,
+            failure(FailureKind::BadRequest),
+        ),
+    }
 }
 
 /// A response is too large for a message.
@@ -335,7 +343,14 @@ fn refused(kind: FailureKind, message: impl Into<String>) -> Failure {
         outcome: Outcome::NotApplied,
         message: message.into(),
         retry_after_ms: 0,
+        code: None,
     }
+}
+
+/// Returns a failure with the code of its cause.
+fn with_code(code: FailureCode, failure: Failure) -> Failure {
+    let code = Some(code);
+    Failure { code, ..failure }
 }
 
 /// Returns a failure that changed nothing and is temporary.

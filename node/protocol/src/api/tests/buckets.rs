@@ -8,7 +8,7 @@ use crate::cluster::{BucketStamp, Gate};
 use crate::coordinator::{ClientOperation, WriteOperation};
 use ring::NodeId;
 use wire::{
-    BucketChange, BucketSetting, DROPPED_BUCKET, Durability, FailureKind, Kind, Mutation, NO_TTL,
+    BucketChange, BucketSetting, Durability, FailureCode, FailureKind, Kind, Mutation, NO_TTL,
     OperationId, ReadRequest, Request, WriteRequest,
 };
 
@@ -82,5 +82,6 @@ fn a_dropped_bucket_is_unknown_and_says_why() {
     let api = after(&BucketChange::Drop(ID));
     let failure = refused(&api, &Request::Read(read("values", Kind::Value)));
     assert_eq!(failure.kind, FailureKind::UnknownBucket);
-    assert!(failure.message.starts_with(DROPPED_BUCKET) && !api.has_bucket("values"));
+    assert_eq!(failure.code, Some(FailureCode::DROPPED_BUCKET));
+    assert!(!api.has_bucket("values"));
 }

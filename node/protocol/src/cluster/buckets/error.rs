@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::{BucketRecord, MAX_BUCKETS};
-use wire::{DROPPED_BUCKET, LimitError};
+use wire::LimitError;
 
 /// Why a bucket was not created or changed. Nothing was changed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -82,8 +82,8 @@ impl fmt::Display for BucketError {
             ),
             Self::Dropped { name } => write!(
                 f,
-                "{DROPPED_BUCKET}there is no bucket {name} any more; nothing was done: `starling \
-                 bucket create` makes an empty one with this name"
+                "there is no bucket {name} any more; nothing was done: `starling bucket create` \
+                 makes an empty one with this name"
             ),
             Self::Unsuitable { reason } => f.write_str(reason),
             Self::NoRoom => f.write_str(
