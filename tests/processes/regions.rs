@@ -104,6 +104,14 @@ async fn a_lost_region_is_omitted_from_a_backup_and_removed() -> anyhow::Result<
         "Region west has been unreachable from default",
     )
     .await?;
+    for command in ["put values each x", "get values local"] {
+        until_says(
+            &cluster,
+            &format!("{command} --scope each"),
+            "in region west",
+        )
+        .await?;
+    }
     let read = until("a client fails over", || async {
         roaming.bucket("values").get("local").await.ok()
     });

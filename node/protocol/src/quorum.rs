@@ -175,6 +175,20 @@ impl LiveOwners {
         lacking.max().unwrap_or(0)
     }
 
+    /// Returns an owner in the region that is furthest from a quorum which spans regions.
+    pub(crate) fn lacking_region(
+        &self,
+        quorum: Quorum,
+        counts: impl Fn(NodeId) -> bool,
+    ) -> Option<NodeId> {
+        let lacking = |(list, needed): &(&PreferenceList, usize)| {
+            needed.saturating_sub(list.iter().filter(|node| counts(*node)).count())
+        };
+        let worst = self.needs(quorum).max_by_key(lacking);
+        let worst = worst.filter(|group| self.spans_regions() && lacking(group) > 0);
+        worst.map(|(list, _)| list.first())
+    }
+
     /// Returns whether an owner can help to reach a quorum.
     pub(crate) fn counts_towards(&self, owner: NodeId, quorum: Quorum) -> bool {
         self.needs(quorum).any(|(list, _)| list.contains(owner))

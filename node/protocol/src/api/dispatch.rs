@@ -100,6 +100,7 @@ impl ClientApi {
         let seen = format
             .session
             .and_then(|seal| self.seal_seen(seal, &result));
+        let lacking = result.lacking_region();
         let response = match (&format.answer, result) {
             (Answer::Read { query, scope }, OperationResult::Read(done)) => {
                 self.read_response(*query, *scope, done)
@@ -131,7 +132,10 @@ impl ClientApi {
                 "the node mixed up two requests, which is a bug",
             )),
         };
-        let response = response.unwrap_or_else(|failure| {
+        let response = response.unwrap_or_else(|mut failure| {
+            if let (Some(owner), Ok(cluster)) = (lacking, self.cluster()) {
+                failure = failure::in_region(cluster.region_of(owner), failure);
+            }
             Response::Failed(if format.may_read {
                 failure
             } else {

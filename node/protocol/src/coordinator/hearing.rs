@@ -299,10 +299,13 @@ impl Hearing {
     }
 
     fn too_few_answers(&self, timed_out: bool) -> OperationError {
+        let (quorum, replies) = (Quorum::Read(self.required), &self.replies);
+        let has_counted = |node| replies.get(&node).is_some_and(|it| !it.catching_up);
         OperationError::TooFewAnswers {
-            answered: self.count(|reply| !reply.catching_up),
+            answered: self.owners.count(quorum, has_counted),
             required: self.required,
             timed_out,
+            lacking: self.owners.lacking_region(quorum, has_counted),
         }
     }
 

@@ -59,6 +59,7 @@ impl Inspect {
                 answered: 0,
                 required: 1,
                 timed_out: true,
+                lacking: None,
             };
             for node in self.owners.iter() {
                 self.replies.entry(node).or_insert(Err(timed_out));

@@ -209,10 +209,33 @@ impl Coordinator {
         let owners = owners
             .filter(may_coordinate)
             .ok_or(OperationError::NotOwner)?;
-        if self.lacks_other_region(&owners, operation) {
-            return Err(OperationError::RegionUnavailable);
-        }
+        self.check_quorum(&owners, operation)?;
         Ok(owners)
+    }
+
+    /// Refuses a quorum that is larger than the key's owners, or that another region lacks.
+    fn check_quorum(
+        &self,
+        owners: &LiveOwners,
+        operation: &ClientOperation,
+    ) -> Result<(), OperationError> {
+        let Some(quorum) = operation.strict_quorum() else {
+            return Ok(());
+        };
+        let (Quorum::Read(required) | Quorum::Write(required)) = quorum;
+        let count = u8::try_from(owners.read().len()).unwrap_or(u8::MAX);
+        if count < required {
+            return Err(OperationError::TooFewOwners {
+                owners: count,
+                required,
+            });
+        }
+        if self.lacks_other_region(owners, operation) {
+            let is_reached = |node| node == self.node || self.peers.is_reachable(node);
+            let lacking = owners.lacking_region(quorum, is_reached);
+            return Err(OperationError::RegionUnavailable { lacking });
+        }
+        Ok(())
     }
 
     fn owners_for(&self, ring: &Ring, operation: &ClientOperation) -> Option<LiveOwners> {

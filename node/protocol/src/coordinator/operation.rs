@@ -220,6 +220,20 @@ pub enum OperationResult {
 }
 
 impl OperationResult {
+    /// Returns an owner in the region in which an operation that spans several has failed.
+    pub(crate) fn lacking_region(&self) -> Option<NodeId> {
+        let (Self::Read(Err(error)) | Self::Written(Err(error))) = self else {
+            return None;
+        };
+        if let OperationError::RegionUnavailable { lacking }
+        | OperationError::TooFewAnswers { lacking, .. }
+        | OperationError::BelowQuorum { lacking, .. } = error
+        {
+            return *lacking;
+        }
+        None
+    }
+
     /// Returns whether the operation did what the client asked.
     pub(crate) fn is_success(&self) -> bool {
         match self {
@@ -290,7 +304,17 @@ pub enum OperationError {
     },
     /// Enough owners can be reached in this node's region, but too few in another one. Nothing was
     /// done.
-    RegionUnavailable,
+    RegionUnavailable {
+        /// An owner in that region.
+        lacking: Option<NodeId>,
+    },
+    /// The key has fewer owners than the operation asks for. Nothing was done.
+    TooFewOwners {
+        /// The number of its owners in this node's region.
+        owners: u8,
+        /// The number of owners that the operation needs.
+        required: u8,
+    },
     /// Too few owners and stand-ins can be reached. Nothing was done.
     TooFewStandIns {
         /// The number of reachable owners.
@@ -315,6 +339,8 @@ pub enum OperationError {
         required: u8,
         /// The deadline passed. Otherwise the other owners failed.
         timed_out: bool,
+        /// An owner in the region that is meant, if the read spans several.
+        lacking: Option<NodeId>,
     },
     /// Too few owners confirmed in time that they hold everything a monotonic read would show.
     Unconfirmed {
@@ -338,8 +364,8 @@ pub enum OperationError {
         acks: u8,
         /// The number of nodes that the client asked for.
         required: u8,
-        /// Whether it asked for as many in several regions. `acks` are those of the worst one.
-        spans_regions: bool,
+        /// An owner in the region with these `acks`, if the write spans several.
+        lacking: Option<NodeId>,
     },
 }
 

@@ -345,6 +345,9 @@ impl Read {
             answered: answered.min(required.saturating_sub(1)),
             required,
             timed_out: self.timed_out,
+            lacking: self
+                .live
+                .lacking_region(Quorum::Read(required), |node| self.has_counted(node)),
         };
         Some(Err(self.refused.unwrap_or(too_few)))
     }

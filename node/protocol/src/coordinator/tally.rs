@@ -27,9 +27,10 @@ impl Tally {
         }
     }
 
-    /// Returns whether the write needs its quorum in several regions.
-    pub(crate) fn spans_regions(&self) -> bool {
-        self.owners.spans_regions()
+    /// Returns an owner in the region with the fewest acks, if a quorum spans regions.
+    pub(crate) fn lacking_region(&self, quorum: u8) -> Option<NodeId> {
+        self.owners
+            .lacking_region(Quorum::Write(quorum), |node| self.acked.contains(node))
     }
 
     /// Stops counting the owners of layouts that are older than this one.

@@ -369,7 +369,7 @@ impl Write {
             let below = OperationError::BelowQuorum {
                 acks,
                 required,
-                spans_regions: self.tally.spans_regions(),
+                lacking: self.tally.lacking_region(required),
             };
             return (self.timed_out || is_impossible).then_some(Err(below));
         }

@@ -139,9 +139,14 @@ fn a_cut_stops_only_the_requests_for_each_region() {
     for (at, key) in [(EAST[1], 1), (WEST[1], 2)] {
         put(&mut cluster, at, key, Scope::Local).unwrap();
         assert_eq!(finds(&mut cluster, at, key, Scope::Local), Ok(true));
-        let refused = OperationError::RegionUnavailable;
-        assert_eq!(put(&mut cluster, at, 10 + key, Scope::Each), Err(refused));
-        assert_eq!(finds(&mut cluster, at, key, Scope::Each), Err(refused));
+        let written = put(&mut cluster, at, 10 + key, Scope::Each);
+        let read = finds(&mut cluster, at, key, Scope::Each);
+        for error in [written.unwrap_err(), read.unwrap_err()] {
+            let OperationError::RegionUnavailable { lacking } = error else {
+                panic!("{error:?}");
+            };
+            assert_ne!(EAST.contains(&lacking.unwrap()), EAST.contains(&at));
+        }
     }
     cluster.heal();
     assert_eq!(finds(&mut cluster, WEST[0], 1, Scope::Local), Ok(false));

@@ -176,7 +176,7 @@ impl Simulation {
         if self.plan.regions.count == 1 {
             return;
         }
-        if *error == OperationError::RegionUnavailable {
+        if matches!(error, OperationError::RegionUnavailable { .. }) {
             self.coverage.count("a request lacked another region");
         }
         // New vnodes count for reads only after they have waited for the other region.

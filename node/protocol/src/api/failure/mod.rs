@@ -14,7 +14,7 @@ pub(crate) use access::{
     change_not_stored, denied, gate_closed, key_in_use, node_removed, own_node_key,
     upgrade_incomplete, without_contents,
 };
-pub(super) use operations::{Work, of_operation, session_behind, unknown_archive};
+pub(super) use operations::{Work, in_region, of_operation, session_behind, unknown_archive};
 use ring::NodeId;
 pub(super) use strong::{not_strong, only_strong, strong_without_r};
 pub(super) use watch::{watch_before_upgrade, watch_catching_up, watch_unconfirmed};

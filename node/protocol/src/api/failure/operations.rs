@@ -5,13 +5,13 @@ use std::fmt;
 use super::strong::of_strong;
 use super::{
     OVERLOAD_PASSES_MS, OWNER_IS_HEARD_MS, OWNERS_RETURN_MS, RECORDS_EXPIRE_MS, RIGHTS_MOVE_MS,
-    busy, refused, starting,
+    busy, refused, starting, with_code,
 };
 use crate::coordinator::OperationError;
 use crate::messages::Refusal;
 use crate::vnode::Rejected;
-use ring::NodeId;
-use wire::{Failure, FailureKind, Outcome};
+use ring::{NodeId, Region};
+use wire::{Failure, FailureCode, FailureKind, Outcome};
 
 /// What the failed operation was. Only a write can have been applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,7 +36,10 @@ pub(crate) fn of_operation(error: OperationError, work: Work) -> Failure {
                 Work::Write => "ask for fewer replicas, or allow stand-ins with a sloppy write",
             },
         ),
-        OperationError::RegionUnavailable => region_unreachable(),
+        OperationError::RegionUnavailable { .. } => {
+            refused(FailureKind::Unavailable, REGION_UNREACHABLE)
+        }
+        OperationError::TooFewOwners { owners, required } => too_few_owners(owners, required),
         OperationError::TooFewStandIns {
             owners,
             stand_ins,
@@ -53,6 +56,7 @@ pub(crate) fn of_operation(error: OperationError, work: Work) -> Failure {
             answered,
             required,
             timed_out,
+            ..
         } => too_few_answers(answered, required, timed_out),
         OperationError::Unconfirmed { holding, required } => unconfirmed(holding, required),
         OperationError::SessionBehind => session_behind(),
@@ -65,25 +69,18 @@ pub(crate) fn of_operation(error: OperationError, work: Work) -> Failure {
                  applied, and would then reach all replicas: try again with the same operation id",
             )
         },
-        OperationError::BelowQuorum {
-            acks,
-            required,
-            spans_regions,
-        } => Failure {
-            outcome: Outcome::AppliedBelowQuorum { acks, required },
-            ..refused(
-                FailureKind::QuorumNotReached,
-                format!(
-                    "only {acks} of the requested {required} replicas {}have the write; it is not \
-                     rolled back and will reach all of them: try again with the same operation id \
-                     to wait for more",
-                    if spans_regions { "in one region " } else { "" }
-                ),
-            )
-        },
+        OperationError::BelowQuorum { acks, required, .. } => below_quorum(acks, required),
     }
 }
 
+/// Says in which region an operation that spans several has failed.
+pub(crate) fn in_region(region: &Region, failure: Failure) -> Failure {
+    let message = format!("in region {region}, {}", failure.message);
+    Failure { message, ..failure }
+}
+
+const REGION_UNREACHABLE: &str = "too few of the key's owners can be reached; nothing was done: \
+                                  try again later, or ask for a quorum in the local region only";
 const SESSION_BEHIND: &str = "the owners that answered in time do not hold everything that the \
                               session has seen; nothing was done: try again, allow more time, or \
                               continue without the session";
@@ -131,13 +128,24 @@ fn unconfirmed(holding: u8, required: u8) -> Failure {
     )
 }
 
-fn region_unreachable() -> Failure {
-    refused(
-        FailureKind::Unavailable,
-        "too few of the key's owners can be reached in another region; nothing was done: try again \
-         later, or ask for a quorum in the local region only; `starling status` names the region"
-            .to_owned(),
-    )
+fn below_quorum(acks: u8, required: u8) -> Failure {
+    let message = format!(
+        "only {acks} of the requested {required} replicas have the write; it is not rolled back \
+         and will reach all of them: try again with the same operation id to wait for more"
+    );
+    Failure {
+        outcome: Outcome::AppliedBelowQuorum { acks, required },
+        ..refused(FailureKind::QuorumNotReached, message)
+    }
+}
+
+fn too_few_owners(owners: u8, required: u8) -> Failure {
+    let message = format!(
+        "{required} replicas were asked for, but the nodes here are enough for only {owners}; \
+         nothing was done: ask for at most {owners}, or let more nodes join"
+    );
+    let failure = refused(FailureKind::Unavailable, message);
+    with_code(FailureCode::TOO_FEW_OWNERS, failure)
 }
 
 fn unreachable(reached: &dyn fmt::Display, required: u8, instead: &str) -> Failure {

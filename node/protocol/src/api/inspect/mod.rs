@@ -226,7 +226,8 @@ fn absent(node: NodeId, name: String, error: OperationError) -> ReplicaState {
         OperationError::TooFewAnswers { .. } => "it did not answer in time".to_owned(),
         OperationError::NotOwner
         | OperationError::Overloaded
-        | OperationError::RegionUnavailable
+        | OperationError::RegionUnavailable { .. }
+        | OperationError::TooFewOwners { .. }
         | OperationError::Rejected(_)
         | OperationError::Refused(_)
         | OperationError::Unconfirmed { .. }

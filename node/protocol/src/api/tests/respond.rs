@@ -263,7 +263,7 @@ fn only_a_write_that_may_be_applied_says_so() {
     let below = written(OperationError::BelowQuorum {
         acks,
         required,
-        spans_regions: false,
+        lacking: None,
     });
     assert_eq!(
         below.outcome,
@@ -325,6 +325,7 @@ fn a_read_that_fails_has_changed_nothing() {
             answered: 1,
             required: 2,
             timed_out,
+            lacking: None,
         };
         let response = api().respond(&format, OperationResult::Read(Err(failed)));
         assert!(matches!(response, Response::Failed(failure) if failure.kind == kind));

@@ -191,6 +191,7 @@ fn an_answer_waits_for_all_its_values() {
         answered: 1,
         required: 2,
         timed_out: false,
+        lacking: None,
     };
     assert_eq!(read.poll_event(), Some(Err(too_few)));
 }
