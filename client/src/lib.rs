@@ -69,7 +69,7 @@
 //!
 //! A write with a [`context`](Write::context) replaces exactly the values that were read. A write
 //! without one is *blind*: a value becomes a sibling of existing ones, and a removal removes
-//! everything that the coordinator has seen. [`blind`](Write::blind) says so explicitly, and
+//! everything that the owners have. [`blind`](Write::blind) says so explicitly, and
 //! [`Profile::explicit_blind_puts`] requires that for puts.
 //!
 //! [`Bucket::update`] and [`Typed::update`] read, change and write a value with its context, and

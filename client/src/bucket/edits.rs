@@ -103,7 +103,7 @@ impl CounterEdits<'_> {
         self
     }
 
-    /// Resets the counter to zero. Increments that the coordinator has not seen still count.
+    /// Resets the counter to zero. Concurrent increments still count.
     pub fn reset(&mut self) -> &mut Self {
         self.0.push(Kind::Counter, Mutation::Delete);
         self

@@ -85,8 +85,7 @@ impl Value {
         self.target.write(Kind::Value, mutation)
     }
 
-    /// Removes the values that the context covers, or without a context those that the coordinator
-    /// has seen.
+    /// Removes the values that the context covers, or without a context those that the owners have.
     pub fn delete(&self) -> Write<Plain> {
         self.target.write(Kind::Value, Mutation::Delete)
     }
@@ -108,9 +107,8 @@ impl Counter {
         self.target.read(Kind::Counter, Count::new)
     }
 
-    /// Resets the counter to zero. Increments that the coordinator has not seen, such as concurrent
-    /// ones, still count. A context is refused, because it cannot say how much of a counter was
-    /// seen.
+    /// Resets the counter to zero. Increments that are concurrent to it still count. A context is
+    /// refused, because it cannot say how much of a counter was seen.
     pub fn reset(&self) -> Write<Plain> {
         self.target.write(Kind::Counter, Mutation::Delete)
     }
@@ -167,7 +165,7 @@ impl Register {
         self.target.read(Kind::Register, ReadAnswer::register)
     }
 
-    /// Removes the assignments that the context covers, or those that the coordinator has seen.
+    /// Removes the assignments that the context covers, or those that the owners have.
     pub fn delete(&self) -> Write<Plain> {
         self.target.write(Kind::Register, Mutation::Delete)
     }
@@ -188,7 +186,7 @@ impl Extreme {
         self.target.read(self.kind, ReadAnswer::number)
     }
 
-    /// Removes the numbers that the context covers, or those that the coordinator has seen.
+    /// Removes the numbers that the context covers, or those that the owners have.
     pub fn delete(&self) -> Write<Plain> {
         self.target.write(self.kind, Mutation::Delete)
     }
@@ -237,8 +235,7 @@ impl Sketch {
         self.target.read(Kind::Sketch, ReadAnswer::estimate)
     }
 
-    /// Removes the items that the context covers, or without a context those that the coordinator
-    /// has seen.
+    /// Removes the items that the context covers, or without a context those that the owners have.
     pub fn clear(&self) -> Write<Plain> {
         self.target.write(Kind::Sketch, Mutation::Delete)
     }

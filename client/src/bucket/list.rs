@@ -94,8 +94,7 @@ impl List {
         self.insert(&Gap::between(None, first), [item]).await
     }
 
-    /// Removes what the context covers of an item, or without a context what the coordinator has
-    /// seen.
+    /// Removes what the context covers of an item, or without a context what the owners have.
     pub fn remove(&self, position: &Position) -> Write<Plain> {
         self.remove_all([position])
     }
@@ -112,8 +111,7 @@ impl List {
             .write(Kind::List, Mutation::Remove(positions.collect()))
     }
 
-    /// Removes the items that the context covers, or without a context those that the coordinator
-    /// has seen.
+    /// Removes the items that the context covers, or without a context those that the owners have.
     pub fn clear(&self) -> Write<Plain> {
         self.target.write(Kind::List, Mutation::Delete)
     }

@@ -86,13 +86,12 @@ impl Map {
     }
 
     /// Removes a field of any kind and everything below it: the writes that the context covers, or
-    /// without a context those that the coordinator has seen.
+    /// without a context those that the owners have.
     pub fn remove(&self, name: impl AsRef<[u8]>) -> Write<Plain> {
         self.target.field(name).write(Kind::Map, Mutation::Delete)
     }
 
-    /// Removes the fields that the context covers, or without a context those that the coordinator
-    /// has seen.
+    /// Removes the fields that the context covers, or without a context those that the owners have.
     pub fn clear(&self) -> Write<Plain> {
         self.target.write(Kind::Map, Mutation::Delete)
     }

@@ -48,8 +48,8 @@ impl Set {
     }
 
     /// Removes an element: the additions that the context covers, or without a context all that the
-    /// coordinator has seen. More elements can be [added](Write::add) and [removed](Write::remove)
-    /// in the same write.
+    /// owners have. More elements can be [added](Write::add) and [removed](Write::remove) in the
+    /// same write.
     pub fn remove(&self, element: impl IntoBytes) -> Write<Elements> {
         self.remove_all([element])
     }
@@ -92,8 +92,8 @@ impl Set {
         Query::new(self.target.clone(), self.kind, part, finish)
     }
 
-    /// Removes the elements that the context covers, or without a context those that the
-    /// coordinator has seen.
+    /// Removes the elements that the context covers, or without a context those that the owners
+    /// have.
     pub fn clear(&self) -> Write<Plain> {
         self.target.write(self.kind, Mutation::Delete)
     }

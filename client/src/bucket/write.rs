@@ -66,7 +66,7 @@ impl<M> Write<M> {
 
     /// Sets the context that the write is based on. It comes from a read or from an earlier write
     /// of the same key. A write without a context is [*blind*](Self::blind): a value becomes a
-    /// sibling of existing ones, and a removal removes everything that the coordinator has seen.
+    /// sibling of existing ones, and a removal removes everything that the owners have.
     pub fn context(mut self, context: &Context) -> Self {
         self.draft.context = Some(context.clone());
         self.draft.is_blind = false;
@@ -141,7 +141,7 @@ impl Write<Elements> {
     }
 
     /// Removes another element in the same write: the additions that the context covers, or without
-    /// a context all that the coordinator has seen.
+    /// a context all that the owners have.
     pub fn remove(mut self, element: impl IntoBytes) -> Self {
         let elements = vec![buffer(element)];
         self.draft.push_elements(Mutation::Remove(elements));

@@ -155,8 +155,8 @@ impl Edit {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Mutation {
     /// All kinds except `grow-set` and `bounded-counter`: removes the writes that the context
-    /// covers, or without a context those that the coordinator has seen. Removes all fields of a
-    /// map, and resets a counter to zero.
+    /// covers, or without a context those that the owners have. Removes all fields of a map, and
+    /// resets a counter to zero.
     Delete,
     /// `value`: replaces the values that the context covers with these bytes. `register`: assigns
     /// them. `hll`: merges these registers, which come from [`Content`](super::Content).
@@ -167,7 +167,7 @@ pub enum Mutation {
     /// Sets and `hll`: adds the elements.
     Add(Vec<ByteBuf>),
     /// `set`, `remove-set`: removes the elements: the additions that the context covers, or without
-    /// a context all that the coordinator has seen. `list`: removes the items at these positions.
+    /// a context all that the owners have. `list`: removes the items at these positions.
     Remove(Vec<ByteBuf>),
     /// `max`: raises the number to at least this. `min`: lowers it to at most this.
     Offer(i64),

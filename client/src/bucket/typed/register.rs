@@ -20,7 +20,7 @@ impl<T: Serialize + DeserializeOwned + 'static, C: Codec> Typed<T, C, Register> 
         self.handle.target.read(Kind::Register, decoded::<T, C>)
     }
 
-    /// Removes the assignments that the context covers, or those that the coordinator has seen.
+    /// Removes the assignments that the context covers, or those that the owners have.
     pub fn delete(&self) -> Write<Plain> {
         self.handle.delete()
     }

@@ -23,7 +23,7 @@ impl<T: Serialize + DeserializeOwned + 'static, C: Codec> Typed<T, C, Set> {
     }
 
     /// Removes an element: the additions that the context covers, or without a context all that the
-    /// coordinator has seen.
+    /// owners have.
     pub fn remove(&self, element: &T) -> Write<Plain> {
         self.remove_all([element])
     }

@@ -24,8 +24,7 @@ impl<T: Serialize + DeserializeOwned + 'static, C: Codec> Typed<T, C, Value> {
         write::<T, C>(&self.handle.target, Kind::Value, [value], put)
     }
 
-    /// Removes the values that the context covers, or without a context those that the coordinator
-    /// has seen.
+    /// Removes the values that the context covers, or without a context those that the owners have.
     pub fn delete(&self) -> Write<Plain> {
         self.handle.delete()
     }
@@ -47,8 +46,7 @@ impl<T: Serialize + DeserializeOwned + 'static, C: Codec> Typed<T, C, Bucket> {
         self.value(key).put(value)
     }
 
-    /// Removes the values that the context covers, or without a context those that the coordinator
-    /// has seen.
+    /// Removes the values that the context covers, or without a context those that the owners have.
     pub fn delete(&self, key: impl Into<Key>) -> Write<Plain> {
         self.value(key).delete()
     }

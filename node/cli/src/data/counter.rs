@@ -26,7 +26,7 @@ pub enum CounterCommand {
     },
     /// Reset a counter to zero.
     ///
-    /// Removes the increments that the coordinator has seen.
+    /// Removes the increments that the owners have.
     Reset {
         #[command(flatten)]
         target: TargetArgs,

@@ -46,7 +46,7 @@ pub enum ValueCommand {
     },
     /// Delete a key or field of any kind.
     ///
-    /// Deletes what --context covers, or without it everything that the coordinator has.
+    /// Deletes what --context covers, or without it everything that the owners have.
     Delete {
         #[command(flatten)]
         target: TargetArgs,
