@@ -30,7 +30,7 @@ use self::database::Database;
 use self::errors::Failure;
 use self::in_memory::InMemory;
 pub use self::options::{LogRecovery, RocksConfig};
-use self::reclaim::{Garbage, Reclaimer};
+use self::reclaim::{Garbage, Reclaimer, UnfinishedBlobs};
 use self::row_cache::RowCache;
 use self::snapshot::Snapshot;
 use super::backlog::Backlog;
@@ -72,6 +72,7 @@ impl RocksEngine {
     /// It is in use, damaged, from a newer version, or the operating system refuses.
     pub fn open(database: &Path, config: RocksConfig) -> Result<Self, StoreError> {
         refuse_headless(database)?;
+        let unfinished = UnfinishedBlobs::find(database);
         let cache = config.cache();
         let tables = Table::ALL.map(|table| (table.name(), table)).into_iter();
         // The default family holds one small entry, so it gets the options of the smallest table.
@@ -88,6 +89,7 @@ impl RocksEngine {
             tracing::warn!(%error, "compactions have the same priority as requests");
         }
         let database = Arc::new(Database::new(database.to_path_buf(), db));
+        unfinished.delete(&database);
         let garbage = Arc::new(Garbage::load(&database));
         let reclaimer = Reclaimer::start(&database, &garbage).map_err(|error| StoreError::Io {
             action: "start a thread for",

@@ -14,14 +14,13 @@
 //! The files of a table are small compared with the reserve of the disk (`options`), and each
 //! compaction deletes its input before the next one begins. So all this works on a full disk.
 
+mod blob_files;
 mod garbage;
 mod policy;
 #[cfg(test)]
 mod tests;
 
-use std::fs;
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, SyncSender};
@@ -30,6 +29,8 @@ use std::thread::{self, JoinHandle};
 use rocksdb::properties::{BACKGROUND_ERRORS, CUR_SIZE_ALL_MEM_TABLES, LIVE_SST_FILES_SIZE};
 use rocksdb::{BottommostLevelCompaction, CompactOptions};
 
+pub(super) use self::blob_files::UnfinishedBlobs;
+use self::blob_files::blob_files;
 pub(super) use self::garbage::Garbage;
 use self::policy::{Schedule, Sizes, Urgency};
 use super::database::Database;
@@ -215,17 +216,4 @@ fn sizes(database: &Database, table: Table) -> Sizes {
         blob_garbage: database.number(table, "rocksdb.live-blob-file-garbage-size"),
         memory: database.number(table, CUR_SIZE_ALL_MEM_TABLES),
     }
-}
-
-/// Returns the numbers and lengths of the blob files, the oldest first.
-fn blob_files(database: &Path) -> Vec<(u64, u64)> {
-    let entries = fs::read_dir(database).into_iter().flatten().flatten();
-    let files = entries.filter_map(|entry| {
-        let name = entry.file_name();
-        let number = name.to_str()?.strip_suffix(".blob")?.parse().ok()?;
-        Some((number, entry.metadata().ok()?.len()))
-    });
-    let mut files: Vec<(u64, u64)> = files.collect();
-    files.sort_unstable();
-    files
 }

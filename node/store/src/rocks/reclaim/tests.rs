@@ -1,9 +1,10 @@
 //! Space returns without further writes, whatever has made the data obsolete.
 
+use std::fs;
 use std::ops::{ControlFlow, Range};
 use std::path::Path;
 
-use super::Worker;
+use super::{Worker, blob_files};
 use crate::{Engine, RocksConfig, RocksEngine};
 use protocol::disk_space::Room;
 use protocol::storage::{KeyRange, Source, Table, WriteBatch};
@@ -166,9 +167,26 @@ fn a_store_without_garbage_is_not_rewritten_even_after_a_restart() {
     let files = || {
         let files = engine.database.db.live_files().unwrap().into_iter();
         let sorted: Vec<String> = files.map(|file| file.name).collect();
-        (sorted, super::blob_files(directory.path()))
+        (sorted, blob_files(directory.path()))
     };
     let before = files();
     settle(&engine, Room::Ample);
     assert_eq!(files(), before);
+}
+
+#[test]
+fn a_blob_file_that_a_crash_has_left_unfinished_is_deleted_and_a_damaged_one_is_not() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path();
+    fill(&open(path), Table::Data, LENGTHS[0]);
+    let used = blob_files(path);
+    let damaged = path.join(format!("{:06}.blob", used[0].0));
+    let mut bytes = fs::read(&damaged).unwrap();
+    fs::write(path.join("009000.blob"), &bytes[..bytes.len() / 2]).unwrap();
+    fs::write(path.join("009001.blob"), b"").unwrap();
+    let footer = bytes.len() - 32;
+    bytes[footer] ^= 1;
+    fs::write(damaged, bytes).unwrap();
+    let _engine = open(path);
+    assert_eq!(blob_files(path), used);
 }
