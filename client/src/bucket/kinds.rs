@@ -107,8 +107,8 @@ impl Counter {
         self.target.read(Kind::Counter, Count::new)
     }
 
-    /// Resets the counter to zero. Increments that are concurrent to it still count. A context is
-    /// refused, because it cannot say how much of a counter was seen.
+    /// Resets the counter to zero. Concurrent increments still count. A context is refused,
+    /// because it cannot say how much of a counter was seen.
     pub fn reset(&self) -> Write<Plain> {
         self.target.write(Kind::Counter, Mutation::Delete)
     }

@@ -99,7 +99,8 @@ impl<M> Write<M> {
 
     sloppy_options!(options);
 
-    /// Requests the key's state at the coordinator after the write.
+    /// Requests the key's state at the coordinator right after this write. A repeated write may
+    /// return a later state.
     pub fn return_value(mut self) -> Self {
         self.options.returns_value = true;
         self

@@ -71,7 +71,7 @@ pub struct WriteOptions {
     /// Write data that does not expire, although the bucket has a default time to live.
     #[arg(long, conflicts_with = "ttl")]
     no_ttl: bool,
-    /// Print the key's state at the coordinator after the write.
+    /// Print the key's state at the coordinator right after the write.
     #[arg(long)]
     pub(super) return_value: bool,
     /// Id of the operation. If the outcome of a write is unknown, repeat it with the same id: it
