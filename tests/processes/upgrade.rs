@@ -31,6 +31,7 @@ async fn a_rolling_upgrade_and_its_reversal_lose_nothing() -> anyhow::Result<()>
         ..Options::default()
     })
     .await?;
+    let format = format_of(&cluster).await?;
     let client = cluster.client().await?;
     client.create_bucket("commands").await?;
     for (bucket, kind) in BUCKETS {
@@ -56,13 +57,14 @@ async fn a_rolling_upgrade_and_its_reversal_lose_nothing() -> anyhow::Result<()>
                 let key = format!("{name}-{round}-{at}");
                 write_and_read(command, &cluster.url(), &key).await?;
             }
+            change_a_bucket(&cluster, &format!("b-{round}-{at}"), format).await?;
             if (round, at) == (0, 0) {
                 let refused = cluster.run_line("upgrade finish").await?;
                 refused.expect(1, &["nothing was changed", "n2", "n3"])?;
             }
         }
     }
-    finish_and_enforce(&mut cluster, &old).await?;
+    finish_and_enforce(&mut cluster, &old, format).await?;
     shared.attempts_more(ATTEMPTS, MAX_WAIT).await;
     shared.stop();
     while let Some(ended) = sessions.join_next().await {
@@ -86,17 +88,23 @@ async fn a_rolling_upgrade_and_its_reversal_lose_nothing() -> anyhow::Result<()>
 
 /// Opens the gate and enforces the rules. Then the old command works within them, and the old node
 /// no longer starts.
-async fn finish_and_enforce(cluster: &mut Cluster, old: &Path) -> anyhow::Result<()> {
+async fn finish_and_enforce(cluster: &mut Cluster, old: &Path, format: u64) -> anyhow::Result<()> {
     let grant = "access grant shop read,write commands";
+    if format < 3 {
+        let refused = cluster.run_line(grant).await?;
+        refused.expect(1, &["run `starling upgrade finish`"])?;
+    }
     for (line, code, expected) in [
         ("upgrade status", 0, "until then you can go back"),
-        (grant, 1, "run `starling upgrade finish`"),
         ("upgrade finish", 0, "is turned on"),
         (grant, 0, "granted"),
         ("access enforce", 0, "enforced now"),
     ] {
         cluster.run_line(line).await?.expect(code, &[expected])?;
     }
+    let newest = format_of(cluster).await?;
+    ensure!(newest > format, "the format stays {format}");
+    change_a_bucket(cluster, "finished", newest).await?;
     let shop = cluster.url_as(&cluster.certificates().client("shop")?);
     write_and_read(old, &shop, "enforced").await?;
     let mut command = Command::new(old);
@@ -111,10 +119,38 @@ async fn finish_and_enforce(cluster: &mut Cluster, old: &Path) -> anyhow::Result
     node.stop().await?;
     node.set_binary(Some(old.to_owned()))?;
     node.start()?;
-    ensure!(!node.wait_end().await?.success() && node.log()?.contains("format 3"));
+    ensure!(!node.wait_end().await?.success());
+    ensure!(node.log()?.contains(&format!("format {newest}")));
     node.set_binary(None)?;
     node.start()?;
     cluster.wait_ready().await
+}
+
+/// Returns the format that a cluster has turned on.
+async fn format_of(cluster: &Cluster) -> anyhow::Result<u64> {
+    let status = cluster.run_line("upgrade status --json").await?;
+    let status: serde_json::Value = serde_json::from_str(&status.out)?;
+    status["format"].as_u64().context("the status has a format")
+}
+
+/// Creates a bucket, deletes a set in it, and changes it as far as the cluster's format allows.
+async fn change_a_bucket(cluster: &Cluster, name: &str, format: u64) -> anyhow::Result<()> {
+    let mut lines = vec![
+        format!("bucket create {name} --kind set"),
+        format!("sadd {name} key a b"),
+        format!("delete {name} key"),
+    ];
+    if format >= 3 {
+        lines.extend([
+            format!("bucket set {name} -w 3"),
+            format!("bucket empty {name} --accept-data-loss"),
+            format!("bucket drop {name} --accept-data-loss"),
+        ]);
+    }
+    for line in lines {
+        cluster.run_line(&line).await?.expect(0, &[])?;
+    }
+    Ok(())
 }
 
 /// Writes a value with a `starling` command, and reads it.
