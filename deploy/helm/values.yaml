@@ -1,5 +1,5 @@
 # The image of deploy/Containerfile, in a registry of yours.
-image: starling:0.1.0
+image: starling:0.2.0
 # The nodes form a cluster when so many answer. Further ones need `starling ring join`.
 replicas: 3
 # The secret with ca.pem, and POD.pem and POD.key for each pod. RELEASE-tls if it is empty.
