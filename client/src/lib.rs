@@ -243,9 +243,9 @@ pub use routing::{ClusterMap, NodeInfo};
 pub use wire::trace::TraceParent;
 pub use wire::{
     AccessAudit, AccessCheck, AccessList, BadDuration, BadOperationId, Bucket as BucketProperties,
-    BucketDetails, BucketPattern, BucketSetting, Confirmation, Durability, Grant, Inspection, Key,
-    KeyPart, Kind, LeaseHolder, MemberInfo, NodeStatus, OperationId, Outcome, Quota, Right, Scope,
-    Siblings, State, Status, parse_duration,
+    BucketDetails, BucketPattern, BucketSetting, Confirmation, Durability, FailureCode, Grant,
+    Inspection, Key, KeyPart, Kind, LeaseHolder, MemberInfo, NodeStatus, OperationId, Outcome,
+    Quota, Right, Scope, Siblings, State, Status, parse_duration,
 };
 
 /// Earlier names, which existing programs use.

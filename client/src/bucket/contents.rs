@@ -12,7 +12,9 @@ use super::write::{Plain, Write};
 use super::{Bucket, KeyTarget};
 use crate::call::{CallOptions, Route};
 use crate::error::{Error, ErrorKind};
-use wire::{Content, ContentsRequest, Edit, Key, Kind, Mutation, Outcome, Request, Response};
+use wire::{
+    Content, ContentsRequest, Edit, FailureCode, Key, Kind, Mutation, Outcome, Request, Response,
+};
 
 /// The contents of a key, page by page. Call [`next_page`](Contents::next_page) until it returns
 /// `None`.
@@ -131,7 +133,7 @@ impl Contents {
                 Response::Contents(response) => response,
                 _ => return Err(Error::unexpected(reply.node, Outcome::NotApplied)),
             },
-            Err(error) if is_unknown(&error) => {
+            Err(error) if error.code() == Some(&FailureCode::UNKNOWN_REQUEST) => {
                 return Err(Error::local(ErrorKind::Protocol, TOO_OLD));
             }
             Err(error) => return Err(error),
@@ -151,11 +153,6 @@ impl fmt::Debug for Contents {
             .field("is_finished", &self.is_finished)
             .finish_non_exhaustive()
     }
-}
-
-/// Returns whether the node does not know this request. It reports the message as malformed.
-fn is_unknown(error: &Error) -> bool {
-    error.kind() == ErrorKind::BadRequest && error.to_string().contains("malformed")
 }
 
 const TOO_OLD: &str = "the nodes are older than this client and cannot send the full contents of a \

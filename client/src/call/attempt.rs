@@ -200,6 +200,7 @@ impl ClientCore {
                     retry_after: Duration::from_millis(u64::from(failure.retry_after_ms)),
                 },
                 message: failure.message,
+                code: failure.code,
             }),
             Ok(response) => Ok(response),
             Err(error) => Err(failed(

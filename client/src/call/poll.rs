@@ -85,7 +85,7 @@ impl ClientCore {
         set_times(&mut request, timeout, None);
         let map = self.map();
         let addresses = map.node(node).map_or(&[][..], |info| &info.addresses);
-        let (cause, message) = match lane
+        let (cause, code, message) = match lane
             .0
             .connection(map.cluster(), node, addresses, CONNECT)
             .await
@@ -96,9 +96,9 @@ impl ClientCore {
             {
                 Ok(Response::Watch(response)) => return Ok(response),
                 Ok(_) => return Err(Error::unexpected(node, Outcome::NotApplied)),
-                Err(error) => (error.report.cause, error.message),
+                Err(error) => (error.report.cause, error.code, error.message),
             },
-            Err(error) => (error.cause, error.message),
+            Err(error) => (error.cause, None, error.message),
         };
         if lock(&self.poll_lanes.lanes).is_none() {
             return Err(closed());
@@ -107,8 +107,10 @@ impl ClientCore {
         } else if cause == Cause::Failed(FailureKind::NotOwner) {
             self.refresh_if_due(Some(node)).await;
         }
-        let error = Error::local(cause.into(), message);
-        Err(error.with(|details| (details.node, details.attempts) = (Some(node), 1)))
+        let error = Error::local(cause.into(), message).with(|details| {
+            (details.code, details.node, details.attempts) = (code, Some(node), 1);
+        });
+        Err(error)
     }
 }
 

@@ -7,13 +7,14 @@ use super::run::CallOptions;
 use crate::error::{Details, Error, ErrorKind, FailedAttempt};
 use crate::retry::{Access, AttemptReport, Cause, RetryState, StopReason};
 use ring::NodeId;
-use wire::Outcome;
+use wire::{FailureCode, Outcome};
 
 /// A failed attempt with its message.
 #[derive(Clone)]
 pub(super) struct AttemptError {
     pub(super) report: AttemptReport,
     pub(super) message: String,
+    pub(super) code: Option<FailureCode>,
 }
 
 /// What has happened in a call so far.
@@ -38,13 +39,19 @@ impl AttemptError {
             outcome,
             retry_after: Duration::ZERO,
         };
-        Self { report, message }
+        Self {
+            report,
+            message,
+            code: None,
+        }
     }
 }
 
 impl AttemptLog {
     pub(super) fn add(&mut self, error: &AttemptError) {
-        let AttemptError { report, message } = error;
+        let AttemptError {
+            report, message, ..
+        } = error;
         let weight = |error: &AttemptError| error.report.cause.weight();
         if self
             .best
@@ -100,7 +107,11 @@ impl CallProgress {
     ) -> Error {
         let Self { retry, log } = self;
         let best = log.best.as_ref().filter(|_| reason != StopReason::Final);
-        let AttemptError { report, message } = best.unwrap_or(last);
+        let AttemptError {
+            report,
+            message,
+            code,
+        } = best.unwrap_or(last);
         let unreachable = log.unreachable_message(options.access);
         let message = unreachable.unwrap_or_else(|| message.clone());
         // The message may say that nothing was written, which holds only for its own attempt.
@@ -120,6 +131,7 @@ impl CallProgress {
         let retry_after = Some(report.retry_after).filter(|after| !after.is_zero());
         Error::new(Details {
             kind: report.cause.into(),
+            code: code.clone(),
             outcome: retry.outcome(),
             message,
             retry_after,

@@ -16,7 +16,7 @@ use crate::operation::is_of_idempotency_key;
 use crate::retry::{Access, Cause, Decision, RetryState, StopReason};
 use crate::routing::{ClusterMap, Ranking, has_write_affinity};
 use ring::{NodeId, NodeRole, PreferenceList, Ring};
-use wire::{DROPPED_BUCKET, FailureKind, OperationId, Request, Response};
+use wire::{FailureCode, FailureKind, OperationId, Request, Response};
 
 /// How to run a call, besides the request itself.
 #[derive(Debug)]
@@ -281,7 +281,7 @@ impl ClientCore {
         route: &Route,
         request: &Request,
     ) -> bool {
-        if error.message.starts_with(DROPPED_BUCKET) {
+        if error.code == Some(FailureCode::DROPPED_BUCKET) {
             self.forget_bucket(needed_bucket(request).unwrap_or_default());
         }
         let is_known = |name: &str| self.map().bucket(name).is_some();

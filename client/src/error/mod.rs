@@ -9,7 +9,7 @@ use std::time::Duration;
 
 pub use kind::ErrorKind;
 use ring::NodeId;
-use wire::{LimitError, OperationId, Outcome};
+use wire::{FailureCode, LimitError, OperationId, Outcome};
 
 /// A failed operation. Three questions matter: what went wrong ([`kind`](Error::kind)), whether it
 /// was applied ([`outcome`](Error::outcome)), and whether the same operation can succeed later
@@ -27,6 +27,7 @@ pub struct Error {
 #[derive(Debug, Clone)]
 pub(crate) struct Details {
     pub(crate) kind: ErrorKind,
+    pub(crate) code: Option<FailureCode>,
     pub(crate) outcome: Outcome,
     pub(crate) message: String,
     pub(crate) retry_after: Option<Duration>,
@@ -71,6 +72,7 @@ impl Error {
     pub(crate) fn local(kind: ErrorKind, message: impl Into<String>) -> Self {
         Self::new(Details {
             kind,
+            code: None,
             outcome: Outcome::NotApplied,
             message: message.into(),
             retry_after: None,
@@ -85,6 +87,7 @@ impl Error {
     pub(crate) fn unexpected(node: NodeId, outcome: Outcome) -> Self {
         Self::new(Details {
             kind: ErrorKind::Protocol,
+            code: None,
             outcome,
             message: "the node's response does not match the request: check that the versions of \
                       node and client are compatible"
@@ -100,6 +103,12 @@ impl Error {
     /// What went wrong.
     pub fn kind(&self) -> ErrorKind {
         self.details.kind
+    }
+
+    /// The exact cause, if a node has named one. Compare it instead of the message, which may be
+    /// reworded: `error.code() == Some(&FailureCode::OVER_QUOTA)`.
+    pub fn code(&self) -> Option<&FailureCode> {
+        self.details.code.as_ref()
     }
 
     /// Whether a write was applied, over all attempts. For a read it is always `NotApplied`.

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use crate::output::Output;
 use ring::NodeId;
-use starling::{AdminRequest, Client, Confirmation, Error, ErrorKind};
+use starling::{AdminRequest, Client, Confirmation, Error, FailureCode};
 
 /// Sends a change, and repeats it a few times while some nodes have not confirmed it. A node waits
 /// only a second for the others, which a busy disk can exceed.
@@ -55,10 +55,8 @@ pub(crate) fn report_change(
 
 /// Explains the error with which an earlier release answers a request that it does not know.
 pub(crate) fn explain_older_node(error: anyhow::Error) -> anyhow::Error {
-    let is_unknown = error.downcast_ref::<Error>().is_some_and(|error| {
-        error.kind() == ErrorKind::BadRequest && error.to_string().starts_with(MALFORMED)
-    });
-    if is_unknown {
+    let code = error.downcast_ref::<Error>().and_then(Error::code);
+    if code == Some(&FailureCode::UNKNOWN_REQUEST) {
         anyhow::anyhow!(
             "the node that was asked runs an older release; nothing was changed: upgrade the nodes \
              that `starling upgrade status` names, and run `starling upgrade finish`"
@@ -69,5 +67,3 @@ pub(crate) fn explain_older_node(error: anyhow::Error) -> anyhow::Error {
 }
 
 const REPETITIONS: usize = 2;
-/// How both builds of 0.1.0 begin that error.
-const MALFORMED: &str = "the message is malformed";

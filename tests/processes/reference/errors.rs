@@ -21,6 +21,10 @@ pub fn page() -> anyhow::Result<String> {
         let again = if retryable.contains(name) { "yes" } else { "" };
         writeln!(page, "| `{name}` | {again} | {about} |")?;
     }
+    page += CODES;
+    for (code, about) in codes(&outcome.source) {
+        writeln!(page, "| `{code}` | {about} |")?;
+    }
     page += NODE;
     Ok(page)
 }
@@ -64,6 +68,16 @@ fn first_paragraph(lines: &[&str]) -> String {
     text.join(" ").replace("[`", "`").replace("`]", "`")
 }
 
+/// Returns each code of a failure, with the line of documentation above it.
+fn codes(source: &str) -> Vec<(&str, String)> {
+    let pairs = source.lines().zip(source.lines().skip(1));
+    let codes = pairs.filter_map(|(doc, line)| {
+        let (_, code) = line.split_once(": Self = Self::of(\"")?;
+        Some((code.strip_suffix("\");")?, first_paragraph(&[doc.trim()])))
+    });
+    codes.collect()
+}
+
 /// Returns the kinds for which `is_retryable` returns true.
 fn retryable(source: &str) -> anyhow::Result<Vec<String>> {
     let (_, code) = source
@@ -95,6 +109,16 @@ The client has already retried where that can help, within the timeout of the op
 
 | kind | again | meaning |
 |---|---|---|
+";
+
+const CODES: &str = "
+## Codes
+
+Some errors also have a `code()`, which tells causes of one kind apart. Messages may be reworded, \
+but codes stay. Later versions add codes, so treat an unknown one as none.
+
+| code | meaning |
+|---|---|
 ";
 
 const NODE: &str = "

@@ -12,7 +12,7 @@ use super::strong_reads::StrongReads;
 use crate::call::PollLane;
 use crate::error::{Error, ErrorKind};
 use wire::{
-    DROPPED_BUCKET, MAX_WAIT_MS, ResetRule, WatchPage, WatchRequest, WatchResponse, WatchScope,
+    FailureCode, MAX_WAIT_MS, ResetRule, WatchPage, WatchRequest, WatchResponse, WatchScope,
     WatchStart,
 };
 
@@ -232,7 +232,7 @@ fn wait_ms(keep: Duration) -> u32 {
 fn ends_watch(error: &Error) -> bool {
     is_final(error)
         && (error.kind() != ErrorKind::UnknownBucket
-            || error.to_string().starts_with(DROPPED_BUCKET))
+            || error.code() == Some(&FailureCode::DROPPED_BUCKET))
 }
 
 const BEHIND: &str = "no owner has all that this watch was shown; it goes on when one has caught \
