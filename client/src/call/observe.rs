@@ -52,7 +52,10 @@ impl ClientCore {
             let mut reported = ReportedCall::new(&client, &call.request);
             let span = reported.span.clone();
             let result = client.run_call(call, &reported.attempts);
-            let result = result.instrument(span).await;
+            let result = result.instrument(span).await.map_err(|error| {
+                let map = client.map();
+                error.with_names(|node| map.unique_name_of(node))
+            });
             reported.end(match &result {
                 Ok(reply) => OperationEnd::Succeeded(reply.node),
                 Err(error) => OperationEnd::Failed(error),

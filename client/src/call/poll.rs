@@ -110,7 +110,7 @@ impl ClientCore {
         let error = Error::local(cause.into(), message).with(|details| {
             (details.code, details.node, details.attempts) = (code, Some(node), 1);
         });
-        Err(error)
+        Err(error.with_names(|node| map.unique_name_of(node)))
     }
 }
 

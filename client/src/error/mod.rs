@@ -1,6 +1,7 @@
 //! Errors: what failed, whether the operation was applied, and what to do.
 
 mod kind;
+mod names;
 
 use std::error::Error as StdError;
 use std::fmt;
@@ -8,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use kind::ErrorKind;
+use names::NodeNames;
 use ring::NodeId;
 use wire::{FailureCode, LimitError, OperationId, Outcome};
 
@@ -21,6 +23,7 @@ use wire::{FailureCode, LimitError, OperationId, Outcome};
 #[derive(Debug, Clone)]
 pub struct Error {
     details: Box<Details>,
+    names: NodeNames,
     cause: Option<Arc<dyn StdError + Send + Sync>>,
 }
 
@@ -52,6 +55,7 @@ impl Error {
     pub(crate) fn new(details: Details) -> Self {
         Self {
             details: Box::new(details),
+            names: NodeNames::default(),
             cause: None,
         }
     }
@@ -65,6 +69,23 @@ impl Error {
     /// Returns the same error with changed details.
     pub(crate) fn with(mut self, change: impl FnOnce(&mut Details)) -> Self {
         change(&mut self.details);
+        self
+    }
+
+    /// Returns the same error, which calls the nodes by their names.
+    pub(crate) fn with_names(mut self, name_of: impl Fn(NodeId) -> Option<String>) -> Self {
+        let Details {
+            message,
+            node,
+            tried,
+            ..
+        } = &mut *self.details;
+        let asked = tried.iter().map(|attempt| attempt.node).chain(*node);
+        self.names = NodeNames::of(asked, message, name_of);
+        *message = self.names.put_into(message);
+        for attempt in tried {
+            attempt.message = self.names.put_into(&attempt.message);
+        }
         self
     }
 
@@ -191,7 +212,7 @@ impl fmt::Display for Error {
                  the others]"
             )?,
         }
-        match (node, attempts) {
+        match (node.map(|node| self.names.of_node(node)), attempts) {
             (None, 0) => Ok(()),
             (None, attempts) => write!(f, " ({attempts} attempts)"),
             (Some(node), 1) => write!(f, " (asked node {node})"),
@@ -199,7 +220,8 @@ impl fmt::Display for Error {
                 write!(f, " (asked node {node}; {attempts} attempts")?;
                 for (index, (attempt, times)) in counted(tried).into_iter().enumerate() {
                     let separator = if index == 0 { ": " } else { ", " };
-                    write!(f, "{separator}node {} {}", attempt.node, attempt.kind)?;
+                    let node = self.names.of_node(attempt.node);
+                    write!(f, "{separator}node {node} {}", attempt.kind)?;
                     if times > 1 {
                         write!(f, " {times} times")?;
                     }

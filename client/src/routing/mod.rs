@@ -133,6 +133,13 @@ impl ClusterMap {
         self.ring.layout().id()
     }
 
+    /// Returns the name of a node, unless another one has it too, as a replacement may.
+    pub(crate) fn unique_name_of(&self, node: NodeId) -> Option<String> {
+        let name = &self.node(node)?.name;
+        let namesakes = self.nodes().filter(|info| info.name == *name);
+        (namesakes.count() == 1).then(|| name.clone())
+    }
+
     /// The ring that the client routes by. It has the owners of one region.
     pub fn ring(&self) -> &Ring {
         &self.ring

@@ -410,7 +410,7 @@ async fn an_error_keeps_the_answer_of_a_node_and_lists_all_attempts() {
     );
     let text = error.to_string();
     assert!(
-        text.contains(&format!("node {} unreachable", owners[0].node)),
+        text.contains(&format!("node kv-{} unreachable", owners[0].node.0)),
         "{text}"
     );
 }

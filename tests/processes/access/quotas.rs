@@ -35,6 +35,7 @@ async fn a_client_above_its_quota_is_told_to_wait_and_slows_no_other() -> anyhow
         refused.kind() == ErrorKind::Overloaded && wait.as_secs() > 3_600,
         "{refused}"
     );
+    ensure!(refused.code() == Some(&starling::FailureCode::OVER_QUOTA));
     ensure!(shop.bucket("carts").get("large").await?.siblings().len() == 1);
     everywhere(|| admin.set_quota("batch", Some(Quota::default()))).await?;
     ensure!(batch.get("large").await?.siblings().len() == 1);

@@ -89,6 +89,9 @@ async fn a_cluster_shrinks_to_one_copy_only_with_a_flag_and_says_so() -> anyhow:
     run(&cluster, SETTLE, 0).await?;
     let status = run(&cluster, "status", 2).await?;
     ensure!(status.contains("has only one copy"), "{status}");
+    let refused = run(&cluster, "put b3 key value -w 2", 3).await?;
+    ensure!(refused.contains("ask for at most 1"), "{refused}");
+    ensure!(!refused.contains("try again"), "{refused}");
     expect_keys(&cluster, &[3]).await?;
     cluster.finish()
 }
