@@ -1,9 +1,13 @@
 //! `starling config`: checks a node's configuration, or prints an example.
 
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use anyhow::bail;
 use clap::{Args, Subcommand};
 
+use ring::Address;
 use runtime::check;
 use runtime::config::{Config, ConfigError};
 use starling_cli::exit::Exit;
@@ -76,6 +80,9 @@ impl ConfigCommand {
                 for warning in warnings {
                     output.note(warning);
                 }
+                if let Some(mismatch) = seeds_mismatch(&config).filter(|_| !checked.has_cluster) {
+                    bail!(mismatch);
+                }
                 output.line(format_args!(
                     "{} is valid: node {} in zone {}, QUIC {}, HTTP {}, data in {}{}",
                     if file.is_absent() {
@@ -95,6 +102,25 @@ impl ConfigCommand {
         }
         Ok(Exit::Done)
     }
+}
+
+/// Says why no cluster can form, if the seeds cannot be `cluster.expect` nodes.
+pub(super) fn seeds_mismatch(config: &Config) -> Option<String> {
+    let seeds: BTreeSet<&str> = config.node.seeds.iter().map(Address::as_str).collect();
+    let (count, expect) = (seeds.len(), usize::from(config.cluster.expect));
+    // A name may stand for several nodes, and a node that joins names only some of the others.
+    let has_names = seeds.iter().any(|seed| seed.parse::<SocketAddr>().is_err());
+    let mut advertised = config.listen.advertise.iter();
+    let is_seed = seeds.contains(config.listen.quic.to_string().as_str())
+        || advertised.any(|address| seeds.contains(address.as_str()));
+    let is_wrong = expect > 0 && (count > expect || (count < expect && is_seed && !has_names));
+    is_wrong.then(|| {
+        format!(
+            "cluster.expect is {expect}, but node.seeds names {count}, so this node would never \
+             form a cluster: name each of the first nodes once and expect as many, or set \
+             cluster.expect to 0 if the node joins a cluster that exists"
+        )
+    })
 }
 
 const DEFAULT_FILE: &str = "/etc/starling/starling.toml";

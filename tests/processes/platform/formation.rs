@@ -98,6 +98,44 @@ async fn seeds_that_have_lost_their_disks_get_the_cluster_from_a_member_that_is_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn config_check_refuses_seeds_that_cannot_be_the_expected_nodes() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start_uninitialised(Options::default()).await?;
+    let seeds = cluster
+        .nodes()
+        .iter()
+        .map(|node| node.quic().to_string())
+        .collect();
+    cluster.node(0).set_seeds(seeds)?;
+    let check = format!(
+        "config check -c {}",
+        cluster.node(0).config_file().display()
+    );
+    for (expect, code, text) in [
+        (3, 0, "is valid"),
+        (4, 1, "never form"),
+        (2, 1, "never form"),
+    ] {
+        cluster
+            .node(0)
+            .configure(&format!("[cluster]\nexpect = {expect}\n"))?;
+        cluster.run_line(&check).await?.expect(code, &[text])?;
+    }
+    // A node that joins a cluster names only other nodes.
+    let seeds: Vec<_> = cluster
+        .nodes()
+        .iter()
+        .map(|node| node.quic().to_string())
+        .collect();
+    cluster.node(0).set_seeds(seeds[1..2].to_vec())?;
+    cluster.run_line(&check).await?.expect(0, &["is valid"])?;
+    cluster.node(0).set_seeds(seeds)?;
+    // A cluster that has grown has more seeds than it had first members.
+    cluster.init(4).await?;
+    cluster.run_line(&check).await?.expect(0, &["is valid"])?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sighup_applies_what_it_can_and_names_the_rest() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(Options {
         nodes: 1,

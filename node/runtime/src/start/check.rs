@@ -17,6 +17,8 @@ pub struct Checked {
     pub node: NodeId,
     /// The node is running already, so its ports were not tried.
     pub is_running: bool,
+    /// The node belongs to a cluster, so it will not form one.
+    pub has_cluster: bool,
 }
 
 /// Opens everything that a node opens when it starts, except for the database, and closes it again.
@@ -29,7 +31,7 @@ pub fn check(config: &Config) -> Result<Checked, StartError> {
     has_engine(config)?;
     let directory = &config.node.data_dir;
     let is_running = DataDirectory::examine(directory, owner).map_err(StartError::Directory)?;
-    cluster_file::read(directory, owner.cluster)
+    let stored = cluster_file::read(directory, owner.cluster)
         .map_err(|reason| StartError::cluster_state(directory, &reason))?;
     if !is_running {
         let runtime = Builder::new_current_thread().enable_all().build();
@@ -39,5 +41,6 @@ pub fn check(config: &Config) -> Result<Checked, StartError> {
     Ok(Checked {
         node: owner.node,
         is_running,
+        has_cluster: stored.is_some(),
     })
 }

@@ -5,7 +5,7 @@ use std::fs;
 use rustix::process::{Resource, getrlimit};
 
 use super::{DAY, Finding, Report, as_node};
-use crate::cli::config::ConfigPath;
+use crate::cli::config::{ConfigPath, seeds_mismatch};
 use runtime::FILES_NEEDED;
 use runtime::config::Config;
 use starling_cli::clock;
@@ -26,7 +26,10 @@ pub(super) fn check(file: &ConfigPath, report: &mut Report) -> Option<Config> {
             return None;
         }
     };
-    problems.extend(runtime::check(&config).err().map(|it| it.to_string()));
+    problems.extend(match runtime::check(&config) {
+        Ok(checked) => seeds_mismatch(&config).filter(|_| !checked.has_cluster),
+        Err(error) => Some(error.to_string()),
+    });
     report.add("configuration", problems.into_iter().map(invalid));
     let (now, expiries) = (clock::wall(), as_node(&config).certificate_expiries());
     let near = expiries
