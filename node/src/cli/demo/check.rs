@@ -48,6 +48,8 @@ pub(super) async fn compare(
     words: &WordCounts,
     steps: &Steps,
 ) -> anyhow::Result<Vec<String>> {
+    // Each key is read from its owners, and the job has just changed those.
+    client.refresh().await?;
     let mut all = Vec::new();
     let records = packages.records.iter();
     let records = records.map(|(key, text)| (key, Expected::Record(text.clone())));

@@ -220,6 +220,12 @@ async fn execute(
     if !matches!(command, ShellCommand::Data(_)) {
         request.refuse_session()?;
     }
+    if !matches!(command, ShellCommand::Nodes(_)) {
+        // Commands pick nodes from the map. If no node answers, the command itself says so.
+        tokio::time::timeout(REFRESH_WITHIN, client.refresh())
+            .await
+            .ok();
+    }
     // The shell has no use for the exit code.
     match command {
         ShellCommand::Data(command) => command.run(client, &request, output).await.map(drop)?,
@@ -359,6 +365,8 @@ fn choose(has_data: bool, nodes: usize) -> Vec<Suggestion> {
 
 /// Lines to type first, and lines to type while a node is down.
 type Stages = (&'static [Suggestion], &'static [Suggestion]);
+
+const REFRESH_WITHIN: Duration = Duration::from_secs(1);
 
 /// How often to check that the terminal is still open.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
