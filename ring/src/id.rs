@@ -31,8 +31,8 @@ impl FromStr for NodeId {
     }
 }
 
-/// The id of a cluster: 128 random bits drawn by `init`. Clusters never merge, even if their nodes
-/// connect to each other.
+/// The id of a cluster: 128 random bits that its authority puts into every certificate. Clusters
+/// never merge, even if their nodes connect to each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ClusterId(#[serde(with = "hex::bits128")] pub u128);
@@ -59,6 +59,19 @@ impl FromStr for ClusterId {
             digits: 32,
             found: text.len(),
         })
+    }
+}
+
+/// The id of a forming. Nodes with certificates of one authority can form a cluster more than
+/// once, by accident or after losing their disks. These clusters have the same [`ClusterId`], and
+/// share nothing else.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct FormingId(#[serde(with = "hex::bits64")] pub u64);
+
+impl fmt::Display for FormingId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
     }
 }
 

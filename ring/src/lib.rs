@@ -37,7 +37,7 @@ mod zone;
 pub use change::RingState;
 pub use claim::ClaimError;
 pub use count::{InvalidReplicaCount, ReplicaCount};
-pub use id::{BucketId, ClusterId, NodeId, ParseIdError};
+pub use id::{BucketId, ClusterId, FormingId, NodeId, ParseIdError};
 pub use layout::{Layout, LayoutError, LayoutId, MalformedLayout};
 pub use membership::{
     Address, Incarnation, InvalidAddress, InvalidMember, InvalidMemberName, Load, MAX_MEMBERS,

@@ -197,6 +197,7 @@ fn name(request: &Request) -> &'static str {
         Request::Status => "status",
         Request::Contents(_) => "contents",
         Request::Unreachable => "unreachable",
+        Request::Forming => "forming",
         Request::NodeStatus => "node_status",
         Request::Ring(_) => "ring",
         Request::Drain(_) | Request::DrainAcceptingOutage => "drain",

@@ -50,6 +50,7 @@ pub(super) fn location(request: &Request) -> Option<(&str, Location<'_>)> {
         Request::Watch(_)
         | Request::Backup(_)
         | Request::Topology
+        | Request::Forming
         | Request::CreateBucket(_)
         | Request::CreateStrongBucket { .. }
         | Request::ShowBucket { .. }
@@ -160,6 +161,7 @@ pub(super) fn set_times(request: &mut Request, timeout: Duration, age: Option<Du
         Request::Inspect(inspect) => inspect.timeout_ms = allowed_ms,
         Request::Contents(contents) => contents.timeout_ms = allowed_ms,
         Request::Topology
+        | Request::Forming
         | Request::Backup(BackupRequest::Buckets)
         | Request::CreateBucket(_)
         | Request::CreateStrongBucket { .. }

@@ -23,6 +23,7 @@ mod codec;
 mod contents;
 mod duration;
 mod failure;
+mod forming;
 mod identity;
 mod key;
 mod kinds;
@@ -55,6 +56,7 @@ pub use codec::{
 pub use contents::{Content, ContentsRequest, ContentsResponse};
 pub use duration::{BadDuration, parse_duration};
 pub use failure::{DROPPED_BUCKET, Failure, FailureCode, FailureKind, Outcome};
+pub use forming::{ForeignNode, Forming};
 pub use identity::{ANONYMOUS, BadClientName, KeyId, MAX_CLIENT_NAME, Role, validate_client_name};
 pub use kinds::{Edit, Kind, Mutation, UnknownKind};
 pub use limits::{

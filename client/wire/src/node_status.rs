@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::Status;
+use super::{ForeignNode, Status};
 
 /// What a node knows without asking others. It answers at once, even if other nodes are down.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,6 +49,9 @@ pub struct Vitals {
     /// its owners there is not known to have.
     #[serde(default)]
     pub region_lags_ms: Vec<(String, u64)>,
+    /// The nodes of other formings that it has recently met.
+    #[serde(default)]
+    pub foreign_nodes: Vec<ForeignNode>,
 }
 
 impl Vitals {

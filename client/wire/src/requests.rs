@@ -149,6 +149,8 @@ pub enum Request {
     Backup(BackupRequest),
     /// Writes many keys at once. Older nodes do not know this request.
     Load(LoadRequest),
+    /// Returns the forming that this node belongs to. Older nodes do not know this request.
+    Forming,
 }
 
 impl Request {
@@ -182,6 +184,7 @@ impl Request {
             | Self::Drain(_)
             | Self::DrainAcceptingOutage
             | Self::Access(_)
+            | Self::Forming
             | Self::FinishUpgrade => return None,
         })
     }

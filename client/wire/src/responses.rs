@@ -6,8 +6,8 @@ use serde_bytes::ByteBuf;
 use super::backup::BackupResponse;
 use super::buckets::{BucketDetails, Sample};
 use super::{
-    AccessAudit, AccessCheck, AccessList, Confirmation, ContentsResponse, Durability, Failure, Key,
-    Kind, MemberInfo, MemberView, NodeStatus, RingReport, SessionResponse, Siblings,
+    AccessAudit, AccessCheck, AccessList, Confirmation, ContentsResponse, Durability, Failure,
+    Forming, Key, Kind, MemberInfo, MemberView, NodeStatus, RingReport, SessionResponse, Siblings,
     StrongResponse, WatchResponse,
 };
 
@@ -64,6 +64,8 @@ pub enum Response {
     Watch(WatchResponse),
     /// The answer to a request of a backup.
     Backup(BackupResponse),
+    /// The forming that the node belongs to.
+    Forming(Forming),
 }
 
 /// The state of a key.

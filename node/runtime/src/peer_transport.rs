@@ -70,8 +70,8 @@ pub enum TransportEvent {
 }
 
 impl PeerTransport {
-    /// Accepts peers at the endpoint, and keeps connections to those in `peers`. Must run inside of
-    /// a tokio runtime.
+    /// Accepts peers at the endpoint, and keeps connections to those in `peers`, which must be of
+    /// one forming. Must run inside of a tokio runtime.
     #[must_use]
     pub fn start(endpoint: Endpoint, here: Hello, peers: Vec<(NodeId, Address)>) -> Self {
         let endpoint = Arc::new(endpoint);
@@ -96,6 +96,7 @@ impl PeerTransport {
         });
         for (peer, address) in peers {
             connections.handle_seed(peer, address);
+            connections.set_confirmed(peer, true);
         }
         Self {
             here,

@@ -147,6 +147,7 @@ fn name(request: &Request) -> &'static str {
     match request {
         Request::Topology => "map of the cluster",
         Request::Unreachable => "unreachable nodes",
+        Request::Forming => "forming of the cluster",
         Request::Read(_) => "read",
         Request::Scan(_) => "scan",
         Request::Keys(_) => "list keys",
@@ -215,7 +216,7 @@ fn title_of_change(change: &AccessChange) -> &'static str {
 
 /// Returns a request of each kind. Together they leave the cluster working.
 fn requests(admin: &Client, spare: &CertificateFiles) -> anyhow::Result<Vec<Request>> {
-    let mut all = vec![Request::Topology, Request::Unreachable];
+    let mut all = vec![Request::Topology, Request::Unreachable, Request::Forming];
     all.extend(reads());
     all.extend(writes(admin));
     if let [Request::Write(first), ..] = writes(admin) {

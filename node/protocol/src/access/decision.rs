@@ -199,6 +199,7 @@ fn demand(request: &Request) -> (&'static str, Need<'_>) {
     match request {
         Request::Topology => ("topology", Need::Routing),
         Request::Unreachable => ("unreachable", Need::Routing),
+        Request::Forming => ("forming", Need::Routing),
         Request::Read(read) => ("read", reads(&read.bucket)),
         Request::Scan(scan) => ("scan", reads(&scan.bucket)),
         Request::Keys(keys) | Request::Leases(keys) => ("keys", reads(&keys.bucket)),

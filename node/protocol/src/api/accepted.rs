@@ -58,6 +58,8 @@ pub enum NodeTask {
     },
     /// Send the members that cannot be reached.
     Unreachable,
+    /// Send the forming that this node belongs to.
+    Forming,
     /// Send what is known of each vnode of this node.
     Vnodes {
         /// Compare the vnodes' content with the other owners now.

@@ -82,6 +82,7 @@ impl ClientApi {
             | Response::Failed(_)
             | Response::InSession(_)
             | Response::Unreachable(_)
+            | Response::Forming(_)
             | Response::NodeStatus(_)
             | Response::Contents(_)
             | Response::AccessList(_)

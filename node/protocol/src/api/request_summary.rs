@@ -82,6 +82,7 @@ impl RequestSummary {
             | Request::MemberInfo { .. }
             | Request::Vnodes { .. }
             | Request::Unreachable
+            | Request::Forming
             | Request::NodeStatus
             | Request::Ring(_)
             | Request::Drain(_)

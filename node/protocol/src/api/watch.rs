@@ -117,7 +117,8 @@ impl ClientApi {
         let cursor = opened.and_then(|bytes| Cursor::decode(&bytes).ok());
         let Some(cursor) = cursor.filter(|cursor| cursor.scope == watched.scope) else {
             return Err(failure::bad_request(
-                &"the cursor of a partition is damaged; the watch has ended: start without it",
+                &"the cursor of a partition is damaged, or is from before the cluster formed \
+                  again; the watch has ended: start without it",
             ));
         };
         let generation = |id: BucketId| id.0.wrapping_sub(watched.name.0);

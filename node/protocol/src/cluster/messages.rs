@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use crate::cluster::plan::InitPlan;
-use ring::{ClusterId, NodeId};
+use ring::{ClusterId, FormingId, NodeId};
 
 /// A request from one node to another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -111,6 +111,9 @@ pub enum ClusterRefusal {
     Removed {
         /// The ring that says so, as `MessagePack`. The sender gets nothing else of the state.
         ring: ByteBuf,
+        /// The forming that the ring belongs to. Older nodes do not report it.
+        #[serde(default)]
+        forming: Option<FormingId>,
     },
     /// The plan or the state cannot be used.
     Unusable {

@@ -17,6 +17,7 @@
 mod buckets;
 mod exchange;
 mod formation;
+mod formings;
 mod gate;
 mod harm;
 mod holders;
@@ -39,6 +40,7 @@ pub use buckets::{
 };
 pub use exchange::{Event, Exchange, ExchangeConfig, Transmit};
 pub use formation::{Introduction, Obstacle, Shape, founders};
+pub use formings::Admitted;
 pub use gate::{Feature, Gate};
 pub use harm::{Harm, Harms, Survey};
 pub use holders::Holders;

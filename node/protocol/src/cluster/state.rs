@@ -293,7 +293,7 @@ pub enum StateError {
         /// The state's.
         there: ClusterId,
     },
-    /// One cluster was initialised twice.
+    /// It belongs to another forming of this cluster.
     OtherSecret,
     /// Its members do not fit.
     Members(MemberMapError),
@@ -327,9 +327,8 @@ impl fmt::Display for StateError {
                  so: correct the addresses or the certificates"
             ),
             Self::OtherSecret => f.write_str(
-                "refused a state of this cluster with another secret: `init` was run twice at \
-                 the same time; this node's state stays as it is: stop the nodes that no client \
-                 has written to, empty their data directories and start them again",
+                "refused a state with another secret: the two nodes belong to different formings \
+                 of this cluster; both keep their data and exchange none: see `starling status`",
             ),
             Self::Members(error) => error.fmt(f),
             Self::Buckets(error) => error.fmt(f),

@@ -69,6 +69,10 @@ impl Control {
             has_events = true;
             match event {
                 Event::Changed(changed) => self.handle_changed(now, &changed),
+                Event::Admitted { peer, instance } => {
+                    self.update(Update::Admitted { peer, instance });
+                }
+                Event::Confirmed(peer) => self.handle_confirmed(now.time, peer),
                 Event::Alarmed(alarm) => tracing::error!(%alarm, "two processes run as one node"),
                 Event::Refused { peer, refusal } => {
                     tracing::warn!(%peer, %refusal, "a peer refused this node");

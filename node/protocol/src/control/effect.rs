@@ -99,6 +99,15 @@ pub enum Update {
         /// The process.
         instance: u64,
     },
+    /// A process of a peer belongs to this forming. The replicas serve no other process.
+    Admitted {
+        /// The peer.
+        peer: NodeId,
+        /// The process.
+        instance: u64,
+    },
+    /// Whether the connections to a peer lead to such a process. The replicas call no other peer.
+    Confirmed(NodeId, bool),
     /// Whether this node accepts operations.
     Serving(ServingState),
     /// The node stops: report when the requests in progress are finished.
@@ -121,7 +130,11 @@ impl Update {
             }
             Self::Health(peer, health) => coordinator.handle_health(*peer, *health),
             Self::Serving(state) => api.set_state(*state),
-            Self::Members(_) | Self::Hello { .. } | Self::Stop => {}
+            Self::Members(_)
+            | Self::Hello { .. }
+            | Self::Admitted { .. }
+            | Self::Confirmed(..)
+            | Self::Stop => {}
         }
     }
 }

@@ -22,8 +22,10 @@ use ring::{Incarnation, Member, MemberState, NodeId, NodeRole, Region};
 /// What this node knows of its peers beyond gossip.
 #[derive(Debug, Default)]
 pub(super) struct Peers {
-    /// The peers that this node has a connection to.
+    /// The peers of this forming that this node has a connection to.
     connected: BTreeSet<NodeId>,
+    /// The seeds that are asked for all members as soon as they are among those.
+    seeds: BTreeSet<NodeId>,
     /// When the connection to each of the others ended.
     lost_at: BTreeMap<NodeId, Time>,
     /// The health of the peers as it was last published.
@@ -44,26 +46,35 @@ impl Control {
     /// Handles a new connection to a peer. A seed is a peer that is not known as a member yet.
     /// Carry out the effects before anything else uses the connection: they start with the hello.
     pub fn handle_connected(&mut self, now: Moment, peer: NodeId, is_seed: bool) {
+        self.handle_disconnected(now, peer);
+        self.peers.seeds.extend(is_seed.then_some(peer));
+        self.exchange.handle_reachable(now, peer, true);
+    }
+
+    /// Starts to use the connection to a peer, which has turned out to belong to this forming.
+    pub(super) fn handle_confirmed(&mut self, now: Time, peer: NodeId) {
         self.peers.connected.insert(peer);
         self.peers.lost_at.remove(&peer);
-        self.exchange.handle_reachable(now, peer, true);
-        let time = now.time.since_start();
-        if is_seed {
-            self.gossip.join(time, peer);
+        self.update(Update::Confirmed(peer, true));
+        if self.peers.seeds.remove(&peer) {
+            self.gossip.join(now.since_start(), peer);
         }
-        self.gossip.handle_reachable(time, peer);
+        self.gossip.handle_reachable(now.since_start(), peer);
     }
 
     /// Handles the end of the connection to a peer.
     pub fn handle_disconnected(&mut self, now: Moment, peer: NodeId) {
+        self.peers.seeds.remove(&peer);
         if self.peers.connected.remove(&peer) {
             self.peers.lost_at.insert(peer, now.time);
+            self.update(Update::Confirmed(peer, false));
         }
         self.exchange.handle_reachable(now, peer, false);
     }
 
     /// Handles a gossip message from the process `instance` of a peer. It is cheaper to handle all
-    /// waiting messages before polling the effects.
+    /// waiting messages before polling the effects. The message is ignored unless that process has
+    /// shown that it belongs to this forming.
     ///
     /// # Errors
     /// When the message is malformed, or its sender was removed. It is dropped.
@@ -81,6 +92,9 @@ impl Control {
             self.gossip.handle_late_tick(time, late);
         }
         self.exchange.handle_heard(now, from, instance);
+        if !self.exchange.is_admitted(from, instance) {
+            return Ok(());
+        }
         self.gossip.handle_message(time, from, bytes)
     }
 
@@ -99,11 +113,11 @@ impl Control {
     }
 
     /// Returns the status of a member. Nobody here observes those in other regions, so one of them
-    /// also counts as down while there is no connection to it.
+    /// also counts as down while there is no connection to it. So does one of another forming.
     pub(super) fn status_of(&self, now: Time, node: NodeId) -> Option<MemberStatus> {
         let mut status = self.gossip.status(now.since_start(), node)?;
         let is_cut_off = !self.gossip.is_observed_nearby(node) && !self.peers.is_connected(node);
-        if is_cut_off && status.state < MemberState::Down {
+        if (is_cut_off || self.is_foreign(now, node)) && status.state < MemberState::Down {
             let lost_at = self.peers.lost_at.get(&node).copied().unwrap_or_default();
             (status.state, status.since) = (MemberState::Down, lost_at.since_start());
         }

@@ -16,6 +16,7 @@
 //! |---|---|
 //! | `agreed_state` | the replies to peers; what follows from a change of the agreed state |
 //! | `members` | who is reachable; this node's own record; what follows from gossip |
+//! | `forming` | what the node says of its forming, of other ones, and of the wait for one |
 //! | `persistence` | when the state is written, and which replies wait for that |
 //! | `ring_changes` | which ring the node works by; who makes the next layout, and when |
 //! | `tasks` | which of the following files a client's request goes to |
@@ -33,6 +34,7 @@ mod access;
 mod agreed_state;
 mod buckets;
 mod effect;
+mod forming;
 mod member_info;
 mod members;
 mod persistence;
@@ -225,7 +227,9 @@ impl Control {
             });
         }
         while let Some(transmit) = self.gossip.poll_transmit() {
-            self.emit(Effect::Gossip(transmit));
+            if self.peers.is_connected(transmit.to) {
+                self.emit(Effect::Gossip(transmit));
+            }
         }
         self.publish_own_state(now);
     }

@@ -39,6 +39,7 @@ impl Control {
                 self.describe(ticket, Subject::Vnodes);
             }
             NodeTask::MemberInfo { node } => self.respond(ticket, self.member_info(now.time, node)),
+            NodeTask::Forming => self.respond(ticket, self.forming(now.time)),
             NodeTask::Unreachable => {
                 let unreachable = self.other_members().filter(|&it| !self.is_reachable(it));
                 let unreachable = unreachable.map(|peer| peer.0).collect();

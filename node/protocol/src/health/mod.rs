@@ -103,9 +103,15 @@ impl Assessment {
         }
         let states: Vec<_> = worst.into_values().collect();
         let partitions: Coverage = states.iter().copied().collect();
+        let has_met_another_forming = reports
+            .values()
+            .any(|report| !report.foreign_nodes().is_empty());
         let verdict = if partitions.failing().is_some() {
             Verdict::Unavailable
-        } else if partitions.below_n > 0 || has_troubled_member(ring, groups, reports) {
+        } else if partitions.below_n > 0
+            || has_met_another_forming
+            || has_troubled_member(ring, groups, reports)
+        {
             Verdict::Degraded
         } else {
             Verdict::Healthy

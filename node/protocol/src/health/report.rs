@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::condition::{Condition, Impairment};
 use ring::{Layout, MemberState, NodeId, RingState, VnodeId};
-use wire::{Formats, MemberStatus, Reason, Status, Vitals};
+use wire::{ForeignNode, Formats, MemberStatus, Reason, Status, Vitals};
 
 /// The codes of the problems that affect the verdict in a way of their own.
 pub mod codes {
@@ -86,6 +86,14 @@ impl MemberReport {
     pub fn has(&self, codes: &[&str]) -> bool {
         let mut reasons = self.reasons.iter();
         reasons.any(|reason| codes.contains(&reason.code.as_str()))
+    }
+
+    /// Returns the nodes of other formings that the node has met.
+    #[must_use]
+    pub fn foreign_nodes(&self) -> &[ForeignNode] {
+        self.vitals
+            .as_ref()
+            .map_or(&[], |vitals| &vitals.foreign_nodes)
     }
 
     /// Returns the problem of its disk for which the node refuses writes.

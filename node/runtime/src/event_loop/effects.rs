@@ -20,16 +20,7 @@ impl EventLoop {
 
     fn carry_out(&mut self, effect: Effect) {
         match effect {
-            Effect::Update(update) => {
-                if let Update::Cluster(state) = &update {
-                    self.endpoint.set_revoked(state.access.revoked_keys());
-                    self.introduction.send_modify(|own| own.is_empty = false);
-                    self.metrics.verdict.show_cluster(state);
-                    self.count_connections();
-                }
-                self.handler.apply(&update);
-                self.others.tell(&update);
-            }
+            Effect::Update(update) => self.apply(&update),
             Effect::Submit(input) => self.handler.submit(input),
             Effect::Persist { number, bytes } => self.state_writer.submit(number, bytes),
             Effect::Call {
@@ -58,6 +49,21 @@ impl EventLoop {
                 tokio::task::spawn_blocking(make);
             }
             Effect::Notice(notice) => self.show(notice),
+        }
+    }
+
+    fn apply(&mut self, update: &Update) {
+        self.handler.apply(update);
+        self.others.tell(update);
+        match update {
+            Update::Cluster(state) => {
+                self.endpoint.set_revoked(state.access.revoked_keys());
+                self.introduction.send_modify(|own| own.is_empty = false);
+                self.metrics.verdict.show_cluster(state);
+                self.count_connections();
+            }
+            Update::Confirmed(..) => self.count_connections(),
+            _ => {}
         }
     }
 

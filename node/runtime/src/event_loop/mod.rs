@@ -218,15 +218,11 @@ impl EventLoop {
             } => self.handle_reply(caller, from, frame),
             NetEvent::Reachable { peer, connection } => {
                 let is_seed = self.handler.peers.handle_reachable(peer, connection);
-                self.handler.coordinator.handle_reachable(peer, true);
                 self.control.handle_connected(now, peer, is_seed);
-                self.count_connections();
             }
             NetEvent::Unreachable { peer, reason } => {
                 if self.handler.peers.handle_unreachable(peer, reason) {
-                    self.handler.coordinator.handle_reachable(peer, false);
                     self.control.handle_disconnected(now, peer);
-                    self.count_connections();
                 }
             }
             NetEvent::SeedFound { peer, address } => self.handler.peers.handle_seed(peer, address),

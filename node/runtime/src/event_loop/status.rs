@@ -108,6 +108,11 @@ impl EventLoop {
                 failures: self.metrics.requests.failures(),
                 latencies: self.metrics.requests.latencies(),
                 region_lags_ms: statistics.region_lags.iter().map(in_ms).collect(),
+                foreign_nodes: self
+                    .control
+                    .foreign_nodes(self.clock.time())
+                    .cloned()
+                    .collect(),
                 settings: self.config.borrow().shared_settings(),
             }),
             status,
@@ -131,7 +136,9 @@ impl EventLoop {
             let lag = lags.get(&peer).copied().unwrap_or_default();
             let report = reports.map(|reports| reports.get(&peer));
             let mut note = self.handler.peers.note(peer);
-            if note.is_empty() && report == Some(None) {
+            if self.control.is_foreign(self.clock.time(), peer) {
+                note = "it belongs to another forming of this cluster";
+            } else if note.is_empty() && report == Some(None) {
                 note = "connected, and did not report in time";
             }
             let status = PeerStatus {

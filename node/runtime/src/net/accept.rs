@@ -163,6 +163,7 @@ fn serve_peer(
         let bytes = body.len();
         inbox.send(NetEvent::Peer {
             from,
+            instance: greeted.get().copied(),
             address,
             arrived: clock.time(),
             request,

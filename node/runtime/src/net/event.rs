@@ -33,6 +33,8 @@ pub enum NetEvent {
     Peer {
         /// The node.
         from: NodeId,
+        /// Its process, unless it has not sent a hello.
+        instance: Option<u64>,
         /// The address that it has connected from.
         address: SocketAddr,
         /// When the request arrived.

@@ -154,11 +154,11 @@ impl ShardLoop {
                 // The hello must be the first message on a connection.
                 let hello = NodeRequest::Cluster(ClusterRequest::Hello(self.here));
                 handler.peers.call(&hello, [(peer, Caller::Greeting)]);
-                handler.coordinator.handle_reachable(peer, true);
+                handler.publish_reachability(peer);
             }
             LoopEvent::Net(NetEvent::Unreachable { peer, reason }) => {
                 if handler.peers.handle_unreachable(peer, reason) {
-                    handler.coordinator.handle_reachable(peer, false);
+                    handler.publish_reachability(peer);
                 }
             }
             LoopEvent::Update(update) => self.update(&update),

@@ -229,7 +229,11 @@ impl Simulation {
             Update::Health(..) | Update::Serving(_) => {
                 self.trace.note(now, format_args!("n{node}: {update:?}"));
             }
-            Update::Cluster(_) | Update::Hello { .. } | Update::Stop => {}
+            Update::Cluster(_)
+            | Update::Hello { .. }
+            | Update::Admitted { .. }
+            | Update::Confirmed(..)
+            | Update::Stop => {}
         }
     }
 

@@ -10,7 +10,7 @@ use crate::cluster::messages::{ClusterRefusal, ClusterReply, ClusterRequest, Hel
 use crate::cluster::plan::InitPlan;
 use crate::cluster::state::{Changed, ClusterState, StateError};
 use crate::time::{Moment, Time};
-use ring::{NodeId, RingState};
+use ring::{FormingId, NodeId, RingState};
 
 impl Exchange {
     /// Answers a request. `from` is the node in the certificate of the peer.
@@ -26,7 +26,7 @@ impl Exchange {
                 if self.heard(now, from, instance) {
                     Err(ClusterRefusal::DuplicateNode)
                 } else {
-                    self.answer_offer(now, from, &offer)
+                    self.answer_offer(now, from, instance, &offer)
                 }
             }
             ClusterRequest::Init(plan) => self.begin(now, &plan),
@@ -62,6 +62,7 @@ impl Exchange {
         &mut self,
         now: Moment,
         from: NodeId,
+        instance: u64,
         offer: &Offer,
     ) -> Result<ClusterReply, ClusterRefusal> {
         if self.is_removed(from) {
@@ -70,19 +71,22 @@ impl Exchange {
         match (offer, &self.state) {
             (Offer::Digest(_), None) => Ok(ClusterReply::Blank),
             (Offer::Digest(theirs), Some(known)) if *theirs == known.digest => {
+                self.admit(from, Some(instance));
                 Ok(ClusterReply::Same)
             }
             (Offer::Digest(_), Some(known)) => {
                 Ok(ClusterReply::State(ByteBuf::from(known.bytes.clone())))
             }
-            (Offer::State(bytes), Some(_) | None) => match self.join(now, bytes) {
-                Ok(_digest) => Ok(ClusterReply::Joined),
-                Err(error) => {
-                    let reason = error.to_string();
-                    self.events.push_back(Event::Unusable { peer: from, error });
-                    Err(ClusterRefusal::Unusable { reason })
+            (Offer::State(bytes), Some(_) | None) => {
+                match self.join_from(now, from, Some(instance), bytes) {
+                    Ok(_digest) => Ok(ClusterReply::Joined),
+                    Err(error) => {
+                        let reason = error.to_string();
+                        self.events.push_back(Event::Unusable { peer: from, error });
+                        Err(ClusterRefusal::Unusable { reason })
+                    }
                 }
-            },
+            }
         }
     }
 
@@ -102,13 +106,26 @@ impl Exchange {
             Offer::Digest(_) | Offer::State(_) => {
                 let ring = rmp_serde::to_vec(&state.ring).unwrap_or_default();
                 let ring = ByteBuf::from(ring);
-                Err(ClusterRefusal::Removed { ring })
+                let forming = Some(state.secret.forming());
+                Err(ClusterRefusal::Removed { ring, forming })
             }
         }
     }
 
     /// Joins the ring by which a peer has refused this node as removed.
-    pub(super) fn learn_of_removal(&mut self, now: Moment, from: NodeId, ring: &[u8]) {
+    pub(super) fn learn_of_removal(
+        &mut self,
+        now: Moment,
+        from: NodeId,
+        ring: &[u8],
+        forming: Option<FormingId>,
+    ) {
+        // Another forming may have removed this node too. Its ring would take the data here away.
+        if let (Some(theirs), Some(Known { state, .. })) = (forming, &self.state)
+            && theirs != state.secret.forming()
+        {
+            return self.foreign.insert(now.time, from, theirs, &state.members);
+        }
         let Ok(Some(theirs)) = rmp_serde::from_slice::<Option<RingState>>(ring) else {
             return;
         };
@@ -150,7 +167,7 @@ impl Exchange {
 
     /// Joins the state that a peer has sent. Returns whether this node has something that it lacks.
     pub(crate) fn take_in(&mut self, now: Moment, from: NodeId, bytes: &[u8]) -> bool {
-        match self.join(now, bytes) {
+        match self.join_from(now, from, self.instance_of(from), bytes) {
             Ok(theirs) => self.state.as_ref().map(|known| known.digest) != Some(theirs),
             Err(StateError::OlderFormat) => true,
             Err(error) => {
@@ -166,6 +183,9 @@ impl Exchange {
         let Some(known) = &mut self.state else {
             return self.adopt(now, theirs).map(|()| digest);
         };
+        if theirs.cluster == known.state.cluster && theirs.secret != known.state.secret {
+            return Err(StateError::OtherSecret);
+        }
         // A node of an earlier release enforces no rules, so any client could change the cluster
         // through it. A peer that merely has not heard of the gate sends its changes again later.
         if theirs.gate.format < known.state.gate.format {

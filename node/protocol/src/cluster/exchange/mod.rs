@@ -7,6 +7,9 @@
 //! [`Gossip`](ring::gossip::Gossip) spreads the member records. The state carries a copy for a node
 //! that knows no member yet, and for the next start of this node. The digest leaves them out.
 //!
+//! The first exchange on a connection also shows whether the peer belongs to the same forming
+//! (`admission`). Until it has, the connection is used for nothing else.
+//!
 //! ```text
 //!   A                                B
 //!   |-- Hello ---------------------->|   once per connection
@@ -17,6 +20,7 @@
 //!   |<- Joined ----------------------|
 //! ```
 
+mod admission;
 mod answer;
 mod changes;
 
@@ -26,6 +30,7 @@ use std::time::Duration;
 
 use serde_bytes::ByteBuf;
 
+use crate::cluster::formings::{Admitted, ForeignNodes};
 use crate::cluster::instances::{Alarm, Instances};
 use crate::cluster::messages::{ClusterRefusal, ClusterReply, ClusterRequest, Hello, Offer};
 use crate::cluster::state::{Changed, ClusterState, StateError};
@@ -63,6 +68,15 @@ pub struct Transmit {
 pub enum Event {
     /// The state changed: store it, and update everything that uses it.
     Changed(Changed),
+    /// A process of a peer belongs to this forming: accept its gossip and its requests.
+    Admitted {
+        /// The peer.
+        peer: NodeId,
+        /// The process.
+        instance: u64,
+    },
+    /// The connection to this peer leads to such a process: use it.
+    Confirmed(NodeId),
     /// Two live processes have the same node id. Repeated while it lasts.
     Alarmed(Alarm),
     /// A peer refused a request of this node.
@@ -92,6 +106,8 @@ pub struct Exchange {
     asked_last: NodeId,
     next_round: Time,
     instances: Instances,
+    admitted: Admitted,
+    foreign: ForeignNodes,
     /// Until when this node considers itself one of two processes with one id.
     alarm_until: Option<Time>,
     /// The last node for which an alarm was reported, and when.
@@ -111,7 +127,9 @@ struct Known {
 /// A peer that can be reached.
 #[derive(Debug, Default)]
 struct Peer {
-    greeted: bool,
+    /// The process that has answered the hello.
+    instance: Option<u64>,
+    is_confirmed: bool,
     asking: bool,
     /// The state has changed since this peer was asked.
     due: bool,
@@ -139,6 +157,8 @@ impl Exchange {
             asked_last: here.node,
             next_round: now.time,
             instances: Instances::default(),
+            admitted: Admitted::default(),
+            foreign: ForeignNodes::default(),
             alarm_until: None,
             alarm_told: None,
             transmits: VecDeque::new(),
@@ -198,44 +218,40 @@ impl Exchange {
             Some(ClusterReply::Welcome { instance, .. }) => {
                 self.heard(now, from, instance);
                 self.peers.get_mut(&from).is_some_and(|peer| {
-                    peer.greeted = true;
+                    peer.instance = Some(instance);
                     peer.due
                 })
             }
             Some(ClusterReply::State(bytes)) => {
                 // The peer still counts as being asked, so a change here only marks it as due.
-                if self.take_in(now, from, &bytes) {
+                let peer_lacks_something = self.take_in(now, from, &bytes);
+                // Only the state shows a peer with another digest which forming it deals with.
+                if peer_lacks_something || (self.state.is_some() && self.is_unconfirmed(from)) {
                     return self.offer_state(from);
                 }
                 false
             }
             Some(ClusterReply::Blank) if self.state.is_some() => return self.offer_state(from),
             Some(ClusterReply::Refused(refusal)) => {
-                if refusal == ClusterRefusal::DuplicateNode {
-                    self.raise_alarm(now);
-                    // Asked in every round, to learn when it is over.
-                    self.peers.entry(from).and_modify(|peer| peer.due = true);
-                }
-                if let ClusterRefusal::Removed { ring } = &refusal {
-                    self.learn_of_removal(now, from, ring);
-                }
-                self.events.push_back(Event::Refused {
-                    peer: from,
-                    refusal,
-                });
+                self.handle_refusal(now, from, refusal);
                 // Asked again in its next round, not at once.
                 false
             }
-            Some(
-                ClusterReply::Same
-                | ClusterReply::Joined
-                | ClusterReply::Blank
-                | ClusterReply::Initialised { .. },
-            ) => self.peers.get(&from).is_some_and(|peer| peer.due),
+            Some(ClusterReply::Same | ClusterReply::Joined) => {
+                self.admit(from, self.instance_of(from));
+                self.confirm(from);
+                self.peers.get(&from).is_some_and(|peer| peer.due)
+            }
+            Some(ClusterReply::Blank | ClusterReply::Initialised { .. }) => {
+                self.peers.get(&from).is_some_and(|peer| peer.due)
+            }
             None => {
                 // The call was lost: ask again in the next round, without waiting for this peer's
                 // turn.
                 self.peers.entry(from).and_modify(|peer| peer.due = true);
+                if self.is_unconfirmed(from) && !self.is_removed(from) {
+                    self.next_round = self.next_round.min(now.time.after(CONFIRM_AGAIN));
+                }
                 false
             }
         };
@@ -312,13 +328,35 @@ impl Exchange {
         until.map(|_| Alarm::DuplicateNode { node })
     }
 
+    fn handle_refusal(&mut self, now: Moment, from: NodeId, refusal: ClusterRefusal) {
+        if matches!(refusal, ClusterRefusal::Unusable { .. }) {
+            // A peer of this forming has seen the secret, although it has not joined the state.
+            self.confirm(from);
+        }
+        let is_duplicate = refusal == ClusterRefusal::DuplicateNode;
+        if is_duplicate {
+            self.raise_alarm(now);
+        }
+        if is_duplicate || self.is_unconfirmed(from) {
+            // Asked in every round, to learn when it is over.
+            self.peers.entry(from).and_modify(|peer| peer.due = true);
+        }
+        if let ClusterRefusal::Removed { ring, forming } = &refusal {
+            self.learn_of_removal(now, from, ring, *forming);
+        }
+        self.events.push_back(Event::Refused {
+            peer: from,
+            refusal,
+        });
+    }
+
     /// Sends the next request to a peer, unless one is under way.
     fn ask(&mut self, to: NodeId) {
         let offer = Offer::Digest(self.digest());
         let Some(peer) = self.peers.get_mut(&to) else {
             return;
         };
-        let request = if peer.greeted {
+        let request = if peer.instance.is_some() {
             ClusterRequest::Exchange {
                 instance: self.here.instance,
                 offer,
@@ -328,7 +366,7 @@ impl Exchange {
         };
         if !peer.asking {
             peer.asking = true;
-            peer.due = !peer.greeted;
+            peer.due = peer.instance.is_none();
             self.transmits.push_back(Transmit { to, request });
         }
     }
@@ -366,5 +404,7 @@ fn jittered(every: Duration, random: &mut fastrand::Rng) -> Duration {
     every.mul_f64(0.75 + random.f64() / 2.0)
 }
 
+/// How soon a lost call is repeated if the connection is of no use without its reply.
+const CONFIRM_AGAIN: Duration = Duration::from_millis(250);
 /// The time between two rounds during an alarm, so that its end is noticed soon.
 const ROUNDS_IN_ALARM: Duration = Duration::from_secs(1);

@@ -145,7 +145,9 @@ fn one_initialised_node_brings_in_all_the_others_at_once() {
     assert_eq!(net.init(1), ClusterReply::Initialised { already: false });
     net.settle();
     assert!(net.are_equal());
-    assert!(matches!(&events(net.node(3))[..], [Event::Changed(changed)] if changed.ring));
+    let mut events = events(net.node(3));
+    events.retain(|event| !matches!(event, Event::Admitted { .. } | Event::Confirmed(_)));
+    assert!(matches!(&events[..], [Event::Changed(changed)] if changed.ring));
     assert_eq!(net.init(2), ClusterReply::Initialised { already: true });
 }
 

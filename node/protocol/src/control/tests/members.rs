@@ -23,11 +23,13 @@ fn the_hello_is_the_first_message_on_a_connection() {
     let now = cluster.now;
     let control = &mut cluster.node(1).control;
     control.handle_connected(now, NodeId(2), true);
-    let Some(Effect::Call { request, .. }) = control.poll_effect(now) else {
-        panic!("no call");
+    let effects = std::iter::from_fn(|| control.poll_effect(now));
+    let is_message = |effect: &Effect| matches!(effect, Effect::Call { .. } | Effect::Gossip(_));
+    // Gossip follows when the peer has turned out to be of the same forming.
+    let [Effect::Call { request, .. }] = &effects.filter(is_message).collect::<Vec<_>>()[..] else {
+        panic!("not just one call");
     };
     assert!(matches!(request, ClusterRequest::Hello(_)));
-    assert!(matches!(control.poll_effect(now), Some(Effect::Gossip(_))));
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 mod access;
 mod buckets;
+mod formings;
 mod members;
 mod persistence;
 mod ring_changes;

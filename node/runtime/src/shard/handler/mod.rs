@@ -146,6 +146,7 @@ impl RequestHandler {
             }) => return self.handle_client(&client, arrived, incoming),
             LoopEvent::Net(NetEvent::Peer {
                 from,
+                instance,
                 address,
                 arrived,
                 request: Ok(NodeRequest::Replica { left, request }),
@@ -153,7 +154,8 @@ impl RequestHandler {
                 bytes,
                 reply,
             }) => {
-                if self.refuses_as_removed(from, address) {
+                if self.refuses_as_removed(from, address) || !self.peers.is_admitted(from, instance)
+                {
                     let refused = PeerReply::Refused(Refusal::NotOwner);
                     send_reply(reply, &NodeReply::Replica(refused));
                 } else {
@@ -246,10 +248,21 @@ impl RequestHandler {
         match update {
             Update::Members(members) => self.peers.set_members(members),
             Update::Hello { peer, instance } => self.peers.handle_hello(*peer, *instance),
+            Update::Admitted { peer, instance } => self.peers.admit(*peer, *instance),
+            Update::Confirmed(peer, is_confirmed) => {
+                self.peers.set_confirmed(*peer, *is_confirmed);
+                self.publish_reachability(*peer);
+            }
             Update::Ring { ring, .. } => self.state.ring = Some(Ring::clone(ring)),
             Update::Cluster(state) => self.tracer.propagates = state.gate.has(Feature::Traces),
             Update::Health(..) | Update::Serving(_) | Update::Stop => {}
         }
+    }
+
+    /// Tells the coordinator whether it can call a peer.
+    pub(crate) fn publish_reachability(&mut self, peer: NodeId) {
+        self.coordinator
+            .handle_reachable(peer, self.peers.is_reachable(peer));
     }
 
     /// Returns the phase of a ring change whose work all shards have done, once.
