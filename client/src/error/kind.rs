@@ -69,7 +69,8 @@ pub enum ErrorKind {
     Storage,
     /// The nodes that were asked are shutting down. Nothing was done.
     ShuttingDown,
-    /// The nodes have not joined a cluster. Nothing was done. Run `starling init`.
+    /// The nodes have not joined a cluster. Nothing was done. The message says for whom they
+    /// wait, or that they need `starling init`.
     NotInitialised,
     /// The map of the cluster changed more often than the client could follow. Nothing was done.
     NotOwner,

@@ -28,6 +28,8 @@ pub struct ClientApi {
     /// The layout that this node reads by, while there are several.
     reads: Option<LayoutId>,
     cluster: Option<ClusterView>,
+    /// Why the node has not formed a cluster yet, if it is configured to form one.
+    obstacle: Option<String>,
     /// The archives of this node's vnodes, which tokens name.
     archives: FxHashMap<VnodeId, Arc<Archives>>,
     /// The limits of this node's vnodes.
@@ -73,6 +75,7 @@ impl ClientApi {
             state: ServingState::Starting,
             reads: None,
             cluster: None,
+            obstacle: None,
             archives: FxHashMap::default(),
             limits: Limits::default(),
         }
@@ -97,6 +100,11 @@ impl ClientApi {
             gate: state.gate,
             access: state.access.clone(),
         });
+    }
+
+    /// Sets why the node has not formed a cluster yet. `None` if it is not configured to form one.
+    pub fn set_obstacle(&mut self, obstacle: Option<String>) {
+        self.obstacle = obstacle;
     }
 
     /// Sets the layout that this node reads by. It counts from the next
@@ -187,7 +195,17 @@ impl ClientApi {
 
     /// Returns what the node knows of its cluster, whether it accepts operations or not.
     pub(super) fn cluster(&self) -> Result<&ClusterView, Failure> {
-        self.cluster.as_ref().ok_or_else(failure::not_initialised)
+        self.cluster.as_ref().ok_or_else(|| self.without_cluster())
+    }
+
+    /// Returns the answer to every request while the node belongs to no cluster.
+    pub(super) fn without_cluster(&self) -> Failure {
+        let mut failure = failure::not_initialised();
+        if let Some(obstacle) = &self.obstacle {
+            failure.message =
+                format!("the cluster has not formed yet, so nothing was done: {obstacle}");
+        }
+        failure
     }
 
     /// Returns what the node knows of its cluster, if it accepts operations.

@@ -34,7 +34,7 @@ impl ClientApi {
     ) -> Accepted {
         let accept = || {
             let request = wire::decode(bytes).map_err(|error| failure::undecodable(&error))?;
-            let policy = self.policy().ok_or_else(failure::not_initialised)?;
+            let policy = self.policy().ok_or_else(|| self.without_cluster())?;
             let decision = policy.decide(requester, &request);
             admit(&request, &decision)?;
             if let Verdict::Denied(lack) = &decision.verdict {

@@ -108,6 +108,8 @@ pub enum Update {
     },
     /// Whether the connections to a peer lead to such a process. The replicas call no other peer.
     Confirmed(NodeId, bool),
+    /// Why this node has not formed a cluster yet. `None` if it is not configured to form one.
+    Obstacle(Option<String>),
     /// Whether this node accepts operations.
     Serving(ServingState),
     /// The node stops: report when the requests in progress are finished.
@@ -130,6 +132,7 @@ impl Update {
             }
             Self::Health(peer, health) => coordinator.handle_health(*peer, *health),
             Self::Serving(state) => api.set_state(*state),
+            Self::Obstacle(obstacle) => api.set_obstacle(obstacle.clone()),
             Self::Members(_)
             | Self::Hello { .. }
             | Self::Admitted { .. }

@@ -1,12 +1,18 @@
 //! What a node says of its forming, of the other formings that it meets, and of its wait for one.
 
-use super::Control;
+use super::{Control, Update};
 use crate::api::failure;
 use crate::time::Time;
 use ring::NodeId;
 use wire::{ForeignNode, Forming, Response};
 
 impl Control {
+    /// Handles the reason why this node has not formed a cluster yet. `None` if it is not
+    /// configured to form one.
+    pub fn handle_obstacle(&mut self, obstacle: Option<String>) {
+        self.update(Update::Obstacle(obstacle));
+    }
+
     /// Returns the nodes of other formings that this node has recently met.
     pub fn foreign_nodes(&self, now: Time) -> impl Iterator<Item = &ForeignNode> {
         self.exchange.foreign_nodes(now)

@@ -21,6 +21,8 @@ pub enum Problem {
     },
     /// The node belongs to no cluster.
     NoCluster,
+    /// The node is configured to form a cluster, and has not for this reason.
+    Unformed(String),
     /// The store failed for this reason. Vnodes that could not be recovered are not used.
     StoreFailed(String),
     /// Every write is refused.
@@ -78,7 +80,7 @@ impl Problem {
             Self::Stopping => codes::STOPPING,
             Self::Duplicate => codes::DUPLICATE,
             Self::CertificateExpired { .. } => "certificate_expired",
-            Self::NoCluster => "no_cluster",
+            Self::NoCluster | Self::Unformed(_) => "no_cluster",
             Self::StoreFailed(_) => "store_failed",
             Self::DiskFull => "disk_full",
             Self::DiskNearlyFull => "disk_nearly_full",
@@ -106,6 +108,7 @@ impl Problem {
                                 coordinate, and nothing is lost"
                 .to_owned(),
             Self::NoCluster => "this node has not joined a cluster yet".to_owned(),
+            Self::Unformed(obstacle) => format!("the cluster has not formed yet: {obstacle}"),
             Self::StoreFailed(why) => format!("the store failed: {why}"),
             Self::DiskFull => {
                 "the disk is full: all writes are refused, but reads still work".to_owned()
@@ -163,8 +166,11 @@ impl Problem {
                 "stop the process that should not be running; the other one resumes within seconds"
             }
             Self::NoCluster => {
-                "if the cluster exists, start its other nodes; for a new one, see the log if \
-                 cluster.expect is set, and otherwise run `starling init` once"
+                "if the cluster exists, start its other nodes; for a new one, set cluster.expect \
+                 or run `starling init` once"
+            }
+            Self::Unformed(_) => {
+                "start all nodes of node.seeds; they form the cluster by themselves"
             }
             Self::StoreFailed(_) => {
                 "check its log, its disk and its limit on open files; if it does not recover, \
@@ -214,6 +220,7 @@ impl Problem {
             Self::Stopping
             | Self::Duplicate
             | Self::NoCluster
+            | Self::Unformed(_)
             | Self::AwaitingLayout
             | Self::CatchingUp { .. }
             | Self::Damaged(_)

@@ -63,6 +63,7 @@ impl EventLoop {
                 self.count_connections();
             }
             Update::Confirmed(..) => self.count_connections(),
+            Update::Obstacle(obstacle) => self.health.set_obstacle(obstacle.clone()),
             _ => {}
         }
     }

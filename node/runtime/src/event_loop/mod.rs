@@ -183,6 +183,7 @@ impl EventLoop {
                 is_persisted,
             }) => self.control.handle_written(now, number, is_persisted),
             LoopEvent::LayoutMade(made) => self.control.handle_layout(now, *made),
+            LoopEvent::Obstacle(obstacle) => self.control.handle_obstacle(obstacle),
             LoopEvent::Drained => self.others.handle_drained(),
             LoopEvent::Stop => {
                 closing.send_replace(Closing::Newcomers);

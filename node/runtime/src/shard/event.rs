@@ -35,6 +35,8 @@ pub(crate) enum LoopEvent {
     StateWritten(WrittenState),
     /// The next layout of a change of the ring.
     LayoutMade(Box<MadeLayout>),
+    /// Why the node has not formed a cluster yet. `None` if it is not configured to form one.
+    Obstacle(Option<String>),
     /// A request of a client that only the first shard can carry out.
     Task {
         /// What the client asks.

@@ -163,6 +163,7 @@ fn build(
         dialler.clone(),
         common.config.clone(),
         introduction.clone(),
+        started.inbox.clone(),
     ));
     let first = Shard::all(shards).next().unwrap_or(Shard::ONLY);
     let event_loop = EventLoop {

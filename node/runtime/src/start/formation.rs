@@ -5,40 +5,54 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::init::{ANSWER_WITHIN, send_init};
 use crate::config::Config;
 use crate::net::{Dialler, NodeReply, NodeRequest};
+use crate::shard::LoopEvent;
 use protocol::cluster::{InitGate, InitMember, InitPlan, Introduction, Secret, founders};
 use ring::{Address, NodeId, QBits, ReplicaCount};
 use transport::{Alpn, Expect, race};
 
-/// What went wrong in one round. It is only logged.
+/// What went wrong in one round. It is only shown to operators.
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// Runs until this node belongs to a cluster. `own` is what the node tells others.
+/// Runs until this node belongs to a cluster. `own` is what the node tells others. The event loop
+/// behind `inbox` is told what the node waits for.
 pub(super) async fn form(
     dialler: Dialler,
     config: watch::Receiver<Arc<Config>>,
     own: watch::Sender<Introduction>,
+    inbox: mpsc::UnboundedSender<LoopEvent>,
 ) {
-    let (mut logged, mut agreeing) = (String::new(), 0);
+    // If the event loop has ended, nobody asks any more.
+    let show = |obstacle| drop(inbox.send(LoopEvent::Obstacle(obstacle)));
+    let (mut shown, mut agreeing) = (None, 0);
     while own.borrow().is_empty {
         let config = Arc::clone(&config.borrow());
+        let mut obstacle = None;
         if config.cluster.expect > 0 {
+            if shown.is_none() {
+                // The first round takes seconds if a seed does not answer.
+                let seeds: Vec<_> = config.node.seeds.iter().map(Address::as_str).collect();
+                show(Some(format!("asking the seeds {}", seeds.join(", "))));
+            }
             let result = try_once(&dialler, &config, &own, agreeing >= ROUNDS).await;
             agreeing = if result.is_ok() {
                 agreeing.saturating_add(1)
             } else {
                 0
             };
-            let obstacle = result.map_or_else(|it| it.to_string(), |()| WAITS.to_owned());
-            if obstacle != logged && own.borrow().is_empty {
+            obstacle = Some(result.map_or_else(|error| error.to_string(), |()| WAITS.to_owned()));
+        }
+        if obstacle != shown && own.borrow().is_empty {
+            if let Some(obstacle) = &obstacle {
                 tracing::info!("no cluster is formed yet: {obstacle}");
-                logged = obstacle;
             }
+            show(obstacle.clone());
+            shown = obstacle;
         }
         tokio::time::sleep(PAUSE).await;
     }
@@ -78,22 +92,44 @@ fn plan(dialler: &Dialler, config: &Config, members: Vec<InitMember>) -> Result<
     })
 }
 
-/// Asks every address of every seed. Fails unless all of them answer.
+/// Asks every address of every seed. Unless all of them answer, the error names the others.
 async fn ask_seeds(
     dialler: &Dialler,
     config: &Config,
 ) -> Result<BTreeMap<NodeId, Introduction>, Failure> {
     let mut asking = JoinSet::new();
+    let mut missing = BTreeMap::new();
     for seed in &config.node.seeds {
-        let mut addresses = dialler.connector.resolve(seed.as_str()).await?;
+        let resolved = dialler.connector.resolve(seed.as_str()).await;
+        let mut addresses = resolved.unwrap_or_else(|error| {
+            missing.insert(seed.to_string(), error.to_string());
+            Vec::new()
+        });
         // Nodes that listen on IPv4 cannot answer at the IPv6 addresses of their names.
-        addresses.retain(|it| it.is_ipv4() || config.listen.quic.is_ipv6());
+        addresses.retain(|address| address.is_ipv4() || config.listen.quic.is_ipv6());
         let name = Some(seed).filter(|_| addresses.len() == 1);
         for address in addresses {
-            asking.spawn(ask(dialler.clone(), address, name.cloned()));
+            let label = name.map_or_else(|| format!("{address} of {seed}"), Address::to_string);
+            let answer = ask(dialler.clone(), address, name.cloned());
+            asking.spawn(async move { answer.await.map_err(|error| (label, error.to_string())) });
         }
     }
-    asking.join_all().await.into_iter().collect()
+    let mut answers = BTreeMap::new();
+    for answer in asking.join_all().await {
+        match answer {
+            Ok(answer) => answers.extend([answer]),
+            Err(failure) => missing.extend([failure]),
+        }
+    }
+    if missing.is_empty() {
+        return Ok(answers);
+    }
+    // What follows the semicolon is meant for the sender of a request.
+    let missing = missing.iter().map(|(seed, error)| {
+        let reason = error.split(';').next().unwrap_or_default();
+        format!("{seed} ({reason})")
+    });
+    Err(format!("waiting for {}", missing.collect::<Vec<_>>().join(", ")).into())
 }
 
 /// `name` is a seed that has only this address, and so stays valid if that changes.

@@ -233,6 +233,7 @@ impl Simulation {
             | Update::Hello { .. }
             | Update::Admitted { .. }
             | Update::Confirmed(..)
+            | Update::Obstacle(_)
             | Update::Stop => {}
         }
     }

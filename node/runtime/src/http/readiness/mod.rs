@@ -34,6 +34,7 @@ pub(crate) struct Health {
     state: Mutex<OwnState>,
     certificates: Mutex<CertificateState>,
     names: Mutex<BTreeMap<NodeId, String>>,
+    obstacle: Mutex<Option<String>>,
 }
 
 impl Health {
@@ -44,12 +45,18 @@ impl Health {
             state: Mutex::default(),
             certificates: Mutex::default(),
             names: Mutex::default(),
+            obstacle: Mutex::default(),
         }
     }
 
     /// Records the state of the node apart from its vnodes.
     pub(crate) fn set_state(&self, state: OwnState) {
         *lock(&self.state) = state;
+    }
+
+    /// Records why the node has not formed a cluster yet.
+    pub(crate) fn set_obstacle(&self, obstacle: Option<String>) {
+        *lock(&self.obstacle) = obstacle;
     }
 
     /// Records the state of the certificates.
@@ -80,6 +87,12 @@ impl Health {
         let state = *lock(&self.state);
         let statistics = self.statistics.latest();
         let mut readiness = Readiness::of(state, &statistics);
+        let mut problems = readiness.problems.iter_mut();
+        if let Some(problem) = problems.find(|problem| **problem == Problem::NoCluster)
+            && let Some(obstacle) = lock(&self.obstacle).clone()
+        {
+            *problem = Problem::Unformed(obstacle);
+        }
         let long_log = long_event_log(&statistics, &lock(&self.names));
         readiness.problems.extend(long_log);
         readiness.add_certificates(&lock(&self.certificates));
@@ -124,30 +137,11 @@ impl Readiness {
         ];
         let problems: Vec<Problem> = problems.into_iter().flatten().collect();
         let unusable = catching_up.saturating_add(damaged);
-        let is_tolerable = |problem: &Problem| match problem {
-            Problem::DiskNearlyFull
-            | Problem::RecoversVotes(_)
-            | Problem::LacksVoters(_)
-            | Problem::LongEventLog { .. }
-            | Problem::RenewalRefused(_)
-            | Problem::CertificateEnds { .. } => true,
-            Problem::CatchingUp { .. } | Problem::Damaged(_) => {
-                unusable.saturating_mul(TOLERATED) <= vnodes
-            }
-            Problem::Stopping
-            | Problem::Duplicate
-            | Problem::CertificateExpired { .. }
-            | Problem::NoCluster
-            | Problem::StoreFailed(_)
-            | Problem::DiskFull
-            | Problem::AwaitingLayout
-            | Problem::Guest
-            | Problem::Left
-            | Problem::Removed
-            | Problem::NoVnodes => false,
-        };
+        let are_few_unusable = unusable.saturating_mul(TOLERATED) <= vnodes;
         Self {
-            is_ready: problems.iter().all(is_tolerable),
+            is_ready: problems
+                .iter()
+                .all(|problem| is_tolerable(problem, are_few_unusable)),
             problems,
             vnodes,
             catching_up,
@@ -163,6 +157,31 @@ impl Readiness {
                 self.problems.push(problem);
             }
         }
+    }
+}
+
+/// Returns whether a node is ready although it has a problem.
+fn is_tolerable(problem: &Problem, are_few_unusable: bool) -> bool {
+    match problem {
+        Problem::DiskNearlyFull
+        | Problem::RecoversVotes(_)
+        | Problem::LacksVoters(_)
+        | Problem::LongEventLog { .. }
+        | Problem::RenewalRefused(_)
+        | Problem::CertificateEnds { .. } => true,
+        Problem::CatchingUp { .. } | Problem::Damaged(_) => are_few_unusable,
+        Problem::Stopping
+        | Problem::Duplicate
+        | Problem::CertificateExpired { .. }
+        | Problem::NoCluster
+        | Problem::Unformed(_)
+        | Problem::StoreFailed(_)
+        | Problem::DiskFull
+        | Problem::AwaitingLayout
+        | Problem::Guest
+        | Problem::Left
+        | Problem::Removed
+        | Problem::NoVnodes => false,
     }
 }
 

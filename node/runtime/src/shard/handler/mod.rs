@@ -255,7 +255,7 @@ impl RequestHandler {
             }
             Update::Ring { ring, .. } => self.state.ring = Some(Ring::clone(ring)),
             Update::Cluster(state) => self.tracer.propagates = state.gate.has(Feature::Traces),
-            Update::Health(..) | Update::Serving(_) | Update::Stop => {}
+            Update::Health(..) | Update::Obstacle(_) | Update::Serving(_) | Update::Stop => {}
         }
     }
 
