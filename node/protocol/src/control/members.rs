@@ -17,7 +17,7 @@ use crate::time::{Moment, Time};
 use crdt::Hlc;
 use ring::change::Stage;
 use ring::gossip::{GossipError, GossipEvent, MemberStatus};
-use ring::{Incarnation, Member, MemberState, NodeId, NodeRole, Region};
+use ring::{Address, Incarnation, Member, MemberState, NodeId, NodeRole, Region};
 
 /// What this node knows of its peers beyond gossip.
 #[derive(Debug, Default)]
@@ -26,6 +26,8 @@ pub(super) struct Peers {
     connected: BTreeSet<NodeId>,
     /// The seeds that are asked for all members as soon as they are among those.
     seeds: BTreeSet<NodeId>,
+    /// The address from which this node reaches its peers.
+    local_address: Option<Address>,
     /// When the connection to each of the others ended.
     lost_at: BTreeMap<NodeId, Time>,
     /// The health of the peers as it was last published.
@@ -70,6 +72,19 @@ impl Control {
             self.update(Update::Confirmed(peer, false));
         }
         self.exchange.handle_reachable(now, peer, false);
+    }
+
+    /// Returns whether this node does not know how others can reach it.
+    #[must_use]
+    pub fn lacks_address(&self) -> bool {
+        self.gossip.own().addresses.is_empty()
+    }
+
+    /// Handles the address from which this node reaches a peer. The node announces it if neither
+    /// its configuration nor its cluster has one for it.
+    pub fn handle_local_address(&mut self, now: Moment, address: Address) {
+        self.peers.local_address = Some(address);
+        self.announce(now.time);
     }
 
     /// Handles a gossip message from the process `instance` of a peer. It is cheaper to handle all
@@ -224,10 +239,14 @@ impl Control {
         let mark = self.ring.follower.progress().mark;
         own.layout = mark.map(|mark| mark.layout);
         own.stage = mark.map_or_else(Stage::default, |mark| mark.stage);
-        if own.addresses.is_empty() {
-            // A node that listens on all interfaces does not know its address. `init` was given it.
-            let planned = self.state().and_then(|state| state.members.member(own.id));
+        if let Some(state) = self.state().filter(|_| own.addresses.is_empty()) {
+            // A node that listens on all interfaces does not know its address. The plan of the
+            // cluster has one for each of its first members.
+            let planned = state.members.member(own.id);
             own.addresses = planned.map_or_else(Vec::new, |member| member.addresses.clone());
+            if own.addresses.is_empty() {
+                own.addresses.extend(self.peers.local_address.clone());
+            }
         }
         self.announce_record(now, own);
     }

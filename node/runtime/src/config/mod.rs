@@ -99,7 +99,8 @@ pub struct ListenSection {
     /// Address for health checks and metrics, over HTTP. Port 0 selects a free one.
     pub http: SocketAddr,
     /// Addresses under which others reach the QUIC port, best first. If empty, this is the address
-    /// of `quic`, or if that is unspecified, the address that `starling init` was given.
+    /// of `quic`, or if that is unspecified, the one under which the node was found when the
+    /// cluster formed. A node that joins later uses the one from which it reaches its seed.
     pub advertise: Vec<Address>,
 }
 

@@ -27,7 +27,8 @@ use crate::cluster_file::{StateWriter, WrittenState};
 use crate::config::Config;
 use crate::http::{Health, Metrics};
 use crate::net::{
-    Caller, Closing, GossipMessage, MAX_QUEUED, NetEvent, NodeReply, NodeRequest, Seeds, send_reply,
+    Caller, Closing, GossipMessage, MAX_QUEUED, NetEvent, NodeReply, NodeRequest, Seeds,
+    local_address, send_reply,
 };
 use crate::shard::{Account, LoopEvent, MAX_EVENTS, RequestHandler, Secondaries};
 use protocol::cluster::{ClusterRefusal, ClusterReply, ClusterRequest, Introduction};
@@ -218,6 +219,11 @@ impl EventLoop {
                 frame,
             } => self.handle_reply(caller, from, frame),
             NetEvent::Reachable { peer, connection } => {
+                if self.control.lacks_address()
+                    && let Some(address) = local_address(&self.endpoint, connection.peer_address())
+                {
+                    self.control.handle_local_address(now, address);
+                }
                 let is_seed = self.handler.peers.handle_reachable(peer, connection);
                 self.control.handle_connected(now, peer, is_seed);
             }

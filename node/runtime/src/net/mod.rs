@@ -7,6 +7,7 @@
 mod accept;
 mod event;
 mod gossip_inbox;
+mod local_address;
 mod node_message;
 mod peers;
 mod seeds;
@@ -20,6 +21,7 @@ pub use accept::{Closing, accept_all};
 pub use event::{Caller, ConnectedClient, EventSink, NetEvent};
 pub(crate) use gossip_inbox::MAX_QUEUED;
 pub use gossip_inbox::{GossipMessage, GossipSender, gossip_inbox};
+pub(crate) use local_address::local_address;
 pub use node_message::{NodeReply, NodeRequest, send_reply};
 pub use peers::{Dialler, Peers};
 pub(crate) use seeds::Seeds;

@@ -1,9 +1,9 @@
 //! Who is reachable, and what a node announces of itself.
 
-use super::TestCluster;
+use super::{TestCluster, member, plan};
 use crate::cluster::ClusterRequest;
 use crate::control::Effect;
-use ring::NodeId;
+use ring::{Address, NodeId};
 
 #[test]
 fn a_peer_is_unreachable_without_a_connection_or_while_it_is_down() {
@@ -30,6 +30,33 @@ fn the_hello_is_the_first_message_on_a_connection() {
         panic!("not just one call");
     };
     assert!(matches!(request, ClusterRequest::Hello(_)));
+}
+
+#[test]
+fn nodes_that_listen_on_all_interfaces_get_an_address_from_the_plan_or_from_their_route() {
+    let mut cluster = TestCluster::blank(4);
+    let (now, routed) = (cluster.now, Address::new("10.0.0.1:7401").unwrap());
+    for node in cluster.nodes.values_mut() {
+        let mut own = node.control.gossip.own().clone();
+        own.addresses.clear();
+        node.control
+            .gossip
+            .announce(now.time.since_start(), own)
+            .unwrap();
+        node.control.handle_local_address(now, routed.clone());
+    }
+    // The nodes have met before the plan arrives, and two of them get it from a peer.
+    cluster.pass(5);
+    cluster.request(1, ClusterRequest::Init(plan(3)));
+    cluster.pass(10);
+    for viewer in 1..=4 {
+        let members = &cluster.state(viewer).members;
+        let addresses = |id| &members.member(NodeId(id)).unwrap().addresses;
+        for id in 1..=3 {
+            assert_eq!(*addresses(id), member(id).addresses);
+        }
+        assert_eq!(addresses(4), std::slice::from_ref(&routed));
+    }
 }
 
 #[test]
