@@ -151,7 +151,7 @@
 //! | `Overloaded`, own queue full, throttled | next owner, after a pause, free | the same |
 //! | `Unavailable` | next owner, after a pause, free | next owner, after a pause, free |
 //! | `QuorumNotReached` | next owner, after a pause, free | same node, after a pause, free |
-//! | `NotOwner` | refresh, next owner, free | refresh, next owner, free |
+//! | `NotOwner`, node of another forming | refresh, next owner, free | refresh, next owner, free |
 //! | `UnknownBucket`, but known to the client | refresh, after a pause | refresh, after a pause |
 //! | `NotInitialised`, `ShuttingDown` | next owner, free | next owner, free |
 //! | `DiskFull`, `Storage` | next owner, three times | next owner, three times |
@@ -211,6 +211,7 @@ mod context;
 mod error;
 mod hex;
 mod lock;
+mod notice;
 mod observer;
 mod operation;
 pub mod prelude;
@@ -238,6 +239,7 @@ pub use call::Profile;
 pub use client::{AdminRequest, BucketSize, Client, ClientBuilder, NewBucket, Tls};
 pub use context::{BadContextToken, Context};
 pub use error::{Error, ErrorKind, FailedAttempt};
+pub use notice::Notice;
 pub use observer::{Observation, Observer, OperationEnd};
 pub use routing::{ClusterMap, NodeInfo};
 pub use wire::trace::TraceParent;

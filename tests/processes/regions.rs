@@ -2,12 +2,12 @@
 
 #![cfg(feature = "rocksdb")]
 
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 
 use anyhow::ensure;
 use tokio::task::JoinSet;
 
-use starling::{Client, Kind, Scope};
+use starling::{Client, Kind, Notice, Scope};
 use starling_tests::cluster::{Cluster, Options, PATIENCE, fetch, until};
 use starling_tests::workload::{BUCKETS, Session, Shared, check_history, clients, make_bucket};
 
@@ -81,6 +81,7 @@ async fn a_lost_region_is_omitted_from_a_backup_and_removed() -> anyhow::Result<
         .connect()
         .await?;
     wait_for_move(&west).await?;
+    check_named_region(&cluster).await?;
     west.bucket("stock")
         .bounded_counter("lamp")
         .add(60)
@@ -117,6 +118,7 @@ async fn a_lost_region_is_omitted_from_a_backup_and_removed() -> anyhow::Result<
     });
     ensure!(read.await?.single()?.is_some());
     ensure!(west.bucket("values").get("local").await.is_err());
+    check_far_seed(&cluster).await?;
     // No strong key has changed, so this backup needs no majority of all owners.
     succeed(
         &cluster,
@@ -133,6 +135,33 @@ async fn a_lost_region_is_omitted_from_a_backup_and_removed() -> anyhow::Result<
     .await?;
     remove_west(&cluster, &east).await?;
     cluster.finish()
+}
+
+/// A client uses the region that its URL names, although a seed elsewhere answers.
+async fn check_named_region(cluster: &Cluster) -> anyhow::Result<()> {
+    let connect =
+        async |region| Client::connect_url(&format!("{}&region={region}", cluster.url())).await;
+    until("a client uses the region of its URL", || async {
+        connect("west").await.ok().filter(uses_west)
+    })
+    .await?;
+    let mistyped = connect("wset").await;
+    ensure!(mistyped.is_err_and(|error| error.to_string().contains("are default, west")));
+    Ok(())
+}
+
+/// A client whose first seeds are down says in which region it has ended up.
+async fn check_far_seed(cluster: &Cluster) -> anyhow::Result<()> {
+    let (sender, notices) = mpsc::channel();
+    let builder = cluster.client_builder_in(Some("west"));
+    let builder = builder.on_notice(move |notice| drop(sender.send(notice.clone())));
+    builder
+        .seeds([cluster.nodes()[0].quic().to_string()])
+        .connect()
+        .await?;
+    let notice = notices.try_recv()?;
+    ensure!(matches!(notice, Notice::RegionOfSeed { region, .. } if region.is_default()));
+    Ok(())
 }
 
 async fn remove_west(cluster: &Cluster, east: &Client) -> anyhow::Result<()> {

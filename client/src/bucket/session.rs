@@ -11,6 +11,7 @@ use crate::call::{CallOptions, CallReply, ClientCore};
 use crate::error::{Error, ErrorKind};
 use crate::hex;
 use crate::lock::lock;
+use ring::FormingId;
 use wire::{Outcome, Request, Response, SessionRequest, SessionWork};
 
 /// Operations that build on each other, in one or several processes. [`Session::token`] converts a
@@ -51,6 +52,8 @@ use wire::{Outcome, Request, Response, SessionRequest, SessionWork};
 pub struct Session {
     client: Arc<ClientCore>,
     seen: Arc<Mutex<SeenTokens>>,
+    /// The forming of the cluster when the session began or was resumed.
+    forming: Option<FormingId>,
 }
 
 /// The tokens that nodes have returned, by partition. There are several for one partition only
@@ -60,6 +63,7 @@ type SeenTokens = BTreeMap<u32, Vec<ByteBuf>>;
 impl Session {
     pub(crate) fn new(client: Arc<ClientCore>) -> Self {
         Self {
+            forming: client.map().forming(),
             client,
             seen: Arc::default(),
         }
@@ -69,7 +73,10 @@ impl Session {
         let seen = decode(token);
         let seen = seen.ok_or_else(|| Error::local(ErrorKind::BadContext, DAMAGED))?;
         let seen = Arc::new(Mutex::new(seen));
-        Ok(Self { client, seen })
+        Ok(Self {
+            seen,
+            ..Self::new(client)
+        })
     }
 
     /// Returns a bucket with all its operations in this session.
@@ -101,6 +108,10 @@ impl Session {
     ) -> Result<CallReply, Error> {
         let (bucket, partition_key) = work.bucket_and_partition_key();
         let map = self.client.map();
+        // The new cluster refuses the tokens, but may have other partitions and so get none.
+        if map.is_foreign(self.forming) {
+            return Err(Error::local(ErrorKind::SessionLost, FORMED_AGAIN));
+        }
         let partition = map.ring_partition(bucket, partition_key);
         let sent = self.tokens_to_send(partition)?;
         let is_write = matches!(work, SessionWork::Write(_));
@@ -189,6 +200,8 @@ const MAX_TOKENS: usize = MAX_SESSION_BYTES / 16;
 const VERSION: u8 = 1;
 const DAMAGED: &str = "the session token is damaged or of another version; nothing was sent: start \
                        a new session";
+const FORMED_AGAIN: &str = "the cluster has formed again, and has nothing that this session has \
+                            seen; nothing was sent: start a new session";
 const TOO_LARGE: &str = "the session has become too large; nothing was sent: start a new session";
 
 #[cfg(test)]

@@ -110,10 +110,9 @@ impl ClientCore {
     ) -> Result<Connection, AttemptError> {
         let before = self.clock.now();
         let map = self.map();
-        let addresses = map.node(node).map_or(&[][..], |info| &info.addresses);
         let connection = self
             .connections
-            .connection(map.cluster(), node, addresses, timing.connect)
+            .connection(&map, node, timing.connect)
             .await
             .map_err(|error| {
                 AttemptError::new(node, error.cause, Outcome::NotApplied, error.message)

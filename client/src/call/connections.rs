@@ -3,19 +3,26 @@
 //!
 //! Connecting runs in its own task. If the caller stops waiting, the task goes on, so the next
 //! caller finds the connection ready or nearly so. There is at most one such task for each node.
+//!
+//! A new connection first asks for the node's forming. The certificate does not tell, and a node of
+//! another forming would accept writes that the client's cluster never sees.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use bytes::BytesMut;
 use tokio::sync::watch;
 
 use crate::lock::lock;
 use crate::retry::Cause;
-use ring::{ClusterId, NodeId};
+use crate::routing::ClusterMap;
+use ring::{ClusterId, FormingId, NodeId};
 use transport::{
     Alpn, CloseCode, ConnectError, Connection, Connector, EndpointConfig, Expect, TransportError,
 };
+use wire::{FailureKind, Forming, Request, Response};
 
 /// The connections of one client.
 #[derive(Debug)]
@@ -24,10 +31,18 @@ pub(super) struct Connections {
     nodes: Mutex<BTreeMap<NodeId, watch::Receiver<ConnectionState>>>,
 }
 
+/// A connection to a node that belongs to some forming of the cluster.
+#[derive(Debug, Clone)]
+pub(super) struct NodeConnection {
+    pub(super) connection: Connection,
+    /// `None` if the node is too old to tell.
+    pub(super) forming: Option<Forming>,
+}
+
 #[derive(Debug, Clone)]
 enum ConnectionState {
     Connecting,
-    Ready(Connection),
+    Ready(NodeConnection),
     Failed(NodeError),
 }
 
@@ -46,15 +61,30 @@ impl Connections {
         })
     }
 
-    /// Returns the connection to a node. Opens it if there is none, and waits at most for `wait`.
+    /// Returns the connection to a node of the map's forming. Opens it if there is none, and waits
+    /// at most for `wait`.
     pub(super) async fn connection(
         self: &Arc<Self>,
-        cluster: ClusterId,
+        map: &ClusterMap,
         node: NodeId,
-        addresses: &[String],
         wait: Duration,
     ) -> Result<Connection, NodeError> {
-        let mut state = match self.ready_or_connecting(cluster, node, addresses) {
+        let found = self.connection_in_any_forming(map, node, wait).await?;
+        if map.is_foreign(found.forming_id()) {
+            return Err(NodeError::other_forming(&map.name_of(node)));
+        }
+        Ok(found.connection)
+    }
+
+    /// Does the same, whichever forming the node belongs to.
+    pub(super) async fn connection_in_any_forming(
+        self: &Arc<Self>,
+        map: &ClusterMap,
+        node: NodeId,
+        wait: Duration,
+    ) -> Result<NodeConnection, NodeError> {
+        let addresses = map.node(node).map_or(&[][..], |info| &info.addresses);
+        let mut state = match self.ready_or_connecting(map.cluster(), node, addresses) {
             Ok(connection) => return Ok(connection),
             Err(state) => state,
         };
@@ -82,7 +112,7 @@ impl Connections {
         &self,
         seed: &str,
         cluster: Option<ClusterId>,
-    ) -> Result<(NodeId, Connection), NodeError> {
+    ) -> Result<(NodeId, NodeConnection), NodeError> {
         let expect = cluster.map(|cluster| Expect {
             cluster,
             node: None,
@@ -90,6 +120,7 @@ impl Connections {
         let connection = self.connector.connect(seed, Alpn::Client, expect).await?;
         match connection.peer().and_then(|peer| peer.node()) {
             Some(node) => {
+                let connection = NodeConnection::open(connection).await?;
                 let ready = ConnectionState::Ready(connection.clone());
                 lock(&self.nodes).insert(node, watch::channel(ready).1);
                 Ok((node, connection))
@@ -99,6 +130,11 @@ impl Connections {
                 Err(NodeError::new(Cause::Denied, message))
             }
         }
+    }
+
+    /// Returns the addresses behind a name. There are none if it cannot be resolved.
+    pub(super) async fn resolve(&self, address: &str) -> Vec<SocketAddr> {
+        self.connector.resolve(address).await.unwrap_or_default()
     }
 
     /// Opens a new connection for the next call. Calls in flight keep the old one until they end.
@@ -129,12 +165,12 @@ impl Connections {
         cluster: ClusterId,
         node: NodeId,
         addresses: &[String],
-    ) -> Result<Connection, watch::Receiver<ConnectionState>> {
+    ) -> Result<NodeConnection, watch::Receiver<ConnectionState>> {
         let mut nodes = lock(&self.nodes);
         if let Some(receiver) = nodes.get(&node) {
             match &*receiver.borrow() {
-                ConnectionState::Ready(connection) if !connection.is_closed() => {
-                    return Ok(connection.clone());
+                ConnectionState::Ready(ready) if !ready.connection.is_closed() => {
+                    return Ok(ready.clone());
                 }
                 ConnectionState::Connecting if receiver.has_changed().is_ok() => {
                     return Err(receiver.clone());
@@ -158,12 +194,42 @@ impl Connections {
             };
             let connector = &connections.connector;
             let connected = connector.connect_any(&addresses, Alpn::Client, Some(expect));
-            let connected = connected.await.map_err(NodeError::from);
+            let connected = match connected.await {
+                Ok(connection) => NodeConnection::open(connection).await,
+                Err(error) => Err(error.into()),
+            };
             sender.send_replace(
                 connected.map_or_else(ConnectionState::Failed, ConnectionState::Ready),
             );
         });
         Err(receiver)
+    }
+}
+
+impl NodeConnection {
+    /// Asks the node at the other end of a new connection for its forming.
+    async fn open(connection: Connection) -> Result<Self, NodeError> {
+        let forming = match fetch(&connection, &Request::Forming).await {
+            Ok(Response::Forming(forming)) => Some(forming),
+            Ok(_) => return Err(NodeError::new(Cause::Unreadable, BAD_FORMING)),
+            Err(error) => match error.cause {
+                // An older node does not know this request.
+                Cause::Failed(FailureKind::BadRequest) => None,
+                // No operation was sent, so the next owner is as good as this one.
+                Cause::ConnectionLost | Cause::NoAnswer => {
+                    return Err(NodeError::new(Cause::Unreachable, error.message));
+                }
+                _ => return Err(error),
+            },
+        };
+        Ok(Self {
+            connection,
+            forming,
+        })
+    }
+
+    pub(super) fn forming_id(&self) -> Option<FormingId> {
+        self.forming.map(|forming| forming.id)
     }
 }
 
@@ -173,6 +239,15 @@ impl NodeError {
             cause,
             message: message.into(),
         }
+    }
+
+    /// Returns the error for a node or seed of another forming.
+    pub(super) fn other_forming(name: &str) -> Self {
+        let message = format!(
+            "{name} belongs to another forming of the cluster, and counts as down; nothing was \
+             sent: see `starling status`"
+        );
+        Self::new(Cause::OtherForming, message)
     }
 
     fn interrupted(node: NodeId) -> Self {
@@ -191,3 +266,29 @@ impl From<ConnectError> for NodeError {
         Self::new(cause, error.to_string())
     }
 }
+
+/// Sends a request on one connection, without retries.
+pub(super) async fn fetch(
+    connection: &Connection,
+    request: &Request,
+) -> Result<Response, NodeError> {
+    let mut body = BytesMut::new();
+    wire::encode(request, &mut body)
+        .map_err(|error| NodeError::new(Cause::TooLarge, error.to_string()))?;
+    let reply = connection
+        .call(body.freeze(), ANSWER_TIMEOUT)
+        .await
+        .map_err(|error| NodeError::new(Cause::of(&error), error.to_string()))?;
+    match wire::decode_response(&reply) {
+        Ok(Response::Failed(failure)) => {
+            Err(NodeError::new(Cause::Failed(failure.kind), failure.message))
+        }
+        Ok(response) => Ok(response),
+        Err(error) => Err(NodeError::new(Cause::Unreadable, error.to_string())),
+    }
+}
+
+/// How long one node may take to answer.
+pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+const BAD_FORMING: &str =
+    "the node did not say which cluster it belongs to; nothing was sent: check the node's version";

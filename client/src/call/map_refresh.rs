@@ -2,41 +2,54 @@
 //!
 //! The client asks for the map every [`REFRESH_INTERVAL`], and at once when a failure suggests that
 //! the cluster has changed. This module also probes the nodes that the client avoids.
+//!
+//! The client stays with its forming while any node of that answers. If none does, and most of its
+//! nodes or most seeds answer for one other forming, the cluster has formed again.
 
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use bytes::BytesMut;
-
 use super::ClientCore;
-use super::connections::{Connections, NodeError};
+use super::connections::{ANSWER_TIMEOUT, NodeConnection, NodeError, fetch};
 use crate::error::{Error, ErrorKind};
-use crate::lock::lock;
 use crate::retry::Cause;
 use crate::routing::ClusterMap;
-use ring::{ClusterId, NodeId};
-use transport::Connection;
+use ring::NodeId;
 use transport::race::first_success;
 use wire::{Request, Response};
 
-type MapFuture = Pin<Box<dyn Future<Output = Result<ClusterMap, NodeError>> + Send>>;
+type MapFuture = Pin<Box<dyn Future<Output = Result<ClusterMap, Miss>> + Send>>;
+
+/// Why a node or seed has no map for this client.
+struct Miss {
+    error: NodeError,
+    /// The map of another forming, if it has that.
+    foreign: Option<(Source, Box<ClusterMap>)>,
+}
+
+/// Who was asked for a map.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    Node,
+    Seed,
+}
 
 impl ClientCore {
-    /// Refreshes the map, unless another call has just done so.
+    /// Refreshes the map, unless another call has just done so. Waits for one that is doing it.
     pub(crate) async fn refresh_if_due(self: &Arc<Self>, hint: Option<NodeId>) {
-        let now = self.clock.now();
-        {
-            let mut refreshed = lock(&self.refreshed);
-            if refreshed.is_some_and(|then| now.saturating_sub(then) < SHORTEST_INTERVAL) {
-                return;
-            }
-            *refreshed = Some(now);
+        let asked = self.clock.now();
+        let mut refreshed = self.refreshed.lock().await;
+        if refreshed.is_some_and(|then| asked.saturating_sub(then) < SHORTEST_INTERVAL) {
+            return;
         }
+        // Also noted first, because the caller may stop waiting.
+        *refreshed = Some(self.clock.now());
         if let Err(error) = self.refresh(hint).await {
             tracing::debug!(%error, "the map of the cluster was not refreshed");
         }
+        *refreshed = Some(self.clock.now());
     }
 
     /// Asks for the map until a node answers: first the node that hinted at a change, then healthy
@@ -55,24 +68,47 @@ impl ClientCore {
             fetched
         });
         let of_seeds = self.seeds.iter().map(|seed| {
-            let (client, seed, cluster) = (Arc::clone(self), seed.clone(), map.cluster());
-            let fetched: MapFuture = Box::pin(async move {
-                let dialled = client.connections.dial_seed(&seed, Some(cluster)).await?;
-                fetch_map(&dialled.1, Some(cluster)).await
-            });
+            let (client, seed) = (Arc::clone(self), seed.clone());
+            let fetched: MapFuture = Box::pin(async move { client.fetch_map_of_seed(&seed).await });
             fetched
         });
         let all: Vec<_> = of_nodes.chain(of_seeds).collect();
-        match first_success(all).await {
+        let misses = match first_success(all).await {
             Ok(fresh) => {
                 self.change_map(|map| map.joined(fresh));
-                Ok(())
+                return Ok(());
             }
-            Err(errors) => {
-                let reasons: Vec<_> = errors.into_iter().map(|error| error.message).collect();
-                Err(Error::local(ErrorKind::Unreachable, reasons.join("; ")))
+            Err(misses) => misses,
+        };
+        let Some(successor) = self.successor(&map, &misses) else {
+            let reasons: Vec<_> = misses.into_iter().map(|miss| miss.error.message).collect();
+            return Err(Error::local(ErrorKind::Unreachable, reasons.join("; ")));
+        };
+        self.change_map(|current| {
+            // Another refresh may have been faster.
+            if current.forming() == map.forming() {
+                successor.clone().in_region(current.home().clone())
+            } else {
+                current.clone()
             }
-        }
+        });
+        Ok(())
+    }
+
+    /// Returns the map of the forming that has taken the place of the one in `map`. A single node
+    /// that has formed a cluster by accident does not, while the others are unreachable.
+    fn successor<'a>(&self, map: &ClusterMap, misses: &'a [Miss]) -> Option<&'a ClusterMap> {
+        let foreign = || misses.iter().filter_map(|miss| miss.foreign.as_ref());
+        let has_majority = |candidate: &ClusterMap, source: Source, all: usize| {
+            let agreeing = foreign().filter(|(asked, other)| {
+                *asked == source && other.forming() == candidate.forming()
+            });
+            agreeing.count() * 2 > all
+        };
+        foreign().map(|(_, other)| &**other).find(|candidate| {
+            has_majority(candidate, Source::Node, map.nodes().count())
+                || has_majority(candidate, Source::Seed, self.seeds.len())
+        })
     }
 
     /// Avoids a node after a failed call, and refreshes the map, since the cluster may have
@@ -95,70 +131,56 @@ impl ClientCore {
         true
     }
 
-    async fn fetch_map_of(self: &Arc<Self>, node: NodeId) -> Result<ClusterMap, NodeError> {
+    async fn fetch_map_of(&self, node: NodeId) -> Result<ClusterMap, Miss> {
         let map = self.map();
-        let addresses = map.node(node).map_or(&[][..], |info| &info.addresses);
-        let cluster = map.cluster();
         let connection = self
             .connections
-            .connection(cluster, node, addresses, ANSWER_TIMEOUT)
-            .await?;
-        fetch_map(&connection, Some(cluster)).await
+            .connection_in_any_forming(&map, node, ANSWER_TIMEOUT);
+        let fresh = fetch_map(&connection.await?).await?;
+        self.of_own_forming(fresh, Source::Node, &map.name_of(node))
+    }
+
+    async fn fetch_map_of_seed(&self, seed: &str) -> Result<ClusterMap, Miss> {
+        let cluster = self.map().cluster();
+        let (_, connection) = self.connections.dial_seed(seed, Some(cluster)).await?;
+        self.of_own_forming(fetch_map(&connection).await?, Source::Seed, seed)
+    }
+
+    fn of_own_forming(
+        &self,
+        fresh: ClusterMap,
+        source: Source,
+        name: &str,
+    ) -> Result<ClusterMap, Miss> {
+        if !self.map().is_foreign(fresh.forming()) {
+            return Ok(fresh);
+        }
+        Err(Miss {
+            error: NodeError::other_forming(name),
+            foreign: Some((source, Box::new(fresh))),
+        })
     }
 }
 
-/// Fetches the map from the first seed that has one, and the nodes that this seed cannot reach.
-/// Asks the seeds one shortly after the other.
-pub(super) async fn first_map(
-    connections: &Arc<Connections>,
-    seeds: &[String],
-) -> Result<(ClusterMap, Vec<NodeId>), Error> {
-    let asked = seeds.iter().map(|seed| {
-        let (connections, seed) = (Arc::clone(connections), seed.clone());
-        async move {
-            let (_, connection) = connections.dial_seed(&seed, None).await?;
-            let cluster = connection.peer().map(|peer| peer.cluster);
-            let map = fetch_map(&connection, cluster);
-            let (map, unreachable) = tokio::join!(map, fetch_unreachable(&connection));
-            Ok::<_, NodeError>((map?, unreachable))
+impl From<NodeError> for Miss {
+    fn from(error: NodeError) -> Self {
+        Self {
+            error,
+            foreign: None,
         }
-    });
-    let errors = match first_success(asked.collect::<Vec<_>>()).await {
-        Ok(found) => return Ok(found),
-        Err(errors) => errors,
-    };
-    let mut reasons = Vec::new();
-    let mut kind = ErrorKind::Unreachable;
-    for error in errors {
-        match error.cause {
-            Cause::Denied => kind = ErrorKind::Denied,
-            Cause::Failed(failure) => kind = failure.into(),
-            Cause::Unreadable => kind = ErrorKind::Protocol,
-            Cause::Unreachable
-            | Cause::ConnectionLost
-            | Cause::NoAnswer
-            | Cause::QueueFull
-            | Cause::TooLarge => {}
-        }
-        reasons.push(error.message);
     }
-    let message = format!("no seed accepts this client: {}", reasons.join("; "));
-    Err(Error::local(kind, message))
 }
 
 /// Asks the node at the other end of a connection for its map.
-async fn fetch_map(
-    connection: &Connection,
-    cluster: Option<ClusterId>,
-) -> Result<ClusterMap, NodeError> {
-    let Response::Topology(topology) = fetch(connection, &Request::Topology).await? else {
+pub(super) async fn fetch_map(node: &NodeConnection) -> Result<ClusterMap, NodeError> {
+    let Response::Topology(topology) = fetch(&node.connection, &Request::Topology).await? else {
         return Err(NodeError::new(Cause::Unreadable, BAD_MAP));
     };
     let map = ClusterMap::from_topology(topology).map_err(|error| {
         let message = format!("{BAD_MAP} ({})", error.reason);
         NodeError::new(Cause::Unreadable, message)
     })?;
-    match cluster {
+    match node.connection.peer().map(|peer| peer.cluster) {
         Some(cluster) if cluster != map.cluster() => {
             let found = map.cluster();
             let message = format!(
@@ -167,34 +189,7 @@ async fn fetch_map(
             );
             Err(NodeError::new(Cause::Denied, message))
         }
-        _ => Ok(map),
-    }
-}
-
-/// Asks which members the node at the other end cannot reach. An older node does not know this
-/// request; the list is then empty.
-async fn fetch_unreachable(connection: &Connection) -> Vec<NodeId> {
-    match fetch(connection, &Request::Unreachable).await {
-        Ok(Response::Unreachable(nodes)) => nodes.into_iter().map(NodeId).collect(),
-        Ok(_) | Err(_) => Vec::new(),
-    }
-}
-
-/// Sends a request on one connection, without retries.
-async fn fetch(connection: &Connection, request: &Request) -> Result<Response, NodeError> {
-    let mut body = BytesMut::new();
-    wire::encode(request, &mut body)
-        .map_err(|error| NodeError::new(Cause::TooLarge, error.to_string()))?;
-    let reply = connection
-        .call(body.freeze(), ANSWER_TIMEOUT)
-        .await
-        .map_err(|error| NodeError::new(Cause::of(&error), error.to_string()))?;
-    match wire::decode_response(&reply) {
-        Ok(Response::Failed(failure)) => {
-            Err(NodeError::new(Cause::Failed(failure.kind), failure.message))
-        }
-        Ok(response) => Ok(response),
-        Err(error) => Err(NodeError::new(Cause::Unreadable, error.to_string())),
+        _ => Ok(map.of_forming(node.forming_id())),
     }
 }
 
@@ -221,7 +216,7 @@ async fn probe(client: Weak<ClientCore>, node: NodeId, mut pause: Duration) {
                 client.change_map(|map| map.joined(fresh));
                 true
             }
-            Err(error) => {
+            Err(Miss { error, .. }) => {
                 tracing::debug!(%node, reason = error.message, "a probe failed");
                 client.connections.forget(node);
                 false
@@ -239,5 +234,3 @@ const BAD_MAP: &str =
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 /// The map is not refreshed more often than this, however many calls ask for it.
 const SHORTEST_INTERVAL: Duration = Duration::from_millis(100);
-/// How long one node may take to answer.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);

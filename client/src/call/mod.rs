@@ -16,6 +16,7 @@ mod profile;
 mod progress;
 mod request;
 mod run;
+mod seeds;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -29,14 +30,16 @@ use crate::admission::Admission;
 use crate::clock::{self, Clock};
 use crate::error::{Error, ErrorKind};
 use crate::lock::lock;
+use crate::notice::{Notice, NoticeListener};
 use crate::observer::OptionalObserver;
 use crate::operation::FIRST_SEQUENCE;
 use crate::retry::Budget;
 use crate::routing::{ClusterMap, Ranking};
 use connections::Connections;
-use map_refresh::{first_map, refresh_regularly};
+use map_refresh::refresh_regularly;
 use poll::PollLanes;
-use ring::{NodeId, Zone};
+use ring::{NodeId, Region, Zone};
+use seeds::first_map;
 use transport::EndpointConfig;
 use wire::OperationId;
 
@@ -55,13 +58,14 @@ pub(crate) struct ClientCore {
     budget: Mutex<Budget>,
     profile: Profile,
     observer: OptionalObserver,
+    listener: NoticeListener,
     /// The nodes that cannot trace, and when to try again.
     untraced: Mutex<BTreeMap<NodeId, Duration>>,
     app_name: String,
     place: Place,
     seeds: Vec<String>,
-    /// When the map was last refreshed.
-    refreshed: Mutex<Option<Duration>>,
+    /// When the map was last refreshed. Locked during a refresh.
+    refreshed: tokio::sync::Mutex<Option<Duration>>,
     /// The first 128 bits of all operation ids.
     id: (u64, u64),
     sequence: AtomicU64,
@@ -71,6 +75,8 @@ pub(crate) struct ClientCore {
 
 /// Which owners a client asks.
 pub(crate) struct Place {
+    /// The region whose owners are asked. `None` for that of the seed.
+    pub(crate) region: Option<Region>,
     /// The zone whose owners are asked first.
     pub(crate) zone: Option<Zone>,
     /// Whether it may ask those of other regions.
@@ -86,12 +92,17 @@ impl ClientCore {
         place: Place,
         profile: Profile,
         observer: OptionalObserver,
+        listener: NoticeListener,
     ) -> Result<Arc<Self>, Error> {
         let connections = Connections::new(config);
         let connections =
             connections.map_err(|error| Error::local(ErrorKind::Setup, error.to_string()))?;
         let connections = Arc::new(connections);
-        let (map, mut unreachable) = first_map(&connections, &seeds).await?;
+        let region = place.region.as_ref();
+        let (map, mut unreachable) = first_map(&connections, &seeds, region, &listener).await?;
+        if let Some(notice) = other_region(&map) {
+            listener.report(&notice);
+        }
         tracing::debug!(app = app_name, cluster = %map.cluster(), "connected");
         unreachable.retain(|&node| map.node(node).is_some());
         let id = clock::random_client_id().map_err(|error| {
@@ -109,11 +120,12 @@ impl ClientCore {
             budget: Mutex::new(Budget::new(clock.now())),
             profile,
             observer,
+            listener,
             untraced: Mutex::default(),
             app_name,
             place,
             seeds,
-            refreshed: Mutex::new(None),
+            refreshed: tokio::sync::Mutex::new(None),
             id,
             sequence: AtomicU64::new(FIRST_SEQUENCE),
             refresh_task: Mutex::new(None),
@@ -151,10 +163,22 @@ impl ClientCore {
         Arc::clone(&self.map.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Replaces the map with the result of `change`.
+    /// Replaces the map with the result of `change`, and reports if that moves the client.
     pub(crate) fn change_map(&self, change: impl FnOnce(&ClusterMap) -> ClusterMap) {
         let mut map = self.map.write().unwrap_or_else(PoisonError::into_inner);
-        *map = Arc::new(change(&map));
+        let after = Arc::new(change(&map));
+        let before = std::mem::replace(&mut *map, Arc::clone(&after));
+        drop(map);
+        if let (Some(old), Some(new)) = (before.forming(), after.forming())
+            && old != new
+        {
+            self.listener.report(&Notice::FormedAgain { old, new });
+        }
+        if before.serving_region() != after.serving_region()
+            && let Some(notice) = other_region(&after)
+        {
+            self.listener.report(&notice);
+        }
     }
 
     /// Removes a dropped bucket from the map, so that no call waits for the nodes to learn of it.
@@ -187,4 +211,12 @@ impl Drop for ClientCore {
             task.abort();
         }
     }
+}
+
+/// Returns a notice if the requests of a client go to another region than its own.
+fn other_region(map: &ClusterMap) -> Option<Notice> {
+    (map.serving_region() != map.home()).then(|| Notice::OtherRegion {
+        home: map.home().clone(),
+        serving: map.serving_region().clone(),
+    })
 }

@@ -84,12 +84,7 @@ impl ClientCore {
         let mut request = Request::Watch(poll);
         set_times(&mut request, timeout, None);
         let map = self.map();
-        let addresses = map.node(node).map_or(&[][..], |info| &info.addresses);
-        let (cause, code, message) = match lane
-            .0
-            .connection(map.cluster(), node, addresses, CONNECT)
-            .await
-        {
+        let (cause, code, message) = match lane.0.connection(&map, node, CONNECT).await {
             Ok(connection) => match self
                 .transmit(node, &connection, &request, Envelope::default(), timeout)
                 .await

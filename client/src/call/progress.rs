@@ -113,6 +113,7 @@ impl CallProgress {
             code,
         } = best.unwrap_or(last);
         let unreachable = log.unreachable_message(options.access);
+        let unreachable = unreachable.filter(|_| report.cause != Cause::OtherForming);
         let message = unreachable.unwrap_or_else(|| message.clone());
         // The message may say that nothing was written, which holds only for its own attempt.
         let message = match (report.outcome, retry.outcome()) {
@@ -146,7 +147,7 @@ impl CallProgress {
 impl From<Cause> for ErrorKind {
     fn from(cause: Cause) -> Self {
         match cause {
-            Cause::Unreachable => Self::Unreachable,
+            Cause::Unreachable | Cause::OtherForming => Self::Unreachable,
             Cause::Denied => Self::Denied,
             Cause::ConnectionLost => Self::ConnectionLost,
             Cause::NoAnswer => Self::Timeout,

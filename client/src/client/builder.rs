@@ -8,8 +8,9 @@ use std::time::Duration;
 use super::Client;
 use crate::call::{ClientCore, Place, Profile};
 use crate::error::{Error, ErrorKind};
+use crate::notice::{Notice, NoticeListener};
 use crate::observer::{Observer, OptionalObserver};
-use ring::Zone;
+use ring::{Region, Zone};
 use transport::{EndpointConfig, Expiry, Identity, IdentityError, Limits, Pem, TrustRoots};
 
 /// The settings of a client that is not connected yet.
@@ -19,10 +20,12 @@ pub struct ClientBuilder {
     seeds: Vec<String>,
     tls: Option<Tls>,
     app_name: String,
+    region: Option<String>,
     zone: Option<String>,
     fails_over: bool,
     profile: Profile,
     observer: OptionalObserver,
+    listener: NoticeListener,
     limits: Limits,
 }
 
@@ -45,10 +48,12 @@ impl ClientBuilder {
             seeds: Vec::new(),
             tls: None,
             app_name: String::new(),
+            region: None,
             zone: None,
             fails_over: false,
             profile: Profile::new(),
             observer: OptionalObserver::default(),
+            listener: NoticeListener::default(),
             limits,
         }
     }
@@ -67,6 +72,13 @@ impl ClientBuilder {
         self
     }
 
+    /// Sets the region in which this program runs. Requests go there, whichever seed answers.
+    /// Without it, the client stays in the region of the seed that answers first.
+    pub fn region(mut self, region: impl Into<String>) -> Self {
+        self.region = Some(region.into());
+        self
+    }
+
     /// Sets the zone in which this program runs. Requests then go to an owner in that zone while it
     /// is healthy, except for writes whose result depends on their coordinator.
     pub fn zone(mut self, zone: impl Into<String>) -> Self {
@@ -75,7 +87,7 @@ impl ClientBuilder {
     }
 
     /// Lets requests go to another region while most owners of their key are unreachable in the
-    /// region of the seed. A read there may miss a write that succeeded here shortly before.
+    /// client's region. A read there may miss a write that succeeded here shortly before.
     pub fn failover(mut self, is_allowed: bool) -> Self {
         self.fails_over = is_allowed;
         self
@@ -111,6 +123,12 @@ impl ClientBuilder {
         self
     }
 
+    /// Sets a function that is called with each [`Notice`]. It should return quickly.
+    pub fn on_notice(mut self, listener: impl Fn(&Notice) + Send + Sync + 'static) -> Self {
+        self.listener = NoticeListener(Some(Arc::new(listener)));
+        self
+    }
+
     /// Sets the limits of each connection.
     pub fn limits(mut self, limits: Limits) -> Self {
         self.limits = limits;
@@ -130,7 +148,8 @@ impl ClientBuilder {
     ///
     /// # Errors
     /// If the settings or certificates are unusable, or if no seed answers with a map. The error
-    /// lists what happened at each seed.
+    /// lists what happened at each seed. Also if the cluster lacks the region that was named, or if
+    /// the seeds are known to lead to several formings and none has most of them.
     pub async fn connect(self) -> Result<Client, Error> {
         let setup = |message: &str| Err(Error::local(ErrorKind::Setup, message));
         let Some(tls) = &self.tls else {
@@ -150,12 +169,22 @@ impl ClientBuilder {
         };
         let zone = self.zone.map(Zone::new).transpose();
         let zone = zone.map_err(|error| Error::local(ErrorKind::Setup, error.to_string()))?;
+        let region = self.region.map(Region::new).transpose();
+        let region = region.map_err(|error| Error::local(ErrorKind::Setup, error.to_string()))?;
         let place = Place {
+            region,
             zone,
             fails_over: self.fails_over,
         };
-        let (profile, observer) = (self.profile, self.observer);
-        let core = ClientCore::start(&config, self.seeds, self.app_name, place, profile, observer);
+        let core = ClientCore::start(
+            &config,
+            self.seeds,
+            self.app_name,
+            place,
+            self.profile,
+            self.observer,
+            self.listener,
+        );
         Ok(Client { core: core.await? })
     }
 }

@@ -20,7 +20,7 @@ use crate::bucket::{Bucket, Bulk};
 use crate::call::ClientCore;
 use crate::error::Error;
 use crate::routing::{ClusterMap, NodeInfo};
-use wire::{Key, OperationId};
+use wire::{ForeignNode, Key, OperationId};
 
 pub use admin::AdminRequest;
 pub use buckets::{BucketSize, NewBucket};
@@ -50,8 +50,8 @@ impl Client {
 
     /// Connects to the cluster that a URL names:
     /// `starling://host:port,host:port/?ca=FILE&cert=FILE&key=FILE`. The default port is 7401. The
-    /// parameters `timeout` (such as `800ms`; or `timeout_ms=800`) and `app` are optional. Special
-    /// characters are escaped with `%`.
+    /// parameters `timeout` (such as `800ms`; or `timeout_ms=800`), `app`, `region`, `zone` and
+    /// `failover` are optional. Special characters are escaped with `%`.
     ///
     /// # Errors
     /// If the URL is malformed, a file is unusable, and as for [`ClientBuilder::connect`].
@@ -135,6 +135,12 @@ impl Client {
     /// If no node answers.
     pub async fn refresh(&self) -> Result<(), Error> {
         self.core.refresh(None).await
+    }
+
+    /// Asks the seeds that are not members for their [forming](ClusterMap::forming), and returns
+    /// those that belong to another one. Waits up to a second for seeds that are down.
+    pub async fn foreign_seeds(&self) -> Vec<ForeignNode> {
+        self.core.foreign_seeds().await
     }
 
     /// Closes the connections, so that the nodes need not wait for a timeout. Operations in flight

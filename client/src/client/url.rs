@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   starling://host:port,host:port/?ca=FILE&cert=FILE&key=FILE&timeout=800ms&app=NAME
-//!       &zone=ZONE&failover=true
+//!       &region=REGION&zone=ZONE&failover=true
 //! ```
 //!
 //! White space around the URL is ignored, because a URL from a file usually ends with a line break.
@@ -42,6 +42,7 @@ pub(super) fn parse(url: &str) -> Result<ClientBuilder, Error> {
             "cert" => files.cert = Some(value),
             "key" => files.key = Some(value),
             "app" => builder = builder.app_name(value),
+            "region" => builder = builder.region(value),
             "zone" => builder = builder.zone(value),
             "failover" => {
                 let is_allowed = value

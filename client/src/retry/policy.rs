@@ -10,6 +10,8 @@ pub(crate) enum Cause {
     Unreachable,
     /// The node refused the client's certificate, or the client refused the node's.
     Denied,
+    /// The node belongs to another forming of the cluster. Nothing was sent.
+    OtherForming,
     /// The connection was lost after the request was sent.
     ConnectionLost,
     /// No answer came in time.
@@ -68,7 +70,8 @@ impl Cause {
     pub(crate) fn weight(self) -> u8 {
         match self {
             Self::Unreachable => 0,
-            Self::Failed(
+            Self::OtherForming
+            | Self::Failed(
                 FailureKind::NotInitialised | FailureKind::ShuttingDown | FailureKind::NotOwner,
             ) => 1,
             Self::QueueFull | Self::ConnectionLost | Self::NoAnswer => 2,
@@ -114,6 +117,8 @@ pub(crate) fn policy(cause: Cause, access: Access) -> RetryPolicy {
         (Cause::Unreachable, Access::Read | Access::Write) => NEXT_OWNER.free().avoiding(),
         // Only this node's certificate may be wrong, so a few other nodes are asked.
         (Cause::Denied, Access::Read | Access::Write) => NEXT_OWNER.free().avoiding().at_most(2),
+        // The node counts as down, unless the whole cluster has formed again.
+        (Cause::OtherForming, Access::Read | Access::Write) => REFRESH_MAP.avoiding(),
         // Any owner can answer a read.
         (Cause::ConnectionLost | Cause::NoAnswer, Access::Read) => NEXT_OWNER.avoiding(),
         // The node may have applied the write. If so, it recognises the operation and creates no

@@ -6,11 +6,11 @@ mod ranking;
 mod tests;
 mod write_affinity;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ring::{
-    BucketId, ClusterId, Layout, LayoutId, NodeId, NodeRole, PartitionId, PreferenceList, Region,
-    ReplicaCount, Ring,
+    BucketId, ClusterId, FormingId, Layout, LayoutId, NodeId, NodeRole, PartitionId,
+    PreferenceList, Region, ReplicaCount, Ring,
 };
 use wire::{AllRegions, Bucket as BucketProperties, Key, MemberAddress, Topology, WriteRequest};
 
@@ -35,8 +35,10 @@ pub struct ClusterMap {
     ring: Ring,
     /// `None` while no member has a region.
     all_regions: Option<Ring>,
-    /// The region of the first seed that answered.
+    /// The region that was named, or else that of the first seed that answered.
     home: Region,
+    /// `None` while only older nodes have answered.
+    forming: Option<FormingId>,
     nodes: BTreeMap<NodeId, NodeInfo>,
     buckets: BTreeMap<String, BucketProperties>,
 }
@@ -75,6 +77,7 @@ impl ClusterMap {
             ring: ring_of(&topology.layout)?,
             all_regions,
             home,
+            forming: None,
             nodes: nodes.map(|node| (node.node, node)).collect(),
             buckets: buckets
                 .map(|bucket| (bucket.name.clone(), bucket))
@@ -82,17 +85,28 @@ impl ClusterMap {
         })
     }
 
+    /// Returns this map as that of a forming.
+    pub(crate) fn of_forming(self, forming: Option<FormingId>) -> Self {
+        Self { forming, ..self }
+    }
+
+    /// Returns this map for a client in another region.
+    pub(crate) fn in_region(self, home: Region) -> Self {
+        let ring = self.ring_in(&home);
+        Self { ring, home, ..self }
+    }
+
     /// Combines two maps: the newer ring, the members with the addresses of `other`, and the
-    /// buckets of both. No bucket is removed, because a node may not know all of them yet.
+    /// buckets of both. No bucket is removed, because a node may not know all of them yet. Nothing
+    /// is taken from a map of another forming.
     pub(crate) fn joined(&self, other: Self) -> Self {
+        if self.is_foreign(other.forming) {
+            return self.clone();
+        }
         let is_newer = other.all_regions().layout().id() >= self.all_regions().layout().id();
         let newest = if is_newer { &other } else { self };
         // Any node may have answered, and has described its own region.
-        let own = newest.all_regions.as_ref().and_then(|all| {
-            let layout = all.layout().for_clients_in(&self.home).ok()?;
-            Some(Ring::new(all.cluster(), layout))
-        });
-        let ring = own.unwrap_or_else(|| newest.ring.clone());
+        let ring = newest.ring_in(&self.home);
         let all_regions = newest.all_regions.clone();
         let (mut nodes, mut buckets) = (self.nodes.clone(), self.buckets.clone());
         // A node may not know every member yet, so an owner stays even if `other` lacks it.
@@ -104,6 +118,7 @@ impl ClusterMap {
             ring,
             all_regions,
             home: self.home.clone(),
+            forming: self.forming.or(other.forming),
             nodes,
             buckets,
         }
@@ -126,6 +141,43 @@ impl ClusterMap {
     /// The id of the cluster.
     pub fn cluster(&self) -> ClusterId {
         self.ring.cluster()
+    }
+
+    /// The id of the cluster's forming. A cluster that forms again, after its nodes have lost their
+    /// disks, keeps its [id](Self::cluster) and gets another forming. `None` while only nodes of
+    /// version 0.1.0 have answered.
+    pub fn forming(&self) -> Option<FormingId> {
+        self.forming
+    }
+
+    /// Returns whether a forming is known to be another one than this map's.
+    pub(crate) fn is_foreign(&self, forming: Option<FormingId>) -> bool {
+        self.forming
+            .zip(forming)
+            .is_some_and(|(own, other)| own != other)
+    }
+
+    /// The client's region.
+    pub(crate) fn home(&self) -> &Region {
+        &self.home
+    }
+
+    /// The region to which the client's requests go.
+    pub(crate) fn serving_region(&self) -> &Region {
+        self.all_regions().layout().serving_region(&self.home)
+    }
+
+    /// The regions in which nodes have or had a role, and the client's own.
+    pub(crate) fn known_regions(&self) -> BTreeSet<&Region> {
+        let roles = self.all_regions().layout().roles().iter();
+        let regions = roles.map(|(_, role)| role.zone.region());
+        regions.chain([&self.home]).collect()
+    }
+
+    /// Returns the name of a node, or its id if it is unknown.
+    pub(crate) fn name_of(&self, node: NodeId) -> String {
+        self.node(node)
+            .map_or_else(|| node.to_string(), |info| info.name.clone())
     }
 
     /// The id of the layout that the client routes by.
@@ -220,6 +272,15 @@ impl ClusterMap {
     /// How many partitions the ring has.
     pub fn partitions(&self) -> u32 {
         self.ring.layout().q_bits().partition_count()
+    }
+
+    /// Returns the ring that the clients of a region route by.
+    fn ring_in(&self, home: &Region) -> Ring {
+        let own = self.all_regions.as_ref().and_then(|all| {
+            let layout = all.layout().for_clients_in(home).ok()?;
+            Some(Ring::new(all.cluster(), layout))
+        });
+        own.unwrap_or_else(|| self.ring.clone())
     }
 
     fn n(&self, bucket: &str) -> ReplicaCount {

@@ -4,7 +4,8 @@ use serde_bytes::ByteBuf;
 
 use super::ClusterMap;
 use ring::{
-    ClusterId, Layout, NodeId, NodeRole, NodeState, QBits, ReplicaCount, RoleStamp, Roles, Zone,
+    ClusterId, FormingId, Layout, NodeId, NodeRole, NodeState, QBits, ReplicaCount, RoleStamp,
+    Roles, Zone,
 };
 use wire::{Bucket, Durability, Key, Kind, MemberAddress, Siblings, Topology};
 
@@ -111,6 +112,18 @@ fn a_bucket_is_not_forgotten_when_a_node_does_not_know_it_yet() {
     assert!(knows.joined(does_not.clone()).bucket("b").is_some());
     assert!(does_not.joined(knows.clone()).bucket("b").is_some());
     assert!(does_not.with_bucket(bucket("c", 1)).bucket("c").is_some());
+}
+
+#[test]
+fn nothing_is_taken_from_the_map_of_another_forming() {
+    let old = layout(3);
+    let new = old.next(&roles(4, 2)).unwrap();
+    let own = map(&old, &[]).of_forming(Some(FormingId(1)));
+    let other = map(&new, &[bucket("b", 3)]).of_forming(Some(FormingId(2)));
+    assert_eq!(own.joined(other), own);
+    let of_older_node = map(&new, &[]);
+    assert_eq!(own.joined(of_older_node.clone()).layout(), new.id());
+    assert_eq!(of_older_node.joined(own.clone()).forming(), own.forming());
 }
 
 #[test]

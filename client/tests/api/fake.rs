@@ -9,14 +9,16 @@ use serde_bytes::ByteBuf;
 use crate::api::authority::Authority;
 use crate::api::sessions::{in_session, without_session};
 use ring::{
-    ClusterId, Layout, NodeId, NodeRole, NodeState, QBits, ReplicaCount, RoleStamp, Roles, Zone,
+    ClusterId, FormingId, Layout, NodeId, NodeRole, NodeState, QBits, ReplicaCount, RoleStamp,
+    Roles, Zone,
 };
 use starling::transport::{
     AcceptConfig, Connection, Endpoint, EndpointConfig, Identity, Incoming, Limits, TrustRoots,
 };
 use starling::wire::{
-    Bucket, Durability, Failure, FailureKind, Kind, MemberAddress, Mutation, Outcome, ReadResponse,
-    Request, Response, Siblings, State, Topology, WriteRequest, WriteResponse, decode, encode,
+    Bucket, Durability, Failure, FailureKind, Forming, Kind, MemberAddress, Mutation, Outcome,
+    ReadResponse, Request, Response, Siblings, State, Topology, WriteRequest, WriteResponse,
+    decode, encode,
 };
 use starling::{Client, ClientBuilder, Tls};
 
@@ -53,8 +55,8 @@ struct FakeState {
     topology: Topology,
     /// How many requests for the topology have arrived.
     topology_requests: usize,
-    /// The nodes that this one reports as unreachable. `None` for an older node without this
-    /// request.
+    /// The nodes that this one reports as unreachable. `None` for an older node, which knows
+    /// neither this request nor that for its forming.
     unreachable: Option<Vec<u64>>,
 }
 
@@ -267,6 +269,13 @@ fn answer(connection: &Connection, state: &Mutex<FakeState>, incoming: Incoming)
         }
         Request::Unreachable => match &state.unreachable {
             Some(nodes) => Action::Reply(Response::Unreachable(nodes.clone())),
+            None => failed(FailureKind::BadRequest, Outcome::NotApplied),
+        },
+        Request::Forming => match &state.unreachable {
+            Some(_) => Action::Reply(Response::Forming(Forming {
+                id: FormingId(1),
+                has_met_another: false,
+            })),
             None => failed(FailureKind::BadRequest, Outcome::NotApplied),
         },
         request => {

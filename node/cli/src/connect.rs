@@ -45,7 +45,7 @@ pub struct GlobalOptions {
     #[expect(missing_docs, reason = "what is flattened has its own help")]
     #[command(flatten)]
     pub request: RequestOptions,
-    /// The regions in which reads and writes need their quorum: that of the seed, or each one.
+    /// The regions in which reads and writes need their quorum: the client's, or each one.
     #[arg(long, global = true, value_enum, default_value = "local")]
     pub scope: ScopeOption,
     /// Print where the time of each request for data went: in the queue of the node, in its store,
@@ -174,6 +174,9 @@ impl GlobalOptions {
             ScopeOption::Local => Scope::Local,
             ScopeOption::Each => Scope::Each,
         });
+        let notes = self.output();
+        let builder =
+            builder.on_notice(move |notice| notes.note(format_args!("warning: {notice}")));
         let header = std::env::var("TRACEPARENT").unwrap_or_default();
         let (parent, output) = (
             TraceParent::parse(&header),

@@ -23,9 +23,10 @@ const C: NodeId = NodeId(3);
 const OWNERS: [NodeId; 3] = [A, B, C];
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-const CAUSES: [Cause; 26] = [
+const CAUSES: [Cause; 27] = [
     Cause::Unreachable,
     Cause::Denied,
+    Cause::OtherForming,
     Cause::ConnectionLost,
     Cause::NoAnswer,
     Cause::QueueFull,

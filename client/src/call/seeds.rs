@@ -1,0 +1,226 @@
+//! Finds the cluster through the seeds: which forming they lead to, and in which region the client
+//! stays.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use super::ClientCore;
+use super::connections::{Connections, NodeConnection, NodeError, fetch};
+use super::map_refresh::fetch_map;
+use crate::error::{Error, ErrorKind};
+use crate::notice::{Notice, NoticeListener};
+use crate::retry::Cause;
+use crate::routing::ClusterMap;
+use ring::{FormingId, NodeId, Region};
+use transport::race::first_success;
+use wire::{ForeignNode, Request, Response};
+
+/// What a seed has answered.
+struct SeedAnswer<'a> {
+    seed: &'a str,
+    node: NodeId,
+    map: ClusterMap,
+    /// The members that it cannot reach.
+    unreachable: Vec<NodeId>,
+    has_met_another_forming: bool,
+}
+
+impl ClientCore {
+    /// Returns the nodes behind the seeds that belong to another forming than the client's map.
+    pub(crate) async fn foreign_seeds(&self) -> Vec<ForeignNode> {
+        let map = self.map();
+        // The other members notice if one of them has changed its forming.
+        let is_member = |seed: &String| map.nodes().any(|node| node.addresses.contains(seed));
+        let others = self.seeds.iter().filter(|seed| !is_member(seed));
+        let asked = others.map(|seed| tokio::time::timeout(PATIENCE, ask(&self.connections, seed)));
+        let answers = join_all(asked).await.into_iter().flatten().flatten();
+        let foreign = answers.filter(|answer| map.is_foreign(answer.map.forming()));
+        let describe = |answer: SeedAnswer<'_>| {
+            Some(ForeignNode {
+                node: answer.node.0,
+                name: answer.map.name_of(answer.node),
+                forming: answer.map.forming()?,
+            })
+        };
+        foreign.filter_map(describe).collect()
+    }
+}
+
+/// Fetches the map for a client in `region`, and the nodes that its seed cannot reach. Asks the
+/// seeds one shortly after the other, until one has a map.
+pub(super) async fn first_map(
+    connections: &Connections,
+    seeds: &[String],
+    region: Option<&Region>,
+    listener: &NoticeListener,
+) -> Result<(ClusterMap, Vec<NodeId>), Error> {
+    let asked: Vec<_> = seeds.iter().map(|seed| ask(connections, seed)).collect();
+    let mut answer = first_success(asked).await.map_err(no_seed_accepts)?;
+    if answer.has_met_another_forming {
+        let all = join_all(seeds.iter().map(|seed| ask(connections, seed))).await;
+        let answers = all.into_iter().flatten().chain([answer]).collect();
+        answer = of_majority(answers, listener)?;
+    }
+    let map = match region {
+        Some(region) => in_region(answer.map, region)?,
+        None => {
+            if leaves_region_open(connections, seeds, &answer).await {
+                listener.report(&Notice::RegionOfSeed {
+                    seed: answer.seed.to_owned(),
+                    region: answer.map.home().clone(),
+                });
+            }
+            answer.map
+        }
+    };
+    Ok((map, answer.unreachable))
+}
+
+async fn ask<'a>(connections: &Connections, seed: &'a str) -> Result<SeedAnswer<'a>, NodeError> {
+    let (node, connection) = connections.dial_seed(seed, None).await?;
+    let (map, unreachable) = tokio::join!(fetch_map(&connection), fetch_unreachable(&connection));
+    Ok(SeedAnswer {
+        seed,
+        node,
+        map: map?,
+        unreachable,
+        has_met_another_forming: connection
+            .forming
+            .is_some_and(|forming| forming.has_met_another),
+    })
+}
+
+/// Asks which members the node at the other end cannot reach. An older node does not know this
+/// request; the list is then empty.
+async fn fetch_unreachable(node: &NodeConnection) -> Vec<NodeId> {
+    match fetch(&node.connection, &Request::Unreachable).await {
+        Ok(Response::Unreachable(nodes)) => nodes.into_iter().map(NodeId).collect(),
+        Ok(_) | Err(_) => Vec::new(),
+    }
+}
+
+/// Returns the first answer from the forming that most of the nodes belong to. Without such a
+/// majority, the client's data would depend on which seed is the fastest.
+fn of_majority<'a>(
+    answers: Vec<SeedAnswer<'a>>,
+    listener: &NoticeListener,
+) -> Result<SeedAnswer<'a>, Error> {
+    let mut formings: BTreeMap<FormingId, BTreeMap<NodeId, String>> = BTreeMap::new();
+    for SeedAnswer { node, map, .. } in &answers {
+        if let Some(forming) = map.forming() {
+            formings
+                .entry(forming)
+                .or_default()
+                .insert(*node, map.name_of(*node));
+        }
+    }
+    let all: usize = formings.values().map(BTreeMap::len).sum();
+    let majority = formings.iter().find(|(_, nodes)| nodes.len() * 2 > all);
+    let majority = majority.map(|(forming, _)| *forming);
+    let (own, others): (Vec<_>, Vec<_>) = answers
+        .into_iter()
+        .filter(|answer| answer.map.forming().is_some())
+        .partition(|answer| answer.map.forming() == majority);
+    let first = own
+        .into_iter()
+        .next()
+        .ok_or_else(|| no_majority(&formings))?;
+    for seed in others
+        .iter()
+        .map(|answer| answer.seed)
+        .collect::<BTreeSet<_>>()
+    {
+        listener.report(&Notice::ForeignSeed {
+            seed: seed.to_owned(),
+        });
+    }
+    Ok(first)
+}
+
+fn in_region(map: ClusterMap, region: &Region) -> Result<ClusterMap, Error> {
+    let known = map.known_regions();
+    if known.contains(region) {
+        return Ok(map.in_region(region.clone()));
+    }
+    let known: Vec<&str> = known.into_iter().map(Region::as_str).collect();
+    let message = format!(
+        "the cluster has no region {region}; nothing was sent: its regions are {}",
+        known.join(", ")
+    );
+    Err(Error::local(ErrorKind::Setup, message))
+}
+
+/// Returns whether the client might have found another region: the first seed has not answered
+/// first, or its name also stands for a node elsewhere.
+async fn leaves_region_open(
+    connections: &Connections,
+    seeds: &[String],
+    answer: &SeedAnswer<'_>,
+) -> bool {
+    let ring = answer.map.all_regions();
+    if ring.layout().regions().count() < 2 {
+        return false;
+    }
+    if seeds.first().is_some_and(|first| first != answer.seed) {
+        return true;
+    }
+    let behind_seed = connections.resolve(answer.seed).await;
+    if behind_seed.len() < 2 {
+        return false;
+    }
+    let nodes = answer.map.nodes();
+    let far = nodes.filter(|info| ring.region_of(info.node) != Some(answer.map.home()));
+    let addresses = far.flat_map(|info| &info.addresses);
+    let resolving: Vec<_> = addresses
+        .map(|address| connections.resolve(address))
+        .collect();
+    let resolved = join_all(resolving).await;
+    resolved
+        .iter()
+        .flatten()
+        .any(|address| behind_seed.contains(address))
+}
+
+fn no_seed_accepts(errors: Vec<NodeError>) -> Error {
+    let mut reasons = Vec::new();
+    let mut kind = ErrorKind::Unreachable;
+    for error in errors {
+        match error.cause {
+            Cause::Denied => kind = ErrorKind::Denied,
+            Cause::Failed(failure) => kind = failure.into(),
+            Cause::Unreadable => kind = ErrorKind::Protocol,
+            Cause::Unreachable
+            | Cause::OtherForming
+            | Cause::ConnectionLost
+            | Cause::NoAnswer
+            | Cause::QueueFull
+            | Cause::TooLarge => {}
+        }
+        // Nodes that wait to form a cluster all say the same.
+        if !reasons.contains(&error.message) {
+            reasons.push(error.message);
+        }
+    }
+    let message = format!("no seed accepts this client: {}", reasons.join("; "));
+    Error::local(kind, message)
+}
+
+fn no_majority(formings: &BTreeMap<FormingId, BTreeMap<NodeId, String>>) -> Error {
+    let describe = |(forming, nodes): (&FormingId, &BTreeMap<NodeId, String>)| {
+        let names: Vec<&str> = nodes.values().map(String::as_str).collect();
+        format!("{} in forming {forming}", names.join(" and "))
+    };
+    let formings: Vec<String> = formings.iter().map(describe).collect();
+    let message = format!(
+        "the seeds lead to {} clusters that have formed separately and share no data ({}); nothing \
+         was sent: name only the seeds of the one to keep, and run `starling status` there",
+        formings.len(),
+        formings.join(", ")
+    );
+    Error::local(ErrorKind::Setup, message)
+}
+
+/// How long a search for foreign seeds waits for one that may be down.
+const PATIENCE: Duration = Duration::from_secs(1);

@@ -1,0 +1,91 @@
+//! What a client does on its own accord that its operator should know of.
+
+use std::fmt;
+use std::sync::Arc;
+
+use ring::{FormingId, Region};
+
+/// Something that fails no operation, and may not be what was intended. The client logs it as a
+/// warning, and hands it to [`ClientBuilder::on_notice`](crate::ClientBuilder::on_notice).
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Notice {
+    /// The cluster has formed again, and has none of its former data. The client has forgotten its
+    /// map, and goes on with the new cluster.
+    FormedAgain {
+        /// The forming that the client used before.
+        old: FormingId,
+        /// The one that it uses now.
+        new: FormingId,
+    },
+    /// A seed leads to another forming than most seeds do. The client does not use it.
+    ForeignSeed {
+        /// The seed.
+        seed: String,
+    },
+    /// No region was named, and the seeds leave it open. The client stays in that of the seed that
+    /// answered first, which may be far away.
+    RegionOfSeed {
+        /// The seed.
+        seed: String,
+        /// Its region.
+        region: Region,
+    },
+    /// The client's region does not have all data, because it is joining or has left. Requests go
+    /// to another one.
+    OtherRegion {
+        /// The client's region.
+        home: Region,
+        /// The region that serves it.
+        serving: Region,
+    },
+}
+
+/// Who is told of a client's notices, beside the log.
+#[derive(Clone, Default)]
+pub(crate) struct NoticeListener(pub(crate) Option<Arc<Listen>>);
+
+type Listen = dyn Fn(&Notice) + Send + Sync;
+
+impl NoticeListener {
+    pub(crate) fn report(&self, notice: &Notice) {
+        tracing::warn!("{notice}");
+        if let Some(listener) = &self.0 {
+            listener(notice);
+        }
+    }
+}
+
+impl fmt::Display for Notice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::FormedAgain { old, new } => write!(
+                f,
+                "the cluster has formed again (forming {new}, before {old}) and has none of its \
+                 former data; this client goes on with the new one, which refuses the contexts, \
+                 sessions and cursors of the old one"
+            ),
+            Self::ForeignSeed { seed } => write!(
+                f,
+                "the seed {seed} belongs to another forming of the cluster than most seeds, and is \
+                 not used: see `starling status`"
+            ),
+            Self::RegionOfSeed { seed, region } => write!(
+                f,
+                "this client stays in region {region}, because the seed {seed} answered first; \
+                 that region may be far away: name the client's own with region= in the URL"
+            ),
+            Self::OtherRegion { home, serving } => write!(
+                f,
+                "region {home} does not have all data, so this client uses region {serving} until \
+                 it has"
+            ),
+        }
+    }
+}
+
+impl fmt::Debug for NoticeListener {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "NoticeListener({})", self.0.is_some())
+    }
+}
