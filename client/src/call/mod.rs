@@ -8,6 +8,7 @@
 
 mod attempt;
 mod connections;
+mod departure;
 mod hedge;
 mod map_refresh;
 mod observe;

@@ -143,6 +143,14 @@ impl ClientCore {
         self.budget().handle_call();
         let mut progress = self.begin(&options, &request);
         loop {
+            if let Route::Node(node) = options.route {
+                // Boxed, because few calls need this future.
+                let presence = Box::pin(self.check_presence(node, &request, &progress.retry));
+                if let Err(error) = presence.await {
+                    return Err(progress.into_error(&error, StopReason::Final, &options));
+                }
+                nodes = self.nodes_for(&options.route, &request);
+            }
             let Some(node) = progress.retry.choose(&nodes) else {
                 return Err(Error::local(ErrorKind::BadRequest, UNKNOWN_NODE));
             };
@@ -169,23 +177,15 @@ impl ClientCore {
             let (at, refresh) = match self.decide(retry, &error, nodes.len()) {
                 Decision::Retry { at, refresh } => (at, refresh),
                 Decision::Stop(reason) => {
-                    if matches!(error.report.cause, Cause::Failed(FailureKind::NotOwner)) {
-                        // The next call must not make the same mistake.
-                        let client = Arc::clone(self);
-                        tokio::spawn(async move { client.refresh_if_due(Some(node)).await });
-                    }
                     return Err(progress.into_error(&error, reason, &options));
                 }
             };
-            if refresh {
-                let timeout = retry.attempt_timeout(self.clock.now());
-                // If no node sends a newer map in time, the call goes on with the old one.
-                tokio::time::timeout(timeout, self.refresh_if_due(Some(node)))
+            if refresh
+                && self
+                    .is_final_after_refresh(&error, &options.route, request, retry)
                     .await
-                    .ok();
-                if self.is_final_after_refresh(&error, &options.route, request) {
-                    return Err(progress.into_error(&error, StopReason::Final, &options));
-                }
+            {
+                return Err(progress.into_error(&error, StopReason::Final, &options));
             }
             self.clock.sleep_until(at).await;
             nodes = self.nodes_for(&options.route, request);
@@ -205,13 +205,24 @@ impl ClientCore {
         CallProgress::new(retry)
     }
 
-    fn decide(&self, retry: &mut RetryState, error: &AttemptError, nodes: usize) -> Decision {
+    fn decide(
+        self: &Arc<Self>,
+        retry: &mut RetryState,
+        error: &AttemptError,
+        nodes: usize,
+    ) -> Decision {
         let (now, fraction) = (self.clock.now(), clock::random_fraction());
         let mut budget = self.budget();
         let decision = retry.handle_failure(now, &error.report, nodes, &mut budget, fraction);
         drop(budget);
         let (node, reason) = (error.report.node, &error.message);
         tracing::debug!(%node, ?decision, reason, "an attempt failed");
+        let is_misrouted = error.report.cause == Cause::Failed(FailureKind::NotOwner);
+        if is_misrouted && matches!(decision, Decision::Stop(_)) {
+            // The next call must not make the same mistake.
+            let client = Arc::clone(self);
+            tokio::spawn(async move { client.refresh_if_due(Some(node)).await });
+        }
         decision
     }
 
@@ -273,14 +284,20 @@ impl ClientCore {
         nodes
     }
 
-    /// Returns whether the error remains although the map was refreshed: the bucket was dropped, no
-    /// node knows it, or the only node that may be asked is not an owner.
-    fn is_final_after_refresh(
-        &self,
+    /// Refreshes the map, and returns whether the error remains: the bucket was dropped, no node
+    /// knows it, or the only node that may be asked is not an owner.
+    async fn is_final_after_refresh(
+        self: &Arc<Self>,
         error: &AttemptError,
         route: &Route,
         request: &Request,
+        retry: &RetryState,
     ) -> bool {
+        let timeout = retry.attempt_timeout(self.clock.now());
+        // If no node sends a newer map in time, the call goes on with the old one.
+        tokio::time::timeout(timeout, self.refresh_if_due(Some(error.report.node)))
+            .await
+            .ok();
         if error.code == Some(FailureCode::DROPPED_BUCKET) {
             self.forget_bucket(needed_bucket(request).unwrap_or_default());
         }

@@ -174,6 +174,20 @@ impl ClusterMap {
         regions.chain([&self.home]).collect()
     }
 
+    /// Returns whether a node had a share of the data, and has handed all of it over.
+    pub(crate) fn has_left(&self, node: NodeId) -> bool {
+        let layout = self.all_regions().layout();
+        let counts = self.buckets.keys().map(|bucket| self.n(bucket));
+        let counts: BTreeSet<ReplicaCount> = counts.chain([layout.n()]).collect();
+        // A node whose first role gives it no share has never had one.
+        let role = layout.roles().role(node);
+        role.is_some_and(|role| !role.may_own() && role.stamp.counter > 1)
+            && layout
+                .vnodes_of(node, &Vec::from_iter(counts))
+                .next()
+                .is_none()
+    }
+
     /// Returns the name of a node, or its id if it is unknown.
     pub(crate) fn name_of(&self, node: NodeId) -> String {
         self.node(node)

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::api::fake::{Action, FakeCluster, failed, layout, read, roles, written};
-use ring::NodeId;
+use ring::{NodeId, NodeState};
 use starling::wire::{FailureKind, Request, State};
 use starling::{ErrorKind, Outcome, Profile};
 
@@ -89,6 +89,34 @@ async fn after_not_owner_the_client_refreshes_the_map_and_continues() {
     let written = client.bucket("values").put(&key, "x").await.unwrap();
     assert_eq!(written.node(), joined);
     assert_eq!(client.topology().layout(), next.id());
+}
+
+#[tokio::test]
+async fn a_request_bound_to_a_node_that_has_left_says_so_and_refreshes_the_map() {
+    let fake = cluster(4);
+    let (reader, operator) = (fake.client().await, fake.client().await);
+    let gone = NodeId(4);
+    let mut after = roles(4, 1);
+    let mut role = roles(4, 2).role(gone).unwrap().clone();
+    role.state = NodeState::Draining;
+    after.insert(gone, &role);
+    let next = layout(4).next(&after).unwrap();
+    fake.publish(&next);
+    fake.node(gone).stop().await;
+
+    let error = reader
+        .bucket("values")
+        .get("ada")
+        .local()
+        .on_node(gone)
+        .await
+        .unwrap_err();
+    assert_eq!((error.kind(), error.attempts()), (ErrorKind::NotOwner, 0));
+    assert!(error.to_string().contains("kv-4 has left"), "{error}");
+    assert_eq!(reader.topology().layout(), next.id());
+
+    let error = operator.node_status().on_node(gone).await.unwrap_err();
+    assert!(error.to_string().contains("kv-4 has left"), "{error}");
 }
 
 /// Returns the first owner of a key in the bucket `values` in a layout.
