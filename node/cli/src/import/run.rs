@@ -102,10 +102,15 @@ impl Import {
     /// # Errors
     /// If the file cannot be read to its end, or if none of its records can be imported.
     pub async fn prepare(mut self, client: &Client) -> anyhow::Result<PreparedImport> {
-        let cluster = client.topology().cluster();
+        let map = client.topology();
         let prepare = move || {
-            let id = self.plan.fingerprint(self.source.digest()?, cluster);
-            let progress = self.load_progress(id)?;
+            let id = self.plan.fingerprint(self.source.digest()?, map.cluster());
+            // A cluster that has formed again lacks the records that were imported before. The
+            // progress of an earlier release names no forming.
+            let in_forming = (id.0 ^ map.forming().map_or(0, |forming| forming.0), id.1);
+            let progress = self
+                .load_progress(in_forming)
+                .or_else(|_| self.load_progress(id))?;
             self.source.is_verbatim = progress.is_verbatim();
             Ok(PreparedImport {
                 progress,
