@@ -16,7 +16,7 @@ use starling::wire::{MemberStatus, Vitals};
 
 /// Prints the state of the cluster. The exit code tells its health.
 pub async fn run(client: &Client, output: Output) -> anyhow::Result<Exit> {
-    let cluster = collect(client).await?;
+    let cluster = collect_with_seeds(client).await?;
     let change = under_way(&cluster);
     if output.is_json() {
         output.json(&cluster.to_json(change.as_deref()))?;
@@ -28,6 +28,13 @@ pub async fn run(client: &Client, output: Output) -> anyhow::Result<Exit> {
         Verdict::Degraded => Exit::Degraded,
         Verdict::Unavailable => Exit::Unavailable,
     })
+}
+
+async fn collect_with_seeds(client: &Client) -> anyhow::Result<ClusterReport> {
+    let (cluster, foreign) = tokio::join!(collect(client), client.foreign_seeds());
+    let mut cluster = cluster?;
+    cluster.add_foreign_seeds(foreign);
+    Ok(cluster)
 }
 
 async fn collect(client: &Client) -> anyhow::Result<ClusterReport> {
@@ -86,7 +93,16 @@ pub struct MemberSummary {
 impl Summary {
     /// Asks all nodes.
     pub async fn collect(client: &Client) -> anyhow::Result<Self> {
-        let cluster = collect(client).await?;
+        collect(client).await.map(Self::of)
+    }
+
+    /// Asks all nodes, and also whether a seed leads to another forming. That opens connections
+    /// each time, so it is not for a program that asks again and again.
+    pub async fn collect_with_seeds(client: &Client) -> anyhow::Result<Self> {
+        collect_with_seeds(client).await.map(Self::of)
+    }
+
+    fn of(cluster: ClusterReport) -> Self {
         let member = |status: &MemberStatus| {
             let (style, state) = cluster.state_of(status);
             let others = cluster
@@ -111,7 +127,7 @@ impl Summary {
         members.sort_by_cached_key(|it| (it.status.name.len(), it.status.name.clone()));
         let (layout, change) = (Arc::clone(cluster.ring.oldest()), under_way(&cluster));
         let destination = destination(&cluster);
-        Ok(Self {
+        Self {
             advice: cluster.advice(),
             notes: cluster.notes(),
             regions: cluster.regions(),
@@ -124,7 +140,7 @@ impl Summary {
             members,
             layout,
             change,
-        })
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 mod chart;
 mod doctor;
 mod formation;
+mod formings;
 mod installation;
 mod prometheus;
 mod traces;

@@ -14,6 +14,8 @@ mod settings;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
+
 use anyhow::Context;
 
 pub use members::full_zone;
@@ -22,8 +24,8 @@ pub(crate) use poll::decode;
 use poll::{KnownRing, ask_all, ask_for_ring, best_connected};
 use protocol::health::{Assessment, BucketGroup, MemberReport, MemberReports, Verdict, codes};
 pub use regions::{RegionState, RegionSummary};
-use ring::{NodeId, RingState};
-use starling::wire::{MemberStatus, Reason, RingReport};
+use ring::{FormingId, NodeId, RingState};
+use starling::wire::{ForeignNode, MemberStatus, Reason, RingReport};
 use starling::{Client, Status};
 
 /// What is known about the cluster.
@@ -39,6 +41,10 @@ pub struct ClusterReport {
     /// The plan for the ring. `None` if the nodes are too old to change their ring.
     pub(super) plan: Option<RingReport>,
     pub(super) health: Assessment,
+    /// `None` if the nodes are too old to tell.
+    forming: Option<FormingId>,
+    /// The nodes of other formings that members have met or that seeds lead to, by their ids.
+    foreign: BTreeMap<u64, ForeignNode>,
 }
 
 impl ClusterReport {
@@ -48,7 +54,20 @@ impl ClusterReport {
         // A removed node receives no gossip, so its view of the others is stale.
         reports.retain(|_, report| !report.has(&[codes::REMOVED]));
         let ring = ask_for_ring(client, &reports).await?;
-        Self::new(reports, ring).context("only nodes that were removed have answered")
+        let report =
+            Self::new(reports, ring).context("only nodes that were removed have answered")?;
+        Ok(Self {
+            forming: client.topology().forming(),
+            ..report
+        })
+    }
+
+    /// Adds nodes of other formings that the seeds lead to. Some clients may be using them.
+    pub(crate) fn add_foreign_seeds(&mut self, seeds: Vec<ForeignNode>) {
+        for foreign in seeds {
+            self.health.verdict = self.health.verdict.max(Verdict::Degraded);
+            self.foreign.insert(foreign.node, foreign);
+        }
     }
 
     fn new(reports: MemberReports, known: KnownRing) -> Option<Self> {
@@ -63,7 +82,14 @@ impl ClusterReport {
                 None => {}
             }
         }
+        let foreign = reports.values().flat_map(MemberReport::foreign_nodes);
+        // A node that has answered has joined this forming since it was met.
+        let foreign = foreign.filter(|foreign| !reports.contains_key(&foreign.node));
         Some(Self {
+            forming: None,
+            foreign: foreign
+                .map(|foreign| (foreign.node, foreign.clone()))
+                .collect(),
             status,
             health: Assessment::of(&known.ring, &known.buckets, &reports),
             reports,

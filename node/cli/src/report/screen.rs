@@ -10,7 +10,7 @@ use crate::output::{Output, Style, TableCell};
 use crate::text::{group_digits, hex};
 use protocol::health::{BucketHealth, Coverage, Fraction, Verdict, is_urgent, overdue};
 use ring::MemberState;
-use starling::wire::{MemberStatus, MemberView, Reason};
+use starling::wire::{ForeignNode, MemberStatus, MemberView, Reason};
 
 impl ClusterReport {
     /// Prints everything. `change` says what a change of the ring waits for.
@@ -143,6 +143,8 @@ impl ClusterReport {
         json!({
             "v": 1,
             "cluster": hex(&self.status.cluster),
+            "forming": self.forming.map(|forming| forming.to_string()),
+            "foreign_nodes": self.foreign.values().map(foreign_node).collect::<Vec<_>>(),
             "node": format!("{:016x}", self.status.node),
             "layout": self.status.layout,
             "verdict": self.health_word().1.to_lowercase(),
@@ -175,6 +177,14 @@ fn buckets(buckets: &BucketHealth) -> impl Iterator<Item = Value> {
             "copies": buckets.copies,
             "partitions": coverage(buckets.partitions),
         })
+    })
+}
+
+fn foreign_node(foreign: &ForeignNode) -> Value {
+    json!({
+        "node": format!("{:016x}", foreign.node),
+        "name": foreign.name,
+        "forming": foreign.forming.to_string(),
     })
 }
 

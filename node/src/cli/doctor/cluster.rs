@@ -15,17 +15,19 @@ use starling_cli::status::{MemberSummary, Summary};
 pub(super) async fn check(builder: ClientBuilder, report: &mut Report) -> Option<Value> {
     let collected = async {
         let client = builder.connect().await?;
-        let summary = Summary::collect(&client).await?;
+        let summary = Summary::collect_with_seeds(&client).await?;
         anyhow::Ok((client, summary))
     };
     let (client, summary) = match collected.await {
         Ok(collected) => collected,
         Err(error) => {
             let kind = error.downcast_ref().map(starling::Error::kind);
-            let next = if kind == Some(ErrorKind::Denied) {
-                "use the certificate of an admin or a node"
-            } else {
-                NO_ANSWER
+            let next = match kind {
+                Some(ErrorKind::Denied) => "use the certificate of an admin or a node",
+                Some(ErrorKind::Setup | ErrorKind::NotInitialised) => {
+                    "correct that, and run this again"
+                }
+                _ => NO_ANSWER,
             };
             report.add("connection", [Finding::new(error, next)]);
             return None;

@@ -2,14 +2,16 @@
 //! next command.
 
 mod buckets;
+mod strangers;
 
 use super::{ClusterReport, RegionState, SILENT, phi_text};
 use crate::text::{format_age, group_digits};
 use buckets::bucket_advice;
 pub(super) use buckets::bucket_notes;
-use protocol::health::{Verdict, overdue, unreached_members};
+use protocol::health::{Verdict, codes, overdue, unreached_members};
 use ring::MemberState;
 use starling::wire::{MemberStatus, Reason};
+use strangers::{foreign_advice, replacement_advice};
 
 /// Returns a paragraph for each problem, with what to do about it.
 pub(super) fn advice(cluster: &ClusterReport) -> Vec<String> {
@@ -28,7 +30,9 @@ pub(super) fn advice(cluster: &ClusterReport) -> Vec<String> {
         members.first().map_or("", |it| &it.region),
     );
     let is_near = |member: &&MemberStatus| cut_off.is_empty() || member.region == home;
-    let known: Vec<&MemberStatus> = members.iter().filter(is_known).filter(is_near).collect();
+    let is_foreign = |member: &MemberStatus| cluster.foreign.contains_key(&member.node);
+    let known = members.iter().filter(is_known).filter(is_near);
+    let known: Vec<&MemberStatus> = known.filter(|member| !is_foreign(member)).collect();
     cut_off.retain(|region| region.state == RegionState::Unreachable);
     let is_cut_off = |node: u64| {
         let member = members.iter().find(|member| member.node == node);
@@ -39,25 +43,26 @@ pub(super) fn advice(cluster: &ClusterReport) -> Vec<String> {
     let mut advice = bucket_advice(&cluster.health);
     advice.extend(cut_off.iter().map(|it| cluster.region_advice(it, home)));
     advice.extend(split);
+    advice.extend(foreign_advice(cluster));
     let served = match cluster.health.verdict {
         Verdict::Healthy | Verdict::Degraded => " Other nodes serve its keys.",
         Verdict::Unavailable => "",
     };
     for member in members {
-        let reasons = cluster.reasons(member.node);
         let has_answered = cluster.reports.contains_key(&member.node);
-        if is_cut_off(member.node) {
-            // The advice on its region says it all.
+        if is_cut_off(member.node) || is_foreign(member) {
+            // The advice on its region or its forming says it all.
         } else if let Some(&by) = unreached.get(&member.node) {
             advice.extend((!is_cut_off(by)).then(|| link_advice(name_of(by), member)));
         } else if member.reachable || !(is_split || has_answered) {
             advice.extend(state_advice(viewer, member, served));
         }
-        let reason_advice = reasons.iter().map(|reason| {
-            let Reason { what, next, .. } = reason;
-            format!("→ {}: {what}.\n  Next: {next}", member.name)
-        });
-        advice.extend(reason_advice);
+        let reasons = cluster.reasons(member.node);
+        advice.extend(
+            reasons
+                .iter()
+                .map(|reason| reason_advice(cluster, member, reason)),
+        );
         // A node that refuses writes does not fetch missed ones either. Its reason says what to do.
         // One that receives vnodes lacks their writes until the transfer is done.
         let report = cluster.reports.get(&member.node);
@@ -70,6 +75,16 @@ pub(super) fn advice(cluster: &ClusterReport) -> Vec<String> {
         advice.extend(hint_advice(&member.name, member.hints_damaged));
     }
     advice
+}
+
+/// Advice on a problem that a member reports about itself.
+fn reason_advice(cluster: &ClusterReport, member: &MemberStatus, reason: &Reason) -> String {
+    let Reason {
+        code, what, next, ..
+    } = reason;
+    let replacement = replacement_advice(cluster, member).filter(|_| code == codes::GUEST);
+    let next = replacement.as_ref().unwrap_or(next);
+    format!("→ {}: {what}.\n  Next: {next}", member.name)
 }
 
 /// Advice if at least half of the nodes are unreachable. They may be down, but it is as likely that

@@ -3,8 +3,10 @@
 use super::{ClusterReport, MemberState, MemberStatus, Reason, SILENT};
 use super::{advice, hint_advice, split_advice};
 use crate::report::tests::{cluster, cluster_with};
-use protocol::health::MemberReports;
 use protocol::health::fixtures::{member, reports, without};
+use protocol::health::{MemberReports, Problem, Verdict};
+use ring::FormingId;
+use starling::wire::{ForeignNode, Vitals};
 
 /// Returns the only paragraph of advice, if there is any.
 fn only_advice(cluster: &ClusterReport) -> Option<String> {
@@ -88,6 +90,54 @@ fn a_member_that_does_not_answer_keeps_its_other_numbers() {
     let cluster = cluster(reports(&[1, 2], 3));
     let silent = &cluster.members()[2];
     assert!(!silent.reachable && silent.note == SILENT);
+}
+
+#[test]
+fn a_node_of_another_forming_is_named_and_nobody_is_told_to_start_it() {
+    let with_foreign = |mut reports: MemberReports, node| {
+        let foreign = ForeignNode {
+            node,
+            name: format!("n{node}"),
+            forming: FormingId(0xb),
+        };
+        reports.get_mut(&1).unwrap().vitals = Some(Vitals {
+            foreign_nodes: vec![foreign],
+            ..Vitals::default()
+        });
+        reports
+    };
+    assert_advice(
+        with_foreign(without(&[3], 3), 3),
+        &["n3 belongs to another cluster", "forming 000000000000000b"],
+    );
+    let beside_stranger = cluster(with_foreign(reports(&[1, 2, 3], 3), 9));
+    assert_eq!(beside_stranger.health.verdict, Verdict::Degraded);
+    assert_eq!(
+        beside_stranger.to_json(None)["foreign_nodes"][0]["name"],
+        "n9"
+    );
+}
+
+#[test]
+fn a_new_node_with_the_name_or_address_of_a_lost_one_is_to_replace_it() {
+    let advice_on = |name: &str, address: &str| {
+        let mut reports = without(&[3], 4);
+        for report in reports.values_mut() {
+            name.clone_into(&mut report.status.members[3].name);
+            address.clone_into(&mut report.status.members[3].address);
+        }
+        reports.get_mut(&4).unwrap().reasons = vec![(&Problem::Guest).into()];
+        advice(&cluster(reports)).join("\n")
+    };
+    for (name, address) in [("n3", "h3:7401"), ("n3", "h4:7401"), ("n4", "h3:7401")] {
+        let shown = advice_on(name, address);
+        assert!(
+            shown.contains(&format!("starling ring replace n3 {name}")),
+            "{shown}"
+        );
+        assert!(!shown.contains("ring join"), "{shown}");
+    }
+    assert!(advice_on("n4", "h4:7401").contains("ring join"));
 }
 
 #[test]
