@@ -213,7 +213,8 @@ fn zones(summary: &Summary) -> Vec<Finding> {
     });
     let lists: Vec<_> = lists.collect();
     if members.iter().filter(|it| it.status.vnodes > 0).count() == 2 {
-        let what = "with two nodes, requests fail if either of them does";
+        let what = "with two nodes, requests fail if either of them does, unless they use -r 1 \
+                    -w 1 and accept stale reads; strong keys and changes of buckets need both";
         return vec![Finding::new(
             what,
             "start a third node, and run starling ring join NODE --apply",

@@ -8,7 +8,7 @@ pub(super) fn bucket_advice(health: &Assessment) -> Vec<String> {
     health.buckets.iter().flat_map(advice).flatten().collect()
 }
 
-/// Says which buckets a healthy cluster cannot serve while a node restarts.
+/// Says what the loss of a node does to the buckets of a healthy cluster that have few copies.
 pub(in crate::report) fn bucket_notes(health: &Assessment) -> impl Iterator<Item = String> {
     let is_healthy = health.verdict == Verdict::Healthy;
     let buckets = health.buckets.iter();
@@ -20,11 +20,21 @@ pub(in crate::report) fn bucket_notes(health: &Assessment) -> impl Iterator<Item
         } else {
             ""
         };
-        format!(
-            "note: {place}with {copies} of each key, requests to {group} fail while an owner is \
-             down"
-        )
+        let fails = "fail while an owner is down";
+        let fate = if survives_a_loss(buckets) {
+            format!("survive the loss of either owner, with r = w = 1; {PRICE}")
+        } else if buckets.copies == 2 && !group.is_strong {
+            format!("{fails}, unless they use -r 1 -w 1; then {PRICE}")
+        } else {
+            fails.to_owned()
+        };
+        format!("note: {place}with {copies} of each key, requests to {group} {fate}")
     })
+}
+
+/// Returns whether the buckets have two copies, and their requests need only one by default.
+fn survives_a_loss(buckets: &BucketHealth) -> bool {
+    buckets.copies == 2 && buckets.group.r == Some(1) && buckets.group.w == Some(1)
 }
 
 fn outage(buckets: &BucketHealth) -> Option<String> {
@@ -48,9 +58,14 @@ fn outage(buckets: &BucketHealth) -> Option<String> {
 }
 
 fn lack_of_nodes(buckets: &BucketHealth) -> Option<String> {
+    let risk = if survives_a_loss(buckets) {
+        "Only one is left"
+    } else {
+        "Requests fail"
+    };
     buckets.lacks_nodes.then(|| {
         format!(
-            "→ Nodes have left, and each key of {} has only {}. Requests fail if another node \
+            "→ Nodes have left, and each key of {} has only {}. {risk} if another node \
              stops.\n  Next: start a new node, then: starling ring join NODE --apply",
             buckets.group,
             copies_text(buckets.copies)
@@ -64,3 +79,6 @@ fn copies_text(copies: usize) -> String {
         copies => format!("{copies} copies"),
     }
 }
+
+/// What it costs to go on with one of two nodes.
+const PRICE: &str = "reads may be stale, and strong keys and changes of buckets still need both";

@@ -2,8 +2,9 @@
 
 use super::{ClusterReport, MemberState, MemberStatus, Reason, SILENT};
 use super::{advice, hint_advice, split_advice};
+use crate::report::poll::KnownRing;
 use crate::report::tests::{cluster, cluster_with};
-use protocol::health::fixtures::{member, reports, without};
+use protocol::health::fixtures::{buckets, member, reports, ring_of, without};
 use protocol::health::{MemberReports, Problem, Verdict};
 use ring::FormingId;
 use starling::wire::{ForeignNode, Vitals};
@@ -138,6 +139,34 @@ fn a_new_node_with_the_name_or_address_of_a_lost_one_is_to_replace_it() {
         assert!(!shown.contains("ring join"), "{shown}");
     }
     assert!(advice_on("n4", "h4:7401").contains("ring join"));
+}
+
+#[test]
+fn two_nodes_are_said_to_survive_a_loss_with_quorums_of_one_and_at_which_price() {
+    let note_with = |quorum| {
+        let mut buckets = buckets(&[3]);
+        buckets[0].r = quorum;
+        buckets[0].w = quorum;
+        let known = KnownRing {
+            ring: ring_of(2),
+            buckets,
+            plan: None,
+        };
+        let cluster = ClusterReport::new(reports(&[1, 2], 2), known).expect("a report");
+        cluster.notes().pop().expect("a note")
+    };
+    for (quorum, fate) in [
+        (Some(1), "survive the loss of either owner"),
+        (
+            None,
+            "fail while an owner is down, unless they use -r 1 -w 1",
+        ),
+    ] {
+        let note = note_with(quorum);
+        for part in [fate, "stale", "strong keys and changes of buckets"] {
+            assert!(note.contains(part), "{part:?} is not in {note:?}");
+        }
+    }
 }
 
 #[test]
