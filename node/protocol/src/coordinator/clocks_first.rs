@@ -54,7 +54,7 @@ impl ClocksFirst {
         let peers = fallback.outstanding().filter(|&node| node != out.node());
         let awaited: NodeSet = peers.collect();
         let request = ReadRows {
-            selection: Selection::nothing(),
+            selection: Selection::nothing_of(operation.selection.bucket()),
             whole_clock: true,
             ..operation.request(None)
         };

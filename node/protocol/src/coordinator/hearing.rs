@@ -19,6 +19,7 @@ use crate::command::{Heard, Rejected};
 use crate::coordinator::node_set::NodeSet;
 use crate::coordinator::outbox::Outbox;
 use crate::coordinator::{OperationError, WriteOperation};
+use crate::keys::bucket_of;
 use crate::messages::{ReadRows, RowsRead, Selection};
 use crate::mutants::mutant;
 use crate::quorum::{LiveOwners, Quorum};
@@ -135,9 +136,11 @@ impl Hearing {
         }
         self.asked.insert(owner);
         self.outstanding.insert(owner);
+        let target = self.operation.command.targets.first();
+        let bucket = target.and_then(|target| bucket_of(target.prefix.as_bytes()));
         let clock = ReadRows {
             vnode: self.operation.vnode,
-            selection: Selection::nothing(),
+            selection: Selection::nothing_of(bucket),
             whole_clock: true,
             durable: None,
             bodies_up_to: None,

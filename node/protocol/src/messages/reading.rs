@@ -7,7 +7,7 @@ use crate::keys::{KeyPrefix, RowKey, bucket_of, token_of};
 use crate::messages::{KeyedRow, encoded};
 use crdt::Clock;
 use crdt::dots::DotSet;
-use ring::{BucketId, VnodeId};
+use ring::{BucketId, Token, VnodeId};
 use wire::Durability;
 
 /// Which rows to read.
@@ -42,19 +42,30 @@ pub enum Selection {
 }
 
 impl Selection {
-    /// No rows, for a read of the clock alone.
+    /// Returns a selection of no rows, for a read of the clock alone. It lies in the bucket, so an
+    /// owner refuses it too if that is dropped.
     #[must_use]
-    pub fn nothing() -> Self {
+    pub fn nothing_of(bucket: Option<BucketId>) -> Self {
+        let start = |bucket| KeyPrefix::new(0, Token(0), bucket, b"", b"");
+        let start = bucket.map(start);
+        let start = ByteBuf::from(start.as_ref().map(KeyPrefix::as_bytes).unwrap_or_default());
         Self::Range(Range {
-            from: ByteBuf::new(),
-            to: ByteBuf::new(),
+            from: start.clone(),
+            to: start,
             reverse: false,
             limit: None,
         })
     }
 
+    /// Returns whether it can select no row.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        matches!(self, Self::Range(range) if range.from == range.to)
+    }
+
     /// Returns the bucket of the rows. `None` for a range that spans buckets.
-    pub(crate) fn bucket(&self) -> Option<BucketId> {
+    #[must_use]
+    pub fn bucket(&self) -> Option<BucketId> {
         match self {
             Self::Key(prefix) => bucket_of(prefix.as_bytes()),
             Self::Row(key) => key.bucket(),

@@ -144,7 +144,7 @@ impl Views {
         limits: &Limits,
         source: &dyn Source,
     ) -> Option<RowsWithClock> {
-        if read.whole_clock && read.durable.is_none() && read.selection == Selection::nothing() {
+        if read.whole_clock && read.durable.is_none() && read.selection.is_empty() {
             // Without rows, nothing has to belong to the clock. But a commit may be adding to it.
             let (_, shown) = self
                 .view_of(read.vnode)?

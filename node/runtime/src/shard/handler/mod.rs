@@ -34,6 +34,7 @@ use protocol::api::{ClientApi, ResponseFormat};
 use protocol::cluster::Feature;
 use protocol::control::Update;
 use protocol::coordinator::{ClientOperation, Coordinator, Effect};
+use protocol::keys::DroppedBuckets;
 use protocol::messages::{PeerReply, Refusal};
 use protocol::shards::{Dispatcher, Shard};
 use protocol::time::Time;
@@ -92,6 +93,8 @@ pub(crate) struct HandlerState {
     served: Option<Time>,
     /// The ring that this node uses.
     ring: Option<Ring>,
+    /// The buckets that are dropped in the agreed state. The committers learn of them later.
+    dropped: DroppedBuckets,
     /// The phase of a ring change whose work all shards have done, until the event loop takes it.
     done_phase: Option<Phase>,
     /// What was added to the metrics of hedged reads and of values that were fetched later.
@@ -122,6 +125,7 @@ impl HandlerState {
             last_number: u64::try_from(shard.index()).unwrap_or(0),
             served: None,
             ring: None,
+            dropped: DroppedBuckets::default(),
             done_phase: None,
             counted: [0; 2],
         }
@@ -254,7 +258,10 @@ impl RequestHandler {
                 self.publish_reachability(*peer);
             }
             Update::Ring { ring, .. } => self.state.ring = Some(Ring::clone(ring)),
-            Update::Cluster(state) => self.tracer.propagates = state.gate.has(Feature::Traces),
+            Update::Cluster(state) => {
+                self.tracer.propagates = state.gate.has(Feature::Traces);
+                self.state.dropped = state.buckets.dropped();
+            }
             Update::Health(..) | Update::Obstacle(_) | Update::Serving(_) | Update::Stop => {}
         }
     }

@@ -48,6 +48,13 @@ impl RequestHandler {
         if input.is_overdue(now) {
             return self.queue(Queued::small(input));
         }
+        // This node has confirmed the drop, and a busy committer may still show the rows.
+        let bucket = input.as_read().and_then(|read| read.selection.bucket());
+        if bucket.is_some_and(|bucket| self.state.dropped.contains(bucket))
+            && let Some(refusal) = input.read_output(Err(Refusal::Dropped))
+        {
+            return self.handle_output(refusal);
+        }
         self.state.served = Some(now);
         let is_uncached = input
             .as_read()
