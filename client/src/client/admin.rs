@@ -182,6 +182,19 @@ impl AdminRequest<Confirmation> {
         self
     }
 
+    /// Empties or drops a bucket although a majority of the owners of some keys does not answer.
+    /// Until they hear of it, they may serve the old keys and accept writes that are then lost.
+    pub fn accept_missing_owners(mut self) -> Self {
+        if let Ok(Request::ChangeBucket { change, .. }) = &mut self.request {
+            match *change {
+                BucketChange::Empty(id) => *change = BucketChange::EmptyAcceptingMissingOwners(id),
+                BucketChange::Drop(id) => *change = BucketChange::DropAcceptingMissingOwners(id),
+                _ => {}
+            }
+        }
+        self
+    }
+
     /// Returns a change that every node must learn.
     pub(super) fn change(client: &Client, request: Result<Request, Error>) -> Self {
         Self {
@@ -219,19 +232,14 @@ impl<T: 'static> IntoFuture for AdminRequest<T> {
                 ..CallOptions::read(route, timeout)
             };
             let request = request?;
-            if let Request::ChangeBucket {
-                name,
-                change: BucketChange::Empty(_) | BucketChange::Drop(_),
-            } = &request
+            if let Request::ChangeBucket { name, change } = &request
+                && change.deletion().is_some()
                 && !ends_leases
             {
                 client.strong(name).check_no_lease_is_held().await?;
             }
             let dropped = match &request {
-                Request::ChangeBucket {
-                    name,
-                    change: BucketChange::Drop(_),
-                } => Some(name.clone()),
+                Request::ChangeBucket { name, change } if change.is_drop() => Some(name.clone()),
                 _ => None,
             };
             let reply = client.core.call(options, request).await?;

@@ -40,7 +40,8 @@ pub struct BucketSize {
 /// Every change of a bucket needs the right `manage`, and a majority of the nodes that own data.
 impl Client {
     /// Creates a bucket, or confirms that it exists with the same properties. Once its defaults
-    /// were changed with [`Client::set_bucket`], only its kind and n must be the same.
+    /// were changed with [`Client::set_bucket`], only its kind and n must be the same. A node that
+    /// knows the bucket confirms it also without a majority.
     pub fn create_bucket(&self, name: impl Into<String>) -> NewBucket {
         let bucket = CreateBucket {
             name: name.into(),
@@ -74,13 +75,14 @@ impl Client {
     }
 
     /// **Deletes all keys** of a bucket, and keeps its properties. Contexts and cursors from before
-    /// are refused afterwards. It is refused while a lease is held ([`AdminRequest::end_leases`]).
+    /// are refused afterwards. It is refused while a lease is held ([`AdminRequest::end_leases`]),
+    /// or owners are missing ([`AdminRequest::accept_missing_owners`]).
     pub fn empty_bucket(&self, name: &str) -> AdminRequest<Confirmation> {
         self.change_bucket(name, BucketChange::Empty(self.core.next_operation()))
     }
 
     /// **Deletes all keys** of a bucket, and the bucket. Its name can be used again. It is refused
-    /// while a lease is held ([`AdminRequest::end_leases`]).
+    /// in the same cases as [`Client::empty_bucket`].
     pub fn drop_bucket(&self, name: &str) -> AdminRequest<Confirmation> {
         self.change_bucket(name, BucketChange::Drop(self.core.next_operation()))
     }

@@ -38,6 +38,37 @@ pub enum BucketChange {
     /// Makes the next versions and fencing tokens of a strong bucket greater than all of this term,
     /// and than all that a cluster can have reached by now.
     RaiseTerm(u32),
+    /// Like `Empty`, although owners that do not answer may go on serving the keys. Older nodes do
+    /// not know this change.
+    EmptyAcceptingMissingOwners(OperationId),
+    /// The same for `Drop`.
+    DropAcceptingMissingOwners(OperationId),
+}
+
+impl BucketChange {
+    /// Returns the id of the request, if it deletes all keys.
+    #[must_use]
+    pub fn deletion(&self) -> Option<OperationId> {
+        match *self {
+            Self::Empty(id)
+            | Self::Drop(id)
+            | Self::EmptyAcceptingMissingOwners(id)
+            | Self::DropAcceptingMissingOwners(id) => Some(id),
+            Self::Set(_) | Self::RaiseTerm(_) => None,
+        }
+    }
+
+    /// Returns whether it deletes the bucket itself.
+    #[must_use]
+    pub fn is_drop(&self) -> bool {
+        matches!(self, Self::Drop(_) | Self::DropAcceptingMissingOwners(_))
+    }
+
+    /// Returns whether it must leave no key with a majority of owners that have not heard of it.
+    #[must_use]
+    pub fn needs_owners(&self) -> bool {
+        matches!(self, Self::Empty(_) | Self::Drop(_))
+    }
 }
 
 /// Everything that a node knows about a bucket without reading its keys.

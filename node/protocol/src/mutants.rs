@@ -93,6 +93,22 @@ pub enum Mutant {
     GenerationsShareRows,
     /// A node drops a bucket without reaching a majority first.
     DroppedByMinority,
+    /// A bucket counts as emptied or dropped when a majority of the nodes knows that.
+    DeletionCountsNodes,
+    /// A node votes for a ballot below one that it has promised.
+    PromiseBroken,
+    /// A node votes on a decision that it knows is made.
+    VotedOnDecided,
+    /// A ballot proposes its own change although a voter has accepted another one.
+    AcceptedProposalIgnored,
+    /// A ballot finishes the first proposal that is reported, not the latest.
+    FirstProposalKept,
+    /// The voters are the owners in the ring that the proposing node knows.
+    VotersFollowRing,
+    /// A node that has lost its disk counts towards a majority of the voters.
+    EmptyDiskVotes,
+    /// A majority of the voters that were not removed decides.
+    RemovalShrinksMajority,
     /// An owner acknowledges a write to a bucket that it knows is dropped.
     DroppedWriteAcknowledged,
     /// A duplicate increment in a dropped bucket still waits to be taken back.
@@ -263,6 +279,17 @@ impl Mutant {
 
     /// Those of bounded counters, which a model of its own must catch.
     pub const BOUNDED: [Self; 2] = [Self::SpentBeforeSynced, Self::AddedSpendableAtOnce];
+
+    /// Those of the ballots for buckets, which a model of their own must catch.
+    pub const BALLOTS: [Self; 7] = [
+        Self::PromiseBroken,
+        Self::VotedOnDecided,
+        Self::AcceptedProposalIgnored,
+        Self::FirstProposalKept,
+        Self::VotersFollowRing,
+        Self::EmptyDiskVotes,
+        Self::RemovalShrinksMajority,
+    ];
 
     /// Those of strong keys, each of which has a directed trace.
     pub const STRONG: [Self; 23] = [

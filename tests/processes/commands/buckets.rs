@@ -127,3 +127,22 @@ async fn a_node_that_was_down_brings_back_neither_a_bucket_nor_its_keys() -> any
     ensure!(emptied.get("new").await?.siblings().len() == 1);
     cluster.finish()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_flag_of_its_own_deletes_keys_whose_owners_are_missing() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(Options::default()).await?;
+    let created = cluster.run_line("bucket create a --n 1").await?;
+    created.expect(0, &["a"])?;
+    cluster.node(2).kill()?;
+    let missing = cluster.node(2).name().to_owned();
+    for command in ["empty", "drop"] {
+        let line = format!("bucket {command} a --accept-data-loss");
+        let refused = cluster.run_line(&line).await?;
+        let says = ["was not changed", &missing, "--accept-missing-owners"];
+        let says_why = says.iter().all(|text| refused.err.contains(text));
+        ensure!(refused.code != 0 && says_why, "{refused:?}");
+        let line = format!("{line} --accept-missing-owners");
+        cluster.run_line(&line).await?.expect(0, &["bucket a is"])?;
+    }
+    cluster.finish()
+}

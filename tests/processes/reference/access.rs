@@ -180,8 +180,10 @@ fn name(request: &Request) -> &'static str {
         Request::ChangeBucket { change, .. } => match change {
             BucketChange::Set(_) => "`bucket set`",
             BucketChange::RaiseTerm(_) => "`restore`: versions of strong keys",
-            BucketChange::Empty(_) => "`bucket empty`",
-            BucketChange::Drop(_) => "`bucket drop`",
+            BucketChange::Empty(_) | BucketChange::EmptyAcceptingMissingOwners(_) => {
+                "`bucket empty`"
+            }
+            BucketChange::Drop(_) | BucketChange::DropAcceptingMissingOwners(_) => "`bucket drop`",
         },
         Request::Status => "status of the cluster",
         Request::NodeStatus => "status of a node",

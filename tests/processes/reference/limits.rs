@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use protocol::access::{MAX_AUDITED, MAX_AUDITED_OF_CLIENT, MAX_REVOKED_KEYS, MAX_RULES};
 use protocol::api::MAX_TTL_MS;
-use protocol::cluster::{MAX_BUCKETS, MAX_STATE};
+use protocol::cluster::{MAX_BUCKETS, MAX_STATE, REMEMBERED_REQUESTS};
 use protocol::coordinator::{MAX_POLLS, MAX_POLLS_OF_CLIENT, MAX_STRONG_OPERATIONS};
 use protocol::proposals::MAX_CONTENDERS;
 use protocol::replica::ReplicaConfig;
@@ -100,6 +100,11 @@ fn keys() -> Vec<Row> {
             "names of buckets, dropped ones included",
             "10,000 long ones, 28,000 of 20 bytes".to_owned(),
             "Use the name of a dropped bucket again",
+        ),
+        (
+            "changes of buckets whose retries are recognised",
+            count(REMEMBERED_REQUESTS),
+            "A bucket still recognises the last request that emptied or dropped it",
         ),
         (
             "siblings of a key",

@@ -131,6 +131,7 @@ fn a_vnode_that_one_batch_drops_and_gives_back_starts_empty() {
     let n = ReplicaCount::new(4).expect("a valid number of replicas");
     let id = VnodeId { n, ..id() };
     let topology = |nodes: u64| Input::Topology {
+        new_counts: Vec::new(),
         ring: Box::new(of_equal_nodes(
             ClusterId(1),
             nodes,
@@ -246,6 +247,7 @@ fn started(engine: &MemoryEngine, behind: bool, seed: u64) -> Replica {
     let topology = Input::Topology {
         ring: Box::new(ring()),
         counts: vec![ReplicaCount::DEFAULT],
+        new_counts: Vec::new(),
     };
     let commit = replica.handle_batch(Moment::default(), vec![topology], engine);
     let commit = commit.expect("the disk has no errors");

@@ -74,6 +74,10 @@ pub struct Deletion {
     /// Continue although leases of a strong bucket may be held. Their holders notice only later.
     #[arg(long)]
     end_leases: bool,
+    /// Continue although a majority of the owners of some keys does not answer. Until they are
+    /// back, they may serve the old keys and accept writes that are then lost.
+    #[arg(long)]
+    accept_missing_owners: bool,
 }
 
 impl BucketCommand {
@@ -145,12 +149,14 @@ impl BucketCommand {
 }
 
 impl Deletion {
-    fn apply(&self, request: AdminRequest<Confirmation>) -> AdminRequest<Confirmation> {
+    fn apply(&self, mut request: AdminRequest<Confirmation>) -> AdminRequest<Confirmation> {
         if self.end_leases {
-            request.end_leases()
-        } else {
-            request
+            request = request.end_leases();
         }
+        if self.accept_missing_owners {
+            request = request.accept_missing_owners();
+        }
+        request
     }
 
     /// Returns the name of the bucket, once the operator has confirmed it.

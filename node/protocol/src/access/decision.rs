@@ -221,8 +221,12 @@ fn demand(request: &Request) -> (&'static str, Need<'_>) {
         Request::ShowBucket { name } => ("show_bucket", Need::AnyRight(name)),
         Request::ChangeBucket { name, change } => match change {
             BucketChange::Set(_) | BucketChange::RaiseTerm(_) => ("set_bucket", manages(name)),
-            BucketChange::Empty(_) => ("empty_bucket", manages(name)),
-            BucketChange::Drop(_) => ("drop_bucket", manages(name)),
+            BucketChange::Empty(_) | BucketChange::EmptyAcceptingMissingOwners(_) => {
+                ("empty_bucket", manages(name))
+            }
+            BucketChange::Drop(_) | BucketChange::DropAcceptingMissingOwners(_) => {
+                ("drop_bucket", manages(name))
+            }
         },
         Request::Status | Request::NodeStatus => ("status", monitors),
         Request::MemberInfo { .. } => ("member_info", monitors),

@@ -159,6 +159,10 @@ pub fn describe_change(request: &Request) -> String {
             BucketChange::Set(settings) => format!("{name}{}", describe_settings(settings)),
             BucketChange::RaiseTerm(term) => format!("{name} term>{term}"),
             BucketChange::Empty(_) | BucketChange::Drop(_) => name.clone(),
+            BucketChange::EmptyAcceptingMissingOwners(_)
+            | BucketChange::DropAcceptingMissingOwners(_) => {
+                format!("{name} accept-missing-owners")
+            }
         },
         Request::Drain(drains) => format!("undo={}", !drains),
         Request::DrainAcceptingOutage => "undo=false accept_outage=true".to_owned(),

@@ -130,6 +130,8 @@ pub enum Input {
         ring: Box<Ring>,
         /// Every number of replicas in use.
         counts: Vec<ReplicaCount>,
+        /// Those of them for which this node has never had vnodes, on any disk.
+        new_counts: Vec<ReplicaCount>,
     },
 }
 

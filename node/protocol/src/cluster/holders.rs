@@ -7,8 +7,10 @@
 
 use std::collections::BTreeSet;
 
+use crate::mutants::mutant;
+use crate::quorum::majority;
 use crate::time::Time;
-use ring::NodeId;
+use ring::{NodeId, ReplicaCount, RingState};
 
 /// The members that have confirmed one change.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,6 +54,12 @@ impl Holders {
         &self.members
     }
 
+    /// Whether a member holds the record.
+    #[must_use]
+    pub fn contains(&self, node: NodeId) -> bool {
+        self.holders.contains(&node)
+    }
+
     /// How many members hold the record.
     #[must_use]
     pub fn count(&self) -> usize {
@@ -93,6 +101,29 @@ impl Holders {
     pub fn deadline(&self) -> Time {
         self.deadline
     }
+}
+
+/// Returns the owners that are not informed, and are a majority of the owners of some partition in
+/// some region and live layout. They could serve requests among themselves.
+pub(crate) fn uninformed_majorities(
+    ring: &RingState,
+    n: ReplicaCount,
+    is_informed: impl Fn(NodeId) -> bool,
+) -> BTreeSet<NodeId> {
+    let mut found = BTreeSet::new();
+    mutant!(DeletionCountsNodes => return found);
+    let mut uninformed = ring.participants();
+    uninformed.retain(|&owner| !is_informed(owner));
+    for layout in ring.layouts().filter(|_| !uninformed.is_empty()) {
+        let partitions = layout.q_bits().partitions();
+        for (_, owners) in partitions.flat_map(|partition| layout.owners_by_region(n, partition)) {
+            let missing = || owners.iter().filter(|owner| uninformed.contains(owner));
+            if missing().count() >= majority(owners.len()) {
+                found.extend(missing());
+            }
+        }
+    }
+    found
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@
 //! | [`ClusterRequest::Exchange`] with a digest | `Same`, `State` or `Blank` |
 //! | [`ClusterRequest::Exchange`] with a state | `Joined` |
 //! | [`ClusterRequest::Init`] | `Initialised` |
+//! | [`ClusterRequest::Prepare`], [`ClusterRequest::Accept`] | `Vote` |
 //! | any | `Refused` |
 
 use std::fmt;
@@ -18,6 +19,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
+use crate::cluster::ballots::{Ballot, Motion, Vote};
 use crate::cluster::plan::InitPlan;
 use ring::{ClusterId, FormingId, NodeId};
 
@@ -35,6 +37,15 @@ pub enum ClusterRequest {
     },
     /// Initialises a cluster.
     Init(InitPlan),
+    /// Asks for a promise to refuse lower ballots. It is behind the gate.
+    Prepare {
+        /// The ballot.
+        ballot: Ballot,
+        /// The sender's state, with all earlier decisions.
+        state: ByteBuf,
+    },
+    /// Asks to accept a proposal. It is behind the gate.
+    Accept(Box<Motion>),
 }
 
 /// Who the sender is.
@@ -82,6 +93,13 @@ pub enum ClusterReply {
     },
     /// The request was refused.
     Refused(ClusterRefusal),
+    /// Answers a ballot.
+    Vote {
+        /// The vote.
+        vote: Vote,
+        /// The receiver's state, if the sender of a `Prepare` lacks some of it.
+        state: Option<ByteBuf>,
+    },
 }
 
 /// Why a request was refused. Nothing was changed.

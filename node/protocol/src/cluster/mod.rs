@@ -14,6 +14,7 @@
 //!                           └─────state───> node B   joined, and persisted by its shell
 //! ```
 
+mod ballots;
 mod buckets;
 mod exchange;
 mod formation;
@@ -34,6 +35,11 @@ mod step_size;
 #[cfg(test)]
 mod tests;
 
+pub use ballots::{
+    Ballot, Decisions, DiskId, Electorate, Motion, Proposal, REMEMBERED_REQUESTS, Tally, Vote,
+    Voter,
+};
+pub(crate) use buckets::request_hash;
 pub use buckets::{
     BucketError, BucketProperties, BucketRecord, BucketStamp, Buckets, Creation, Defaults,
     MAX_BUCKETS,
@@ -44,6 +50,7 @@ pub use formings::Admitted;
 pub use gate::{Feature, Gate};
 pub use harm::{Harm, Harms, Survey};
 pub use holders::Holders;
+pub(crate) use holders::uninformed_majorities;
 pub use instances::Alarm;
 pub use messages::{ClusterRefusal, ClusterReply, ClusterRequest, Hello, Offer};
 pub use plan::{InitGate, InitMember, InitPlan, PlanError};

@@ -5,6 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::access::AccessRules;
+use crate::cluster::ballots::Decisions;
 use crate::cluster::buckets::Buckets;
 use crate::cluster::gate::Gate;
 use crate::cluster::ring_plan::RingPlan;
@@ -104,6 +105,7 @@ impl ClusterState {
             plan: RingPlan::default(),
             gate: Gate::CLOSED,
             access: AccessRules::default(),
+            decisions: Decisions::default(),
         };
         if let Some(InitGate {
             format,

@@ -4,11 +4,12 @@
 //!   u8 format = 1 | MessagePack array: cluster, secret (16 B), members, layout or nil, buckets
 //!   u8 format = 2 | the same with the ring for the layout, and the operators' plan at the end
 //!   u8 format = 3 | the array of format 2 | array: when the gate was opened, the access rules
+//!   u8 format = 4 | the arrays of format 3 | array: the decisions about buckets
 //! ```
 //!
 //! Equal states have equal bytes. The same bytes are stored in the data directory and sent to
 //! peers. Format 1 is written until somebody plans a change of the ring, so the first release can
-//! read it. Format 3 is written once the [`Gate`] is open.
+//! read it. The later ones are written once the [`Gate`] has turned them on.
 
 use std::fmt;
 
@@ -17,8 +18,9 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::access::AccessRules;
+use crate::cluster::ballots::{Decisions, Electorate, Proposal};
 use crate::cluster::buckets::{BucketError, BucketRecord, Buckets};
-use crate::cluster::gate::Gate;
+use crate::cluster::gate::{Feature, Gate};
 use crate::cluster::ring_plan::RingPlan;
 use crate::cluster::secret::Secret;
 use ring::{ClusterId, Layout, MemberMap, MemberMapError, NodeId, RingState};
@@ -46,6 +48,8 @@ pub struct ClusterState {
     pub gate: Gate,
     /// Who may do what. They are empty while the gate is closed.
     pub access: AccessRules,
+    /// The changes of buckets that ballots have decided. There are none before format 4.
+    pub decisions: Decisions,
 }
 
 /// The fields of format 1.
@@ -80,6 +84,8 @@ pub struct Changed {
     pub buckets: bool,
     /// Whether the access rules or the gate changed.
     pub access: bool,
+    /// Whether there is a new decision.
+    pub decisions: bool,
     /// Buckets that were displaced by one of the same name, with an earlier stamp and other
     /// properties.
     pub displaced: Vec<BucketRecord>,
@@ -89,7 +95,7 @@ impl Changed {
     /// Whether nothing changed.
     #[must_use]
     pub fn is_nothing(&self) -> bool {
-        self.members.is_empty() && !self.ring && !self.buckets && !self.access
+        self.members.is_empty() && !self.ring && !self.buckets && !self.access && !self.decisions
     }
 }
 
@@ -127,12 +133,51 @@ impl ClusterState {
         let changed_gate = other.gate > self.gate;
         self.gate = self.gate.max(other.gate);
         Ok(Changed {
+            decisions: self.join_decisions(&other.decisions),
             access: self.access.join(&other.access) || changed_gate,
             members: changed_members,
             ring: changed_ring || changed_plan,
             buckets: changed_buckets,
             displaced,
         })
+    }
+
+    /// Adds a proposal that was decided.
+    ///
+    /// # Errors
+    /// When there would be too many buckets. Nothing is changed.
+    pub fn decide(&mut self, proposal: &Proposal) -> Result<Changed, StateError> {
+        let joined = self.buckets.join(&proposal.records);
+        let (buckets, displaced) = joined.map_err(StateError::Buckets)?;
+        let ring = self.ring.as_mut().is_some_and(|ring| {
+            let oldest = ring.oldest().id();
+            ring.forget_before(proposal.oldest);
+            ring.oldest().id() != oldest
+        });
+        Ok(Changed {
+            ring,
+            buckets,
+            decisions: self.join_decisions(&proposal.decisions),
+            displaced,
+            ..Changed::default()
+        })
+    }
+
+    /// Returns the voters on the next decision.
+    #[must_use]
+    pub fn electorate(&self) -> Electorate {
+        let ring = self.ring.as_ref();
+        let owners = ring.map(RingState::participants).unwrap_or_default();
+        let is_removed = |node| ring.is_some_and(|ring| ring.roles().is_removed(node));
+        self.decisions.electorate(&owners, is_removed)
+    }
+
+    fn join_decisions(&mut self, other: &Decisions) -> bool {
+        let is_later = *other > self.decisions;
+        if is_later {
+            self.decisions.clone_from(other);
+        }
+        is_later
     }
 
     /// The canonical bytes.
@@ -176,7 +221,12 @@ impl ClusterState {
             return Ok(Vec::new());
         }
         let record = (self.gate.opened_ms, &self.access);
-        rmp_serde::to_vec(&record).map_err(|error| malformed(&error))
+        let mut bytes = rmp_serde::to_vec(&record).map_err(|error| malformed(&error))?;
+        if self.gate.has(Feature::BucketBallots) {
+            let written = rmp_serde::encode::write(&mut bytes, &self.decisions);
+            written.map_err(|error| malformed(&error))?;
+        }
+        Ok(bytes)
     }
 
     /// Returns the layout if it says everything about the ring. The outer `None` means that it does
@@ -242,6 +292,7 @@ impl ClusterState {
                     plan: RingPlan::default(),
                     gate: Gate::CLOSED,
                     access: AccessRules::default(),
+                    decisions: Decisions::default(),
                 }
             }
             format @ SECOND_FORMAT..=Gate::SUPPORTED => {
@@ -250,6 +301,11 @@ impl ClusterState {
                     SECOND_FORMAT => Default::default(),
                     _ => decode(bytes)?,
                 };
+                let gate = Gate { format, opened_ms };
+                let decisions = match gate.has(Feature::BucketBallots) {
+                    true => decode(bytes)?,
+                    false => Decisions::default(),
+                };
                 Self {
                     cluster: record.cluster,
                     secret: record.secret,
@@ -257,8 +313,9 @@ impl ClusterState {
                     ring: record.ring,
                     buckets: record.buckets,
                     plan: record.plan,
-                    gate: Gate { format, opened_ms },
+                    gate,
                     access,
+                    decisions,
                 }
             }
             found => return Err(StateError::UnknownFormat { found }),

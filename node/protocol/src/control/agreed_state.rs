@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::persistence::Promise;
 use super::{Call, Control, Effect, Update};
-use crate::cluster::{Changed, ClusterReply, ClusterRequest, Event, Feature};
+use crate::cluster::{Changed, ClusterReply, ClusterRequest, Event, Feature, Vote};
 use crate::replica::{Input, StrongScope};
 use crate::time::Moment;
 use ring::NodeId;
@@ -30,7 +30,16 @@ impl Control {
             ClusterReply::Joined | ClusterReply::Initialised { .. } => {
                 self.promise(now, Promise::Peer { ticket, reply });
             }
+            ClusterReply::Vote {
+                vote: Vote::Granted { .. },
+                ..
+            } => {
+                self.persist();
+                self.postpone_upkeep(now.time);
+                self.promise(now, Promise::Peer { ticket, reply });
+            }
             ClusterReply::Welcome { .. }
+            | ClusterReply::Vote { .. }
             | ClusterReply::Same
             | ClusterReply::State(_)
             | ClusterReply::Blank
@@ -52,6 +61,7 @@ impl Control {
                 let holds = reply == Some(ClusterReply::Joined);
                 self.handle_holder(now, ticket, from, holds);
             }
+            Call::Ballot(call) => self.handle_ballot_reply(now, call, from, reply),
             Call::Consult(ticket) => {
                 let is_known = match reply.filter(|_| !self.exchange.is_removed(from)) {
                     Some(ClusterReply::State(bytes)) => self.exchange.join(now, &bytes).is_ok(),
@@ -89,7 +99,7 @@ impl Control {
         for bucket in &changed.displaced {
             tracing::warn!(
                 bucket = %bucket.name,
-                "a bucket was displaced by one of the same name that another node created earlier"
+                "a bucket was displaced by one of the same name that another node has created"
             );
         }
         if let Some(state) = self.exchange.state()
@@ -110,6 +120,10 @@ impl Control {
         if changed.buckets {
             self.publish_topology();
         }
+        if changed.decisions {
+            self.ballots.handle_decision();
+        }
+        self.plan_upkeep(now.time);
         self.announce(now.time);
     }
 

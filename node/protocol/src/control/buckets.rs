@@ -1,5 +1,11 @@
 //! Creates, changes, empties and drops buckets.
 //!
+//! Every change is decided by a ballot, and then spread. Creating a bucket that exists needs none,
+//! because programs do it at every start: the node asks the others whether it was dropped, and
+//! trusts its own record if they do not answer.
+//!
+//! Until the gate has turned ballots on, a change is made as earlier releases make it:
+//!
 //! ```text
 //!   consult   fetch the states of a majority of the owners: they know every acknowledged change
 //!   change    the record, here
@@ -18,7 +24,7 @@ use crate::cluster::{BucketError, BucketProperties, BucketRecord, Defaults, Feat
 use crate::mutants::mutant;
 use crate::time::Moment;
 use ring::{NodeId, RingState};
-use wire::{Bucket, BucketChange, Failure};
+use wire::{Bucket, BucketChange, Failure, Response};
 
 /// What a client wants done with a bucket.
 #[derive(Debug)]
@@ -50,7 +56,11 @@ impl Control {
             Ok(gate) => gate.has(task.feature()),
             Err(failure) => return self.fail(ticket, failure),
         };
+        let has_ballots = self.state_with_ballots().is_some();
         match task {
+            _ if has_ballots && self.existing_bucket(&name, &task).is_none() => {
+                self.queue_task(now.time, ticket, name, task);
+            }
             _ if is_gate_open => self.consult(now, ticket, name, task, self.owners()),
             BucketTask::Create(properties) if properties.is_strong => {
                 self.fail(ticket, failure::gate_closed("cannot have strong buckets"));
@@ -72,6 +82,33 @@ impl Control {
         &mut self,
         now: Moment,
         ticket: u64,
+        name: String,
+        task: BucketTask,
+        consulted: &Holders,
+    ) {
+        if let Some(record) = self.existing_bucket(&name, &task) {
+            let described = self.describe_record(record).map(Response::Bucket);
+            self.respond(ticket, described.unwrap_or_else(Response::Failed));
+        } else if self.state_with_ballots().is_some() {
+            self.queue_task(now.time, ticket, name, task);
+        } else {
+            self.change_without_ballot(now, ticket, &name, &task, consulted);
+        }
+    }
+
+    /// Returns the bucket that a task wants to create, if a ballot has already decided it.
+    fn existing_bucket(&self, name: &str, task: &BucketTask) -> Option<&BucketRecord> {
+        let BucketTask::Create(wanted) = task else {
+            return None;
+        };
+        let record = self.state()?.buckets.find(name).ok()?;
+        (record.is_decided && record.differences(*wanted).is_empty()).then_some(record)
+    }
+
+    fn change_without_ballot(
+        &mut self,
+        now: Moment,
+        ticket: u64,
         name: &str,
         task: &BucketTask,
         consulted: &Holders,
@@ -89,8 +126,12 @@ impl Control {
             BucketTask::Change(change) if may_change(consulted) => {
                 match self.exchange.change_bucket(now, name, change) {
                     Ok(is_new) => {
-                        let name = name.to_owned();
-                        self.spread(now, ticket, Change::Bucket { name, is_new }, self.owners());
+                        let change = Change::Bucket {
+                            name: name.to_owned(),
+                            is_new,
+                            needs_owners_of: None,
+                        };
+                        self.spread(now, ticket, change, self.owners());
                     }
                     Err(error) => self.fail(ticket, failure::of_bucket(&error)),
                 }
@@ -114,7 +155,7 @@ impl Control {
     }
 
     /// Returns the nodes that own data in a live layout.
-    fn owners(&self) -> BTreeSet<NodeId> {
+    pub(super) fn owners(&self) -> BTreeSet<NodeId> {
         let owners = self.agreed_ring().map(RingState::participants);
         owners.unwrap_or_default()
     }
@@ -136,6 +177,10 @@ impl Control {
             let known = Box::new(known.clone());
             return Err(failure::of_bucket(&BucketError::Conflict { known }));
         }
+        self.describe_record(record)
+    }
+
+    fn describe_record(&self, record: &BucketRecord) -> Result<Bucket, Failure> {
         let ring = self.ring.used.as_ref();
         let ring = ring.ok_or_else(failure::not_initialised)?;
         Ok(describe_bucket(record, ring.layout()))

@@ -151,6 +151,8 @@ pub enum Call {
     Change(u64),
     /// A comparison of the states before such a change, with the same ticket.
     Consult(u64),
+    /// One phase of a ballot, with a number of its own.
+    Ballot(u64),
 }
 
 /// What a client wants to have described.

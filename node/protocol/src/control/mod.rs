@@ -20,7 +20,10 @@
 //! | `persistence` | when the state is written, and which replies wait for that |
 //! | `ring_changes` | which ring the node works by; who makes the next layout, and when |
 //! | `tasks` | which of the following files a client's request goes to |
-//! | `buckets` | a bucket is created, changed or dropped with a majority of the owners |
+//! | `buckets` | whether the task for a bucket needs a ballot; how it is done before the gate |
+//! | `ballots` | when this node asks for votes, and what it does with them |
+//! | `proposals` | which tasks a ballot proposes, and how they end |
+//! | `voters` | the ballots that no client asks for |
 //! | `access` | changes of the access rules; when the gate may open |
 //! | `spread` | which members a change is pushed to, and when its client is answered |
 //! | `ring_requests` | staging and applying roles; the removal of retiring nodes |
@@ -32,12 +35,14 @@
 
 mod access;
 mod agreed_state;
+mod ballots;
 mod buckets;
 mod effect;
 mod forming;
 mod member_info;
 mod members;
 mod persistence;
+mod proposals;
 mod ring_changes;
 mod ring_requests;
 mod serving;
@@ -47,6 +52,7 @@ mod surveys;
 mod tasks;
 #[cfg(test)]
 mod tests;
+mod voters;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -55,6 +61,7 @@ use thiserror::Error;
 use crate::cluster::{ClusterState, Exchange, ExchangeConfig, Hello, InitMember, StateError};
 use crate::replica::StrongScope;
 use crate::time::{Moment, Time};
+use ballots::Ballots;
 use crdt::Hlc;
 use members::Peers;
 use persistence::Persistence;
@@ -82,6 +89,7 @@ pub struct Control {
     ring: RingChanges,
     /// The changes that wait for other members, by the ticket of the request.
     changes: BTreeMap<u64, PendingChange>,
+    ballots: Ballots,
     surveys: Surveys,
     serving: Serving,
     /// The replica knows that the gate is open.
@@ -130,6 +138,10 @@ impl Control {
         let known = known.unwrap_or_default();
         let own = members::first_record(now, &setup, known.member(here.node));
         let (time, config) = (now.time.since_start(), GossipConfig::default());
+        let voter = setup
+            .stored
+            .as_ref()
+            .and_then(|stored| stored.voter.clone());
         let (state, progress) = setup.stored.map(|it| (it.state, it.progress)).unzip();
         let mut control = Self {
             here,
@@ -139,12 +151,16 @@ impl Control {
             persistence: Persistence::default(),
             ring: RingChanges::new(here.node, progress.unwrap_or_default()),
             changes: BTreeMap::new(),
+            ballots: Ballots::new(seed),
             surveys: Surveys::default(),
             serving: Serving::default(),
             is_gate_published: false,
             strong_scope: StrongScope::default(),
             effects: VecDeque::new(),
         };
+        if let Some(voter) = voter {
+            control.exchange.resume_voting(voter);
+        }
         if control.state().is_some() {
             control.publish_members(now.time);
             control.publish_transfer_limit();
@@ -152,6 +168,7 @@ impl Control {
             control.publish_gate();
             control.publish_strong_scope();
             control.follow_ring(now);
+            control.postpone_upkeep(now.time);
         } else {
             tracing::info!(
                 "this node has not joined a cluster yet; cluster.expect or `starling init` \
@@ -167,6 +184,9 @@ impl Control {
         if self.effects.is_empty() {
             self.settle(now);
         }
+        while self.effects.is_empty() && self.advance_ballots(now) {
+            self.settle(now);
+        }
         self.effects.pop_front()
     }
 
@@ -180,6 +200,7 @@ impl Control {
             self.ring.poll_timeout(),
             self.surveys.poll_timeout(),
             self.changes.values().map(PendingChange::deadline).min(),
+            self.ballots.poll_timeout(),
             self.serving.poll_timeout(),
         ];
         timeouts.into_iter().flatten().min()

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::{Control, Effect, stored_state};
-use crate::cluster::{ClusterRefusal, ClusterReply};
+use crate::cluster::{ClusterRefusal, ClusterReply, Vote};
 use crate::keys::DroppedBuckets;
 use crate::mutants::mutant;
 use crate::replica::Input;
@@ -33,12 +33,14 @@ pub(super) struct Persistence {
 /// Something that may only happen when the present state is on the disk.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Promise {
-    /// A peer hears that this node has its state.
+    /// A peer hears that this node has its state, or has voted for its ballot.
     Peer { ticket: u64, reply: ClusterReply },
     /// An operator hears that the ring was changed.
     Ring { ticket: u64 },
     /// This node counts among those that have a change.
     Change { ticket: u64 },
+    /// This node's vote counts for its own ballot.
+    Vote { call: u64, vote: Vote },
     /// The members hear how far this node is with a change of the ring.
     Progress,
     /// The replica deletes the rows of these buckets. Before that, a crash could bring back a
@@ -68,8 +70,8 @@ impl Control {
         }
     }
 
-    /// Writes the state, with the members and this node's progress. If that fails, the node keeps
-    /// running: after a restart it learns from its peers what the file lacks.
+    /// Writes the state, with the members and this node's progress and votes. If that fails, the
+    /// node keeps running: after a restart it learns from its peers what the file lacks.
     pub(super) fn persist(&mut self) {
         let persistence = &mut self.persistence;
         persistence.write_by = None;
@@ -90,7 +92,8 @@ impl Control {
                 .waiting
                 .push_back((number, Promise::Purge(dropped)));
         }
-        let bytes = stored_state::encode(state, encoded, follower.to_store());
+        let voter = Some(self.exchange.voter()).filter(|voter| voter.promised().is_some());
+        let bytes = stored_state::encode(state, encoded, follower.to_store(), voter);
         self.emit(Effect::Persist { number, bytes });
     }
 
@@ -135,6 +138,10 @@ impl Control {
             Promise::Ring { ticket } => self.answer_ring_change(now.time, ticket, is_persisted),
             Promise::Change { ticket } => {
                 self.handle_holder(now, ticket, self.here.node, is_persisted);
+            }
+            Promise::Vote { call, vote } => {
+                let vote = is_persisted.then_some(vote);
+                self.ballots.handle_vote(call, self.here.node, vote);
             }
             Promise::Purge(dropped) if is_persisted => {
                 self.emit(Effect::Submit(Input::Dropped(dropped)));

@@ -29,6 +29,8 @@ pub(super) struct RingChanges {
     step_size: StepSize,
     /// The replica's limit for receiving data, in bytes per second. 0 for none.
     transfer_limit: u64,
+    /// Every n for which the replica has vnodes. Empty until it is told.
+    counts: Vec<ReplicaCount>,
 }
 
 /// The computation of the next layout.
@@ -74,6 +76,7 @@ impl RingChanges {
             next_layout: None,
             step_size: StepSize::default(),
             transfer_limit: 0,
+            counts: Vec::new(),
         }
     }
 
@@ -148,6 +151,9 @@ impl Control {
                 RingEffect::Work(phase) => self.emit(Effect::Submit(Input::Phase(phase))),
                 RingEffect::Store(_) => self.persist(),
                 RingEffect::Forget(layout) => {
+                    if !self.may_forget_before(now.time, layout) {
+                        break;
+                    }
                     tracing::info!(%layout, "all nodes read from the new layout");
                     self.change_ring(now, |ring| ring.forget_before(layout));
                 }
@@ -217,6 +223,9 @@ impl Control {
     /// Has the next layout made if it is this node's turn, and adds it once all its owners are up.
     fn make_layout(&mut self, now: Moment) {
         let last = self.ring.next_layout.take();
+        if self.awaits_first_decision() {
+            return;
+        }
         let Some(state) = self.state().filter(|it| !it.plan.transfers().is_paused) else {
             return;
         };
@@ -261,7 +270,16 @@ impl Control {
         let ring = ring.filter(|ring| !ring.is_removed(self.here.node));
         if let (Some(ring), Some(counts)) = (ring, self.state().map(counts)) {
             let ring = Box::new(ring.clone());
-            self.emit(Effect::Submit(Input::Topology { ring, counts }));
+            let before = std::mem::replace(&mut self.ring.counts, counts.clone());
+            let mut new_counts = counts.clone();
+            // A node that has lost its disk may have had vnodes of which it only learns now.
+            new_counts
+                .retain(|n| !before.is_empty() && !before.contains(n) && self.has_kept_its_disk());
+            self.emit(Effect::Submit(Input::Topology {
+                ring,
+                counts,
+                new_counts,
+            }));
         }
     }
 

@@ -10,9 +10,9 @@ use super::buckets::BucketTask;
 use super::persistence::Promise;
 use super::{Call, Control, Effect};
 use crate::api::failure;
-use crate::cluster::{BucketRecord, ClusterRequest, Holders, Offer};
+use crate::cluster::{BucketRecord, ClusterRequest, Holders, Offer, uninformed_majorities};
 use crate::time::{Moment, Time};
-use ring::NodeId;
+use ring::{NodeId, ReplicaCount};
 use wire::{Confirmation, Failure, Response};
 
 /// A change whose client waits for the members.
@@ -30,7 +30,12 @@ pub(super) enum Change {
     /// A new bucket. It needs a majority of the owners.
     NewBucket(BucketRecord),
     /// A bucket that was changed, emptied or dropped. It needs a majority of the owners.
-    Bucket { name: String, is_new: bool },
+    Bucket {
+        name: String,
+        is_new: bool,
+        /// Keys with this n were deleted. No majority of their owners may stay uninformed.
+        needs_owners_of: Option<ReplicaCount>,
+    },
     /// The access rules or the gate. It needs no majority.
     Access { is_new: bool },
 }
@@ -53,9 +58,14 @@ impl PendingChange {
     }
 
     fn is_over(&self, now: Time) -> bool {
-        match self.change.waits_for_all() {
-            true => self.holders.has_all_answers(now),
-            false => self.holders.is_over(now),
+        let holders = &self.holders;
+        match self.change {
+            // Without a majority, the few that answer may still know more than this node.
+            Change::Intended { .. } => holders.is_reached() || holders.has_all_answers(now),
+            _ if self.change.waits_for_all() => holders.has_all_answers(now),
+            Change::NewBucket(_) | Change::Bucket { .. } | Change::Access { .. } => {
+                holders.is_over(now)
+            }
         }
     }
 }
@@ -63,7 +73,7 @@ impl PendingChange {
 impl Control {
     /// Refuses a change while too many others wait.
     pub(super) fn check_room_for_change(&self) -> Result<(), Failure> {
-        let has_room = self.changes.len() < MAX_PENDING;
+        let has_room = self.changes.len() + self.ballots.tasks.len() < MAX_PENDING;
         has_room.then_some(()).ok_or_else(failure::too_many_changes)
     }
 
@@ -152,9 +162,10 @@ impl Control {
         let finished: Vec<_> = self.changes.extract_if(.., is_over).collect();
         for (ticket, PendingChange { change, holders }) in finished {
             let (count, required) = (holders.count(), holders.required());
+            let missing = self.names_of(self.owners_without(&change, &holders));
             let outcome = match change {
                 Change::Intended { name, task } => {
-                    self.continue_bucket_task(now, ticket, &name, &task, &holders);
+                    self.continue_bucket_task(now, ticket, name, task, &holders);
                     continue;
                 }
                 Change::NewBucket(record) => {
@@ -162,6 +173,9 @@ impl Control {
                 }
                 Change::Bucket { name, .. } if count < required => {
                     Err(failure::change_below_majority(&name, count, required))
+                }
+                Change::Bucket { name, .. } if !missing.is_empty() => {
+                    Err(failure::owners_lost(&name, &missing))
                 }
                 Change::Access { .. } if count == 0 => Err(failure::change_not_stored()),
                 Change::Bucket { is_new, .. } | Change::Access { is_new } => {
@@ -174,6 +188,21 @@ impl Control {
             };
             self.respond(ticket, outcome.unwrap_or_else(Response::Failed));
         }
+    }
+
+    /// Returns the owners that could go on serving the keys that a change has deleted.
+    fn owners_without(&self, change: &Change, holders: &Holders) -> BTreeSet<NodeId> {
+        let (
+            Some(ring),
+            &Change::Bucket {
+                needs_owners_of: Some(n),
+                ..
+            },
+        ) = (self.agreed_ring(), change)
+        else {
+            return BTreeSet::new();
+        };
+        uninformed_majorities(ring, n, |owner| holders.contains(owner))
     }
 }
 

@@ -29,7 +29,7 @@ use crate::storage::{ReadAhead, Source, SourceError, Stage, Table};
 use crate::time::Time;
 use crate::vnode::{Limits, Vnode, VnodeSetup};
 use crdt::Clock;
-use ring::{NodeId, VnodeId};
+use ring::{NodeId, ReplicaCount, VnodeId};
 use wire::Durability;
 
 /// The vnodes that this node owns, in use or not.
@@ -237,13 +237,22 @@ impl Vnodes {
         self.pass.upcoming(rows, &self.slots)
     }
 
-    /// Starts the vnodes that this node owns and does not have yet.
-    pub(crate) fn start_new(&mut self, owned: &BTreeSet<VnodeId>, batch: &mut Batch<'_>) {
+    /// Starts the vnodes that this node owns and does not have yet. Those of `new_counts` have
+    /// never acknowledged a write, so they have nothing to catch up on.
+    pub(crate) fn start_new(
+        &mut self,
+        owned: &BTreeSet<VnodeId>,
+        new_counts: &[ReplicaCount],
+        batch: &mut Batch<'_>,
+    ) {
         for &id in owned {
             // The same batch may have dropped the vnode.
             if !self.slots.contains(id)
-                && let Some(vnode) = self.start(id, batch.now.time, &batch.stage)
+                && let Some(mut vnode) = self.start(id, batch.now.time, &batch.stage)
             {
+                if new_counts.contains(&id.n) && vnode.clock() == &Clock::default() {
+                    vnode.end_catch_up();
+                }
                 self.serve(vnode, batch);
             }
         }

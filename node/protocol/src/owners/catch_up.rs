@@ -3,7 +3,8 @@
 //! After a machine crash, after a quarantine and at its creation a vnode may lack writes that were
 //! acknowledged with it. It accepts writes, but it does not count towards `r` until its clock has
 //! covered the clocks of the other reachable owners. Until then the store has a mark that says so.
-//! An owner that was unreachable for 5 seconds is not waited for.
+//! An owner that was unreachable for 5 seconds is not waited for. The vnodes of an n that a new
+//! bucket is the first to use count at once.
 //!
 //! After `kill -9` or an orderly stop a vnode lacks nothing that it acknowledged as `wal` or
 //! `synced`, so it counts at once.

@@ -297,7 +297,11 @@ impl Replica {
                 self.config.limits.is_gate_open = true;
                 self.vnodes.wake_all();
             }
-            Input::Topology { ring, counts } => self.handle_topology(*ring, &counts, batch),
+            Input::Topology {
+                ring,
+                counts,
+                new_counts,
+            } => self.handle_topology(*ring, &counts, &new_counts, batch),
             Input::StrongScope(scope) => {
                 self.vnodes.topology.strong = scope;
                 self.strong().handle_topology(batch);
@@ -342,13 +346,19 @@ impl Replica {
 
     /// Starts the vnodes that this node owns and does not have yet, drops those that it does not
     /// own any more, and tells all vnodes who else owns them.
-    fn handle_topology(&mut self, ring: Ring, counts: &[ReplicaCount], batch: &mut Batch<'_>) {
+    fn handle_topology(
+        &mut self,
+        ring: Ring,
+        counts: &[ReplicaCount],
+        new_counts: &[ReplicaCount],
+        batch: &mut Batch<'_>,
+    ) {
         let mut owned = ring.vnodes_of(self.vnodes.topology.node(), counts);
         owned.retain(|id| self.config.shard.has(*id));
         // A vnode that did not know of the other owners would not wait to catch up from them.
         self.vnodes.topology.set_ring(ring);
         self.vnodes.drop_unowned(batch);
-        self.vnodes.start_new(&owned, batch);
+        self.vnodes.start_new(&owned, new_counts, batch);
         let (mut peers, distant) = (BTreeSet::new(), self.vnodes.topology.distant().clone());
         for id in owned {
             let others = self.vnodes.other_owners(id);

@@ -24,6 +24,15 @@ fn write(directory: &Path, content: &[u8]) -> Result<(), DirectoryError> {
     replace_file(&path(directory), content, FileAccess::Owner)
 }
 
+/// Removes the votes from a state that was restored from a backup, and from its file.
+///
+/// # Errors
+/// Returns the reason if the file cannot be written.
+pub(crate) fn forget_votes(directory: &Path, stored: &mut StoredState) -> Result<(), String> {
+    let content = stored.forget_votes().map_err(|error| error.to_string())?;
+    write(directory, &content).map_err(|error| error.to_string())
+}
+
 /// Reads the file. `None` if the node has never been in a cluster.
 ///
 /// # Errors

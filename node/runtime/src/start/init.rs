@@ -249,7 +249,8 @@ fn answer(reply: Result<ClusterReply, String>) -> InitAnswer {
             | ClusterReply::Same
             | ClusterReply::State(_)
             | ClusterReply::Blank
-            | ClusterReply::Joined,
+            | ClusterReply::Joined
+            | ClusterReply::Vote { .. },
         ) => InitAnswer::Refused {
             reason: "its answer was unexpected".to_owned(),
         },

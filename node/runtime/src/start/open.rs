@@ -65,13 +65,17 @@ impl Opened {
             .barrier(Durability::Synced)
             .map_err(|error| failed(&directory, error))?;
         let past = commit::past(&*engine).map_err(StartError::Read)?;
-        let stored = cluster_file::read(directory.path(), here.cluster)
+        let mut stored = cluster_file::read(directory.path(), here.cluster)
             .map_err(|reason| StartError::cluster_state(directory.path(), &reason))?;
         let is_empty = stored.is_none() && !has_rows(&*engine)?;
         let seed = random()?;
         if last == LastShutdown::Restored {
             let marks = forget_votes(&*engine).map_err(StartError::Read)?;
             engine.write(&marks).map_err(StartError::Store)?;
+            if let Some(stored) = &mut stored {
+                cluster_file::forget_votes(directory.path(), stored)
+                    .map_err(|reason| StartError::cluster_state(directory.path(), &reason))?;
+            }
         }
         if last.may_have_lost_wal() {
             mark_catching_up(&*engine)?;

@@ -125,7 +125,7 @@ fn a_node_reports_its_own_status_without_its_peers() {
 }
 
 #[test]
-fn a_new_bucket_has_reached_a_majority_or_the_response_says_that_it_may_exist() {
+fn a_new_bucket_has_reached_a_majority_or_does_not_exist() {
     let world = World::new();
     let mut nodes = world.cluster(3);
     let client = world.client(&nodes[0].1);
@@ -141,9 +141,9 @@ fn a_new_bucket_has_reached_a_majority_or_the_response_says_that_it_may_exist() 
     let Response::Failed(failure) = client.create_bucket("c", Kind::Value) else {
         panic!("one node is no majority of three")
     };
-    assert_eq!(failure.kind, FailureKind::QuorumNotReached);
-    assert_eq!(failure.outcome, Outcome::MaybeApplied);
-    assert!(failure.message.contains("it may exist"), "{failure:?}");
+    assert_eq!(failure.kind, FailureKind::Unavailable);
+    assert_eq!(failure.outcome, Outcome::NotApplied);
+    assert!(!knows(&world, &nodes[0].1, "c"));
 
     let node = Node::start(config).expect("the node again");
     eventually("the bucket is acknowledged", || {

@@ -100,6 +100,7 @@ fn ring_of(nodes: &[NodeId]) -> Input {
     Input::Topology {
         ring,
         counts: vec![ReplicaCount::DEFAULT],
+        new_counts: Vec::new(),
     }
 }
 

@@ -92,7 +92,12 @@ impl ReplicaOnDisk {
     pub(crate) fn set_topology(&mut self, now: Moment) -> Vec<Output> {
         let counts = vec![ReplicaCount::DEFAULT];
         let ring = Box::new(ring());
-        self.handle(now, Input::Topology { ring, counts })
+        let topology = Input::Topology {
+            ring,
+            counts,
+            new_counts: Vec::new(),
+        };
+        self.handle(now, topology)
     }
 
     /// Handles one batch and writes it.

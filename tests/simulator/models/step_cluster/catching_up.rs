@@ -3,7 +3,7 @@
 
 use protocol::replica::ReplicaConfig;
 use protocol::vnode::Vnode;
-use ring::NodeId;
+use ring::{NodeId, ReplicaCount};
 use simulator::step_cluster::StepCluster;
 
 #[test]
@@ -50,6 +50,19 @@ fn a_node_with_an_empty_disk_stops_waiting_for_unreachable_and_then_for_silent_o
     cluster.replace_disk(new);
     cluster.advance(90);
     assert!(!is_catching_up(&cluster, new));
+}
+
+#[test]
+fn the_vnodes_of_a_new_n_count_for_reads_at_once_although_an_owner_is_silent() {
+    let mut cluster = StepCluster::new(3, 3, ReplicaConfig::default());
+    cluster.advance(5);
+    let [node, _, silent] = cluster.nodes();
+    cluster.freeze(silent);
+    let n = ReplicaCount::new(5).unwrap();
+    cluster.add_count(node, n);
+    let vnodes = || cluster.replica(node).vnodes();
+    assert!(vnodes().any(|vnode| vnode.id().n == n));
+    assert!(!vnodes().any(Vnode::is_catching_up));
 }
 
 /// Returns three owners. The second one has a write that the third one lacks.

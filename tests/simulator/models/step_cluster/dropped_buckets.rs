@@ -5,13 +5,14 @@ use bytes::Bytes;
 use crate::step_cluster::five;
 use crdt::kinds::Leaf;
 use crdt::kinds::rules::Update;
-use protocol::coordinator::OperationError;
+use protocol::coordinator::{ClientOperation, OperationError, OperationResult, ReadOperation};
 use protocol::keys::{KeyPrefix, RowKey};
-use protocol::messages::{Kept, PeerReply, PeerRequest, Refusal};
+use protocol::messages::{Kept, PeerReply, PeerRequest, Refusal, Selection};
 use protocol::mutants::{self, Mutant};
 use protocol::repair::hints::HintConfig;
 use protocol::replica::{ReplicaConfig, WriteError};
 use protocol::storage::{Source, Table};
+use protocol::time::Time;
 use protocol::vnode::{Action, Command, Vnode};
 use ring::{BucketId, NodeId};
 use simulator::environment::number;
@@ -112,6 +113,28 @@ fn a_coordinator_that_has_not_heard_acknowledges_neither_a_write_nor_its_retry()
         with_mutant(Mutant::DroppedWriteAcknowledged, write_twice)[0],
         None
     );
+}
+
+#[test]
+fn a_coordinator_that_has_not_heard_gets_no_majority_for_a_read_also_from_clocks_alone() {
+    for is_costly in [false, true] {
+        let mut cluster = three();
+        let [first, second, third] = cluster.nodes();
+        cluster.put(first, "k").unwrap();
+        cluster.advance(5);
+        cluster.drop_bucket(second);
+        cluster.drop_bucket(third);
+        let selection = Selection::Key(cluster.prefix("k"));
+        let read = ReadOperation {
+            is_costly,
+            ..ReadOperation::new(cluster.vnode(), selection, 2, Time::NEVER)
+        };
+        let result = cluster.operate(first, 1, ClientOperation::Read(read));
+        assert!(
+            matches!(result, OperationResult::Read(Err(_))),
+            "{result:?}"
+        );
+    }
 }
 
 #[test]

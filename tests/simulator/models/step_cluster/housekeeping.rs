@@ -68,6 +68,7 @@ impl SingleNode {
         node.handle(Input::Topology {
             ring: Box::new(of_equal_nodes(ClusterId(1), 1, bits, ALONE)),
             counts: vec![ALONE],
+            new_counts: Vec::new(),
         });
         node
     }

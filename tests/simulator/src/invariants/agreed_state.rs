@@ -1,13 +1,15 @@
 //! What a node says about the agreed state survives its crash.
 //!
 //! A node has on its disk every state that it acknowledges to a peer or an operator, and every mark
-//! that it announces. A bucket is acknowledged only when it is on the disks of most owners.
+//! that it announces. A new bucket is acknowledged only when it is on the disks of most owners.
+//! Nodes that have made equally many decisions about buckets have made the same ones, unless
+//! nodes have lost their votes.
 
 use super::Observation;
 use crate::sim::ledger::Ledger;
 use protocol::cluster::ClusterState;
 
-pub(super) fn check(observation: &Observation<'_>, _ledger: &Ledger) -> Result<(), String> {
+pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<(), String> {
     match *observation {
         Observation::StateAcknowledged {
             node,
@@ -30,6 +32,13 @@ pub(super) fn check(observation: &Observation<'_>, _ledger: &Ledger) -> Result<(
         } if 2 * holders <= owners => Err(format!(
             "bucket {name} was acknowledged, and is on the disks of {holders} of {owners} owners"
         )),
+        Observation::DecisionsStored {
+            node,
+            stored,
+            elsewhere,
+        } if stored.count() == elsewhere.count() && stored != elsewhere && !ledger.has_loss => Err(
+            format!("node {node} stores {stored:?}, and another node {elsewhere:?}"),
+        ),
         _ => Ok(()),
     }
 }
@@ -37,5 +46,7 @@ pub(super) fn check(observation: &Observation<'_>, _ledger: &Ledger) -> Result<(
 /// Returns whether joining `part` would change nothing that the nodes agree on.
 fn includes(state: &ClusterState, part: &ClusterState) -> bool {
     let joined = state.clone().join(part);
-    joined.is_ok_and(|changed| !changed.ring && !changed.buckets && !changed.access)
+    joined.is_ok_and(|changed| {
+        !changed.ring && !changed.buckets && !changed.access && !changed.decisions
+    })
 }

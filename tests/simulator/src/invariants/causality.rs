@@ -64,6 +64,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
         | Observation::StateAcknowledged { .. }
         | Observation::MarkAnnounced { .. }
         | Observation::BucketAcknowledged { .. }
+        | Observation::DecisionsStored { .. }
         | Observation::HintDropped { .. } => Ok(()),
     }
 }

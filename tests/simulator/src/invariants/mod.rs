@@ -2,7 +2,7 @@
 //!
 //! | invariant | guarantee | checked at |
 //! |---|---|---|
-//! | `agreed_state` | buckets, roles and marks are stored before any reply | every reply |
+//! | `agreed_state` | buckets, roles and marks are stored first; decisions agree | replies, writes |
 //! | `aliases` | a removal of one copy of a retried write removes all copies | the end |
 //! | `causality` | no sibling vanishes unread, nothing overwritten reappears | commits, the end |
 //! | `contexts` | a context covers only what its reader saw, or what was overwritten | every read |
@@ -51,7 +51,7 @@ use crate::sim::queue::Instant;
 use crate::sim::replicas::Replicas;
 use crate::sim::sessions::SeenKey;
 use crdt::Dot;
-use protocol::cluster::ClusterState;
+use protocol::cluster::{ClusterState, Decisions};
 use protocol::control::StoredState;
 use protocol::coordinator::ReadDone;
 use protocol::event::Event;
@@ -109,6 +109,12 @@ pub(crate) enum Observation<'a> {
         name: &'a str,
         owners: usize,
         holders: usize,
+    },
+    /// A node stored these decisions about buckets, while some disk has those `elsewhere`.
+    DecisionsStored {
+        node: usize,
+        stored: &'a Decisions,
+        elsewhere: &'a Decisions,
     },
     /// All faults are healed and the cluster has converged.
     Converged(&'a [RestingNode<'a>]),

@@ -200,6 +200,9 @@ impl Simulation {
         self.lose_promises(node, Crash::Disk);
         self.stop(node);
         self.nodes[node].state_file = backup.and_then(|backup| backup.state_file.clone());
+        if let Some(stored) = &mut self.nodes[node].state_file {
+            stored.forget_votes().expect("the state was stored before");
+        }
         self.nodes[node].engine = engine;
         self.nodes[node].past = backup.map_or_else(Past::default, |backup| backup.past);
         self.nodes[node].disk_since = self.queue.now();

@@ -188,6 +188,7 @@ impl SimProcess {
         self.inbox.push(Input::Topology {
             ring: Box::new(ring.clone()),
             counts,
+            new_counts: Vec::new(),
         });
     }
 }

@@ -29,6 +29,8 @@ pub(crate) enum Command {
         owners: BTreeSet<NodeId>,
         asked_at: Instant,
     },
+    /// The creation of a bucket whose decided record the node has. It needs no other node.
+    ConfirmBucket,
     /// The operator applies the plan next, accepting this harm.
     Stage(Box<ClusterState>, AcceptedHarm),
     /// A change of the bucket in `drops`.
@@ -61,14 +63,17 @@ impl Simulation {
             settings: Vec::new(),
         });
         let asked_at = self.queue.now();
-        self.command(node, &request, |state| Command::CreateBucket {
-            name,
-            owners: state
-                .ring
-                .iter()
-                .flat_map(RingState::participants)
-                .collect(),
-            asked_at,
+        self.command(node, &request, |state| {
+            let known = state.buckets.of_name(&name);
+            if known.is_some_and(|record| record.is_decided) {
+                return Command::ConfirmBucket;
+            }
+            let owners = state.ring.iter().flat_map(RingState::participants);
+            Command::CreateBucket {
+                name,
+                owners: owners.collect(),
+                asked_at,
+            }
         });
     }
 
@@ -258,7 +263,7 @@ impl Simulation {
                 let delay = self.up_to(3 * SECOND);
                 self.schedule_step(node, delay, Step::EndDrain);
             }
-            Command::Drain(false) => {}
+            Command::Drain(false) | Command::ConfirmBucket => {}
             Command::Access(state) => {
                 self.coverage.count("an access rule was changed");
                 let here = self.nodes[node].id.0;

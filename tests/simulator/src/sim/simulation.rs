@@ -222,6 +222,7 @@ impl Simulation {
         let stored = StoredState {
             state: first_state(&owners, &self.plan),
             progress: Progress::done(layout.id()),
+            voter: None,
         };
         for node in &mut self.nodes[..owners.len()] {
             node.state_file = Some(stored.clone());

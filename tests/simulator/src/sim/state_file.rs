@@ -55,6 +55,7 @@ impl Simulation {
             self.coverage.count("the state could not be stored");
         } else {
             let stored = StoredState::decode(bytes).expect("a node reads what it has written");
+            self.observe_decisions(node, &stored.state);
             self.nodes[node].state_file = Some(stored);
         }
         let now = self.queue.now();
@@ -116,6 +117,24 @@ impl Simulation {
         };
         let checked = Self::check(&self.ledger, &acknowledged);
         self.violation = self.violation.take().or(checked.err());
+    }
+
+    /// Checks the decisions that a node stores against those on every disk.
+    fn observe_decisions(&mut self, node: usize, state: &ClusterState) {
+        let files = self
+            .nodes
+            .iter()
+            .filter_map(|other| other.state_file.as_ref());
+        let mut checked = files.map(|other| {
+            let stored = Observation::DecisionsStored {
+                node,
+                stored: &state.decisions,
+                elsewhere: &other.state.decisions,
+            };
+            Self::check(&self.ledger, &stored)
+        });
+        let violation = checked.find_map(Result::err);
+        self.violation = self.violation.take().or(violation);
     }
 
     /// Checks what a node tells the members of its progress.

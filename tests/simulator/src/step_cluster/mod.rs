@@ -235,8 +235,19 @@ impl StepCluster {
         let topology = Input::Topology {
             ring: Box::new(ring.clone()),
             counts: self.counts.clone(),
+            new_counts: Vec::new(),
         };
         self.node_mut(node).coordinator.set_ring(ring);
+        self.handle(node, topology);
+    }
+
+    /// Tells a node of the first bucket with this n.
+    pub fn add_count(&mut self, node: NodeId, n: ReplicaCount) {
+        let topology = Input::Topology {
+            ring: Box::new(self.ring.clone()),
+            counts: self.counts.iter().copied().chain([n]).collect(),
+            new_counts: vec![n],
+        };
         self.handle(node, topology);
     }
 

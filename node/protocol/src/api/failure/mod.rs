@@ -1,6 +1,7 @@
 //! The failures that clients get. Each message says what failed, what still holds and what to do.
 
 mod access;
+mod buckets;
 mod operations;
 mod strong;
 mod watch;
@@ -14,6 +15,7 @@ pub(crate) use access::{
     change_not_stored, denied, gate_closed, key_in_use, node_removed, own_node_key,
     upgrade_incomplete, without_contents,
 };
+pub(crate) use buckets::{decision_unknown, not_decided, owners_lost, owners_missing};
 pub(super) use operations::{Work, in_region, of_operation, session_behind, unknown_archive};
 use ring::NodeId;
 pub(super) use strong::{not_strong, only_strong, strong_without_r};

@@ -1,13 +1,14 @@
 //! The buckets of a cluster.
 //!
 //! Records of the same name are joined, on every node alike. The later generation stays, then the
-//! dropped one, then the one with the smallest stamp, then the later revision of its defaults.
-//! Emptying a bucket starts a new generation, and so does creating a dropped one again. The record
-//! of a dropped bucket stays for ever: otherwise a node that was away would bring the bucket back.
+//! dropped one, then one that a ballot has decided, then the one with the smallest stamp, then the
+//! later revision of its defaults. Emptying a bucket starts a new generation, and so does creating
+//! a dropped one again. The record of a dropped bucket stays for ever: otherwise a node that was
+//! away would bring the bucket back.
 //!
-//! If two people create one name with different properties at the same time, the later bucket is
-//! displaced: what was written to it stays on the disks and is not shown. If the second creation
-//! begins after the first was acknowledged, it is refused instead.
+//! Decided records of one name follow from each other. Before the gate has turned ballots on, two
+//! people can create one name with different properties. The later bucket is then displaced: what
+//! was written to it stays on the disks and is not shown.
 
 mod error;
 mod properties;
@@ -125,9 +126,9 @@ impl Buckets {
         change: &BucketChange,
         stamp: BucketStamp,
     ) -> Result<(), BucketError> {
-        if let BucketChange::Empty(id) | BucketChange::Drop(id) = change
+        if let Some(id) = change.deletion()
             && let Some(known) = self.records.get(&BucketId::of_name(name))
-            && known.life.last_request == hash_of(*id)
+            && known.life.last_request == request_hash(id)
         {
             return Ok(());
         }
@@ -135,14 +136,14 @@ impl Buckets {
         match change {
             BucketChange::Set(settings) => record.set_defaults(record.properties().with(settings)?),
             BucketChange::RaiseTerm(term) => record.raise_term(term_above(*term, stamp.wall_ms)),
-            BucketChange::Empty(id) => {
+            BucketChange::Empty(id) | BucketChange::EmptyAcceptingMissingOwners(id) => {
                 record.life.generation = next_generation(&record)?;
-                record.life.last_request = hash_of(*id);
+                record.life.last_request = request_hash(*id);
                 record.stamp = stamp;
             }
-            BucketChange::Drop(id) => {
+            BucketChange::Drop(id) | BucketChange::DropAcceptingMissingOwners(id) => {
                 record.life.is_dropped = true;
-                record.life.last_request = hash_of(*id);
+                record.life.last_request = request_hash(*id);
             }
         }
         self.records.insert(record.id, record);
@@ -170,11 +171,42 @@ impl Buckets {
         Ok((is_changed, displaced))
     }
 
+    /// Returns the records for a proposal, marked as decided: those of these names, and some that
+    /// no ballot has decided yet.
+    pub(crate) fn to_decide(&self, names: &[&str]) -> Self {
+        let named = names.iter().filter_map(|name| self.record(name));
+        let named = named.filter(|record| record.extension.is_empty());
+        let records = named.chain(self.undecided().take(DECIDED_AT_ONCE));
+        let decided = |record: &BucketRecord| BucketRecord {
+            is_decided: true,
+            ..record.clone()
+        };
+        Self {
+            records: records.map(|record| (record.id, decided(record))).collect(),
+        }
+    }
+
+    /// Returns whether some record has not been decided by a ballot.
+    pub(crate) fn has_undecided(&self) -> bool {
+        self.undecided().next().is_some()
+    }
+
+    /// Records with an extension are left to the version that has made them.
+    fn undecided(&self) -> impl Iterator<Item = &BucketRecord> {
+        let records = self.records.values();
+        records.filter(|record| !record.is_decided && record.extension.is_empty())
+    }
+
+    /// The record of a name, also if the bucket is dropped.
+    pub(crate) fn record(&self, name: &str) -> Option<&BucketRecord> {
+        let record = self.records.get(&BucketId::of_name(name));
+        record.filter(|record| record.name == name)
+    }
+
     /// The bucket of a name.
     #[must_use]
     pub fn of_name(&self, name: &str) -> Option<&BucketRecord> {
-        let record = self.records.get(&BucketId::of_name(name));
-        record.filter(|record| record.name == name && !record.life.is_dropped)
+        self.record(name).filter(|record| !record.life.is_dropped)
     }
 
     /// Returns the bucket of a name, if this version can serve it.
@@ -182,8 +214,7 @@ impl Buckets {
     /// # Errors
     /// When there is none, it was dropped, or a later version has made it.
     pub fn find(&self, name: &str) -> Result<&BucketRecord, BucketError> {
-        let record = self.records.get(&BucketId::of_name(name));
-        let record = record.filter(|record| record.name == name);
+        let record = self.record(name);
         // The name is printed, so it must be a valid one.
         let name = || {
             validate_bucket_name(name)
@@ -310,7 +341,7 @@ fn next_generation(record: &BucketRecord) -> Result<u32, BucketError> {
 }
 
 /// Never 0, which stands for no request. A client's id is random, so this needs no mixing.
-fn hash_of(OperationId { client, sequence }: OperationId) -> u64 {
+pub(crate) fn request_hash(OperationId { client, sequence }: OperationId) -> u64 {
     (client.0 ^ client.1).wrapping_add(sequence).max(1)
 }
 
@@ -344,6 +375,8 @@ impl TryFrom<Vec<BucketRecord>> for Buckets {
     }
 }
 
+/// The most records from before the gate that one proposal decides. Further proposals follow.
+const DECIDED_AT_ONCE: usize = 1_024;
 /// The most bytes of a record beside its name.
 const RECORD_BYTES: usize = 110;
 /// The most bytes of all records: half of a state. The rest is for the ring and the rules, so that

@@ -36,6 +36,9 @@ pub struct BucketRecord {
     /// What format 3 has added.
     #[serde(default)]
     pub(crate) life: Life,
+    /// Whether a ballot has decided it, so that nothing can displace it. Format 4 has added this.
+    #[serde(default)]
+    pub is_decided: bool,
 }
 
 /// What has become of a bucket since its name was first used. It has its default value as long as
@@ -99,6 +102,7 @@ impl BucketRecord {
                 }),
                 ..Life::default()
             },
+            is_decided: false,
         }
     }
 
@@ -122,7 +126,7 @@ impl BucketRecord {
         self.properties().kind_name()
     }
 
-    /// Returns whether a node of an earlier release could read the record.
+    /// Returns whether it is the first generation, with nothing that format 3 has added.
     #[must_use]
     pub fn is_plain(&self) -> bool {
         self.life == Life::default()
@@ -222,7 +226,7 @@ impl BucketRecord {
         let creation = (!self.is_strong(), self.stamp, &self.name, self.kind, self.n);
         let rest = (self.siblings, self.sloppy, &self.extension, life);
         (
-            Reverse(self.progress()),
+            Reverse((self.progress(), self.is_decided)),
             creation,
             Reverse(life.revision),
             rest,
@@ -238,9 +242,10 @@ impl BucketRecord {
 /// Leaves out the last fields while they are empty, because earlier releases do not accept them.
 impl Serialize for BucketRecord {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let has_life = !self.is_plain();
+        let has_life = self.is_decided || !self.is_plain();
         let has_extension = has_life || !self.extension.is_empty();
-        let length = 7 + usize::from(has_extension) + usize::from(has_life);
+        let optional = [has_extension, has_life, self.is_decided];
+        let length = 7 + optional.map(usize::from).iter().sum::<usize>();
         let mut fields = serializer.serialize_tuple(length)?;
         fields.serialize_element(&self.id)?;
         fields.serialize_element(&self.name)?;
@@ -254,6 +259,9 @@ impl Serialize for BucketRecord {
         }
         if has_life {
             fields.serialize_element(&self.life)?;
+        }
+        if self.is_decided {
+            fields.serialize_element(&self.is_decided)?;
         }
         fields.end()
     }

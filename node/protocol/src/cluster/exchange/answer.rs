@@ -4,7 +4,7 @@ use serde_bytes::ByteBuf;
 
 use crate::cluster::buckets::Buckets;
 use crate::cluster::exchange::{Event, Exchange, Known, ROUNDS_IN_ALARM};
-use crate::cluster::gate::Gate;
+use crate::cluster::gate::{Feature, Gate};
 use crate::cluster::instances::{Alarm, SILENCE};
 use crate::cluster::messages::{ClusterRefusal, ClusterReply, ClusterRequest, Hello, Offer};
 use crate::cluster::plan::InitPlan;
@@ -30,6 +30,10 @@ impl Exchange {
                 }
             }
             ClusterRequest::Init(plan) => self.begin(now, &plan),
+            ClusterRequest::Prepare { ballot, state } => {
+                self.answer_prepare(now, from, ballot, &state)
+            }
+            ClusterRequest::Accept(motion) => self.answer_accept(now, from, motion),
         };
         answer.unwrap_or_else(ClusterReply::Refused)
     }
@@ -195,15 +199,21 @@ impl Exchange {
         // Only gossip updates the members.
         theirs.members.clone_from(&joined.members);
         // The gate opens without asking nodes that have no role. Such a node may have run an
-        // earlier release until now, so what it has changed on its own is void.
+        // earlier release until now, so what it has changed without the new rules is void.
         let is_guest = |state: &ClusterState| {
             let ring = state.ring.as_ref();
             ring.is_none_or(|ring| ring.roles().role(self.here.node).is_none())
         };
         if theirs.gate.format > joined.gate.format && (is_guest(&joined) || is_guest(&theirs)) {
-            // This refuses the state of another cluster.
-            joined.join(&theirs)?;
-            return self.adopt(now, theirs).map(|()| digest);
+            if !joined.gate.has(Feature::Access) {
+                // This refuses the state of another cluster.
+                joined.join(&theirs)?;
+                return self.adopt(now, theirs).map(|()| digest);
+            }
+            // The owners have every change of a bucket that was acknowledged.
+            if !joined.gate.has(Feature::BucketBallots) {
+                joined.buckets = Buckets::default();
+            }
         }
         let changed = joined.join(&theirs)?;
         if !changed.is_nothing() {
@@ -222,6 +232,7 @@ impl Exchange {
             ring,
             buckets,
             access: true,
+            decisions: true,
             displaced: Vec::new(),
         };
         self.handle_changed(now, changed);
@@ -230,6 +241,9 @@ impl Exchange {
 
     /// Reports a change to the shell and to all peers.
     pub(crate) fn handle_changed(&mut self, now: Moment, changed: Changed) {
+        if let Some(known) = &self.state {
+            self.voter.handle_decided(known.state.decisions.count());
+        }
         self.events.push_back(Event::Changed(changed));
         self.tell_all(now);
     }

@@ -23,6 +23,7 @@
 mod admission;
 mod answer;
 mod changes;
+mod votes;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -30,6 +31,7 @@ use std::time::Duration;
 
 use serde_bytes::ByteBuf;
 
+use crate::cluster::ballots::{DiskId, Voter};
 use crate::cluster::formings::{Admitted, ForeignNodes};
 use crate::cluster::instances::{Alarm, Instances};
 use crate::cluster::messages::{ClusterRefusal, ClusterReply, ClusterRequest, Hello, Offer};
@@ -102,6 +104,7 @@ pub struct Exchange {
     config: ExchangeConfig,
     random: fastrand::Rng,
     state: Option<Known>,
+    voter: Voter,
     peers: BTreeMap<NodeId, Peer>,
     asked_last: NodeId,
     next_round: Time,
@@ -153,6 +156,7 @@ impl Exchange {
             config,
             random: fastrand::Rng::with_seed(seed),
             state,
+            voter: Voter::new(DiskId(here.instance)),
             peers: BTreeMap::new(),
             asked_last: here.node,
             next_round: now.time,
@@ -242,9 +246,9 @@ impl Exchange {
                 self.confirm(from);
                 self.peers.get(&from).is_some_and(|peer| peer.due)
             }
-            Some(ClusterReply::Blank | ClusterReply::Initialised { .. }) => {
-                self.peers.get(&from).is_some_and(|peer| peer.due)
-            }
+            Some(
+                ClusterReply::Blank | ClusterReply::Initialised { .. } | ClusterReply::Vote { .. },
+            ) => self.peers.get(&from).is_some_and(|peer| peer.due),
             None => {
                 // The call was lost: ask again in the next round, without waiting for this peer's
                 // turn.

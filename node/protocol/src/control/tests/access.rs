@@ -169,6 +169,19 @@ fn what_a_node_without_a_role_changed_before_it_passed_the_gate_is_void() {
 }
 
 #[test]
+fn a_node_without_a_role_keeps_its_revocation_and_not_its_bucket_when_ballots_are_turned_on() {
+    let mut cluster = TestCluster::with_format(2, 1, 3);
+    cluster.unconfirmed(1, grant());
+    cluster.node(3).is_silent = true;
+    cluster.unconfirmed(1, NodeTask::FinishUpgrade);
+    assert_eq!(cluster.unconfirmed(3, revoke()), [1, 2]);
+    cluster.finish(3, create(Kind::Set));
+    assert!(cluster.bucket(3).is_some());
+    cluster.reconnect(3);
+    assert!((1..=3).all(|id| !cluster.shop_reads(id) && cluster.bucket(id).is_none()));
+}
+
+#[test]
 fn the_history_names_the_operator_only_behind_the_gate() {
     for (mut cluster, operator) in [
         (TestCluster::before_the_gate(1, 1), None),

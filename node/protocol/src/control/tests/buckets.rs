@@ -2,6 +2,7 @@
 
 use super::{BUCKET, Disk, TestCluster, create};
 use crate::api::NodeTask;
+use crate::cluster::Gate;
 use crate::mutants::{self, Mutant};
 use wire::{BucketChange, FailureKind, Kind, OperationId, Outcome};
 
@@ -13,16 +14,23 @@ fn drop_bucket() -> NodeTask {
     }
 }
 
-fn with_bucket(nodes: u64) -> TestCluster {
-    let mut cluster = TestCluster::new(nodes, 0);
+/// The last format without ballots, and the newest one.
+const FORMATS: [u8; 2] = [3, Gate::SUPPORTED];
+
+fn without_ballots(owners: u64, guests: u64) -> TestCluster {
+    TestCluster::with_format(owners, guests, FORMATS[0])
+}
+
+fn with_bucket(format: u8) -> TestCluster {
+    let mut cluster = TestCluster::with_format(3, 0, format);
     cluster.ask(1, create(Kind::Set));
     cluster
 }
 
 #[test]
 fn a_drop_that_fails_on_the_smaller_side_never_takes_effect() {
-    let survives = |mutant| {
-        let mut cluster = with_bucket(3);
+    let survives = |format, mutant| {
+        let mut cluster = with_bucket(format);
         cluster.node(3).is_silent = true;
         mutants::activate(mutant);
         let ticket = cluster.ask(3, drop_bucket());
@@ -32,40 +40,45 @@ fn a_drop_that_fails_on_the_smaller_side_never_takes_effect() {
         cluster.reconnect(3);
         (outcome, cluster.state(1).buckets.len())
     };
-    assert_eq!(survives(None), (Outcome::NotApplied, 1));
-    assert_eq!(survives(Some(Mutant::DroppedByMinority)).1, 0);
+    for format in FORMATS {
+        assert_eq!(survives(format, None), (Outcome::NotApplied, 1));
+    }
+    assert_eq!(survives(FORMATS[0], Some(Mutant::DroppedByMinority)).1, 0);
 }
 
 #[test]
 fn a_node_that_has_missed_a_drop_creates_a_new_bucket_and_does_not_confirm_the_old_one() {
-    let mut cluster = with_bucket(3);
-    cluster.node(3).is_silent = true;
-    let ticket = cluster.ask(1, drop_bucket());
-    cluster.pass(2);
-    assert!(cluster.has_succeeded(ticket));
-    cluster.node(3).is_silent = false;
-    assert_eq!(cluster.state(3).buckets.len(), 1);
-    let ticket = cluster.ask(3, create(Kind::Set));
-    assert!(cluster.has_succeeded(ticket));
-    assert!((1..=3).all(|id| cluster.state(id).buckets.len() == 1));
+    for mut cluster in FORMATS.map(with_bucket) {
+        cluster.node(3).is_silent = true;
+        let ticket = cluster.ask(1, drop_bucket());
+        cluster.pass(2);
+        assert!(cluster.has_succeeded(ticket));
+        cluster.node(3).is_silent = false;
+        assert_eq!(cluster.state(3).buckets.len(), 1);
+        let ticket = cluster.ask(3, create(Kind::Set));
+        assert!(cluster.has_succeeded(ticket));
+        assert!((1..=3).all(|id| cluster.state(id).buckets.len() == 1));
+    }
 }
 
 #[test]
 fn rows_are_deleted_only_when_the_drop_is_on_the_disk_and_again_after_a_start() {
-    let mut cluster = with_bucket(3);
-    cluster.set_disk(2, Disk::Hangs);
-    cluster.set_disk(3, Disk::Fails);
-    let ticket = cluster.ask(1, drop_bucket());
-    cluster.pass(2);
-    assert_eq!(cluster.failure(ticket).outcome, Outcome::MaybeApplied);
-    let purges = |cluster: &mut TestCluster| [1, 2, 3].map(|id| cluster.node(id).purges);
-    assert_eq!(purges(&mut cluster), [true, false, false]);
-    cluster.set_disk(2, Disk::Works);
-    cluster.set_disk(3, Disk::Works);
-    cluster.node(1).purges = false;
-    cluster.start(1);
-    cluster.pass(2);
-    assert_eq!(purges(&mut cluster), [true; 3]);
+    for mut cluster in FORMATS.map(with_bucket) {
+        let ticket = cluster.begin(1, drop_bucket());
+        cluster.run_until(|cluster| cluster.bucket(1).is_none());
+        cluster.node(2).disk = Disk::Hangs;
+        cluster.node(3).disk = Disk::Fails;
+        cluster.pass(2);
+        assert_eq!(cluster.failure(ticket).outcome, Outcome::MaybeApplied);
+        let purges = |cluster: &mut TestCluster| [1, 2, 3].map(|id| cluster.node(id).purges);
+        assert_eq!(purges(&mut cluster), [true, false, false]);
+        cluster.set_disk(2, Disk::Works);
+        cluster.set_disk(3, Disk::Works);
+        cluster.node(1).purges = false;
+        cluster.start(1);
+        cluster.pass(2);
+        assert_eq!(purges(&mut cluster), [true; 3]);
+    }
 }
 
 #[test]
@@ -78,20 +91,22 @@ fn a_bucket_is_not_dropped_before_the_upgrade_is_finished() {
 
 #[test]
 fn a_bucket_is_acknowledged_when_a_majority_has_it_on_disk() {
-    let mut cluster = TestCluster::new(5, 0);
-    (1..=5).for_each(|id| cluster.set_disk(id, Disk::Hangs));
-    let ticket = cluster.ask(1, create(Kind::Set));
-    for id in [4, 1, 2] {
-        assert!(cluster.is_waiting(ticket), "before node {id} has written");
-        cluster.set_disk(id, Disk::Works);
+    for format in FORMATS {
+        let mut cluster = TestCluster::with_format(5, 0, format);
+        (1..=5).for_each(|id| cluster.set_disk(id, Disk::Hangs));
+        let ticket = cluster.ask(1, create(Kind::Set));
+        for id in [4, 1, 2] {
+            assert!(cluster.is_waiting(ticket), "before node {id} has written");
+            cluster.set_disk(id, Disk::Works);
+        }
+        assert!(cluster.has_succeeded(ticket));
     }
-    assert!(cluster.has_succeeded(ticket));
 }
 
 #[test]
-fn a_node_that_cannot_write_a_bucket_does_not_count_for_it() {
+fn without_ballots_a_node_that_cannot_write_a_bucket_does_not_count_for_it() {
     for failing in [[1, 2], [2, 3]] {
-        let mut cluster = TestCluster::new(3, 0);
+        let mut cluster = without_ballots(3, 0);
         for id in failing {
             cluster.set_disk(id, Disk::Fails);
         }
@@ -102,20 +117,23 @@ fn a_node_that_cannot_write_a_bucket_does_not_count_for_it() {
 
 #[test]
 fn a_repeated_creation_succeeds_when_the_disks_work_again() {
-    let mut cluster = TestCluster::new(1, 0);
-    cluster.set_disk(1, Disk::Fails);
-    let ticket = cluster.ask(1, create(Kind::Set));
-    assert_eq!(cluster.failure(ticket).kind, FailureKind::QuorumNotReached);
-    cluster.set_disk(1, Disk::Works);
-    let ticket = cluster.ask(1, create(Kind::Set));
-    assert!(cluster.has_succeeded(ticket));
-    cluster.start(1);
-    assert!(cluster.state(1).buckets.of_name(BUCKET).is_some());
+    let failures = [FailureKind::QuorumNotReached, FailureKind::Unavailable];
+    for (format, failure) in FORMATS.into_iter().zip(failures) {
+        let mut cluster = TestCluster::with_format(1, 0, format);
+        cluster.set_disk(1, Disk::Fails);
+        let ticket = cluster.ask(1, create(Kind::Set));
+        assert_eq!(cluster.failure(ticket).kind, failure);
+        cluster.set_disk(1, Disk::Works);
+        let ticket = cluster.ask(1, create(Kind::Set));
+        assert!(cluster.has_succeeded(ticket));
+        cluster.start(1);
+        assert!(cluster.state(1).buckets.of_name(BUCKET).is_some());
+    }
 }
 
 #[test]
-fn nodes_without_data_do_not_make_a_majority() {
-    let mut cluster = TestCluster::new(3, 2);
+fn without_ballots_nodes_without_data_do_not_make_a_majority() {
+    let mut cluster = without_ballots(3, 2);
     cluster.node(2).is_silent = true;
     cluster.node(3).is_silent = true;
     let ticket = cluster.ask(4, create(Kind::Set));
@@ -128,12 +146,14 @@ fn nodes_without_data_do_not_make_a_majority() {
 
 #[test]
 fn of_two_simultaneous_buckets_with_one_name_only_the_one_that_stays_is_acknowledged() {
-    let mut cluster = TestCluster::new(3, 0);
-    let first = cluster.begin(1, create(Kind::Set));
-    let second = cluster.begin(2, create(Kind::Counter));
-    cluster.run();
-    assert!(cluster.has_succeeded(first));
-    assert_eq!(cluster.failure(second).kind, FailureKind::WrongKind);
+    for format in FORMATS {
+        let mut cluster = TestCluster::with_format(3, 0, format);
+        let first = cluster.begin(1, create(Kind::Set));
+        let second = cluster.begin(2, create(Kind::Counter));
+        cluster.run();
+        assert!(cluster.has_succeeded(first));
+        assert_eq!(cluster.failure(second).kind, FailureKind::WrongKind);
+    }
 }
 
 #[test]

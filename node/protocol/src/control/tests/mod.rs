@@ -1,7 +1,9 @@
 //! The rules of the control machine, shown on small clusters whose messages arrive at once.
 
 mod access;
+mod ballots;
 mod buckets;
+mod deletions;
 mod formings;
 mod members;
 mod persistence;
@@ -57,6 +59,8 @@ struct TestNode {
     keeps_hints: bool,
     /// Its replica was told to delete rows.
     purges: bool,
+    /// The n for which its replica was told that its vnodes need not catch up.
+    new_counts: Vec<ReplicaCount>,
     /// The newest format that it reports.
     supports: u8,
     serving: ServingState,
@@ -127,6 +131,7 @@ impl TestCluster {
             is_silent: false,
             keeps_hints: false,
             purges: false,
+            new_counts: Vec::new(),
             supports: Gate::SUPPORTED,
             serving: ServingState::Starting,
             own: OwnState::default(),
@@ -206,25 +211,34 @@ impl TestCluster {
     }
 
     fn pass(&mut self, seconds: u64) {
-        for _ in 0..seconds * 1_000 / TICK_MS {
-            self.now.time = self.now.time.after(Duration::from_millis(TICK_MS));
-            self.now.wall_ms += TICK_MS;
-            for TestNode { control, .. } in self.nodes.values_mut() {
-                if control.poll_timeout().is_some_and(|at| at <= self.now.time) {
-                    control.handle_timeout(self.now);
-                }
+        (0..seconds * 1_000 / TICK_MS).for_each(|_| self.tick());
+    }
+
+    fn tick(&mut self) {
+        self.now.time = self.now.time.after(Duration::from_millis(TICK_MS));
+        self.now.wall_ms += TICK_MS;
+        for TestNode { control, .. } in self.nodes.values_mut() {
+            if control.poll_timeout().is_some_and(|at| at <= self.now.time) {
+                control.handle_timeout(self.now);
             }
-            self.run();
         }
+        self.run();
     }
 
     /// Carries out effects until no node has any.
     fn run(&mut self) {
+        while self.step() {}
+    }
+
+    /// Carries out one effect. Returns whether there was any.
+    fn step(&mut self) -> bool {
         let now = self.now;
         let poll = |(&id, node): (&NodeId, &mut TestNode)| Some((id, node.poll_effect(now)?));
-        while let Some((id, effect)) = self.nodes.iter_mut().find_map(poll) {
-            self.carry_out(id, effect);
-        }
+        let Some((id, effect)) = self.nodes.iter_mut().find_map(poll) else {
+            return false;
+        };
+        self.carry_out(id, effect);
+        true
     }
 
     fn carry_out(&mut self, from: NodeId, effect: Effect) {
@@ -284,9 +298,18 @@ impl TestCluster {
 
     /// Starts a cluster as an earlier release has created it.
     fn before_the_gate(owners: u64, guests: u64) -> Self {
+        Self::with_format(owners, guests, Gate::CLOSED.format)
+    }
+
+    /// Starts a cluster that has turned on no later format than this one.
+    fn with_format(owners: u64, guests: u64, format: u8) -> Self {
         let mut cluster = Self::blank(owners + guests);
+        let gate = InitGate {
+            format,
+            enforces_access: false,
+        };
         let plan = InitPlan {
-            gate: None,
+            gate: (format > Gate::CLOSED.format).then_some(gate),
             ..plan(owners)
         };
         cluster.request(1, ClusterRequest::Init(plan));
@@ -323,6 +346,9 @@ impl TestNode {
             Effect::Persist { number, bytes } => self.unwritten = Some((number, bytes)),
             Effect::Submit(Input::Phase(phase)) => self.control.handle_phase_done(now, phase),
             Effect::Submit(Input::Dropped(_)) => self.purges = true,
+            Effect::Submit(Input::Topology { new_counts, .. }) => {
+                self.new_counts.extend(new_counts);
+            }
             Effect::MakeLayout(job) => match &mut self.jobs {
                 Some(jobs) => jobs.push(job),
                 None => self.control.handle_layout(now, job.run()),
