@@ -1,7 +1,7 @@
 //! SIGTERM for the commands that handle it themselves.
 //!
-//! A command waits for the reader of its output, and drops nothing. While it waits, it cannot get to
-//! its handler. So a thread listens too, and ends the process if it stays stuck.
+//! A command waits for the reader of its output, and drops nothing. While it waits, it cannot get
+//! to its handler. So a thread listens too, and ends the process if it stays stuck.
 
 use std::io;
 use std::thread;

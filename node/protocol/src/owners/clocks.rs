@@ -40,8 +40,8 @@ impl Clocks<'_> {
     }
 
     /// Is it no use to wait until the bases explain these dots, or do they already? A gap lasts if
-    /// no owner has its event, and its actor has ended. The event was probably lost with a disk, but
-    /// a stand-in or an old disk may still bring it.
+    /// no owner has its event, and its actor has ended. The event was probably lost with a disk,
+    /// but a stand-in or an old disk may still bring it.
     pub(crate) fn do_gaps_last(&self, dots: &DotSet) -> bool {
         let lasts = |gap: Dot| !self.has_anyone_seen(gap) && !self.is_running(gap.actor);
         self.gaps_below(dots).iter().all(lasts)

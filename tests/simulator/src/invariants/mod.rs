@@ -2,7 +2,7 @@
 //!
 //! | invariant | guarantee | checked at |
 //! |---|---|---|
-//! | `agreed_state` | buckets, roles and marks are stored first; decisions agree | replies, writes |
+//! | `agreed_state` | buckets, roles, marks are stored first; decisions agree | replies, writes |
 //! | `aliases` | a removal of one copy of a retried write removes all copies | the end |
 //! | `causality` | no sibling vanishes unread, nothing overwritten reappears | commits, the end |
 //! | `contexts` | a context covers only what its reader saw, or what was overwritten | every read |

@@ -98,7 +98,9 @@ impl Planner<'_> {
     fn covered_by(&self, target: &Target) -> DotSet {
         if !target.is_blind() {
             let context = target.context.dots();
-            mutant!(DeleteCoversOnlyRowsHere => return context.intersection(self.vnode.clock.dots()));
+            mutant!(DeleteCoversOnlyRowsHere => {
+                return context.intersection(self.vnode.clock.dots());
+            });
             return context.clone();
         }
         let mut seen = self.vnode.clock.dots().clone();
