@@ -119,22 +119,27 @@ async fn a_lost_region_is_omitted_from_a_backup_and_removed() -> anyhow::Result<
     ensure!(read.await?.single()?.is_some());
     ensure!(west.bucket("values").get("local").await.is_err());
     check_far_seed(&cluster).await?;
+    back_up_without_west(&cluster).await?;
+    remove_west(&cluster, &east).await?;
+    cluster.finish()
+}
+
+async fn back_up_without_west(cluster: &Cluster) -> anyhow::Result<()> {
     // No strong key has changed, so this backup needs no majority of all owners.
     succeed(
-        &cluster,
+        cluster,
         "backup create copies --without-region west",
         "region west",
     )
     .await?;
-    succeed(&cluster, "backup list copies", "without west").await?;
+    succeed(cluster, "backup list copies", "without west").await?;
     until_says(
-        &cluster,
+        cluster,
         "backup create copies --without-region default",
         "cannot be omitted",
     )
     .await?;
-    remove_west(&cluster, &east).await?;
-    cluster.finish()
+    Ok(())
 }
 
 /// A client uses the region that its URL names, although a seed elsewhere answers.
