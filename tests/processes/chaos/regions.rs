@@ -138,7 +138,10 @@ async fn check_cut(cluster: &Cluster, clients: [&Client; 2]) -> anyhow::Result<(
         status.out.matches("has been unreachable from").count() == 1,
         "{status:?}"
     );
-    for client in clients {
+    for (client, lacking) in clients
+        .into_iter()
+        .zip(["in region west", "in region east"])
+    {
         let values = client.bucket("values");
         until("a local write succeeds", || async {
             values.put("cut", "x").await.ok()
@@ -146,10 +149,7 @@ async fn check_cut(cluster: &Cluster, clients: [&Client; 2]) -> anyhow::Result<(
         .await?;
         until("a read of each region is refused", || async {
             let refused = values.get("cut").scope(Scope::Each).await.err()?;
-            refused
-                .to_string()
-                .contains("in another region")
-                .then_some(())
+            refused.to_string().contains(lacking).then_some(())
         })
         .await?;
         let refused = client
