@@ -45,8 +45,14 @@ impl Pace {
         self.transferred = Some(now);
     }
 
-    /// Returns how many vnodes may be filled at a time, out of `most`.
-    pub(crate) fn at_a_time(&self, now: Time, most: usize) -> usize {
+    /// Returns how many vnodes may be filled at a time.
+    pub(crate) fn at_a_time(&self, now: Time, config: &ReplicaConfig) -> usize {
+        let mut most = config.pulls;
+        if self.bytes_per_second > 0 {
+            // A part counts only when it arrives, so all that are under way must fit into a second.
+            let limit = usize::try_from(self.bytes_per_second).unwrap_or(usize::MAX);
+            most = most.min((limit / config.limits.message_bytes).max(1));
+        }
         if self.gives_way(now) {
             most.min(AT_A_TIME)
         } else {
@@ -141,7 +147,7 @@ const LONGEST_WAIT: Duration = Duration::from_millis(200);
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, Need, Pace, Time};
+    use super::{Duration, Need, Pace, ReplicaConfig, Time};
 
     const PART: usize = 10_100;
 
@@ -151,13 +157,22 @@ mod tests {
 
     #[test]
     fn a_node_that_clients_use_receives_little_at_a_time() {
-        let mut pace = Pace::default();
-        assert_eq!(pace.at_a_time(at(0), 8), 8);
+        let (mut pace, config) = (Pace::default(), ReplicaConfig::default());
+        assert_eq!(pace.at_a_time(at(0), &config), 8);
         pace.handle_client(at(0));
-        assert_eq!(pace.at_a_time(at(999), 8), 2);
+        assert_eq!(pace.at_a_time(at(999), &config), 2);
         assert_eq!(pace.parts(at(999)), 8);
-        assert_eq!(pace.at_a_time(at(1_000), 8), 8);
+        assert_eq!(pace.at_a_time(at(1_000), &config), 8);
         assert_eq!(pace.parts(at(1_000)), 1);
+    }
+
+    #[test]
+    fn no_more_parts_are_under_way_than_the_limit_allows_in_a_second() {
+        let (mut pace, config) = (Pace::default(), ReplicaConfig::default());
+        for (limit, parts) in [(100_000, 1), (20_000_000, 4), (u64::MAX, 8)] {
+            pace.set(limit);
+            assert_eq!(pace.at_a_time(at(0), &config), parts);
+        }
     }
 
     #[test]

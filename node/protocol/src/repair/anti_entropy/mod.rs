@@ -127,7 +127,7 @@ impl AntiEntropy<'_> {
         let under_way = vnodes
             .iter()
             .filter(|vnode| vnode.is_being_filled && busy.contains(&vnode.id));
-        let most = self.pace.at_a_time(batch.now.time, self.config.pulls);
+        let most = self.pace.at_a_time(batch.now.time, self.config);
         let mut may_fill = most.saturating_sub(under_way.count());
         for vnode in vnodes {
             if busy.len() >= self.config.pulls {
