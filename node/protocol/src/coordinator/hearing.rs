@@ -10,7 +10,8 @@
 //! and those that also write. If it fails, the vnode decides whether it can do without
 //! (`vnode/plan/clear.rs`).
 //!
-//! The removal of a range with a context asks on until it has found all events of the context.
+//! The removal of a range with a context asks on until it has found all events of the context,
+//! for at most half of its time: they may be only in a region that is cut off.
 
 use std::collections::BTreeMap;
 
@@ -40,6 +41,8 @@ pub(crate) struct Hearing {
     required: u8,
     /// The events in the contexts of ranges that no owner has reported yet.
     sought: DotSet,
+    /// When the write goes on without them. `None` if nothing is sought.
+    sought_until: Option<Time>,
     asked: NodeSet,
     /// The owners that were asked and have not answered.
     outstanding: NodeSet,
@@ -83,6 +86,7 @@ impl Hearing {
         }
         let required = required(&operation);
         let possible = owners.count(Quorum::Write(required), |node| reachable.contains(&node));
+        let halfway = now.after(operation.deadline.since(now) / 2);
         let mut hearing = Self {
             ticket,
             here: out.node(),
@@ -90,6 +94,7 @@ impl Hearing {
             owners,
             reachable,
             required,
+            sought_until: (!sought.is_empty()).then_some(halfway),
             sought,
             asked: NodeSet::default(),
             outstanding: NodeSet::default(),
@@ -168,8 +173,7 @@ impl Hearing {
             Err(error) if from == self.here => return self.fail(error),
             Err(_) => {}
         }
-        let has_quorum = self.count(|reply| !reply.catching_up) >= self.required;
-        if has_quorum && self.sought.is_empty() && self.replies.contains_key(&self.here) {
+        if self.has_heard_enough() {
             return self.end_round(out);
         }
         if self.outstanding.is_empty() {
@@ -185,6 +189,11 @@ impl Hearing {
         }
     }
 
+    fn has_heard_enough(&self) -> bool {
+        let has_quorum = self.count(|reply| !reply.catching_up) >= self.required;
+        has_quorum && self.sought.is_empty() && self.replies.contains_key(&self.here)
+    }
+
     /// Stops asking, and begins to pull if that is worth it.
     fn end_round(&mut self, out: &mut Outbox) {
         if !self.outstanding.is_empty() {
@@ -192,7 +201,7 @@ impl Hearing {
             out.ignore_replies(self.ticket);
             self.outstanding = NodeSet::default();
         }
-        self.ask_all_at = None;
+        (self.ask_all_at, self.sought_until) = (None, None);
         let command = &self.operation.command;
         let mut pulls = Vec::new();
         if command.grows() || command.targets_of_ranges().next().is_some() {
@@ -230,6 +239,11 @@ impl Hearing {
                     false => OperationError::Rejected(Rejected::OwnersDiffer),
                 },
             );
+        } else if self.sought_until.take_if(|until| *until <= now).is_some() {
+            self.sought = DotSet::default();
+            if self.has_heard_enough() {
+                self.end_round(out);
+            }
         } else if self.ask_all_at.is_some_and(|at| at <= now) {
             self.ask_all(now, out);
         }
@@ -242,8 +256,8 @@ impl Hearing {
 
     /// Returns when to call [`Hearing::handle_timeout`].
     pub(super) fn poll_timeout(&self) -> Time {
-        let deadline = self.operation.deadline;
-        self.ask_all_at.map_or(deadline, |at| at.min(deadline))
+        let earlier = [self.ask_all_at, self.sought_until].into_iter().flatten();
+        earlier.fold(self.operation.deadline, Time::min)
     }
 
     /// Returns why the write has failed, if it has. Nothing was written.
