@@ -248,7 +248,7 @@ impl Simulation {
                 name,
                 owners,
                 asked_at,
-            } => self.observe_bucket(&name, &owners, asked_at),
+            } => self.observe_bucket(node, &name, owners, asked_at),
             Command::Stage(state, accepted) => {
                 self.observe_acknowledged(node, &state);
                 let delay = self.up_to(SECOND / 10);
@@ -281,7 +281,13 @@ impl Simulation {
         self.command(node, &request, |_| Command::Apply);
     }
 
-    fn observe_bucket(&mut self, name: &str, owners: &BTreeSet<NodeId>, asked_at: Instant) {
+    fn observe_bucket(
+        &mut self,
+        node: usize,
+        name: &str,
+        owners: BTreeSet<NodeId>,
+        asked_at: Instant,
+    ) {
         self.coverage.count("a bucket was acknowledged");
         let holds = |id: &&NodeId| {
             let node = &self.nodes[self.index_of(**id)];
@@ -289,12 +295,19 @@ impl Simulation {
             // A disk that was replaced since may have held it.
             node.disk_since >= asked_at || stored.any(|it| it.state.buckets.of_name(name).is_some())
         };
-        let acknowledged = Observation::BucketAcknowledged {
-            name,
-            owners: owners.len(),
-            holders: owners.iter().filter(holds).count(),
+        let check = |owners: BTreeSet<NodeId>| {
+            let acknowledged = Observation::BucketAcknowledged {
+                name,
+                owners: owners.len(),
+                holders: owners.iter().filter(holds).count(),
+            };
+            Self::check(&self.ledger, &acknowledged)
         };
-        let checked = Self::check(&self.ledger, &acknowledged);
+        // The decision itself may have ended a change of the ring, and with it some owners' part.
+        let state = self.stack(node).and_then(|stack| stack.control.state());
+        let ring = state.and_then(|state| state.ring.as_ref());
+        let owners_now = ring.map(RingState::participants).unwrap_or_default();
+        let checked = check(owners).or_else(|_| check(owners_now));
         self.violation = self.violation.take().or(checked.err());
     }
 }
