@@ -10,13 +10,13 @@ use super::simulation::{InvariantViolation, Simulation};
 use super::summaries::EventSummary;
 use crate::invariants::Observation;
 use crdt::kinds::{Leaf, cleared};
-use crdt::{Context, Dot};
+use crdt::{Context, Dot, Row};
 use protocol::event::{Effect, Event};
 use protocol::keys::{RowKey, StrongRow, dot_of_event_key};
 use protocol::messages::{Change, Kept, PeerReply, PeerRequest, StrongCall, Vote};
 use protocol::repair::hints::kept_dot;
 use protocol::replica::Output;
-use protocol::storage::{Table, WriteBatch};
+use protocol::storage::{Table, WriteBatch, decode_row};
 use protocol::vnode::{FieldEdit, Sending, Vnode, Written};
 use ring::VnodeId;
 use wire::Durability;
@@ -63,6 +63,7 @@ impl Simulation {
                 (Table::Dotlog, Some(value)) => {
                     let event = decode(key, value)?;
                     if let Some(vnode) = self.vnode_of(&event.row) {
+                        self.record_lone_event(node, vnode, &event, changes);
                         events.entry(vnode).or_default().push(event);
                     }
                 }
@@ -81,6 +82,25 @@ impl Simulation {
             }
         }
         Ok((events, rows))
+    }
+
+    /// Records an event that no client asked for, and that its vnode has no other owner to send to.
+    fn record_lone_event(&mut self, node: usize, id: VnodeId, event: &Event, batch: &WriteBatch) {
+        let process = self.nodes[node].process.as_ref();
+        let vnode = process.and_then(|process| process.replica.vnode(id));
+        let is_lone = |it: &&Vnode| it.actor() == event.dot.actor && it.peers().next().is_none();
+        let Some(vnode) = vnode.filter(is_lone).filter(|_| event.operation.is_none()) else {
+            return;
+        };
+        let key = event.row.as_bytes();
+        let mut rows = batch
+            .iter()
+            .filter(|row| row.0 == Table::Data && row.1 == key);
+        let row = rows.find_map(|(_, _, stored)| decode_row(key, stored?).ok());
+        let visible = row.iter().flat_map(|row| row.versions().keys().copied());
+        let gone = vnode.clock().dots().difference(&visible.collect());
+        let (event, delta) = (event.clone(), Row::delete(Context::of(gone)));
+        self.record_internal_event(&Change { event, delta });
     }
 
     /// Records the claim or the proposal for which a node asks for votes.
