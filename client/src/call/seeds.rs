@@ -31,12 +31,7 @@ impl ClientCore {
     /// Returns the nodes behind the seeds that belong to another forming than the client's map.
     pub(crate) async fn foreign_seeds(&self) -> Vec<ForeignNode> {
         let map = self.map();
-        // The other members notice if one of them has changed its forming.
-        let is_member = |seed: &String| map.nodes().any(|node| node.addresses.contains(seed));
-        let others = self.seeds.iter().filter(|seed| !is_member(seed));
-        let asked = others.map(|seed| tokio::time::timeout(PATIENCE, ask(&self.connections, seed)));
-        let answers = join_all(asked).await.into_iter().flatten().flatten();
-        let foreign = answers.filter(|answer| map.is_foreign(answer.map.forming()));
+        let foreign = ask_foreign(&self.connections, &self.seeds, &map, PATIENCE).await;
         let describe = |answer: SeedAnswer<'_>| {
             Some(ForeignNode {
                 node: answer.node.0,
@@ -44,7 +39,7 @@ impl ClientCore {
                 forming: answer.map.forming()?,
             })
         };
-        foreign.filter_map(describe).collect()
+        foreign.into_iter().filter_map(describe).collect()
     }
 }
 
@@ -58,7 +53,10 @@ pub(super) async fn first_map(
 ) -> Result<(ClusterMap, Vec<NodeId>), Error> {
     let asked: Vec<_> = seeds.iter().map(|seed| ask(connections, seed)).collect();
     let mut answer = first_success(asked).await.map_err(no_seed_accepts)?;
-    if answer.has_met_another_forming {
+    let mut others = seeds.to_vec();
+    others.retain(|seed| seed != answer.seed);
+    let foreign = ask_foreign(connections, &others, &answer.map, PATIENCE_AT_START).await;
+    if answer.has_met_another_forming || !foreign.is_empty() {
         let all = join_all(seeds.iter().map(|seed| ask(connections, seed))).await;
         let answers = all.into_iter().flatten().chain([answer]).collect();
         answer = of_majority(answers, listener)?;
@@ -76,6 +74,25 @@ pub(super) async fn first_map(
         }
     };
     Ok((map, answer.unreachable))
+}
+
+/// Returns the answers of the seeds that belong to another forming than the map.
+async fn ask_foreign<'a>(
+    connections: &Connections,
+    seeds: &'a [String],
+    map: &ClusterMap,
+    patience: Duration,
+) -> Vec<SeedAnswer<'a>> {
+    // The other members notice if one of them has changed its forming.
+    let is_member = |seed: &String| map.nodes().any(|node| node.addresses.contains(seed));
+    let mut asked = Vec::new();
+    for seed in seeds.iter().filter(|seed| !is_member(seed)) {
+        asked.push(tokio::time::timeout(patience, ask(connections, seed)));
+    }
+    let answers = join_all(asked).await.into_iter().flatten().flatten();
+    answers
+        .filter(|answer| map.is_foreign(answer.map.forming()))
+        .collect()
 }
 
 async fn ask<'a>(connections: &Connections, seed: &'a str) -> Result<SeedAnswer<'a>, NodeError> {
@@ -224,3 +241,5 @@ fn no_majority(formings: &BTreeMap<FormingId, BTreeMap<NodeId, String>>) -> Erro
 
 /// How long a search for foreign seeds waits for one that may be down.
 const PATIENCE: Duration = Duration::from_secs(1);
+/// The same while a client connects. Every start pays it if the URL names a node that is gone.
+const PATIENCE_AT_START: Duration = Duration::from_millis(300);

@@ -18,8 +18,9 @@ async fn three_nodes_that_have_each_formed_a_cluster_are_not_taken_for_one() -> 
     }
     cluster.wait_ready().await?;
     // The nodes have never met, so only the seeds of the command can tell.
-    until_says(&cluster, "status", 2, "belongs to another cluster").await?;
-    until_says(&cluster, "doctor", 2, "belongs to another cluster").await?;
+    for (line, code) in [("put users ada Ada", 1), ("status", 1), ("doctor", 2)] {
+        until_says(&cluster, line, code, "lead to 3 clusters").await?;
+    }
 
     let seeds: Vec<_> = cluster
         .nodes()
