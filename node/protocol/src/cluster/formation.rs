@@ -129,7 +129,10 @@ impl fmt::Display for Obstacle {
             ),
             Self::NotASeed => f.write_str("node.seeds must lead to this node too"),
             Self::SameName(name) => write!(f, "two nodes are called {name}; set node.name"),
-            Self::OtherShape(name) => write!(f, "{name} has other settings in [cluster]"),
+            Self::OtherShape(name) => write!(
+                f,
+                "{name} has other settings in [cluster]; make that section the same on all nodes"
+            ),
             Self::OtherSeeds(name) => write!(
                 f,
                 "{name} has not found the same nodes yet; if this lasts, compare node.seeds"

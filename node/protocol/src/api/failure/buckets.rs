@@ -7,7 +7,7 @@ use wire::{Failure, FailureKind, Outcome};
 /// changes have taken its time.
 pub(crate) fn not_decided(name: &str, missing: &[String]) -> Failure {
     let (cause, advice) = cause_and_advice(missing);
-    let message = format!("bucket {name} was not created or changed, because {cause}: {advice}");
+    let message = format!("nothing was done to bucket {name}, because {cause}: {advice}");
     refused(FailureKind::Unavailable, message)
 }
 
