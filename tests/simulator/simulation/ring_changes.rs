@@ -47,7 +47,7 @@ fn ignoring_uninvolved_nodes_is_caught() {
 
 #[test]
 fn a_quorum_over_the_union_of_all_owners_is_caught() {
-    assert_caught(Bug::Node(Mutant::QuorumOfUnion), 158);
+    assert_caught(Bug::Node(Mutant::QuorumOfUnion), 392);
 }
 
 /// Searches for a seed that fails with a deliberate bug and passes without it. `known` did so last
