@@ -10,8 +10,9 @@ use crdt::Hlc;
 use protocol::access::Requester;
 use protocol::api::{Accepted, ClientApi, NodeReport, NodeTask};
 use protocol::cluster::{
-    BucketProperties, BucketStamp, ClusterReply, ClusterRequest, ClusterState, Hello, InitGate,
-    InitMember, InitPlan, Offer, Secret,
+    Ballot, BucketProperties, BucketStamp, ClusterRefusal, ClusterReply, ClusterRequest,
+    ClusterState, DiskId, Hello, InitGate, InitMember, InitPlan, Motion, Offer, Proposal, Secret,
+    Vote,
 };
 use protocol::control::{Control, ControlSetup, Effect, StoredState};
 use protocol::coordinator::{Coordinator, CoordinatorConfig};
@@ -50,7 +51,7 @@ pub fn check(input: &[u8]) {
         .for_each(assert_round_trip);
 }
 
-/// Returns a state of each format, and the messages that carry one.
+/// Returns a state of each format, and a message of every sort.
 pub fn seeds() -> Vec<Vec<u8>> {
     let closed = InitPlan {
         gate: None,
@@ -83,20 +84,86 @@ pub fn seeds() -> Vec<Vec<u8>> {
     }
     let third = encoded(&state);
 
-    let offer = Offer::State(third.clone().into());
-    let messages = [
-        encode(&ClusterRequest::Hello(hello(CLUSTER, PEER))),
-        encode(&ClusterRequest::Init(plan(SOME_BITS))),
-        encode(&ClusterRequest::Exchange { instance: 1, offer }),
-        encode(&ClusterReply::State(first.clone().into())),
-        encode(&NodeReport::default()),
-    ];
-    let mut seeds = messages
+    let (requests, replies) = (requests(&state), replies(&state));
+    let messages = requests.iter().map(encode);
+    let messages = messages.chain(replies.iter().map(encode));
+    let mut seeds: Vec<Vec<u8>> = messages
+        .chain([encode(&NodeReport::default())])
         .map(|bytes| bytes.expect("a message can be encoded"))
-        .to_vec();
+        .collect();
     let progress = progress.expect("the progress can be encoded");
     seeds.extend([first, [second, progress].concat(), third]);
     seeds
+}
+
+fn requests(state: &ClusterState) -> [ClusterRequest; 5] {
+    let offer = Offer::State(encoded(state).into());
+    let requests = [
+        ClusterRequest::Hello(hello(CLUSTER, PEER)),
+        ClusterRequest::Init(plan(SOME_BITS)),
+        ClusterRequest::Exchange { instance: 1, offer },
+        ClusterRequest::Prepare {
+            ballot: BALLOT,
+            state: encoded(state).into(),
+        },
+        ClusterRequest::Accept(motion(state)),
+    ];
+    assert_every_variant!(
+        requests,
+        ClusterRequest::Hello(_)
+            | ClusterRequest::Init(_)
+            | ClusterRequest::Exchange { .. }
+            | ClusterRequest::Prepare { .. }
+            | ClusterRequest::Accept(_)
+    );
+    requests
+}
+
+fn replies(state: &ClusterState) -> [ClusterReply; 8] {
+    let vote = Vote::Granted {
+        disk: DiskId(1),
+        accepted: Some(motion(state)),
+    };
+    let replies = [
+        ClusterReply::Welcome {
+            instance: 1,
+            initialised: true,
+        },
+        ClusterReply::Same,
+        ClusterReply::State(encoded(state).into()),
+        ClusterReply::Blank,
+        ClusterReply::Joined,
+        ClusterReply::Initialised { already: false },
+        ClusterReply::Refused(ClusterRefusal::OtherCluster { cluster: CLUSTER }),
+        ClusterReply::Vote { vote, state: None },
+    ];
+    assert_every_variant!(
+        replies,
+        ClusterReply::Welcome { .. }
+            | ClusterReply::Same
+            | ClusterReply::State(_)
+            | ClusterReply::Blank
+            | ClusterReply::Joined
+            | ClusterReply::Initialised { .. }
+            | ClusterReply::Refused(_)
+            | ClusterReply::Vote { .. }
+    );
+    replies
+}
+
+/// Returns a proposal for the first decision, with all buckets of a state.
+fn motion(state: &ClusterState) -> Box<Motion> {
+    let ring = state.ring.as_ref().expect("the cluster has a ring");
+    let (owners, heard) = (ring.participants(), [(HERE, DiskId(1))].into());
+    let proposal = Proposal {
+        decisions: state.decisions.next(&state.electorate(), &owners, &heard),
+        records: state.buckets.clone(),
+        oldest: ring.oldest().id(),
+    };
+    Box::new(Motion {
+        ballot: BALLOT,
+        proposal,
+    })
 }
 
 /// Returns a new cluster of three nodes, with a bucket of every kind that has the kind's name.
@@ -270,3 +337,8 @@ pub(super) const HERE: NodeId = NodeId(1);
 const PEER: NodeId = NodeId(2);
 const CLUSTER: ClusterId = ClusterId(7);
 const SOME_BITS: u8 = 2;
+const BALLOT: Ballot = Ballot {
+    number: 1,
+    round: 1,
+    instance: 1,
+};

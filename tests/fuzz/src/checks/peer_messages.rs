@@ -2,6 +2,7 @@
 //! with some data gets it, and the cluster runs on for a while.
 
 use std::fmt::Debug;
+use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -14,14 +15,16 @@ use crdt::kinds::rules::Update;
 use crdt::{Clock, Context, OpId};
 use protocol::messages::codec::{decode, decode_reply, encode};
 use protocol::messages::{
-    Absorb, Again, Cursor, Examine, Fingerprint, Grant, Kept, PeerReply, PeerRequest, Pull,
-    PullKey, Range, ReadRows, Replicate, Selection, Sync,
+    Absorb, Again, CopyJournal, Cursor, Examine, Fingerprint, Grant, Kept, KeyedRow, PeerReply,
+    PeerRequest, Pull, PullKey, Range, ReadRows, Refusal, Relay, Replicate, Selection, StrongCall,
+    StrongCommand, Sync, Vote,
 };
 use protocol::replica::ReplicaConfig;
+use protocol::storage::{Source, Table, decode_keyed};
 use protocol::vnode::{Action, Command, Sending};
 use ring::{BucketId, NodeId};
 use simulator::step_cluster::StepCluster;
-use wire::Durability;
+use wire::{Durability, Precondition, StrongAction};
 
 /// A message survives its encoding, and no node panics or hangs because of it.
 pub fn check(input: &[u8]) {
@@ -42,26 +45,128 @@ pub fn check(input: &[u8]) {
 /// Returns a request of every sort, and the answers of a node to them.
 pub fn seeds() -> Vec<Vec<u8>> {
     let (mut cluster, writes) = written_cluster(3);
-    let [a, _, c] = cluster.nodes();
+    let [a, b, c] = cluster.nodes();
     let mut requests = repair_requests(&cluster, c);
     requests.extend(reads(&cluster));
     requests.push(PeerRequest::Keep(Kept::Changes(writes[0].clone())));
+    requests.push(PeerRequest::Relay(Box::new(Relay {
+        replicate: writes[0].clone(),
+        to: vec![b],
+        needed: 1,
+    })));
     requests.extend(writes.into_iter().map(PeerRequest::Replicate));
-    let mut seeds = Vec::new();
-    for request in requests {
-        seeds.push(encode(&request));
-        let reply = cluster.ask(c, a, request);
-        seeds.extend(reply.as_ref().map(encode));
-        if let Some(PeerReply::Pulled(pulled)) = reply {
-            seeds.push(encode(&PeerRequest::Absorb(Box::new(Absorb {
+    let mut replies = vec![PeerReply::Refused(Refusal::Dropped)];
+    for request in requests.clone() {
+        replies.extend(cluster.ask(c, a, request));
+    }
+    for reply in &replies {
+        if let PeerReply::Pulled(pulled) = reply {
+            requests.push(PeerRequest::Absorb(Box::new(Absorb {
                 vnode: pulled.vnode,
                 durability: Durability::Wal,
-                bundle: pulled.bundle,
-            }))));
+                bundle: pulled.bundle.clone(),
+            })));
         }
     }
-    let seeds: Result<_, _> = seeds.into_iter().collect();
+    let mut voters = voting_cluster();
+    for call in strong_calls(&voters) {
+        let request = PeerRequest::Strong(voters.vnode(), Box::new(call));
+        replies.extend(voters.ask(c, a, request.clone()));
+        requests.push(request);
+    }
+    assert_complete(&requests, &replies);
+    let seeds = requests
+        .iter()
+        .map(encode)
+        .chain(replies.iter().map(encode));
+    let seeds: Result<_, _> = seeds.collect();
     seeds.expect("every message can be encoded")
+}
+
+fn assert_complete(requests: &[PeerRequest], replies: &[PeerReply]) {
+    assert_every_variant!(
+        requests,
+        PeerRequest::Replicate(_)
+            | PeerRequest::Again(_)
+            | PeerRequest::Absorb(_)
+            | PeerRequest::Keep(_)
+            | PeerRequest::Read(_)
+            | PeerRequest::Repair { .. }
+            | PeerRequest::Grant(_)
+            | PeerRequest::Compare(_)
+            | PeerRequest::Pull(_)
+            | PeerRequest::PullKey(_)
+            | PeerRequest::Sync(_)
+            | PeerRequest::Examine(_)
+            | PeerRequest::Strong(..)
+            | PeerRequest::Journal(_)
+            | PeerRequest::Relay(_)
+    );
+    assert_every_variant!(
+        replies,
+        PeerReply::Acked
+            | PeerReply::Rows(_)
+            | PeerReply::Differences(_)
+            | PeerReply::Pulled(_)
+            | PeerReply::Page(_)
+            | PeerReply::Examined(_)
+            | PeerReply::Refused(_)
+            | PeerReply::Strong(_)
+            | PeerReply::Journal(_)
+            | PeerReply::Relayed(_)
+    );
+}
+
+/// Returns a cluster whose vnodes vote, and have a strong key.
+fn voting_cluster() -> StepCluster {
+    let config = ReplicaConfig::default;
+    let ring = StepCluster::new(3, 3, config()).ring().clone();
+    let mut cluster = StepCluster::with_strong_keys(3, ring, config());
+    let ticket = cluster.send_strong(owners(&cluster)[0], STRONG_KEY, 1, strong_put());
+    cluster.await_strong(ticket).expect("all voters are up");
+    cluster
+}
+
+fn strong_put() -> StrongAction {
+    StrongAction::Write {
+        value: Some(b"v".to_vec().into()),
+        condition: Precondition::None,
+    }
+}
+
+/// Returns a call of each sort. There is a vote on each row that a voter stores.
+fn strong_calls(voters: &StepCluster) -> Vec<StrongCall> {
+    let (vnode, engine) = (voters.vnode(), voters.engine(owners(voters)[0]));
+    let command = StrongCommand {
+        vnode,
+        prefix: voters.strong_prefix(STRONG_KEY),
+        action: strong_put(),
+        operation: OpId {
+            client: 1,
+            sequence: 2,
+        },
+        digest: 0,
+        age_ms: 0,
+    };
+    let left_ms = 1_000;
+    let mut calls = vec![
+        StrongCall::Survey(0),
+        StrongCall::Forward { command, left_ms },
+    ];
+    let mut add_vote = |key: &[u8], stored: &[u8]| {
+        let KeyedRow { key, row } = decode_keyed(key, stored).expect("the row is intact");
+        calls.push(StrongCall::Vote(Vote {
+            view: 0,
+            term: 1,
+            row: key,
+            dots: row.versions().keys().copied().collect(),
+            delta: None,
+        }));
+        ControlFlow::Continue(())
+    };
+    let rows = engine.scan(Table::Data, &[], &[0xff], &mut add_vote);
+    rows.expect("no fault is injected");
+    calls
 }
 
 /// Returns a cluster in which the first owner alone has a write of each sort, and these writes.
@@ -114,7 +219,10 @@ pub(super) fn assert_round_trip<T: Serialize + DeserializeOwned + PartialEq + De
 fn send_request(request: &PeerRequest) {
     let needs_stand_in = matches!(request, PeerRequest::Keep(_));
     let nodes = 3 + u64::from(needs_stand_in);
-    let (mut cluster, _) = written_cluster(nodes);
+    let mut cluster = match request {
+        PeerRequest::Strong(..) => voting_cluster(),
+        _ => written_cluster(nodes).0,
+    };
     let from = owners(&cluster)[1];
     for to in (1..=nodes).map(NodeId).filter(|to| *to != from) {
         let reply = cluster.ask(from, to, request.clone());
@@ -175,6 +283,11 @@ fn repair_requests(cluster: &StepCluster, from: NodeId) -> Vec<PeerRequest> {
             archive: None,
         }]),
         PeerRequest::Examine(Examine { vnode, bounds }),
+        PeerRequest::Journal(CopyJournal {
+            vnode,
+            bucket: BucketId(1),
+            want: want.clone(),
+        }),
         PeerRequest::Pull(Pull {
             vnode,
             incarnation,
@@ -233,5 +346,6 @@ fn reads(cluster: &StepCluster) -> [PeerRequest; 6] {
     })
 }
 
+const STRONG_KEY: &str = "lock";
 /// The seconds until all owners have all writes and have trimmed their events.
 const TRIMMED_AFTER: u64 = 5;

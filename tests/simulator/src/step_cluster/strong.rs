@@ -130,7 +130,9 @@ impl StepCluster {
         );
     }
 
-    fn strong_prefix(&self, key: &str) -> KeyPrefix {
+    /// Returns the place of a strong key.
+    #[must_use]
+    pub fn strong_prefix(&self, key: &str) -> KeyPrefix {
         KeyPrefix::new(self.n.into(), TOKEN, BucketId(1), key.as_bytes(), b"")
     }
 
