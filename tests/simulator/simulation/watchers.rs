@@ -26,12 +26,14 @@ fn new_seeds_violate_no_invariant_with_watchers() {
     RUNNER.run_new();
 }
 
+/// If a change of the simulator makes the search long, let it begin at the seed that is printed.
 #[test]
 fn a_consumer_must_save_the_empty_cursor_before_it_forgets_a_partition() {
     let ends_well = |seed| sim::run_with_watchers(seed, false).is_ok();
     activate(Some(Mutant::ResetBeforeSave));
-    let caught = (105..1_000).find(|&seed| !ends_well(seed));
+    let caught = (902..2_000).find(|&seed| !ends_well(seed));
     activate(None);
+    println!("caught by seed {caught:?}");
     assert!(caught.is_some_and(ends_well), "{caught:?}");
 }
 
