@@ -170,7 +170,7 @@ impl Problem {
                  or run `starling init` once"
             }
             Self::Unformed(_) => {
-                "start or correct the nodes that it waits for; they form the cluster by themselves"
+                "start the missing nodes or fix their settings; they form the cluster by themselves"
             }
             Self::StoreFailed(_) => {
                 "check its log, its disk and its limit on open files; if it does not recover, \
