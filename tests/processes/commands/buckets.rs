@@ -142,7 +142,8 @@ async fn only_a_flag_of_its_own_deletes_keys_whose_owners_are_missing() -> anyho
         let says_why = says.iter().all(|text| refused.err.contains(text));
         ensure!(refused.code != 0 && says_why, "{refused:?}");
         let line = format!("{line} --accept-missing-owners");
-        cluster.run_line(&line).await?.expect(0, &["bucket a is"])?;
+        let done = cluster.run_line(&line).await?;
+        done.expect(0, &["bucket a is", "writes that it accepts are lost"])?;
     }
     cluster.finish()
 }

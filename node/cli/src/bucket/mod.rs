@@ -132,7 +132,7 @@ impl BucketCommand {
             Self::Empty(deletion) => {
                 let name = deletion.confirmed(client, "emptied", output).await?;
                 let done = deletion.apply(client.empty_bucket(&name)).await?;
-                report_change(
+                report_deletion(
                     client,
                     &done,
                     &format!("bucket {name} is empty now"),
@@ -142,10 +142,26 @@ impl BucketCommand {
             Self::Drop(deletion) => {
                 let name = deletion.confirmed(client, "dropped", output).await?;
                 let done = deletion.apply(client.drop_bucket(&name)).await?;
-                report_change(client, &done, &format!("bucket {name} is dropped"), output)
+                report_deletion(client, &done, &format!("bucket {name} is dropped"), output)
             }
         }
     }
+}
+
+/// Reports that a bucket was emptied or dropped, and what a node that has missed it can still do.
+fn report_deletion(
+    client: &Client,
+    done: &Confirmation,
+    what: &str,
+    output: Output,
+) -> anyhow::Result<()> {
+    report_change(client, done, what, output)?;
+    if !done.unconfirmed.is_empty() {
+        output.note(format_args!(
+            "until then, such a node may serve the old keys, and writes that it accepts are lost"
+        ));
+    }
+    Ok(())
 }
 
 impl Deletion {
