@@ -26,37 +26,37 @@ pub enum Mutant {
     DistantObserversDecide,
 }
 
-#[cfg(feature = "mutants")]
-mod switch {
-    use std::cell::Cell;
+/// Defines `is_active` and `activate` for the `Mutant` of the calling module. The feature `mutants`
+/// of the calling crate decides whether its bugs are compiled in.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! mutant_switch {
+    () => {
+        #[cfg(feature = "mutants")]
+        thread_local! {
+            static ACTIVE: std::cell::Cell<Option<Mutant>> = const { std::cell::Cell::new(None) };
+        }
 
-    use super::Mutant;
+        /// Returns whether this bug is active in the current thread.
+        #[cfg(feature = "mutants")]
+        #[must_use]
+        pub fn is_active(mutant: Mutant) -> bool {
+            ACTIVE.get() == Some(mutant)
+        }
 
-    thread_local! {
-        static ACTIVE: Cell<Option<Mutant>> = const { Cell::new(None) };
-    }
+        /// Activates one bug in the current thread, or none.
+        #[cfg(feature = "mutants")]
+        pub fn activate(mutant: Option<Mutant>) {
+            ACTIVE.set(mutant);
+        }
 
-    /// Returns whether this bug is active in the current thread.
-    #[must_use]
-    pub fn is_active(mutant: Mutant) -> bool {
-        ACTIVE.with(Cell::get) == Some(mutant)
-    }
-
-    /// Activates one bug in the current thread, or none.
-    pub fn activate(mutant: Option<Mutant>) {
-        ACTIVE.with(|active| active.set(mutant));
-    }
+        /// Returns false: this build has no deliberate bugs.
+        #[cfg(not(feature = "mutants"))]
+        #[must_use]
+        pub const fn is_active(_mutant: Mutant) -> bool {
+            false
+        }
+    };
 }
 
-#[cfg(not(feature = "mutants"))]
-mod switch {
-    use super::Mutant;
-
-    /// Returns false: this build has no deliberate bugs.
-    #[must_use]
-    pub const fn is_active(_mutant: Mutant) -> bool {
-        false
-    }
-}
-
-pub use switch::*;
+mutant_switch!();

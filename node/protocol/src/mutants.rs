@@ -319,27 +319,7 @@ impl Mutant {
     ];
 }
 
-#[cfg(feature = "mutants")]
-mod switch {
-    use std::cell::Cell;
-
-    use super::Mutant;
-
-    thread_local! {
-        static ACTIVE: Cell<Option<Mutant>> = const { Cell::new(None) };
-    }
-
-    /// Is this bug switched on in this thread?
-    #[must_use]
-    pub fn is_active(mutant: Mutant) -> bool {
-        ACTIVE.with(Cell::get) == Some(mutant)
-    }
-
-    /// Switches one bug on in this thread, or none.
-    pub fn activate(mutant: Option<Mutant>) {
-        ACTIVE.with(|active| active.set(mutant));
-    }
-}
+ring::mutant_switch!();
 
 /// Checks that a scenario ends well, and that it does not with a deliberate bug.
 ///
@@ -353,19 +333,6 @@ pub fn assert_catches(mutant: Mutant, ends_well: impl Fn() -> bool) {
     activate(None);
     assert!(!has_escaped, "{mutant:?} was not caught");
 }
-
-#[cfg(not(feature = "mutants"))]
-mod switch {
-    use super::Mutant;
-
-    /// Never: this build has no deliberate bugs.
-    #[must_use]
-    pub const fn is_active(_mutant: Mutant) -> bool {
-        false
-    }
-}
-
-pub use switch::*;
 
 /// Does something else instead while a deliberate bug is switched on. A build without the bugs has
 /// nothing in its place.
