@@ -27,8 +27,11 @@ mod forming;
 mod identity;
 mod key;
 mod kinds;
+mod lease;
 mod limits;
 mod members;
+#[doc(hidden)]
+pub mod mutants;
 mod node_status;
 mod operation_id;
 mod requests;
@@ -59,6 +62,7 @@ pub use failure::{DROPPED_BUCKET, Failure, FailureCode, FailureKind, Outcome};
 pub use forming::{ForeignNode, Forming};
 pub use identity::{ANONYMOUS, BadClientName, KeyId, MAX_CLIENT_NAME, Role, validate_client_name};
 pub use kinds::{Edit, Kind, Mutation, UnknownKind};
+pub use lease::{LeaseTenure, LeaseTurn, LeaseWaiter, lease_validity};
 pub use limits::{
     LimitError, MAX_BUCKET_NAME, MAX_CONTEXT, MAX_DEPTH, MAX_EDITS, MAX_ELEMENT, MAX_ELEMENTS,
     MAX_FIELD_NAME, MAX_ITEMS, MAX_KEY, MAX_MESSAGE, MAX_PAGE, MAX_TTL_MS, MAX_VALUE,
@@ -81,7 +85,7 @@ pub use session::{MAX_SEEN, SessionDone, SessionRequest, SessionResponse, Sessio
 pub use siblings::{Siblings, UnknownSiblings};
 pub use strong::{
     LeaseAction, LeaseHolder, MAX_LEASE_MS, MAX_LEASE_NOTE, MIN_LEASE_MS, Precondition,
-    StrongAction, StrongRequest, StrongResponse, lease_validity,
+    StrongAction, StrongRequest, StrongResponse,
 };
 pub use watch::{
     KeyPart, MAX_KEEP_MS, MAX_WAIT_MS, MIN_KEEP_MS, ResetRule, WatchEvent, WatchPage, WatchRequest,

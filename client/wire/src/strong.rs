@@ -154,12 +154,10 @@ impl StrongAction {
     /// Returns how long the node may hold its answer back.
     #[must_use]
     pub fn wait(&self) -> Duration {
-        let wait_ms = if let Self::Lease(LeaseAction::Acquire { wait_ms, .. }) = self {
-            *wait_ms
-        } else {
-            None
-        };
-        Duration::from_millis(wait_ms.unwrap_or(0).into())
+        match self {
+            Self::Lease(action) => action.wait(),
+            Self::Get | Self::Write { .. } => Duration::ZERO,
+        }
     }
 
     /// Returns what it does, in one word.
@@ -169,6 +167,17 @@ impl StrongAction {
             Self::Get => "strong_read",
             Self::Write { .. } => "strong_write",
             Self::Lease(_) => "lease",
+        }
+    }
+}
+
+impl LeaseAction {
+    /// Returns how long the node may hold its answer back.
+    #[must_use]
+    pub fn wait(&self) -> Duration {
+        match self {
+            Self::Acquire { wait_ms, .. } => Duration::from_millis(wait_ms.unwrap_or(0).into()),
+            Self::Renew | Self::Release | Self::Show => Duration::ZERO,
         }
     }
 }
@@ -185,9 +194,16 @@ impl Precondition {
     }
 }
 
-/// Returns for how long a client may rely on a lease, counted from **sending** the request that has
-/// acquired or renewed it. The margin allows for a clock that runs 2 % slower than the node's.
-#[must_use]
-pub fn lease_validity(ttl: Duration) -> Duration {
-    ttl.saturating_sub(ttl.checked_div(50).unwrap_or_default())
+impl StrongResponse {
+    /// Returns the fencing token, if the acquisition that has asked holds the lease.
+    #[must_use]
+    pub fn own_token(&self) -> Option<u64> {
+        match self {
+            Self::Lease {
+                holder: Some(holder),
+                is_own: true,
+            } => Some(holder.fencing_token),
+            _ => None,
+        }
+    }
 }

@@ -1,20 +1,21 @@
-//! Leases: waiting for one, renewing it, and giving it up.
-//!
-//! The holder counts its time from **sending** a request, and the proposer from receiving it. So
-//! the holder stops before another one starts, however long the messages take.
+//! Leases: waiting for one, renewing it, and giving it up. [`LeaseWaiter`] and [`LeaseTenure`]
+//! decide, and this module sends their requests.
 
 use std::future::IntoFuture;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
-use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
 use super::StrongCall;
 use crate::bucket::{KeyTarget, OperationFuture};
 use crate::clock::Clock;
 use crate::error::Error;
-use wire::{LeaseAction, OperationId, StrongAction, StrongResponse, lease_validity};
+use crate::lock::lock;
+use wire::{
+    LeaseAction, LeaseTenure, LeaseTurn, LeaseWaiter, OperationId, StrongAction, StrongResponse,
+};
 
 /// A request for a lease. Await it to wait until those who came earlier have had their turn.
 /// Dropping the future gives up the place in the queue.
@@ -47,9 +48,9 @@ pub struct LeaseRequest {
 #[must_use = "dropping a lease releases it"]
 pub struct Lease {
     place: Place,
-    fencing_token: u64,
-    /// Until when it is held, by [`Clock::uptime`].
-    valid_until: watch::Receiver<Duration>,
+    /// Its times are those of [`Clock::uptime`]. That is read under the lock, so that a renewal
+    /// cannot bring back a lease that has looked lost.
+    tenure: Arc<Mutex<LeaseTenure>>,
 }
 
 /// A place in the queue of a lease. It is given up when it is dropped.
@@ -65,7 +66,6 @@ struct Place {
 struct Contender {
     target: KeyTarget,
     id: OperationId,
-    ttl: Duration,
 }
 
 impl LeaseRequest {
@@ -99,35 +99,21 @@ impl LeaseRequest {
     pub async fn wait_at_most(self, wait: Duration) -> Result<Option<Lease>, Error> {
         let Self { target, ttl, note } = self;
         let (clock, id) = (target.client.clock(), target.client.next_operation());
-        let (timeout, until) = (
-            target.client.profile().default_timeout(),
-            clock.uptime().saturating_add(wait),
-        );
+        let timeout = target.client.profile().default_timeout();
+        let mut waiter = LeaseWaiter::new(clock.uptime(), ttl, note, wait);
         let mut place = Place {
-            contender: Contender { target, id, ttl },
+            contender: Contender { target, id },
             renewal: None,
             is_released: false,
         };
         loop {
-            // The node answers as soon as the turn comes. Asking again only keeps the place.
-            let sent = clock.uptime();
-            let held_back = until.saturating_sub(sent).min(ttl / 3).min(LONGEST_WAIT);
-            let acquire = LeaseAction::Acquire {
-                ttl_ms: milliseconds(ttl),
-                note: note.clone(),
-                wait_ms: (!wait.is_zero()).then(|| milliseconds(held_back)),
-            };
-            match place
-                .contender
-                .ask(acquire)
-                .timeout(timeout.saturating_add(held_back))
-                .await?
-            {
-                // After a slow answer, too little would be left for a renewal.
-                Some(_) if clock.uptime().saturating_sub(sent) > ttl / 2 => {}
-                Some(token) => return Ok(Some(Lease::new(place, token, sent))),
-                None if clock.uptime() < until => {}
-                None => {
+            let acquire = waiter.request(clock.uptime());
+            let timeout = timeout.saturating_add(acquire.wait());
+            let token = place.contender.ask(acquire).timeout(timeout).await?;
+            match waiter.handle_answer(clock.uptime(), token) {
+                LeaseTurn::Held(tenure) => return Ok(Some(Lease::new(place, tenure))),
+                LeaseTurn::Waiting => {}
+                LeaseTurn::GivenUp => {
                     // If this fails, the place expires.
                     place.release().await.unwrap_or_default();
                     return Ok(None);
@@ -152,35 +138,27 @@ impl IntoFuture for LeaseRequest {
 }
 
 impl Lease {
-    fn new(mut place: Place, fencing_token: u64, sent: Duration) -> Self {
-        let contender = place.contender.clone();
-        let (extend, valid_until) = watch::channel(contender.valid_until(sent));
-        let renewal = tokio::spawn(contender.keep_renewing(fencing_token, sent, extend));
+    fn new(mut place: Place, tenure: LeaseTenure) -> Self {
+        let tenure = Arc::new(Mutex::new(tenure));
+        let renewal = tokio::spawn(place.contender.clone().keep_renewing(Arc::clone(&tenure)));
         place.renewal = Some(renewal.abort_handle());
-        Self {
-            place,
-            fencing_token,
-            valid_until,
-        }
+        Self { place, tenure }
     }
 
     /// A number that is greater than that of every earlier holder. A resource that refuses numbers
     /// below the greatest one that it has seen is safe from a holder that was paused.
     pub fn fencing_token(&self) -> u64 {
-        self.fencing_token
+        lock(&self.tenure).fencing_token()
     }
 
     /// Returns whether it is still held. Once this is false, it stays so.
     pub fn is_held(&self) -> bool {
-        let valid_until = self.valid_until.borrow();
-        self.place.contender.clock().uptime() < *valid_until
+        self.time_left().is_some()
     }
 
     /// Waits until the lease is lost, which is before another client can acquire it.
     pub async fn lost(&self) {
-        let clock = self.place.contender.clock();
-        while self.is_held() {
-            let left = self.valid_until.borrow().saturating_sub(clock.uptime());
+        while let Some(left) = self.time_left() {
             tokio::time::sleep(left.min(CHECK_EVERY)).await;
         }
     }
@@ -192,6 +170,10 @@ impl Lease {
     /// If a majority of the owners does not answer in time. The lease then expires.
     pub async fn release(mut self) -> Result<(), Error> {
         self.place.release().await
+    }
+
+    fn time_left(&self) -> Option<Duration> {
+        lock(&self.tenure).time_left(self.place.contender.clock().uptime())
     }
 }
 
@@ -220,56 +202,30 @@ impl Contender {
         self.target.client.clock()
     }
 
-    fn valid_until(&self, sent: Duration) -> Duration {
-        sent.saturating_add(lease_validity(self.ttl))
-    }
-
     /// Returns a request whose result is the fencing token, if this contender holds the lease.
     fn ask(&self, action: LeaseAction) -> StrongCall<Option<u64>> {
         let finish = |_: &KeyTarget, response| match response {
-            StrongResponse::Lease { holder, is_own } => {
-                Some(Ok(holder.filter(|_| is_own).map(|it| it.fencing_token)))
-            }
+            StrongResponse::Lease { .. } => Some(Ok(response.own_token())),
             _ => None,
         };
         StrongCall::new(self.target.clone(), Ok(StrongAction::Lease(action)), finish)
             .with_id(self.id)
     }
 
-    async fn keep_renewing(
-        self,
-        token: u64,
-        mut sent: Duration,
-        valid_until: watch::Sender<Duration>,
-    ) {
-        let (clock, mut pause) = (self.clock(), self.ttl / 3);
-        let timeout = pause.min(self.target.client.profile().default_timeout());
-        while clock.uptime() < *valid_until.borrow() {
-            tokio::time::sleep(sent.saturating_add(pause).saturating_sub(clock.uptime())).await;
-            sent = clock.uptime();
-            pause = match self.ask(LeaseAction::Renew).timeout(timeout).await {
-                Ok(Some(renewed)) if renewed == token => {
-                    // A lease that has looked lost must not come back.
-                    valid_until.send_modify(|until| {
-                        if clock.uptime() < *until {
-                            *until = self.valid_until(sent);
-                        }
-                    });
-                    self.ttl / 3
-                }
-                Err(error) if error.is_retryable() => CHECK_EVERY,
-                Ok(_) | Err(_) => return valid_until.send_modify(|until| *until = Duration::ZERO),
-            };
+    async fn keep_renewing(self, tenure: Arc<Mutex<LeaseTenure>>) {
+        let (clock, longest) = (self.clock(), self.target.client.profile().default_timeout());
+        let next_renewal = || lock(&tenure).next_renewal(clock.uptime());
+        while let Some(pause) = next_renewal() {
+            tokio::time::sleep(pause).await;
+            let timeout = lock(&tenure).begin_renewal(clock.uptime()).min(longest);
+            match self.ask(LeaseAction::Renew).timeout(timeout).await {
+                Ok(token) => lock(&tenure).handle_answer(clock.uptime(), token),
+                Err(error) => lock(&tenure).handle_failure(error.is_retryable()),
+            }
         }
     }
 }
 
-fn milliseconds(duration: Duration) -> u32 {
-    u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
-}
-
 const DEFAULT_TTL: Duration = Duration::from_secs(15);
-/// The longest that a node holds back the answer to a waiter.
-const LONGEST_WAIT: Duration = Duration::from_secs(3);
 /// How often a holder looks at the clock: timers stand still while the machine is suspended.
 const CHECK_EVERY: Duration = Duration::from_millis(100);

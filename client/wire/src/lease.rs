@@ -1,0 +1,162 @@
+//! What a client decides about a lease: when it asks, and until when it relies on the answer. The
+//! client library and the simulator drive these machines. Times are readings of a steady clock.
+//!
+//! The holder counts its time from **sending** a request, and the proposer from receiving it. So
+//! the holder stops before another one starts, however long the messages take.
+
+use std::time::Duration;
+
+use super::mutants::{Mutant, is_active};
+use super::strong::LeaseAction;
+
+/// A client that waits for a lease.
+#[derive(Debug, Clone)]
+pub struct LeaseWaiter {
+    ttl: Duration,
+    note: String,
+    /// When it gives up. `None` if it takes only a free lease, and does not join the queue.
+    until: Option<Duration>,
+    /// When it sent its last request.
+    sent: Duration,
+}
+
+/// What an answer means to a waiter.
+#[derive(Debug, Clone)]
+pub enum LeaseTurn {
+    /// It holds the lease.
+    Held(LeaseTenure),
+    /// It asks again.
+    Waiting,
+    /// Its time is over, and it releases its place.
+    GivenUp,
+}
+
+/// A client that holds a lease.
+#[derive(Debug, Clone)]
+pub struct LeaseTenure {
+    ttl: Duration,
+    fencing_token: u64,
+    valid_until: Duration,
+    /// When it sent its last request, and how long it pauses after that.
+    sent: Duration,
+    pause: Duration,
+}
+
+impl LeaseWaiter {
+    /// Begins to wait, for at most `wait`.
+    #[must_use]
+    pub fn new(now: Duration, ttl: Duration, note: String, wait: Duration) -> Self {
+        Self {
+            ttl,
+            note,
+            until: (!wait.is_zero()).then(|| now.saturating_add(wait)),
+            sent: now,
+        }
+    }
+
+    /// Returns the request to send now. The node answers it as soon as the turn comes, so asking
+    /// again only keeps the place.
+    pub fn request(&mut self, now: Duration) -> LeaseAction {
+        self.sent = now;
+        let longest = part(self.ttl, 3).min(LONGEST_WAIT);
+        let held_back = self.until.map(|it| it.saturating_sub(now).min(longest));
+        LeaseAction::Acquire {
+            ttl_ms: milliseconds(self.ttl),
+            note: self.note.clone(),
+            wait_ms: held_back.map(milliseconds),
+        }
+    }
+
+    /// Handles the answer to the last request: the fencing token, if the lease is this client's.
+    #[must_use]
+    pub fn handle_answer(&self, now: Duration, token: Option<u64>) -> LeaseTurn {
+        match token {
+            // After a slow answer, too little would be left for a renewal.
+            Some(_) if now.saturating_sub(self.sent) > part(self.ttl, 2) => LeaseTurn::Waiting,
+            Some(fencing_token) => LeaseTurn::Held(LeaseTenure {
+                ttl: self.ttl,
+                fencing_token,
+                valid_until: valid_until(self.ttl, self.sent, now),
+                sent: self.sent,
+                pause: part(self.ttl, 3),
+            }),
+            None if self.until.is_some_and(|until| now < until) => LeaseTurn::Waiting,
+            None => LeaseTurn::GivenUp,
+        }
+    }
+}
+
+impl LeaseTenure {
+    /// Returns the fencing token.
+    #[must_use]
+    pub fn fencing_token(&self) -> u64 {
+        self.fencing_token
+    }
+
+    /// Returns for how much longer the lease is held. Once this is `None`, it stays so.
+    #[must_use]
+    pub fn time_left(&self, now: Duration) -> Option<Duration> {
+        Some(self.valid_until.saturating_sub(now)).filter(|left| !left.is_zero())
+    }
+
+    /// Returns the pause before the next renewal. `None` if the lease is lost.
+    #[must_use]
+    pub fn next_renewal(&self, now: Duration) -> Option<Duration> {
+        let due = self.sent.saturating_add(self.pause);
+        self.time_left(now).map(|_| due.saturating_sub(now))
+    }
+
+    /// Records that a renewal is sent now. Returns how long to wait for its answer at most.
+    pub fn begin_renewal(&mut self, now: Duration) -> Duration {
+        self.sent = now;
+        part(self.ttl, 3)
+    }
+
+    /// Handles the answer to a renewal: the fencing token, if the lease is this client's.
+    pub fn handle_answer(&mut self, now: Duration, token: Option<u64>) {
+        // A lease that has looked lost must not come back.
+        let is_renewed = token == Some(self.fencing_token) && self.time_left(now).is_some();
+        self.valid_until = if is_renewed {
+            valid_until(self.ttl, self.sent, now)
+        } else {
+            Duration::ZERO
+        };
+        self.pause = part(self.ttl, 3);
+    }
+
+    /// Handles a renewal that has failed.
+    pub fn handle_failure(&mut self, is_retryable: bool) {
+        self.pause = RETRY_AFTER;
+        if !is_retryable {
+            self.valid_until = Duration::ZERO;
+        }
+    }
+}
+
+/// Returns for how long a client may rely on a lease, counted from **sending** the request that has
+/// acquired or renewed it. The margin allows for a clock that runs 2 % slower than the node's.
+#[must_use]
+pub fn lease_validity(ttl: Duration) -> Duration {
+    ttl.saturating_sub(part(ttl, 50))
+}
+
+fn valid_until(ttl: Duration, sent: Duration, answered: Duration) -> Duration {
+    let from = if is_active(Mutant::LeaseCountedFromAnswer) {
+        answered
+    } else {
+        sent
+    };
+    from.saturating_add(lease_validity(ttl))
+}
+
+fn part(ttl: Duration, parts: u32) -> Duration {
+    ttl.checked_div(parts).unwrap_or_default()
+}
+
+fn milliseconds(duration: Duration) -> u32 {
+    u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
+}
+
+/// The longest that a node holds back the answer to a waiter.
+const LONGEST_WAIT: Duration = Duration::from_secs(3);
+const RETRY_AFTER: Duration = Duration::from_millis(100);

@@ -1,0 +1,11 @@
+//! Deliberate bugs in the decisions of clients, which the simulator must catch. The cargo feature
+//! `mutants` compiles them in.
+
+/// A deliberate bug.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mutant {
+    /// A holder counts its lease from the answer, not from the request.
+    LeaseCountedFromAnswer,
+}
+
+ring::mutant_switch!();
