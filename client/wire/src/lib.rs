@@ -88,6 +88,6 @@ pub use strong::{
     StrongAction, StrongRequest, StrongResponse,
 };
 pub use watch::{
-    KeyPart, MAX_KEEP_MS, MAX_WAIT_MS, MIN_KEEP_MS, ResetRule, WatchEvent, WatchPage, WatchRequest,
-    WatchResponse, WatchScope, WatchStart,
+    FollowerStep, KeyPart, MAX_KEEP_MS, MAX_WAIT_MS, MIN_KEEP_MS, PollFailure, ResetRule,
+    WatchEvent, WatchFollower, WatchPage, WatchRequest, WatchResponse, WatchScope, WatchStart,
 };

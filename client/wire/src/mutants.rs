@@ -6,6 +6,8 @@
 pub enum Mutant {
     /// A holder counts its lease from the answer, not from the request.
     LeaseCountedFromAnswer,
+    /// A watch delivers a new snapshot before the program has saved the empty cursor.
+    ResetBeforeSave,
 }
 
 ring::mutant_switch!();

@@ -1,7 +1,7 @@
-//! Follows one partition of the ring: polls its owners, and hands each page to the watch.
+//! Follows one partition of the ring: sends the polls that a [`WatchFollower`] asks for, and hands
+//! each page to the watch.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::sync::{OwnedRwLockReadGuard, mpsc, oneshot};
 
@@ -9,10 +9,11 @@ use super::changes::{Changes, Event, Raw};
 use super::checkpoint::Checkpoint;
 use super::plan::{Plan, is_final};
 use super::strong_reads::StrongReads;
+use crate::bucket::KeyTarget;
 use crate::call::PollLane;
 use crate::error::{Error, ErrorKind};
 use wire::{
-    FailureCode, MAX_WAIT_MS, ResetRule, WatchPage, WatchRequest, WatchResponse, WatchScope,
+    FailureCode, FollowerStep, PollFailure, WatchEvent, WatchFollower, WatchRequest, WatchScope,
     WatchStart,
 };
 
@@ -32,82 +33,57 @@ pub(super) struct Follower {
     partition: u32,
     lane: Arc<PollLane>,
     sender: Sender,
-    start: WatchStart,
-    is_caught_up: bool,
-    rule: ResetRule,
     strong: StrongReads,
 }
 
-/// How a round of polls has ended.
-enum Round {
-    Page(WatchPage),
-    Interrupted,
-    /// No owner will continue the cursor.
-    Lost,
-    /// No owner continues it now.
-    Failed(Error),
-}
-
 impl Follower {
-    pub(super) fn new(
-        plan: Arc<Plan>,
-        partition: u32,
-        start: WatchStart,
-        sender: Sender,
-    ) -> Result<Self, Error> {
+    pub(super) fn new(plan: Arc<Plan>, partition: u32, sender: Sender) -> Result<Self, Error> {
         Ok(Self {
             lane: plan.options.target.client.poll_lane()?,
             plan,
             partition,
             sender,
-            start,
-            is_caught_up: false,
-            rule: ResetRule::default(),
             strong: StrongReads::default(),
         })
     }
 
     /// Runs until the watch is dropped, or an error ends it.
-    pub(super) async fn run(mut self) {
-        if let Err(error) = self.follow().await {
+    pub(super) async fn run(mut self, start: WatchStart) {
+        if let Err(error) = self.follow(start).await {
             self.sender.send(Err(error)).ok();
         }
     }
 
-    async fn follow(&mut self) -> Result<(), Error> {
+    async fn follow(&mut self, mut start: WatchStart) -> Result<(), Error> {
         let plan = Arc::clone(&self.plan);
-        let mut checkpoint = Checkpoint::load(&plan, self.partition, &mut self.start).await?;
+        let mut checkpoint = Checkpoint::load(&plan, self.partition, &mut start).await?;
+        let mut machine = WatchFollower::new(start, plan.quorum, plan.options.keep);
         loop {
-            let permit = if self.is_caught_up {
+            let permit = if machine.is_caught_up() {
                 plan.pace().await;
                 None
             } else {
                 plan.backlog.acquire().await.ok()
             };
-            let events = match self.ask_owners().await? {
-                Round::Page(page) => self.take(page).await?,
-                Round::Interrupted => continue,
-                Round::Lost => {
-                    tracing::warn!(
-                        bucket = plan.options.target.bucket,
-                        self.partition,
-                        "a watch starts again with a snapshot"
-                    );
-                    (self.start, self.is_caught_up) = (WatchStart::Snapshot, false);
-                    Vec::new()
+            let (step, error) = self.ask_owners(&mut machine).await;
+            let error = || error.unwrap_or_else(|| Error::local(ErrorKind::Unavailable, BEHIND));
+            let events = match step {
+                FollowerStep::Deliver { events, is_first } => {
+                    self.convert(events, is_first, machine.is_caught_up())
+                        .await?
                 }
-                Round::Failed(error) => {
+                FollowerStep::Poll(_) | FollowerStep::Repeat => continue,
+                FollowerStep::Pause => {
                     drop(permit);
-                    // The next poll does not wait, so that the end of the outage is known at once.
-                    self.is_caught_up = false;
-                    plan.handle_failure(self.partition, error).await;
+                    plan.handle_failure(self.partition, error()).await;
                     continue;
                 }
+                FollowerStep::End => return Err(error()),
             };
             plan.handle_success(self.partition);
-            self.rule = ResetRule::default();
-            let cursor = plan.options.cursor_text(self.partition, &self.start);
-            let Some(saving) = self.deliver(events, cursor.clone()).await else {
+            let changes = self.batch(&machine, events);
+            let cursor = changes.cursor.clone();
+            let Some(saving) = self.deliver(changes).await else {
                 return Ok(());
             };
             drop(permit);
@@ -118,38 +94,28 @@ impl Follower {
         }
     }
 
-    /// Asks one owner after the other until one continues the cursor.
-    async fn ask_owners(&mut self) -> Result<Round, Error> {
-        let target = &self.plan.options.target;
-        let owners = target.client.owners_to_poll(&target.bucket, self.partition);
+    /// Runs a round of polls. Returns how it has ended, and the error that matters most.
+    async fn ask_owners(&self, machine: &mut WatchFollower) -> (FollowerStep, Option<Error>) {
+        let KeyTarget { client, bucket, .. } = &self.plan.options.target;
+        let owners = client.owners_to_poll(bucket, self.partition);
         let (mut last, mut ending) = (None, None);
-        for &owner in &owners {
-            match target.client.poll(&self.lane, owner, self.request()).await {
-                Ok(WatchResponse::Page(page)) => return Ok(Round::Page(page)),
-                Ok(WatchResponse::Interrupted) => return Ok(Round::Interrupted),
-                Ok(answer) => self.rule.handle_answer(&answer),
-                Err(error) if ends_watch(&error) => ending = Some(error),
-                Err(error) => {
-                    if error.kind() == ErrorKind::QuorumNotReached {
-                        self.rule.handle_unconfirmed();
-                    }
-                    last = Some(error);
+        let mut step = machine.begin_round(client.clock().now(), owners);
+        while let FollowerStep::Poll(owner) = step {
+            let result = client.poll(&self.lane, owner, self.request(machine)).await;
+            let result = result.map_err(|error| {
+                let failure = classify(&error);
+                match failure {
+                    PollFailure::Final => ending = Some(error),
+                    PollFailure::Unconfirmed | PollFailure::Transient => last = Some(error),
                 }
-            }
+                failure
+            });
+            step = machine.handle_poll(client.clock().now(), result);
         }
-        ending.map_or(Ok(()), Err)?;
-        let now = target.client.clock().now();
-        if self
-            .rule
-            .is_lost(now, owners.len(), self.plan.quorum.into())
-        {
-            return Ok(Round::Lost);
-        }
-        let behind = || Error::local(ErrorKind::Unavailable, BEHIND);
-        Ok(Round::Failed(last.unwrap_or_else(behind)))
+        (step, ending.or(last))
     }
 
-    fn request(&self) -> WatchRequest {
+    fn request(&self, machine: &WatchFollower) -> WatchRequest {
         let options = &self.plan.options;
         WatchRequest {
             bucket: options.target.bucket.clone(),
@@ -157,26 +123,26 @@ impl Follower {
                 .scope
                 .clone()
                 .unwrap_or(WatchScope::Partition(self.partition)),
-            start: self.start.clone(),
+            start: machine.start().clone(),
             r: options.r,
             keep_ms: u64::try_from(options.keep.as_millis()).unwrap_or(u64::MAX),
-            wait_ms: if self.is_caught_up {
-                wait_ms(options.keep)
-            } else {
-                0
-            },
+            wait_ms: machine.wait_ms(),
             timeout_ms: 0,
         }
     }
 
-    /// Moves behind a page, and returns its events.
-    async fn take(&mut self, page: WatchPage) -> Result<Vec<Event<Raw>>, Error> {
-        let is_first = self.start == WatchStart::Snapshot;
+    /// Returns the events of a page as a program sees them.
+    async fn convert(
+        &mut self,
+        page: Vec<WatchEvent>,
+        is_first: bool,
+        is_caught_up: bool,
+    ) -> Result<Vec<Event<Raw>>, Error> {
         if is_first {
             self.strong = StrongReads::default();
         }
         let (mut events, mut candidates) = (Vec::new(), Vec::new());
-        for event in page.events {
+        for event in page {
             match Event::of(&self.plan.options.target.bucket, event) {
                 Ok(event) => events.push(event),
                 Err(key) => candidates.push(key),
@@ -187,10 +153,9 @@ impl Follower {
                 .read(&self.plan, self.partition, candidates)
                 .await?,
         );
-        (self.start, self.is_caught_up) = (WatchStart::Cursor(page.cursor), page.is_caught_up);
         let first = match (&self.plan.options.scope, events.first()) {
             _ if !is_first => None,
-            (Some(WatchScope::Key(key)), None) if page.is_caught_up => {
+            (Some(WatchScope::Key(key)), None) if is_caught_up => {
                 Some(Event::Removed { key: key.clone() })
             }
             (Some(WatchScope::Key(key)), None | Some(Event::PartChanged { .. })) => {
@@ -203,15 +168,22 @@ impl Follower {
         Ok(events)
     }
 
-    /// Hands a batch to the watch, and waits until the program is done with it.
-    async fn deliver(&self, events: Vec<Event<Raw>>, cursor: String) -> Option<Saving> {
-        let (partition, is_caught_up) = (self.partition, self.is_caught_up);
-        let changes = Changes {
+    fn batch(&self, machine: &WatchFollower, events: Vec<Event<Raw>>) -> Changes<Raw> {
+        let (options, partition) = (&self.plan.options, self.partition);
+        if *machine.start() == WatchStart::Snapshot {
+            let bucket = &options.target.bucket;
+            tracing::warn!(bucket, partition, "a watch starts again with a snapshot");
+        }
+        Changes {
             partition,
             events,
-            cursor,
-            is_caught_up,
-        };
+            cursor: options.cursor_text(partition, machine.start()),
+            is_caught_up: machine.is_caught_up(),
+        }
+    }
+
+    /// Hands a batch to the watch, and waits until the program is done with it.
+    async fn deliver(&self, changes: Changes<Raw>) -> Option<Saving> {
         let (acknowledge, acknowledged) = oneshot::channel();
         self.sender
             .send(Ok(Delivery {
@@ -223,16 +195,15 @@ impl Follower {
     }
 }
 
-/// Returns how long a poll waits. It renews the cursor long before that is too old.
-fn wait_ms(keep: Duration) -> u32 {
-    u32::try_from(keep.as_millis() / 8).map_or(MAX_WAIT_MS, |ms| ms.min(MAX_WAIT_MS))
-}
-
-/// An owner that does not know the bucket may not have heard of it yet.
-fn ends_watch(error: &Error) -> bool {
-    is_final(error)
-        && (error.kind() != ErrorKind::UnknownBucket
-            || error.code() == Some(&FailureCode::DROPPED_BUCKET))
+fn classify(error: &Error) -> PollFailure {
+    let is_dropped = error.code() == Some(&FailureCode::DROPPED_BUCKET);
+    match error.kind() {
+        // The owner may not have heard of the bucket yet.
+        ErrorKind::UnknownBucket if !is_dropped => PollFailure::Transient,
+        ErrorKind::QuorumNotReached => PollFailure::Unconfirmed,
+        _ if is_final(error) => PollFailure::Final,
+        _ => PollFailure::Transient,
+    }
 }
 
 const BEHIND: &str = "no owner has all that this watch was shown; it goes on when one has caught \

@@ -228,8 +228,8 @@ impl Running {
         let (sender, batches) = mpsc::unbounded_channel();
         let (mut followers, behind) = (JoinSet::new(), starts.keys().copied().collect());
         for (partition, start) in starts {
-            let follower = Follower::new(Arc::clone(&plan), partition, start, sender.clone())?;
-            followers.spawn(follower.run());
+            let follower = Follower::new(Arc::clone(&plan), partition, sender.clone())?;
+            followers.spawn(follower.run(start));
         }
         Ok(Self {
             batches,

@@ -1,6 +1,7 @@
 //! Watches: a client polls the owners of a partition for the keys that have changed since its
 //! cursor.
 
+mod follower;
 mod parts;
 mod reset;
 
@@ -9,6 +10,7 @@ use serde_bytes::ByteBuf;
 
 use super::{Key, State};
 
+pub use follower::{FollowerStep, PollFailure, WatchFollower};
 pub use parts::KeyPart;
 pub use reset::ResetRule;
 

@@ -1,0 +1,162 @@
+//! What a watch decides for one partition of the ring: which owner it polls, what it delivers, and
+//! when it gives up its cursor. The client library and the simulator drive this machine.
+
+use std::time::Duration;
+
+use super::{MAX_WAIT_MS, ResetRule, WatchEvent, WatchResponse, WatchStart};
+use crate::mutants::{Mutant, is_active};
+use ring::NodeId;
+
+/// Follows one partition. It asks the owners in rounds, one after the other, until one continues
+/// the cursor.
+#[derive(Debug, Clone)]
+pub struct WatchFollower {
+    start: WatchStart,
+    is_caught_up: bool,
+    /// How many owners must hold a state.
+    quorum: u8,
+    keep: Duration,
+    rule: ResetRule,
+    round: Round,
+}
+
+#[derive(Debug, Clone, Default)]
+struct Round {
+    owners: Vec<NodeId>,
+    asked: usize,
+    has_final_failure: bool,
+}
+
+/// What the driver of a [`WatchFollower`] does next.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum FollowerStep {
+    /// Polls this owner, and passes on the result.
+    Poll(NodeId),
+    /// Hands these events to the program with the cursor, and then begins a round.
+    Deliver {
+        /// The events. There are none in the batch that announces a reset: its empty cursor must be
+        /// saved first, or a crash could leave an emptied copy with a cursor that is continued.
+        events: Vec<WatchEvent>,
+        /// They begin a snapshot, so the program forgets the partition first.
+        is_first: bool,
+    },
+    /// Begins a round at once.
+    Repeat,
+    /// Begins a round after a pause, because no owner continues the cursor now.
+    Pause,
+    /// Ends the watch with the last failure that was final.
+    End,
+}
+
+/// Why a poll has failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PollFailure {
+    /// The watch cannot go on, unless another owner knows better.
+    Final,
+    /// The owner has a page, which too few others have confirmed.
+    Unconfirmed,
+    /// The owner may recover.
+    Transient,
+}
+
+impl WatchFollower {
+    /// Returns a follower whose cursors stay usable for `keep`.
+    #[must_use]
+    pub fn new(start: WatchStart, quorum: u8, keep: Duration) -> Self {
+        Self {
+            start,
+            is_caught_up: false,
+            quorum,
+            keep,
+            rule: ResetRule::default(),
+            round: Round::default(),
+        }
+    }
+
+    /// Returns where the next poll begins, which is the cursor of the last batch.
+    #[must_use]
+    pub fn start(&self) -> &WatchStart {
+        &self.start
+    }
+
+    /// Returns whether the last round has shown that nothing is outstanding.
+    #[must_use]
+    pub fn is_caught_up(&self) -> bool {
+        self.is_caught_up
+    }
+
+    /// Returns how long the next poll waits for a change. It renews the cursor long before that is
+    /// too old.
+    #[must_use]
+    pub fn wait_ms(&self) -> u32 {
+        let eighth = u32::try_from(self.keep.as_millis() / 8).unwrap_or(u32::MAX);
+        if self.is_caught_up {
+            eighth.min(MAX_WAIT_MS)
+        } else {
+            0
+        }
+    }
+
+    /// Begins a round over these owners, the best one first.
+    pub fn begin_round(&mut self, now: Duration, owners: Vec<NodeId>) -> FollowerStep {
+        self.round = Round {
+            owners,
+            ..Round::default()
+        };
+        self.ask_next(now)
+    }
+
+    /// Handles the result of a poll.
+    pub fn handle_poll(
+        &mut self,
+        now: Duration,
+        result: Result<WatchResponse, PollFailure>,
+    ) -> FollowerStep {
+        match result {
+            Ok(WatchResponse::Page(page)) => {
+                let is_first = self.start == WatchStart::Snapshot;
+                self.move_to(WatchStart::Cursor(page.cursor), page.is_caught_up);
+                let events = page.events;
+                return FollowerStep::Deliver { events, is_first };
+            }
+            Ok(WatchResponse::Interrupted) => return FollowerStep::Repeat,
+            Ok(refusal) => self.rule.handle_answer(&refusal),
+            Err(PollFailure::Final) => self.round.has_final_failure = true,
+            Err(PollFailure::Unconfirmed) => self.rule.handle_unconfirmed(),
+            Err(PollFailure::Transient) => {}
+        }
+        self.ask_next(now)
+    }
+
+    fn ask_next(&mut self, now: Duration) -> FollowerStep {
+        let round = &mut self.round;
+        if let Some(&owner) = round.owners.get(round.asked) {
+            round.asked = round.asked.saturating_add(1);
+            FollowerStep::Poll(owner)
+        } else if round.has_final_failure {
+            FollowerStep::End
+        } else if self.rule.is_lost(now, round.asked, self.quorum.into()) {
+            self.reset()
+        } else {
+            // The next poll does not wait, so that the end of the outage is known at once.
+            self.is_caught_up = false;
+            FollowerStep::Pause
+        }
+    }
+
+    fn reset(&mut self) -> FollowerStep {
+        self.move_to(WatchStart::Snapshot, false);
+        if is_active(Mutant::ResetBeforeSave) {
+            return FollowerStep::Repeat;
+        }
+        FollowerStep::Deliver {
+            events: Vec::new(),
+            is_first: false,
+        }
+    }
+
+    fn move_to(&mut self, start: WatchStart, is_caught_up: bool) {
+        (self.start, self.is_caught_up) = (start, is_caught_up);
+        self.rule = ResetRule::default();
+    }
+}
