@@ -22,7 +22,7 @@ mod repository;
 mod restore;
 mod verify;
 
-pub use create::{CreateOptions, Progress, create};
+pub use create::{CreateOptions, Feed, FeedError, FeedMap, FeedStep, Progress, Silent, create};
 pub use error::Error;
 pub use prune::{Pruned, Retention, prune};
 pub use repository::{BackupId, Credentials, EncryptionKey, Location, Manifest, Repository};

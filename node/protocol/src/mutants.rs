@@ -211,6 +211,8 @@ pub enum Mutant {
     ResetBeforeSave,
     /// A backup reads from an owner that lacks what the others had.
     OneOwnerAsked,
+    /// A backup does not tell the owner of its pages which clocks it has collected.
+    ClocksNotDemanded,
     /// A backup holds an increment that counts twice until it is cancelled.
     DuplicateBackedUp,
     /// A backup keeps the keys of its parent that a scan no longer finds.

@@ -1,7 +1,9 @@
 //! Takes a backup.
 
+mod feed;
 mod owners;
 mod partition;
+mod survey;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +19,9 @@ use crate::repository::{BackupId, Folder, Manifest, Partition, Repository, run_o
 use owners::Nodes;
 use starling::Client;
 use starling::wire::{BackupPage, MAX_KEEP_MS};
+
+pub use feed::{Feed, FeedError, FeedMap, FeedStep};
+pub use survey::Silent;
 
 /// How to take a backup.
 #[derive(Debug, Clone, Default)]

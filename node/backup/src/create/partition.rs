@@ -4,13 +4,11 @@
 //! which are compared with the layers: what the scan lacks was removed. The changes during the scan
 //! follow it, so the result is the state of one owner at one moment.
 
-use std::time::Duration;
-
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_bytes::ByteBuf;
 
 use super::Run;
-use super::owners::Feed;
+use super::feed::Feed;
 use crate::clock::{WEEK_MS, wall_ms};
 use crate::error::{Error, persist};
 use crate::layers::{self, LayerWriter, Merged, Overlay, Removals};
@@ -21,7 +19,7 @@ use starling::wire::{BackupChange, BackupEntry, BackupPage, Content, Edit, Kind,
 /// One attempt at a partition.
 struct Attempt<'a> {
     run: &'a Run<'a>,
-    feed: Feed<'a>,
+    feed: &'a mut Feed,
     partition: Partition,
     changes: u64,
     unreadable: u64,
@@ -34,11 +32,11 @@ pub(super) async fn back_up(run: &Run<'_>, mut earlier: Partition) -> Result<Par
     if wall_ms().saturating_sub(earlier.scanned_ms) > WEEK_MS {
         earlier.cursor = None;
     }
-    for _ in 0..ATTEMPTS {
-        let feed = Feed::open(&run.nodes, n, number).await?;
+    let mut feed = Feed::new(n, number, run.nodes.keep_ms, earlier.cursor.clone());
+    loop {
         let mut attempt = Attempt {
             run,
-            feed,
+            feed: &mut feed,
             partition: earlier.clone(),
             changes: 0,
             unreadable: 0,
@@ -51,24 +49,18 @@ pub(super) async fn back_up(run: &Run<'_>, mut earlier: Partition) -> Result<Par
                     "{error}; its partition is stored again, and earlier backups may need it"
                 ));
                 (earlier.cursor, earlier.layers) = (None, Vec::new());
+                feed.restart();
             }
             Err(error) => return Err(error),
         }
     }
-    Err(Error::Unavailable {
-        region: None,
-        n,
-        partition: number,
-        source: None,
-    })
 }
 
 impl<'a> Attempt<'a> {
     /// Reads until an owner has nothing more. `None` if no owner continues.
     async fn read(&mut self) -> Result<Option<()>, Error> {
         let first = match self.partition.cursor.take() {
-            // A scan is always correct, so an old cursor is not worth a long wait.
-            Some(cursor) => self.page(Some(cursor), Duration::from_secs(2)).await?,
+            Some(_) => self.page().await?,
             None => self.scan().await?,
         };
         let (mut next, mut overlay) = (first, Overlay::default());
@@ -83,7 +75,7 @@ impl<'a> Attempt<'a> {
                 self.partition.cursor = Some(page.cursor);
                 return Ok(Some(()));
             }
-            next = self.page(Some(page.cursor), PATIENCE).await?;
+            next = self.page().await?;
         }
         Ok(None)
     }
@@ -96,7 +88,7 @@ impl<'a> Attempt<'a> {
             Removals::Applied,
         );
         let (mut old, mut writer) = (stored.next().await?, self.writer());
-        let mut next = self.page(None, PATIENCE).await?;
+        let mut next = self.page().await?;
         while let Some(page) = next.as_mut().filter(|page| page.is_scanned) {
             for new in std::mem::take(&mut page.entries) {
                 while let Some(gone) = old.take_if(|old| old.position < new.position) {
@@ -115,7 +107,7 @@ impl<'a> Attempt<'a> {
             if page.is_caught_up {
                 break;
             }
-            next = self.page(Some(page.cursor.clone()), PATIENCE).await?;
+            next = self.page().await?;
         }
         let Some(page) = next else { return Ok(None) };
         while let Some(gone) = old {
@@ -143,15 +135,11 @@ impl<'a> Attempt<'a> {
     }
 
     /// Returns a page whose entries are all contents or clears.
-    async fn page(
-        &mut self,
-        cursor: Option<ByteBuf>,
-        patience: Duration,
-    ) -> Result<Option<BackupPage>, Error> {
-        let Some(mut page) = self.feed.page(cursor, patience).await? else {
+    async fn page(&mut self) -> Result<Option<BackupPage>, Error> {
+        let (run, place) = (self.run, (self.partition.n, self.partition.number));
+        let Some(mut page) = run.nodes.next_page(self.feed, place).await? else {
             return Ok(None);
         };
-        let run = self.run;
         for entry in &mut page.entries {
             if let BackupChange::Unreadable(reason) = &entry.change {
                 run.warn(format!("a part of key {} is left out: {reason}", entry.key));
@@ -192,7 +180,9 @@ impl<'a> Attempt<'a> {
                 .map_or_else(|| id.to_string(), |it| it.name.clone())
         };
         let mut manifest = self.run.manifest.borrow_mut();
-        manifest.unheard.extend(self.feed.unheard.iter().map(name));
+        manifest
+            .unheard
+            .extend(self.feed.unheard().iter().map(name));
         manifest.changes += self.changes;
         manifest.unreadable += self.unreadable;
         // The next backup has to find the unreadable parts again.
@@ -216,6 +206,4 @@ async fn read_strong(run: &Run<'_>, entry: &mut BackupEntry) -> Result<(), Error
 }
 
 const REMOVED: BackupChange = BackupChange::Contents(Vec::new());
-const ATTEMPTS: usize = 5;
-const PATIENCE: Duration = Duration::from_secs(10);
 const STRONG_READS: usize = 16;

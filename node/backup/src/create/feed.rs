@@ -1,0 +1,368 @@
+//! What a backup decides for one partition: which owners it asks, and when it starts again with a
+//! scan. A backup and the simulator drive this machine.
+//!
+//! An attempt first collects the clocks of so many owners in each region that one of them has each
+//! write that was acknowledged there. Only an owner that covers them all then sends pages.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde_bytes::ByteBuf;
+
+use super::survey::{Silent, Survey, note_result};
+use protocol::mutant;
+use ring::{Layout, NodeId, PartitionId, Region, ReplicaCount};
+use starling::wire::{BackupPage, BackupRead, BackupResponse, WatchStart};
+
+/// The pages of one partition.
+#[derive(Debug)]
+pub struct Feed {
+    read: BackupRead,
+    attempts: usize,
+    /// The regions whose clocks are still to be collected. `None` before an attempt has begun.
+    pending: Option<Vec<Region>>,
+    /// The owners whose clocks are not among those that each page covers.
+    unheard: Vec<NodeId>,
+    /// The owner that answered last.
+    preferred: Option<NodeId>,
+    /// Whether the cursor is that of an earlier backup.
+    is_resumed: bool,
+    /// When the wait for the clocks or for the next page began.
+    began: Option<Duration>,
+    round: Round,
+    /// Counts the rounds, so that late answers are recognised.
+    number: u64,
+}
+
+/// The nodes that a backup may ask, as the client's map shows them.
+#[derive(Debug, Clone, Copy)]
+pub struct FeedMap<'a> {
+    /// The owners in all regions.
+    pub layout: &'a Layout,
+    /// The region that serves the client.
+    pub home: Option<&'a Region>,
+    /// The regions that are not asked.
+    pub without: &'a BTreeSet<String>,
+}
+
+/// What the driver of a [`Feed`] does next.
+#[derive(Debug)]
+pub enum FeedStep {
+    /// Sends this request to these nodes, and passes on each result with the number.
+    Ask(u64, Vec<NodeId>, BackupRead),
+    /// Waits for a result, or this long.
+    Wait(Duration),
+    /// Fetches the map again.
+    Refresh,
+    /// Applies this page. The partition is complete if it is caught up.
+    Page(BackupPage),
+    /// Forgets the pages so far. A scan follows.
+    Restart,
+}
+
+/// Why a partition cannot be read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum FeedError {
+    /// Too few owners in this region have sent their clocks.
+    Unheard(Region),
+    /// This region has left. The clocks of the others may be from before they got what it had.
+    RegionLeft(Region),
+    /// No attempt has found an owner for all its pages.
+    Exhausted,
+}
+
+#[derive(Debug)]
+enum Round {
+    Due,
+    Paused {
+        until: Duration,
+        refreshes: bool,
+    },
+    Clocks {
+        survey: Survey,
+        regions: Vec<(Region, Vec<NodeId>)>,
+        cursors: BTreeMap<NodeId, ByteBuf>,
+    },
+    Pages(PageRound),
+    Answered(BackupPage),
+}
+
+/// Asks one owner after the other for a page.
+#[derive(Debug, Default)]
+struct PageRound {
+    /// The best one last.
+    unasked: Vec<NodeId>,
+    is_waiting: bool,
+    gaps: usize,
+    behind: usize,
+}
+
+impl Feed {
+    /// Returns a feed that continues the cursor of an earlier backup, or scans without one.
+    #[must_use]
+    pub fn new(n: u8, partition: u32, keep_ms: u64, cursor: Option<ByteBuf>) -> Self {
+        Self {
+            is_resumed: cursor.is_some(),
+            read: BackupRead {
+                n,
+                partition,
+                start: cursor.map_or(WatchStart::Snapshot, WatchStart::Cursor),
+                covers: Vec::new(),
+                keep_ms,
+                timeout_ms: 0,
+            },
+            attempts: 0,
+            pending: None,
+            unheard: Vec::new(),
+            preferred: None,
+            began: None,
+            round: Round::Due,
+            number: 0,
+        }
+    }
+
+    /// Returns the owners whose writes with w = 1 the pages may lack.
+    #[must_use]
+    pub fn unheard(&self) -> &[NodeId] {
+        &self.unheard
+    }
+
+    /// Gives up the attempt. The next one scans.
+    pub fn restart(&mut self) {
+        let read = &self.read;
+        *self = Self {
+            attempts: self.attempts + 1,
+            number: self.number,
+            ..Self::new(read.n, read.partition, read.keep_ms, None)
+        };
+    }
+
+    /// Returns what to do next. Times are readings of a steady clock.
+    ///
+    /// # Errors
+    /// If the backup has to fail.
+    pub fn poll(
+        &mut self,
+        now: Duration,
+        map: FeedMap<'_>,
+        silent: &mut Silent,
+    ) -> Result<FeedStep, FeedError> {
+        loop {
+            let step = match std::mem::replace(&mut self.round, Round::Due) {
+                Round::Due => self.begin_round(now, map, silent)?,
+                paused @ Round::Paused { until, .. } if now < until => {
+                    self.round = paused;
+                    Some(FeedStep::Wait(until.saturating_sub(now)))
+                }
+                Round::Paused { refreshes, .. } => refreshes.then_some(FeedStep::Refresh),
+                Round::Clocks {
+                    survey,
+                    regions,
+                    cursors,
+                } => match survey.time_left(now, silent) {
+                    Some(left) => {
+                        self.round = Round::Clocks {
+                            survey,
+                            regions,
+                            cursors,
+                        };
+                        Some(FeedStep::Wait(left))
+                    }
+                    None => {
+                        self.end_survey(now, &survey, regions, cursors)?;
+                        None
+                    }
+                },
+                Round::Pages(round) => self.ask_next(now, round, silent),
+                Round::Answered(page) => {
+                    self.read.start = WatchStart::Cursor(page.cursor.clone());
+                    (self.began, self.is_resumed) = (None, false);
+                    Some(FeedStep::Page(page))
+                }
+            };
+            if let Some(step) = step {
+                return Ok(step);
+            }
+        }
+    }
+
+    /// Handles the result of a request: `None` if it has failed.
+    pub fn handle_result(
+        &mut self,
+        now: Duration,
+        (number, node): (u64, NodeId),
+        answer: Option<BackupResponse>,
+        silent: &mut Silent,
+    ) {
+        note_result(silent, node, answer.is_some());
+        match (&mut self.round, answer) {
+            _ if number != self.number => {}
+            (
+                Round::Clocks {
+                    survey, cursors, ..
+                },
+                answer,
+            ) => {
+                if let Some(BackupResponse::Page(page)) = answer {
+                    cursors.insert(node, page.cursor);
+                }
+                survey.handle_result(now, node, cursors.contains_key(&node));
+            }
+            (Round::Pages(_), Some(BackupResponse::Page(page))) => {
+                (self.preferred, self.round) = (Some(node), Round::Answered(page));
+            }
+            (Round::Pages(round), answer) => {
+                round.is_waiting = false;
+                match answer {
+                    Some(BackupResponse::Gap) => round.gaps += 1,
+                    Some(_) => round.behind += 1,
+                    None => {}
+                }
+            }
+            (Round::Due | Round::Paused { .. } | Round::Answered(_), _) => {}
+        }
+    }
+
+    fn begin_round(
+        &mut self,
+        now: Duration,
+        map: FeedMap<'_>,
+        silent: &Silent,
+    ) -> Result<Option<FeedStep>, FeedError> {
+        if self.attempts >= ATTEMPTS {
+            return Err(FeedError::Exhausted);
+        }
+        self.began.get_or_insert(now);
+        self.number += 1;
+        let mut regions = map.owners(&self.read);
+        let pending = self
+            .pending
+            .get_or_insert_with(|| regions.iter().map(|it| it.0.clone()).collect());
+        if pending.is_empty() {
+            // The pages come from one region, so that they cross no link if that can be avoided.
+            let mut unasked = regions.into_iter().next().unwrap_or_default().1;
+            unasked.sort_by_key(|node| (silent.contains(node), self.preferred != Some(*node)));
+            unasked.reverse();
+            self.round = Round::Pages(PageRound {
+                unasked,
+                ..PageRound::default()
+            });
+            return Ok(None);
+        }
+        regions.retain(|(region, _)| pending.contains(region));
+        let has_left = |region: &&Region| regions.iter().all(|it| it.0 != **region);
+        if let Some(region) = pending.iter().find(has_left) {
+            return Err(FeedError::RegionLeft(region.clone()));
+        }
+        let groups: Vec<_> = regions.iter().map(|it| it.1.clone()).collect();
+        let read = BackupRead {
+            start: WatchStart::Now,
+            covers: Vec::new(),
+            ..self.read
+        };
+        let step = FeedStep::Ask(self.number, groups.concat(), read);
+        self.round = Round::Clocks {
+            survey: Survey::new(now, groups),
+            regions,
+            cursors: BTreeMap::new(),
+        };
+        Ok(Some(step))
+    }
+
+    fn end_survey(
+        &mut self,
+        now: Duration,
+        survey: &Survey,
+        regions: Vec<(Region, Vec<NodeId>)>,
+        mut cursors: BTreeMap<NodeId, ByteBuf>,
+    ) -> Result<(), FeedError> {
+        let (heard, pending): (Vec<_>, Vec<_>) = regions
+            .into_iter()
+            .partition(|(_, owners)| survey.has_heard(owners));
+        for owner in heard.into_iter().flat_map(|(_, owners)| owners) {
+            match cursors.remove(&owner) {
+                Some(cursor) => self.demand(cursor),
+                None => self.unheard.push(owner),
+            }
+        }
+        match pending.first() {
+            None => self.began = None,
+            Some((region, _)) if self.waited(now) > CLOCKS_PATIENCE => {
+                return Err(FeedError::Unheard(region.clone()));
+            }
+            Some(_) => self.pause(now),
+        }
+        self.pending = Some(pending.into_iter().map(|(region, _)| region).collect());
+        Ok(())
+    }
+
+    /// Demands of every page that it covers the clock in this cursor.
+    fn demand(&mut self, cursor: ByteBuf) {
+        mutant!(ClocksNotDemanded => return);
+        self.read.covers.push(cursor);
+    }
+
+    fn ask_next(
+        &mut self,
+        now: Duration,
+        mut round: PageRound,
+        silent: &Silent,
+    ) -> Option<FeedStep> {
+        if round.is_waiting {
+            self.round = Round::Pages(round);
+            return Some(FeedStep::Wait(PAGE_PATIENCE));
+        }
+        let has_answer = round.gaps + round.behind > 0;
+        let next = round.unasked.pop();
+        if let Some(node) = next.filter(|node| !(has_answer && silent.contains(node))) {
+            round.is_waiting = true;
+            self.round = Round::Pages(round);
+            return Some(FeedStep::Ask(self.number, vec![node], self.read.clone()));
+        }
+        // A scan is always correct, so an old cursor is not worth a long wait.
+        let patience = if self.is_resumed {
+            Duration::from_secs(2)
+        } else {
+            PAGE_PATIENCE
+        };
+        if (round.gaps > 0 && round.behind == 0) || self.waited(now) > patience {
+            self.restart();
+            return Some(FeedStep::Restart);
+        }
+        self.pause(now);
+        None
+    }
+
+    /// Pauses before the next round. After a while the ring may have changed.
+    fn pause(&mut self, now: Duration) {
+        let waited = self.waited(now);
+        self.round = Round::Paused {
+            until: now + waited.clamp(Duration::from_millis(5), Duration::from_millis(500)),
+            refreshes: waited > Duration::from_millis(100),
+        };
+    }
+
+    fn waited(&self, now: Duration) -> Duration {
+        now.saturating_sub(self.began.unwrap_or(now))
+    }
+}
+
+impl FeedMap<'_> {
+    /// Returns the owners in each region, first those of the client's.
+    fn owners(&self, read: &BackupRead) -> Vec<(Region, Vec<NodeId>)> {
+        let Ok(n) = ReplicaCount::new(read.n) else {
+            return Vec::new();
+        };
+        let regions = self.layout.owners_by_region(n, PartitionId(read.partition));
+        let mut regions: Vec<_> = regions
+            .filter(|(region, _)| !self.without.contains(region.as_str()))
+            .map(|(region, owners)| (region.clone(), owners.iter().collect()))
+            .collect();
+        regions.sort_by_key(|(region, _)| Some(region) != self.home);
+        regions
+    }
+}
+
+const ATTEMPTS: usize = 5;
+const CLOCKS_PATIENCE: Duration = Duration::from_secs(30);
+const PAGE_PATIENCE: Duration = Duration::from_secs(10);
