@@ -26,5 +26,8 @@ pub use create::{CreateOptions, Feed, FeedError, FeedMap, FeedStep, Progress, Si
 pub use error::Error;
 pub use prune::{Pruned, Retention, prune};
 pub use repository::{BackupId, Credentials, EncryptionKey, Location, Manifest, Repository};
-pub use restore::{Event, Mode, Outcome, RestoreOptions, Selection, restore};
+pub use restore::{
+    Event, KeyRestore, KeyRules, Mode, Outcome, RestoreOptions, RestoreStep, RestoreWrite,
+    Selection, restore,
+};
 pub use verify::{Damage, Verified, verify};

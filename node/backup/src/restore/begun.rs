@@ -44,9 +44,10 @@ impl Begun {
         Ok(begun)
     }
 
-    pub(super) fn contains(&self, key: u128) -> bool {
+    /// Most restores have no such key, and need not compute its hash.
+    pub(super) fn contains(&self, key: impl FnOnce() -> u128) -> bool {
         mutant!(BegunKeySkipped => return false);
-        self.keys.contains(&key)
+        !self.keys.is_empty() && self.keys.contains(&key())
     }
 
     pub(super) fn begin(&mut self, key: u128) -> Result<(), Error> {

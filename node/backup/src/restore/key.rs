@@ -1,228 +1,179 @@
-//! Restores one key: reads it, decides, and writes the difference.
+//! What a restore decides for one key: it reads the key, compares, and writes the difference. A
+//! restore and the simulator drive this machine.
 //!
 //! The writes have the context of a read, so a write that this read has not seen survives them.
 
-use std::time::Duration;
+use std::collections::VecDeque;
+use std::sync::Arc;
 
-use serde_bytes::ByteBuf;
-
+use super::Outcome;
 use super::fields::Fields;
 use super::plan::{Plan, Step};
-use super::targets::Target;
-use super::{Event, Mode, Outcome, Restore};
-use crate::clock::wall_ms;
-use crate::error::{Error, may_pass, persist};
 use protocol::mutant;
-use starling::wire::{Content, Edit, Mutation};
-use starling::{Bucket, Context, ErrorKind, Key, Kind};
+use starling::Kind;
+use starling::wire::{BackupBucket, Content, Edit};
 
-/// A key to restore.
-pub(super) struct Job<'a> {
-    pub(super) restore: &'a Restore<'a>,
-    pub(super) target: &'a Target,
-    pub(super) key: Key,
-    pub(super) saved: Fields,
-    /// Its contents in the later backup of an undo.
-    pub(super) later: Fields,
+/// The restore of one key.
+#[derive(Debug)]
+pub struct KeyRestore {
+    bucket: Arc<BackupBucket>,
+    saved: Fields,
+    /// Its contents in the later backup of an undo. Otherwise they are empty.
+    later: Fields,
+    rules: KeyRules,
+    steps: VecDeque<RestoreStep>,
+    has_context: bool,
 }
 
-impl Job<'_> {
-    /// Restores the key, and reports the outcome. Fails only if other keys would fail too.
-    pub(super) async fn run(self) -> Result<(), Error> {
-        let result = if self.target.saved.is_strong {
-            self.restore_strong().await
+/// What the options of a restore mean for a key.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct KeyRules {
+    /// It is written only if it equals the later backup, which without an undo means missing.
+    pub keeps_changes: bool,
+    /// An interrupted restore has written a part of it.
+    pub is_begun: bool,
+    /// Its bucket had no keys, so it need not be read.
+    pub is_new: bool,
+    /// A live bounded counter may be raised.
+    pub allows_oversell: bool,
+    /// Nothing is written.
+    pub is_dry_run: bool,
+}
+
+/// What the driver of a [`KeyRestore`] does next. Reads and writes use a majority.
+#[derive(Debug, Clone)]
+pub enum RestoreStep {
+    /// Reads the contents of the key, and passes them on.
+    ReadContents,
+    /// Reads a context of the key, and keeps it for the writes.
+    ReadContext,
+    /// Records durably that the key may be half written.
+    Begin,
+    /// Makes one atomic write. For a strong key, the version that was read is its condition.
+    Write(RestoreWrite),
+    /// Reports the outcome.
+    Done(Outcome),
+}
+
+/// One write of a restore.
+#[derive(Debug, Clone)]
+pub struct RestoreWrite {
+    /// Its changes.
+    pub edits: Vec<Edit>,
+    /// When they expire, in milliseconds since the Unix epoch.
+    pub expires_ms: Option<u64>,
+    /// Whether it has the context that was read.
+    pub has_context: bool,
+    /// Whether the first change inserts behind the items that the list has by now.
+    pub continues_list: bool,
+}
+
+impl KeyRestore {
+    /// Returns the restore of a key from its contents in a backup, and in the later one of an undo.
+    #[must_use]
+    pub fn new(
+        bucket: &Arc<BackupBucket>,
+        contents: [Vec<Content>; 2],
+        rules: KeyRules,
+        now_ms: u64,
+    ) -> Self {
+        let [saved, later] = contents.map(|it| Fields::of(it, bucket, now_ms));
+        Self {
+            bucket: Arc::clone(bucket),
+            saved,
+            later,
+            rules,
+            steps: VecDeque::new(),
+            has_context: false,
+        }
+    }
+
+    /// Returns whether there is something to restore: the key differs from the later backup.
+    #[must_use]
+    pub fn is_needed(&self) -> bool {
+        !self.saved.equals(&self.later)
+    }
+
+    /// Returns the one write that creates the key, if no read and no other write is needed.
+    pub(super) fn only_write(&self) -> Option<Step> {
+        let is_blind = self.rules.is_new && !self.bucket.is_strong && self.later.is_empty();
+        let plan = || Plan::new(self.bucket.kind, &self.saved, &self.later).steps;
+        let mut steps = (is_blind && !self.rules.is_dry_run).then(plan)?;
+        steps.pop().filter(|_| steps.is_empty())
+    }
+
+    /// Returns what to do next, once the step before is done.
+    pub fn next_step(&mut self) -> RestoreStep {
+        if self.steps.is_empty() && self.rules.is_new {
+            self.plan(&Fields::default());
+        }
+        self.steps.pop_front().unwrap_or(RestoreStep::ReadContents)
+    }
+
+    /// Handles the contents that were read.
+    pub fn handle_contents(&mut self, contents: Vec<Content>, now_ms: u64) {
+        let live = Fields::of(contents, &self.bucket, now_ms);
+        if self.needs_context(&live) {
+            // The context must not cover more than the contents that decide, so they are read again.
+            self.has_context = true;
+            self.steps.push_back(RestoreStep::ReadContext);
         } else {
-            self.restore().await
-        };
-        let concerns_all = |error: &starling::Error| {
-            may_pass(error)
-                || matches!(
-                    error.kind(),
-                    ErrorKind::Denied | ErrorKind::DiskFull | ErrorKind::UnknownBucket
-                )
-        };
-        let outcome = match result {
-            Err(Error::Cluster(error)) if !concerns_all(&error) => {
-                Outcome::Failed(error.to_string())
-            }
-            result => result?,
-        };
-        self.restore.report(self.target, &self.key, &outcome);
-        Ok(())
+            self.plan(&live);
+        }
+    }
+
+    fn needs_context(&self, live: &Fields) -> bool {
+        mutant!(RestoreWithoutContext => return false);
+        let is_written = self.decide(live).writes() && !self.rules.is_dry_run;
+        is_written && !self.has_context && !self.bucket.is_strong
     }
 
     /// Returns what is to become of the key.
     fn decide(&self, live: &Fields) -> Outcome {
-        let is_begun = || self.restore.begun.borrow().contains(self.hash());
-        match &self.restore.options.mode {
-            _ if live.equals(&self.saved) => Outcome::Equal,
-            Mode::Missing if !live.is_empty() && !is_begun() => Outcome::Kept,
-            Mode::Undo(_) if !live.equals(&self.later) && !is_begun() => Outcome::Kept,
-            _ if live.is_empty() => Outcome::Created,
-            _ if self.saved.is_empty() => Outcome::Deleted,
-            _ => Outcome::Replaced,
-        }
-    }
-
-    async fn restore(&self) -> Result<Outcome, Error> {
-        let (options, mut live, mut context) = (self.restore.options, Fields::default(), None);
-        if !self.target.is_empty {
-            live = self.read().await?;
-            // Most keys need no context. It must not cover more than the contents that decide.
-            if self.decide(&live).writes() && !options.is_dry_run {
-                context = self.read_context().await?;
-                live = self.read().await?;
-            }
-        }
-        let outcome = self.decide(&live);
-        if !outcome.writes() {
-            return self.end(outcome);
-        }
-        let plan = Plan::new(self.target.saved.kind, &self.saved, &live);
-        // A counter that is sold out looks like one that does not exist.
-        if plan.raises_stock && !self.target.is_empty && !options.allows_oversell {
-            return Ok(Outcome::Failed(OVERSELL.to_owned()));
-        }
-        if !options.is_dry_run {
-            if plan.steps.len() > 1 && matches!(options.mode, Mode::Missing | Mode::Undo(_)) {
-                self.restore.begun.borrow_mut().begin(self.hash())?;
-            }
-            for (at, step) in plan.steps.into_iter().enumerate() {
-                (self.restore.observer)(Event::Writing);
-                self.write(step, context.as_ref(), at == 0).await?;
-            }
-        }
-        self.end(if plan.leaves_elements {
-            Outcome::Failed(GROW_ONLY.to_owned())
+        let may_be_kept = self.rules.keeps_changes && !self.rules.is_begun;
+        if live.equals(&self.saved) {
+            Outcome::Equal
+        } else if may_be_kept && !live.equals(&self.later) {
+            Outcome::Kept
+        } else if live.is_empty() {
+            Outcome::Created
+        } else if self.saved.is_empty() {
+            Outcome::Deleted
         } else {
-            outcome
-        })
-    }
-
-    fn end(&self, outcome: Outcome) -> Result<Outcome, Error> {
-        if !self.restore.options.is_dry_run {
-            self.restore.begun.borrow_mut().end(self.hash())?;
+            Outcome::Replaced
         }
-        Ok(outcome)
     }
 
-    async fn read(&self) -> Result<Fields, Error> {
-        let contents = persist(async |_| {
-            let (mut pages, mut all) = (
-                self.bucket()
-                    .contents(&self.key, self.target.saved.kind)
-                    .r(self.majority()),
-                Vec::new(),
-            );
-            while let Some(page) = pages.next_page().await? {
-                all.extend(page);
+    fn plan(&mut self, live: &Fields) {
+        let (mut outcome, rules) = (self.decide(live), self.rules);
+        if outcome.writes() {
+            let plan = Plan::new(self.bucket.kind, &self.saved, live);
+            // A counter that is sold out looks like one that does not exist.
+            if plan.raises_stock && !rules.is_new && !rules.allows_oversell {
+                outcome = Outcome::Failed(OVERSELL.to_owned());
+            } else if !rules.is_dry_run {
+                self.add_writes(plan.steps);
             }
-            Ok(all)
-        });
-        Ok(Fields::of(contents.await?, &self.target.saved, wall_ms()))
-    }
-
-    /// A key that does not fit into a message has no context.
-    async fn read_context(&self) -> Result<Option<Context>, Error> {
-        mutant!(RestoreWithoutContext => return Ok(None));
-        let read = |_| {
-            self.bucket()
-                .state(&self.key, self.target.saved.kind)
-                .r(self.majority())
-        };
-        match persist(read).await {
-            Err(error) if error.kind() == ErrorKind::TooLarge => Ok(None),
-            found => Ok(Some(found?.context().clone())),
+            if plan.leaves_elements {
+                outcome = Outcome::Failed(GROW_ONLY.to_owned());
+            }
         }
+        self.steps.push_back(RestoreStep::Done(outcome));
     }
 
-    async fn write(
-        &self,
-        mut step: Step,
-        context: Option<&Context>,
-        is_first: bool,
-    ) -> Result<(), Error> {
-        let (bucket, majority) = (self.bucket(), self.majority());
-        // Only the first change of a step can continue a list.
-        if let Some(edit) = step
-            .edits
-            .first_mut()
-            .filter(|it| !is_first && it.kind == Kind::List)
-        {
-            *edit = persist(async |_| {
-                let mut moved = edit.clone();
-                bucket
-                    .move_to_end(&self.key, &mut moved, Some(majority))
-                    .await?;
-                Ok(moved)
-            })
-            .await?;
+    fn add_writes(&mut self, steps: Vec<Step>) {
+        if steps.len() > 1 && self.rules.keeps_changes {
+            self.steps.push_back(RestoreStep::Begin);
         }
-        let ttl = step
-            .expires_ms
-            .map(|it| Duration::from_millis(it.saturating_sub(wall_ms()).max(1)));
-        let operation = self.restore.client.next_operation();
-        persist(|age| {
-            let write = bucket
-                .change_all(&self.key, step.edits.clone())
-                .w(majority)
-                .sloppy(false);
-            let write = match context.filter(|_| !step.is_blind) {
-                Some(context) => write.context(context),
-                None => write.blind(),
-            };
-            let write = ttl
-                .into_iter()
-                .fold(write.no_ttl(), |write, ttl| write.ttl(ttl));
-            write.operation_id(operation).tried_before(age)
-        })
-        .await?;
-        Ok(())
-    }
-
-    async fn restore_strong(&self) -> Result<Outcome, Error> {
-        let (bucket, key) = (self.restore.client.strong(&self.target.name), &self.key);
-        let found = if self.target.is_empty {
-            None
-        } else {
-            persist(|_| bucket.get(key)).await?
-        };
-        let live = found.iter().map(|it| Content {
-            edit: Edit::of_key(Kind::Value, Mutation::Put(ByteBuf::from(&it.value[..]))),
-            expires_ms: None,
-        });
-        let outcome = self.decide(&Fields::of(live.collect(), &self.target.saved, 0));
-        if !outcome.writes() || self.restore.options.is_dry_run {
-            return Ok(outcome);
+        for (at, step) in steps.into_iter().enumerate() {
+            let is_list = step.edits.first().is_some_and(|it| it.kind == Kind::List);
+            self.steps.push_back(RestoreStep::Write(RestoreWrite {
+                edits: step.edits,
+                expires_ms: step.expires_ms,
+                has_context: self.has_context && !step.is_blind,
+                continues_list: at > 0 && is_list,
+            }));
         }
-        let value = self.saved.0.values().flatten().next().map(|it| it.bytes());
-        let operation = self.restore.client.next_operation();
-        let written = persist(|age| {
-            let write = match (value, &found) {
-                (Some(value), None) => bucket.create(key, value),
-                (Some(value), Some(found)) => bucket.put(key, value).if_version(found.version),
-                (None, found) => bucket
-                    .delete(key)
-                    .if_version(found.as_ref().map_or(0, |it| it.version)),
-            };
-            write.operation_id(operation).tried_before(age)
-        });
-        match written.await {
-            Err(error) if error.kind() == ErrorKind::NotCurrent => Ok(Outcome::Kept),
-            written => Ok(written.map(|_| outcome)?),
-        }
-    }
-
-    fn bucket(&self) -> Bucket {
-        self.restore.client.bucket(&self.target.name)
-    }
-
-    fn majority(&self) -> u8 {
-        self.restore.majority(self.target, &self.key)
-    }
-
-    fn hash(&self) -> u128 {
-        self.restore.hash(self.target, &self.key)
     }
 }
 

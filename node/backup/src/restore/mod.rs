@@ -2,6 +2,7 @@
 
 mod begun;
 mod fields;
+mod job;
 mod key;
 mod loads;
 mod plan;
@@ -21,14 +22,15 @@ use crate::clock::wall_ms;
 use crate::error::Error;
 use crate::repository::{Layer, Manifest, Repository};
 use begun::Begun;
-use fields::Fields;
-use key::Job;
+use job::Job;
 use loads::Loads;
-use plan::Plan;
 use ring::{BucketId, QBits, Token};
-use saved::{SavedKey, SavedKeys};
+use saved::SavedKeys;
+use starling::wire::Content;
 use starling::{Client, Key};
 use targets::Target;
+
+pub use key::{KeyRestore, KeyRules, RestoreStep, RestoreWrite};
 
 /// What to restore, and how.
 #[derive(Debug, Clone, Default)]
@@ -221,7 +223,10 @@ impl Restore<'_> {
                 [0, 1].map(|at| SavedKeys::new(self.repository, layers[at], &ids[at], token));
             while let Some(saved) = self.unless_damaged(keys.next(&mut later).await)? {
                 let at = saved.target;
-                let Some(job) = self.job(saved) else { continue };
+                let job = self.job(&self.targets[at], saved.key, [saved.contents, saved.later]);
+                if !self.selects(&job.key) || !job.machine.is_needed() {
+                    continue;
+                }
                 if deletes_extra {
                     seen.insert(self.hash(job.target, &job.key));
                 }
@@ -250,19 +255,8 @@ impl Restore<'_> {
             let mut keys = self.client.bucket(&target.name).keys();
             while let Some(key) = keys.try_next().await? {
                 if self.selects(&key) && !seen.contains(&self.hash(target, &key)) {
-                    let (saved, later) = Default::default();
-                    work.send(Box::pin(
-                        Job {
-                            restore: self,
-                            target,
-                            key,
-                            saved,
-                            later,
-                        }
-                        .run(),
-                    ))
-                    .await
-                    .ok();
+                    let job = self.job(target, key, Default::default());
+                    work.send(Box::pin(job.run())).await.ok();
                 }
             }
         }
@@ -279,50 +273,33 @@ impl Restore<'_> {
         }
     }
 
-    /// Returns the job for a key, unless there is nothing to restore. Except in an undo, the later
-    /// contents are empty.
-    fn job(
-        &self,
-        SavedKey {
-            target,
-            key,
-            contents,
-            later,
-        }: SavedKey,
-    ) -> Option<Job<'_>> {
-        let (target, now_ms) = (&self.targets[target], wall_ms());
-        let [saved, later] = [contents, later].map(|it| Fields::of(it, &target.saved, now_ms));
-        (self.selects(&key) && !saved.equals(&later)).then_some(Job {
+    /// Returns the job for a key with its contents in the backup, and in the later one.
+    fn job<'a>(&'a self, target: &'a Target, key: Key, contents: [Vec<Content>; 2]) -> Job<'a> {
+        let rules = KeyRules {
+            keeps_changes: matches!(self.options.mode, Mode::Missing | Mode::Undo(_)),
+            is_begun: self.begun.borrow().contains(|| self.hash(target, &key)),
+            is_new: target.is_empty,
+            allows_oversell: self.options.allows_oversell,
+            is_dry_run: self.options.is_dry_run,
+        };
+        Job {
             restore: self,
             target,
             key,
-            saved,
-            later,
-        })
+            machine: KeyRestore::new(&target.saved, contents, rules, wall_ms()),
+        }
     }
 
     /// Returns the work for a key: its own, a load that it has filled, or none yet.
     fn work<'a>(&'a self, at: usize, job: Job<'a>, loads: &mut Loads) -> Option<Work<'a>> {
-        let Job { target, key, .. } = &job;
-        if target.is_empty
-            && !target.saved.is_strong
-            && job.later.is_empty()
-            && !self.options.is_dry_run
-        {
-            let mut steps = Plan::new(target.saved.kind, &job.saved, &job.later).steps;
-            if let Some(step) = steps
-                .pop()
-                .filter(|it| steps.is_empty() && Loads::takes(it))
-            {
-                let map = self.client.topology();
-                let token = map
-                    .ring()
-                    .token(BucketId::of_name(&target.name), &key.partition);
-                let load = loads.add((at, map.ring().partition(token).0), job.key, step)?;
-                return Some(Box::pin(load.send(self)));
-            }
-        }
-        Some(Box::pin(job.run()))
+        let Some(step) = job.machine.only_write().filter(Loads::takes) else {
+            return Some(Box::pin(job.run()));
+        };
+        let map = self.client.topology();
+        let bucket = BucketId::of_name(&job.target.name);
+        let token = map.ring().token(bucket, &job.key.partition);
+        let load = loads.add((at, map.ring().partition(token).0), job.key, step)?;
+        Some(Box::pin(load.send(self)))
     }
 
     fn later(&self) -> Option<&Manifest> {

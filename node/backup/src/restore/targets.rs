@@ -1,5 +1,7 @@
 //! The buckets that a restore writes: checks them, and creates or adjusts them.
 
+use std::sync::Arc;
+
 use super::{Mode, RestoreOptions};
 use crate::error::{Error, persist};
 use crate::repository::Manifest;
@@ -9,7 +11,7 @@ use starling::{BucketDetails, BucketSetting, Client, ErrorKind};
 /// A bucket of the backup, and the live one that it goes into.
 #[derive(Debug)]
 pub(super) struct Target {
-    pub(super) saved: BackupBucket,
+    pub(super) saved: Arc<BackupBucket>,
     pub(super) name: String,
     /// The live bucket had no keys at the start, so none has to be read.
     pub(super) is_empty: bool,
@@ -55,7 +57,7 @@ pub(super) async fn check(
         let is_empty = live.is_none() || options.mode == Mode::Empty;
         let mut target = Target {
             settings: saved.settings.clone(),
-            saved,
+            saved: Arc::new(saved),
             name,
             is_empty,
             live,
