@@ -1,4 +1,4 @@
-//! Deliberate bugs in gossip and failure detection, which the simulations must find.
+//! Deliberate bugs in gossip and in changes of the ring, which the simulations must find.
 //!
 //! Only tests enable the cargo feature `mutants`. Without it [`is_active`] always returns false and
 //! the compiler removes the branches.

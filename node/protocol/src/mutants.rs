@@ -243,6 +243,34 @@ pub enum Mutant {
     SessionLostAfterLocalOwners,
     /// Every owner pulls a backlog from the other region by itself.
     EveryOwnerPullsFromAfar,
+    /// The event log and clears wait for events that were lost with a disk.
+    GapsAwaitedForEver,
+    /// A write returns the state after the last write of its batch.
+    StateAfterBatch,
+    /// A bucket is created as before the gate, without a ballot.
+    CreatedWithoutBallot,
+    /// A bucket is changed as before the gate, without a ballot.
+    ChangedWithoutBallot,
+    /// Creating a bucket that exists needs a majority of the nodes.
+    ExistingBucketNeedsMajority,
+    /// The vnodes for a new n wait for all owners, although nobody has written to them.
+    NewBucketCatchesUp,
+    /// A node of another forming is served like any other.
+    ForeignNodeAdmitted,
+    /// A grant survives a revocation that it has not seen.
+    RevokedGrantReturns,
+    /// The verdict counts an owner for strong keys that gives no votes.
+    StatusIgnoresVotes,
+    /// Reads show values that have expired.
+    ExpiredShown,
+    /// The lease of a silent holder never ends.
+    LeaseNeverExpires,
+    /// A pull brings an event without the others of its atomic batch.
+    BatchPulledInParts,
+    /// A mark stays after its row is gone.
+    MarkKept,
+    /// A write that fewer than w owners have is reported as not applied.
+    BelowQuorumCalledNotApplied,
 }
 
 impl Mutant {

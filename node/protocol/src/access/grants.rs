@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::mutants::mutant;
 use ring::NodeId;
 use wire::BucketPattern;
 
@@ -66,6 +67,7 @@ impl Grants {
         let unseen = revocations.filter(|&(key, number)| self.revoked.get(key) < Some(number));
         let unseen: Vec<_> = unseen.map(|((pattern, _), _)| pattern).collect();
         self.granted.iter().filter(move |grant| {
+            mutant!(RevokedGrantReturns => return true);
             let overlaps = |it: &&BucketPattern| it.includes(grant) || grant.includes(it);
             !unseen.iter().any(overlaps)
         })

@@ -11,6 +11,7 @@ use serde_bytes::ByteBuf;
 
 use super::failure;
 use crate::keys::RowKey;
+use crate::mutants::mutant;
 use crate::time::Moment;
 use crdt::Row;
 use crdt::codec::DecodeError;
@@ -171,6 +172,7 @@ pub(super) fn visible_rows<'a>(
     rows: impl Iterator<Item = (&'a RowKey, &'a Row)>,
 ) -> Vec<VisibleRow<'a>> {
     let visible = rows.map(|(key, row)| {
+        mutant!(ExpiredShown => return (key, Cow::Borrowed(row)));
         let mut versions = row.versions().values();
         if !versions.any(|version| version.is_expired(now_ms)) {
             return (key, Cow::Borrowed(row));

@@ -56,7 +56,7 @@ impl Control {
             Ok(gate) => gate.has(task.feature()),
             Err(failure) => return self.fail(ticket, failure),
         };
-        let has_ballots = self.state_with_ballots().is_some();
+        let has_ballots = self.needs_ballot(&task);
         match task {
             _ if has_ballots && self.existing_bucket(&name, &task).is_none() => {
                 self.queue_task(now.time, ticket, name, task);
@@ -89,15 +89,26 @@ impl Control {
         if let Some(record) = self.existing_bucket(&name, &task) {
             let described = self.describe_record(record).map(Response::Bucket);
             self.respond(ticket, described.unwrap_or_else(Response::Failed));
-        } else if self.state_with_ballots().is_some() {
+        } else if self.needs_ballot(&task) {
             self.queue_task(now.time, ticket, name, task);
         } else {
             self.change_without_ballot(now, ticket, &name, &task, consulted);
         }
     }
 
+    #[cfg_attr(
+        not(feature = "mutants"),
+        expect(unused_variables, reason = "only deliberate bugs tell tasks apart")
+    )]
+    fn needs_ballot(&self, task: &BucketTask) -> bool {
+        mutant!(CreatedWithoutBallot => if let BucketTask::Create(_) = task { return false });
+        mutant!(ChangedWithoutBallot => if let BucketTask::Change(_) = task { return false });
+        self.state_with_ballots().is_some()
+    }
+
     /// Returns the bucket that a task wants to create, if a ballot has already decided it.
     fn existing_bucket(&self, name: &str, task: &BucketTask) -> Option<&BucketRecord> {
+        mutant!(ExistingBucketNeedsMajority => return None);
         let BucketTask::Create(wanted) = task else {
             return None;
         };

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::{Control, Effect, Standing, Update};
 use crate::cluster::{ClusterState, RingEffect, RingFollower, RingView, StepSize};
+use crate::mutants::mutant;
 use crate::replica::Input;
 use crate::time::{Moment, Time};
 use ring::change::{Mark, Phase, Progress, Waiting};
@@ -275,6 +276,7 @@ impl Control {
             // A node that has lost its disk may have had vnodes of which it only learns now.
             new_counts
                 .retain(|n| !before.is_empty() && !before.contains(n) && self.has_kept_its_disk());
+            mutant!(NewBucketCatchesUp => new_counts.clear());
             self.emit(Effect::Submit(Input::Topology {
                 ring,
                 counts,

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use super::Control;
 use crate::cluster::{ClusterState, Feature};
+use crate::mutants::mutant;
 use crate::time::Time;
 use ring::{LayoutId, NodeId, RingState};
 
@@ -74,6 +75,7 @@ impl Control {
 
     /// Returns how long this node leaves a needed ballot to others. `None` if none is needed.
     fn turn_for_upkeep(&self) -> Option<Duration> {
+        mutant!(CreatedWithoutBallot => return None);
         let (state, here) = (self.state_with_ballots()?, self.here.node);
         let owners = self.ring_of_voters()?.participants();
         let voter = self.exchange.voter();

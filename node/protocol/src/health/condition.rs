@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::buckets::BucketGroup;
+use crate::mutants::mutant;
 use ring::{NodeId, VnodeId};
 
 /// The conditions of the nodes that have answered.
@@ -61,6 +62,7 @@ impl Condition {
     #[must_use]
     pub fn counts_for(&self, group: &BucketGroup, vnode: VnodeId) -> bool {
         let is_sound = || {
+            mutant!(StatusIgnoresVotes => return self.is_intact(vnode));
             self.impaired
                 .as_ref()
                 .is_some_and(|all| !all.contains_key(&vnode))

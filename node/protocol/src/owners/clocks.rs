@@ -1,5 +1,6 @@
 //! What a vnode has seen and what it knows of the other owners. By this its parts decide.
 
+use crate::mutants::mutant;
 use crate::owners::Owners;
 use crdt::dots::DotSet;
 use crdt::{Actor, Clock, Dot};
@@ -43,6 +44,7 @@ impl Clocks<'_> {
     /// no owner has its event, and its actor has ended. The event was probably lost with a disk,
     /// but a stand-in or an old disk may still bring it.
     pub(crate) fn do_gaps_last(&self, dots: &DotSet) -> bool {
+        mutant!(GapsAwaitedForEver => return self.gaps_below(dots).is_empty());
         let lasts = |gap: Dot| !self.has_anyone_seen(gap) && !self.is_running(gap.actor);
         self.gaps_below(dots).iter().all(lasts)
     }

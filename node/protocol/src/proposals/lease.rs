@@ -1,6 +1,7 @@
 //! The queue of a lease. Its first contender holds the lease, or is next.
 
 use super::decode_u32;
+use crate::mutants::mutant;
 use crdt::OpId;
 use crdt::codec::{DecodeError, Decoder, Encoder};
 use wire::LeaseHolder;
@@ -26,6 +27,7 @@ pub(crate) struct Contender {
 impl Contender {
     /// Returns the first millisecond in which its time to live has certainly passed.
     pub(crate) fn expires_ms(&self) -> u64 {
+        mutant!(LeaseNeverExpires => return u64::MAX);
         self.heard_ms.saturating_add(u64::from(self.ttl_ms) + 1)
     }
 }

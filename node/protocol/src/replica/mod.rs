@@ -16,6 +16,8 @@ mod replies;
 mod report;
 mod requests;
 mod timers;
+#[cfg(feature = "mutants")]
+mod wrong;
 
 use std::collections::BTreeSet;
 
@@ -24,6 +26,7 @@ use crate::command::{Command, Rejected};
 use crate::disk_space::Room;
 use crate::lifecycle::Vnodes;
 use crate::messages::Refusal;
+use crate::mutants::mutant;
 use crate::repair::anti_entropy::Pulls;
 use crate::repair::hints::Hints;
 use crate::repair::ring_change::RingWork;
@@ -142,6 +145,7 @@ impl Replica {
         }
         self.vnodes.publish_archives(&mut batch);
         batch.sync |= self.strong.awaits_sync() && self.syncs.may_begin();
+        mutant!(StateAfterBatch => wrong::return_last_states(&mut batch.outputs));
         let now = batch.now.time;
         let commit = batch.finish();
         self.syncs.handle_changes(&commit.changes);

@@ -11,6 +11,7 @@ use super::{
 };
 use crate::keys::{RowKey, successor};
 use crate::marks::{fields, in_maps, samples, vacant};
+use crate::mutants::mutant;
 use crdt::Row;
 
 /// A write batch in the making. Reads see its changes, then the store.
@@ -198,6 +199,7 @@ impl<'a> Stage<'a> {
     }
 
     fn set_mark(&mut self, mark: Vec<u8>, is_set: bool) {
+        mutant!(MarkKept => if !is_set { return });
         if is_set {
             self.changes.put(Table::Meta, mark, []);
         } else {

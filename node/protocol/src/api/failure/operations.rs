@@ -9,6 +9,7 @@ use super::{
 };
 use crate::coordinator::OperationError;
 use crate::messages::Refusal;
+use crate::mutants::mutant;
 use crate::vnode::Rejected;
 use ring::{NodeId, Region};
 use wire::{Failure, FailureCode, FailureKind, Outcome};
@@ -133,6 +134,7 @@ fn below_quorum(acks: u8, required: u8) -> Failure {
         "only {acks} of the requested {required} replicas have the write; it is not rolled back \
          and will reach all of them: try again with the same operation id to wait for more"
     );
+    mutant!(BelowQuorumCalledNotApplied => return refused(FailureKind::QuorumNotReached, message));
     Failure {
         outcome: Outcome::AppliedBelowQuorum { acks, required },
         ..refused(FailureKind::QuorumNotReached, message)

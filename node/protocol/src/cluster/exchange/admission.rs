@@ -6,6 +6,7 @@
 
 use super::{Event, Exchange};
 use crate::cluster::state::{ClusterState, StateError};
+use crate::mutants::mutant;
 use crate::time::{Moment, Time};
 use ring::NodeId;
 use wire::ForeignNode;
@@ -31,6 +32,7 @@ impl Exchange {
         bytes: &[u8],
     ) -> Result<u64, StateError> {
         let joined = self.join(now, bytes);
+        mutant!(ForeignNodeAdmitted => self.admit(from, instance));
         if joined.is_ok() {
             self.admit(from, instance);
         } else if let (Ok(theirs), Some(ours)) = (ClusterState::decode(bytes), self.state()) {

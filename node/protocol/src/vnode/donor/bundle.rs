@@ -21,6 +21,7 @@ use serde_bytes::ByteBuf;
 use crate::event::Event;
 use crate::keys::{RowKey, record_key};
 use crate::messages::{Bundle, KeyedRecord, KeyedRow};
+use crate::mutants::mutant;
 use crate::storage::{Source, SourceError, Stage, Table};
 use crate::vnode::Limits;
 use crate::vnode::donor::Donor;
@@ -233,6 +234,7 @@ impl<'a> BundleBuilder<'a> {
     /// Queues the other events of an event's span. Returns their rows.
     fn add_span(&mut self, event: &Event) -> Result<Vec<RowKey>, SourceError> {
         let mut rows = Vec::new();
+        mutant!(BatchPulledInParts => return Ok(rows));
         if !self.spans.insert(Dot::new(event.dot.actor, event.first)) {
             return Ok(rows);
         }
