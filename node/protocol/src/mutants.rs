@@ -181,8 +181,6 @@ pub enum Mutant {
     VersionsCounted,
     /// A new proposer expires leases by the clock readings of the one before.
     ForeignReadingsKept,
-    /// A client of the simulator counts its lease from the answer, not from the request.
-    LeaseCountedFromAnswer,
     /// A cursor stands for all events up to the highest one of each actor.
     HighestCounterSeen,
     /// An owner answers a poll although it lacks what the watcher was shown.
@@ -207,8 +205,6 @@ pub enum Mutant {
     SubscriptionNotSpread,
     /// A new owner does not ask the others for their journals.
     JournalNotCopied,
-    /// A consumer of the simulator forgets a partition before it has saved the empty cursor.
-    ResetBeforeSave,
     /// A backup reads from an owner that lacks what the others had.
     OneOwnerAsked,
     /// A backup does not tell the owner of its pages which clocks it has collected.
@@ -274,39 +270,6 @@ pub enum Mutant {
 }
 
 impl Mutant {
-    /// Those that the simulator must catch.
-    pub const ALL: [Self; 29] = [
-        Self::ActorReused,
-        Self::AckBeforeWrite,
-        Self::ClockNewerThanRow,
-        Self::OwnDotAsVector,
-        Self::NoRecord,
-        Self::RecordOutsideBatch,
-        Self::DuplicateKept,
-        Self::CancelledTwice,
-        Self::AliasForgotten,
-        Self::AliasElsewhere,
-        Self::AliasTakesAll,
-        Self::RetryCovers,
-        Self::ShareCollectedEarly,
-        Self::JoinChooses,
-        Self::ClearForgotten,
-        Self::ExpiryDropsContext,
-        Self::CatchingUpCounts,
-        Self::QuarantineSkipped,
-        Self::RestoredUnchecked,
-        Self::HintUnderNewDot,
-        Self::HintDroppedEarly,
-        Self::HintForOneOwner,
-        Self::SessionUnchecked,
-        Self::AnsweredUnconfirmed,
-        Self::LeftOutTakenForEmpty,
-        Self::BareContainer,
-        Self::TrimmedBeforeDurable,
-        Self::RepairOverwrites,
-        Self::DeadlineIgnored,
-    ];
-
     /// Those of bounded counters, which a model of its own must catch.
     pub const BOUNDED: [Self; 2] = [Self::SpentBeforeSynced, Self::AddedSpendableAtOnce];
 
@@ -322,7 +285,7 @@ impl Mutant {
     ];
 
     /// Those of strong keys, each of which has a directed trace.
-    pub const STRONG: [Self; 23] = [
+    pub const STRONG: [Self; 22] = [
         Self::StoredProposalCounts,
         Self::ReadWithoutVotes,
         Self::VotedBeforeSync,
@@ -345,7 +308,6 @@ impl Mutant {
         Self::PurgedEarly,
         Self::VersionsCounted,
         Self::ForeignReadingsKept,
-        Self::LeaseCountedFromAnswer,
     ];
 }
 

@@ -9,11 +9,11 @@ use protocol::retries::RetryWindow;
 use protocol::storage::{KeyRange, Source, Table};
 use ring::change::Phase;
 use ring::{ClusterId, Layout, NodeId, QBits, ReplicaCount, Ring, RingState, Roles};
-use simulator::history::{Grant, History};
+use simulator::history::History;
 use simulator::rings::of_equal_nodes;
 use simulator::sim::disk::Image;
 use simulator::step_cluster::StepCluster;
-use wire::{LeaseAction, Precondition, StrongAction, StrongResponse};
+use wire::{LeaseAction, LeaseTurn, LeaseWaiter, Precondition, StrongAction, StrongResponse};
 
 const ALL: [NodeId; 4] = [NodeId(1), NodeId(2), NodeId(3), NodeId(4)];
 const KEY: &str = "k";
@@ -67,7 +67,12 @@ impl Player {
             .filter(|_| !trace.contains("unused"));
         for step in first.chain(trace.split(';')) {
             let words: Vec<&str> = step.split_whitespace().collect();
-            let played = player.step(&words).and_then(|()| player.history.check());
+            let played = player.step(&words).and_then(|()| {
+                player
+                    .history
+                    .check_keys()
+                    .and(player.history.check_lease())
+            });
             played.map_err(|what| format!("at `{}`: {what}", step.trim()))?;
         }
         Ok(())
@@ -188,21 +193,16 @@ impl Player {
                 }
                 return self.history.answer(operation, response);
             }
-            (
-                Ok(StrongResponse::Lease {
-                    holder: Some(holder),
-                    is_own: true,
-                }),
-                None,
-            ) => {
-                self.history.hold(Grant {
-                    lease: 0,
-                    acquisition: attempt.sequence,
-                    token: holder.fencing_token,
-                    ttl: Duration::from_millis(TTL_MS.into()),
-                    sent: attempt.sent,
-                    answered: self.cluster.now().time.since_start(),
-                });
+            (Ok(response), None) => {
+                let now = self.cluster.now().time.since_start();
+                let ttl = Duration::from_millis(TTL_MS.into());
+                let waiter = LeaseWaiter::new(attempt.sent, ttl, String::new(), Duration::ZERO);
+                if let LeaseTurn::Held(tenure) = waiter.handle_answer(now, response.own_token()) {
+                    // The client's clock is as slow as the guarantee allows.
+                    let until = now + tenure.time_left(now).unwrap_or_default() * 100 / 98;
+                    self.history
+                        .hold(attempt.sequence, tenure.fencing_token(), now..until);
+                }
             }
             _ => {}
         }

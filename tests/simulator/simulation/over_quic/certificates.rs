@@ -55,4 +55,4 @@ fn new_key() -> KeyPair {
 }
 
 /// The largest number of nodes in a plan.
-const MAX_NODES: usize = 5;
+const MAX_NODES: usize = 7;

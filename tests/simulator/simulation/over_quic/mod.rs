@@ -2,7 +2,7 @@
 //! messages and sends them with quinn and TLS, through in-memory UDP sockets that lose, duplicate,
 //! delay and reorder packets as the seed says.
 //!
-//! Everything else is the same as in `stable_ring`: clients, nemesis, disks, invariants. Time is
+//! Everything else is the same as in other runs: clients, nemesis, disks, invariants. Time is
 //! tokio's paused clock, so simulated hours take moments. Keys and connection ids come from the
 //! operating system and not from the seed. So the fate of each packet is repeatable, but not its
 //! bytes.
@@ -23,11 +23,12 @@ const RUNNER: SeedRunner = SeedRunner {
     run,
     new_seeds: "STARLING_WIRE_SEEDS",
     replayed_seed: "STARLING_WIRE_SEED",
+    paths: SOMETIMES,
 };
 
 #[test]
 fn fixed_seeds_violate_no_invariant_over_real_connections() {
-    RUNNER.run_all(0..FIXED).assert_has(SOMETIMES);
+    assert_eq!(RUNNER.run_all(0..FIXED).unreached(SOMETIMES), [""; 0]);
 }
 
 /// Runs only with `STARLING_WIRE_SEEDS`.

@@ -12,10 +12,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use protocol::mutants::{Mutant, is_active};
-use wire::{StrongAction, StrongResponse, lease_validity};
+use wire::{StrongAction, StrongResponse};
 
-/// The history of some keys and leases, which are known by numbers.
+/// The history of some keys, which are known by numbers, and of one lease.
 #[derive(Debug, Default)]
 pub struct History {
     operations: Vec<Operation>,
@@ -25,8 +24,8 @@ pub struct History {
     tenures: BTreeMap<Holder, Range<Duration>>,
 }
 
-/// A lease, a fencing token, and the acquisition that got it.
-type Holder = (usize, u64, u64);
+/// A fencing token, and the acquisition that got it.
+type Holder = (u64, u64);
 
 /// A read or a write, with all its attempts.
 #[derive(Debug)]
@@ -38,23 +37,6 @@ struct Operation {
     answer: Option<(StrongResponse, u64)>,
     /// The client was told that it has no effect.
     is_withdrawn: bool,
-}
-
-/// A node has answered that a client holds a lease.
-#[derive(Debug, Clone, Copy)]
-pub struct Grant {
-    /// The lease.
-    pub lease: usize,
-    /// The acquisition, which is the same in all renewals.
-    pub acquisition: u64,
-    /// The fencing token.
-    pub token: u64,
-    /// The time to live.
-    pub ttl: Duration,
-    /// When the request was sent.
-    pub sent: Duration,
-    /// When the answer arrived.
-    pub answered: Duration,
 }
 
 impl History {
@@ -94,38 +76,21 @@ impl History {
         self.operations[operation].is_withdrawn = true;
     }
 
-    /// Records a grant. Returns until when the client relies on it, in true time. The client's
-    /// clock is as slow as the guarantee allows.
-    pub fn hold(&mut self, grant: Grant) -> Duration {
-        let from = if is_active(Mutant::LeaseCountedFromAnswer) {
-            grant.answered
-        } else {
-            grant.sent
-        };
-        let until = from + lease_validity(grant.ttl) * 100 / 98;
-        let tenure = self
-            .tenures
-            .entry((grant.lease, grant.token, grant.acquisition));
-        tenure.or_insert(grant.answered..until).end = until;
-        until
-    }
-
-    /// Records that a client no longer relies on an acquisition.
-    pub fn release(&mut self, acquisition: u64, at: Duration) {
-        for (_, tenure) in self
-            .tenures
-            .iter_mut()
-            .filter(|((.., it), _)| *it == acquisition)
-        {
-            tenure.end = tenure.end.min(at);
+    /// Records that a holder relies on the lease for this time, which replaces the rest of its
+    /// earlier one. Times are true ones.
+    pub fn hold(&mut self, acquisition: u64, fencing_token: u64, time: Range<Duration>) {
+        let tenure = self.tenures.entry((fencing_token, acquisition));
+        let tenure = tenure.or_insert(time.clone());
+        if time.start <= tenure.end {
+            tenure.end = time.end;
         }
     }
 
-    /// Checks all that was recorded.
+    /// Checks the operations on keys.
     ///
     /// # Errors
     /// The first violation.
-    pub fn check(&self) -> Result<(), String> {
+    pub fn check_keys(&self) -> Result<(), String> {
         let mut of_keys = BTreeMap::<usize, Vec<&Operation>>::new();
         for operation in self.operations.iter().filter(|it| !it.is_withdrawn) {
             of_keys.entry(operation.key).or_default().push(operation);
@@ -134,22 +99,21 @@ impl History {
             search::linearize(&operations)
                 .map_err(|what| format!("key {key} is not linearizable: {what}"))?;
         }
-        let tenures: Vec<_> = self
-            .tenures
-            .iter()
-            .filter(|(_, time)| !time.is_empty())
-            .collect();
-        for pair in tenures.windows(2) {
-            let [
-                ((lease, token, _), time),
-                ((other, next_token, _), next_time),
-            ] = pair
-            else {
-                continue;
-            };
-            if lease == other && (token == next_token || next_time.start < time.end) {
+        Ok(())
+    }
+
+    /// Checks the holders of the lease.
+    ///
+    /// # Errors
+    /// The first violation.
+    pub fn check_lease(&self) -> Result<(), String> {
+        let tenures = self.tenures.iter().filter(|(_, time)| !time.is_empty());
+        for (((token, _), time), ((next_token, _), next_time)) in
+            tenures.clone().zip(tenures.skip(1))
+        {
+            if token == next_token || next_time.start < time.end {
                 return Err(format!(
-                    "lease {lease} was held with token {token} in {time:?}, and with token \
+                    "the lease was held with token {token} in {time:?}, and with token \
                      {next_token} in {next_time:?}"
                 ));
             }

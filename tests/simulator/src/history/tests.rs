@@ -33,9 +33,9 @@ fn a_write_without_an_answer_may_take_effect_late_but_only_once() {
     written(&mut history, second, 5);
     read(&mut history, 2, 5);
     read(&mut history, 1, 6);
-    assert_eq!(history.check(), Ok(()));
+    assert_eq!(history.check_keys(), Ok(()));
     read(&mut history, 2, 5);
-    assert!(history.check().is_err());
+    assert!(history.check_keys().is_err());
 }
 
 #[test]
@@ -43,9 +43,9 @@ fn a_write_that_was_reported_as_not_applied_explains_no_read() {
     let mut history = History::default();
     let refused = put(&mut history, 1);
     read(&mut history, 1, 5);
-    assert_eq!(history.check(), Ok(()));
+    assert_eq!(history.check_keys(), Ok(()));
     history.withdraw(refused);
-    assert!(history.check().is_err());
+    assert!(history.check_keys().is_err());
 }
 
 #[test]
@@ -56,6 +56,6 @@ fn concurrent_writes_take_effect_in_the_order_of_their_versions() {
         written(&mut history, one, 6);
         written(&mut history, other, 5);
         read(&mut history, last.0, last.1);
-        assert_eq!(history.check().is_ok(), is_linearizable);
+        assert_eq!(history.check_keys().is_ok(), is_linearizable);
     }
 }

@@ -25,20 +25,28 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
                 "node {node} announced {mark:?}, which is not on its disk"
             ))
         }
-        Observation::BucketAcknowledged {
-            name,
-            owners,
-            holders,
-        } if 2 * holders <= owners => Err(format!(
-            "bucket {name} was acknowledged, and is on the disks of {holders} of {owners} owners"
-        )),
+        Observation::BucketAcknowledged { name, holders }
+            if holders
+                .iter()
+                .all(|(holders, owners)| 2 * holders <= *owners) =>
+        {
+            let (holders, owners) = holders[0];
+            Err(format!(
+                "bucket {name} was acknowledged, and is on the disks of {holders} of {owners} owners"
+            ))
+        }
         Observation::DecisionsStored {
             node,
             stored,
             elsewhere,
-        } if stored.count() == elsewhere.count() && stored != elsewhere && !ledger.has_loss => Err(
-            format!("node {node} stores {stored:?}, and another node {elsewhere:?}"),
-        ),
+        } if stored.count() == elsewhere.count()
+            && stored != elsewhere
+            && !ledger.has_lost_state =>
+        {
+            Err(format!(
+                "node {node} stores {stored:?}, and another node {elsewhere:?}"
+            ))
+        }
         _ => Ok(()),
     }
 }

@@ -37,7 +37,7 @@ use protocol::vnode::Vnode;
 pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<(), String> {
     match observation {
         Observation::Committed(committed) => {
-            for key in committed.rows {
+            for key in committed.rows.iter().filter(|key| !ledger.is_dropped(key)) {
                 let found = check_row(key, committed.vnode, committed.source, ledger, |_, _| true);
                 found.map_err(|what| format!("node {}: {what}", committed.node))?;
             }
@@ -57,15 +57,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
             }
             Ok(())
         }
-        Observation::Recovered { .. }
-        | Observation::WriteHandled { .. }
-        | Observation::Read(_)
-        | Observation::RequestExecuted { .. }
-        | Observation::StateAcknowledged { .. }
-        | Observation::MarkAnnounced { .. }
-        | Observation::BucketAcknowledged { .. }
-        | Observation::DecisionsStored { .. }
-        | Observation::HintDropped { .. } => Ok(()),
+        _ => Ok(()),
     }
 }
 
@@ -98,7 +90,7 @@ fn check_row(
                 "{key} shows {dot} with another value than was written"
             ));
         }
-        if version.expires_ms != entry.expires_ms {
+        if entry.operation.is_some() && version.expires_ms != entry.expires_ms {
             return Err(format!(
                 "{key} shows {dot} with another expiry than was written"
             ));
@@ -118,9 +110,7 @@ fn check_row(
     }
     let is_missing = |entry: &&LedgerEntry| {
         let dot = entry.event.dot;
-        let is_expired = entry
-            .expires_ms
-            .is_some_and(|expiry| expiry <= ledger.wall_ms);
+        let is_expired = ledger.may_have_expired(entry);
         let is_hidden = clock.contains(dot) && !row.versions().contains_key(&dot) && !is_expired;
         entry.event.row == *key && entry.body.is_some() && is_hidden
     };

@@ -35,7 +35,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
     for (subject, path) in counters(ledger) {
         let (at, path) = (&ledger.subjects[subject], &path);
         let counter = Counter { subject, path };
-        for resting in *nodes {
+        for resting in nodes.iter().filter(|_| !at.is_dropped) {
             let Some(vnode) = resting.replica.vnode(at.vnode) else {
                 continue;
             };

@@ -24,12 +24,10 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
                     continue;
                 };
                 let subject = ledger.subject_of(&entry.event.row.prefix());
-                let holds = subject.is_none_or(|subject| match replica.vnode(subject.vnode) {
-                    Some(vnode) => vnode.clock().contains(dot),
-                    None => {
-                        let mut hints = replica.hints();
-                        hints.any(|hints| hints.holds(subject.vnode, iter::once(dot)))
-                    }
+                let holds = subject.is_none_or(|subject| {
+                    let (vnode, mut hints) = (replica.vnode(subject.vnode), replica.hints());
+                    vnode.is_some_and(|vnode| vnode.clock().contains(dot))
+                        || hints.any(|hints| hints.holds(subject.vnode, iter::once(dot)))
                 });
                 if !holds {
                     let row = &entry.event.row;
@@ -62,14 +60,6 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
             }
             Ok(())
         }
-        Observation::Committed(_)
-        | Observation::WriteHandled { .. }
-        | Observation::Read(_)
-        | Observation::RequestExecuted { .. }
-        | Observation::StateAcknowledged { .. }
-        | Observation::MarkAnnounced { .. }
-        | Observation::BucketAcknowledged { .. }
-        | Observation::DecisionsStored { .. }
-        | Observation::HintDropped { .. } => Ok(()),
+        _ => Ok(()),
     }
 }

@@ -27,38 +27,51 @@
 
 mod agreed_state;
 mod aliases;
+mod buckets;
 mod causality;
 mod contexts;
 mod contiguity;
 pub(crate) mod convergence;
 mod counters;
 mod deadlines;
+mod drops;
 mod durability;
 mod hints;
+mod leases;
 mod marks;
 pub(crate) mod monotonic_reads;
 mod naming;
 mod outcomes;
 pub(crate) mod quorum_reads;
+mod quorums;
 mod removals;
 mod retries;
+mod returned_states;
 mod sessions;
 mod spans;
+mod strong_keys;
 mod trimming;
+mod watches;
 
-use crate::sim::ledger::Ledger;
+use std::collections::BTreeMap;
+
+use crate::sim::ledger::{Acked, Ledger};
 use crate::sim::queue::Instant;
 use crate::sim::replicas::Replicas;
 use crate::sim::sessions::SeenKey;
+use crate::sim::strong_clients::StrongValues;
 use crdt::Dot;
+use crdt::dots::DotSet;
 use protocol::cluster::{ClusterState, Decisions};
 use protocol::control::StoredState;
-use protocol::coordinator::ReadDone;
+use protocol::coordinator::{ReadDone, WriteDone};
 use protocol::event::Event;
 use protocol::keys::RowKey;
 use protocol::storage::Source;
 use protocol::vnode::Vnode;
+use ring::BucketId;
 use ring::change::Mark;
+use wire::{Failure, Key, State};
 
 /// An event of a run, which the invariants compare with the ledger.
 pub(crate) enum Observation<'a> {
@@ -92,6 +105,35 @@ pub(crate) enum Observation<'a> {
     },
     /// A coordinator answered a read.
     Read(AnsweredRead<'a>),
+    /// A coordinator acknowledged a write.
+    Acknowledged(&'a Acked, &'a WriteDone),
+    /// A client heard that its read or write has failed.
+    Refused(&'a Failure),
+    /// A client heard that its session is lost.
+    SessionLost,
+    /// A request that needs a majority of the owners has succeeded in this generation of a bucket.
+    Served {
+        generation: BucketId,
+        began: Instant,
+    },
+    /// A watcher has applied a page.
+    PageApplied {
+        /// The events that it was shown before, and with this page.
+        before: &'a DotSet,
+        shown: &'a DotSet,
+        copy: &'a BTreeMap<Key, State>,
+        /// What reads show at that clock, if the copy must equal it.
+        expected: Option<&'a BTreeMap<Key, State>>,
+    },
+    /// A watcher was told to start again with a snapshot.
+    WatcherReset { needs_majority: bool },
+    /// A watcher of strong keys has caught up with the converged cluster.
+    StrongKeysWatched {
+        copy: &'a StrongValues,
+        expected: &'a StrongValues,
+    },
+    /// The clients of strong keys and leases have ended their work.
+    FaultsEnded,
     /// A node told a peer or an operator that it has this state.
     StateAcknowledged {
         node: usize,
@@ -104,11 +146,11 @@ pub(crate) enum Observation<'a> {
         mark: Option<Mark>,
         stored: Option<&'a StoredState>,
     },
-    /// A node acknowledged a bucket, which `holders` of the nodes that own data have stored.
+    /// A node acknowledged a bucket. So many of so many nodes that own data have stored it, by the
+    /// ring before its decision and after it.
     BucketAcknowledged {
         name: &'a str,
-        owners: usize,
-        holders: usize,
+        holders: [(usize, usize); 2],
     },
     /// A node stored these decisions about buckets, while some disk has those `elsewhere`.
     DecisionsStored {
@@ -150,99 +192,48 @@ pub(crate) struct RestingNode<'a> {
     pub(crate) node: usize,
     pub(crate) replica: &'a Replicas,
     pub(crate) source: &'a dyn Source,
+    pub(crate) state: &'a ClusterState,
 }
 
-/// An invariant and its check.
-pub(crate) struct Invariant {
-    /// The name, which is also that of its file.
-    pub(crate) name: &'static str,
-    /// Returns an error if the invariant is violated. Ignores observations that it does not need.
-    pub(crate) check: Check,
-}
+/// The name of a violated invariant, and how it was violated.
+pub(crate) type Violation = (&'static str, String);
 
-/// Compares an observation with the ledger.
+/// Returns an error if an invariant is violated. Ignores the observations that it does not need.
 type Check = fn(&Observation<'_>, &Ledger) -> Result<(), String>;
 
-/// All invariants.
-pub(crate) const TABLE: &[Invariant] = &[
-    Invariant {
-        name: "naming",
-        check: naming::check,
-    },
-    Invariant {
-        name: "contiguity",
-        check: contiguity::check,
-    },
-    Invariant {
-        name: "spans",
-        check: spans::check,
-    },
-    Invariant {
-        name: "causality",
-        check: causality::check,
-    },
-    Invariant {
-        name: "contexts",
-        check: contexts::check,
-    },
-    Invariant {
-        name: "quorum_reads",
-        check: quorum_reads::check,
-    },
-    Invariant {
-        name: "removals",
-        check: removals::check,
-    },
-    Invariant {
-        name: "monotonic_reads",
-        check: monotonic_reads::check,
-    },
-    Invariant {
-        name: "sessions",
-        check: sessions::check,
-    },
-    Invariant {
-        name: "durability",
-        check: durability::check,
-    },
-    Invariant {
-        name: "trimming",
-        check: trimming::check,
-    },
-    Invariant {
-        name: "hints",
-        check: hints::check,
-    },
-    Invariant {
-        name: "deadlines",
-        check: deadlines::check,
-    },
-    Invariant {
-        name: "convergence",
-        check: convergence::check,
-    },
-    Invariant {
-        name: "marks",
-        check: marks::check,
-    },
-    Invariant {
-        name: "aliases",
-        check: aliases::check,
-    },
-    Invariant {
-        name: "retries",
-        check: retries::check,
-    },
-    Invariant {
-        name: "outcomes",
-        check: outcomes::check,
-    },
-    Invariant {
-        name: "counters",
-        check: counters::check,
-    },
-    Invariant {
-        name: "agreed_state",
-        check: agreed_state::check,
-    },
+macro_rules! table {
+    ($($name:ident),*) => {
+        &[$((stringify!($name), $name::check)),*]
+    };
+}
+
+/// All invariants, by the names of their files.
+pub(crate) const TABLE: &[(&str, Check)] = table![
+    naming,
+    contiguity,
+    spans,
+    causality,
+    contexts,
+    quorums,
+    quorum_reads,
+    removals,
+    returned_states,
+    monotonic_reads,
+    sessions,
+    durability,
+    trimming,
+    hints,
+    deadlines,
+    convergence,
+    marks,
+    aliases,
+    retries,
+    outcomes,
+    counters,
+    agreed_state,
+    buckets,
+    drops,
+    strong_keys,
+    leases,
+    watches
 ];

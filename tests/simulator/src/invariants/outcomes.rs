@@ -1,9 +1,17 @@
-//! A write that was reported to its client as *not applied* is never applied.
+//! A write that was reported to its client as *not applied* is never applied, and no valid request
+//! is refused as if it were wrong.
 
 use super::Observation;
+use crate::sim::Feature;
 use crate::sim::ledger::{ClientOutcome, Ledger};
+use wire::FailureKind;
 
 pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<(), String> {
+    if let Observation::Refused(failure) = observation
+        && blames_the_client(failure.kind, ledger)
+    {
+        return Err(format!("a valid request was refused: {}", failure.message));
+    }
     let Observation::Converged(nodes) = observation else {
         return Ok(());
     };
@@ -25,4 +33,12 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
         }
     }
     Ok(())
+}
+
+fn blames_the_client(kind: FailureKind, ledger: &Ledger) -> bool {
+    match kind {
+        FailureKind::BadRequest | FailureKind::BadContext | FailureKind::WrongKind => true,
+        FailureKind::UnknownBucket => !ledger.plan.has(Feature::Drops),
+        _ => false,
+    }
 }

@@ -14,7 +14,7 @@
 use std::collections::BTreeSet;
 
 use super::{AnsweredRead, Observation};
-use crate::sim::N;
+use crate::sim::Feature;
 use crate::sim::ledger::{Acked, Ledger};
 use crdt::Dot;
 use crdt::kinds::Leaf;
@@ -49,17 +49,17 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
 
 /// Returns whether this read must see this write.
 pub(crate) fn must_see(answered: &AnsweredRead<'_>, acked: &Acked, ledger: &Ledger) -> bool {
-    let overlaps = usize::from(answered.r) + usize::from(acked.w) > N;
+    let overlaps = answered.r + acked.w > ledger.subjects[answered.subject].vnode.n.into();
     let is_logged = ledger.operations[acked.operation].durability >= Durability::Wal;
-    let is_strict = is_logged && ledger.plan.waits_for_all && !ledger.has_unknown_loss;
+    let is_strict = is_logged && ledger.plan.has(Feature::LongPatience) && !ledger.has_unknown_loss;
     let needed = if is_strict { 1 } else { usize::from(acked.w) };
-    let regions = 0..ledger.plan.regions.count;
+    let regions = 0..ledger.plan.regions;
     let is_in = |scope: Option<usize>, region| scope.is_none_or(|it| it == region);
     let mut shared = regions.filter(|&it| is_in(answered.region, it) && is_in(acked.region, it));
     // Counting the holders alone would excuse a write that never had its quorum in the region.
-    let is_intact = ledger.plan.regions.count > 1 && acked.revoked == Some(ledger.revoked());
+    let is_intact = ledger.plan.regions > 1 && acked.revoked == Some(ledger.revoked());
     let is_held = shared.any(|region| {
-        let holding = |dot| ledger.owners_holding(dot, answered.subject, region, answered.began);
+        let holding = |dot| ledger.owners_holding(dot, region, answered.began);
         is_intact || acked.dots.iter().all(|&dot| holding(dot) >= needed)
     });
     acked.at <= answered.began && overlaps && is_held

@@ -8,7 +8,6 @@
 
 use super::quorum_reads::must_see;
 use super::{AnsweredRead, Observation};
-use crate::sim::N;
 use crate::sim::ledger::{Acked, KeyChange, Ledger};
 use crdt::Dot;
 use crdt::kinds::Leaf;
@@ -52,7 +51,7 @@ fn survivor<'a>(
     let was_acknowledged = |dot: Dot| {
         ledger.acked(change.subject).iter().any(|write| {
             let regions = write.region.zip(removal.region);
-            let overlaps = usize::from(write.w + removal.w) > N
+            let overlaps = write.w + removal.w > ledger.subjects[change.subject].vnode.n.into()
                 && regions.is_none_or(|(written, removed)| written == removed);
             overlaps && write.at < began && write.dots.contains(&dot)
         })

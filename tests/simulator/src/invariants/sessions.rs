@@ -7,6 +7,9 @@ use crate::sim::ledger::Ledger;
 use crate::sim::sessions::SeenKey;
 
 pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<(), String> {
+    if matches!(observation, Observation::SessionLost) && !ledger.has_loss {
+        return Err("a session is reported as lost, although no event is".to_owned());
+    }
     let Observation::Read(AnsweredRead {
         done,
         known: Some(SeenKey { events, gone }),

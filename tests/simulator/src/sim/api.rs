@@ -1,21 +1,20 @@
-//! The requests and responses of clients in runs with the full stack: bytes that go through the
-//! node's [`ClientApi`](protocol::api::ClientApi), with sealed contexts and sessions.
+//! The requests for the operations of the ledger's clients, and the tokens in their responses.
 
-use bytes::{Bytes, BytesMut};
-
-use super::control::bucket_of;
+use super::buckets::bucket_of;
+use super::features::Feature;
 use super::generator::kind_at;
-use super::ledger::{KeyChange, SimOperation};
+use super::ledger::KeyChange;
 use super::queue::{Instant, MS};
+use super::requests::milliseconds;
 use super::simulation::Simulation;
 use crdt::kinds::rules::Update;
 use protocol::vnode::{Action, FieldEdit};
 use wire::{
-    Durability, Edit, Failure, FailureKind, Kind, Mutation, OperationId, Part, ReadRequest,
-    Request, Response, SessionRequest, SessionWork, WriteItem, WriteRequest,
+    Edit, Failure, Kind, Mutation, OperationId, Part, ReadRequest, Request, Response,
+    SessionRequest, SessionWork, WriteItem, WriteRequest,
 };
 
-/// The tokens in a response. They are empty in runs without the API.
+/// The tokens in a response.
 #[derive(Debug, Default)]
 pub(crate) struct Tokens {
     /// The context of each key.
@@ -25,31 +24,18 @@ pub(crate) struct Tokens {
 }
 
 impl Simulation {
-    /// Leaves out what the API does not offer.
-    pub(crate) fn fit_to_api(&self, operation: &mut SimOperation) {
-        if operation.is_monotonic {
-            operation.durability = Durability::Wal;
-        }
-        let changes = operation.changes.iter();
-        let mut edits = changes.flat_map(|change| self.edits(change));
-        if !edits.all(|edit| edit.kind.takes_ttl()) {
-            drop(edits);
-            operation.ttl_ms = None;
-        }
-    }
-
     /// Returns the request for the next attempt of an operation.
-    pub(crate) fn encode_attempt(
+    pub(crate) fn request_for(
         &mut self,
         client: usize,
         operation: usize,
         timeout: Instant,
-    ) -> Bytes {
-        let return_value = self.chance(0.2);
+    ) -> Request {
+        let return_value = self.chance(0.4);
         let asked = &self.ledger.operations[operation];
         let subject = &self.ledger.subjects[asked.subject];
         let (bucket, quorum) = (bucket_of(subject.kind), Some(asked.quorum));
-        let timeout_ms = u32::try_from(timeout.div_ceil(MS)).unwrap_or(u32::MAX);
+        let timeout_ms = milliseconds(timeout);
         let work = if asked.changes.is_empty() {
             SessionWork::Read(ReadRequest {
                 bucket,
@@ -84,8 +70,8 @@ impl Simulation {
                 scope: asked.scope,
             })
         };
-        encode(&match work {
-            work if self.plan.sessions => {
+        match work {
+            work if self.plan.has(Feature::Sessions) => {
                 let token = self.clients[client].session.token(subject.vnode);
                 let seen = token.map(Into::into).into_iter().collect();
                 Request::InSession(Box::new(SessionRequest { seen, work }))
@@ -93,7 +79,7 @@ impl Simulation {
             SessionWork::Read(read) => Request::Read(read),
             SessionWork::Scan(scan) => Request::Scan(scan),
             SessionWork::Write(write) => Request::Write(write),
-        })
+        }
     }
 
     fn item(&self, change: &KeyChange) -> WriteItem {
@@ -105,7 +91,7 @@ impl Simulation {
         }
     }
 
-    fn edits(&self, change: &KeyChange) -> Vec<Edit> {
+    pub(super) fn edits(&self, change: &KeyChange) -> Vec<Edit> {
         let of_key = self.ledger.subjects[change.subject].kind;
         let edit = |FieldEdit { path, action }: &FieldEdit| Edit {
             path: path.names().iter().map(|it| it.to_vec().into()).collect(),
@@ -117,10 +103,11 @@ impl Simulation {
         };
         change.edits.iter().map(edit).collect()
     }
+}
 
-    /// Decodes a response, as a client does.
-    pub(crate) fn read_response(&mut self, bytes: &[u8]) -> Result<Tokens, Failure> {
-        let response = wire::decode_response(bytes).expect("a node sends valid responses");
+impl Tokens {
+    /// Returns the tokens in the response to a read or a write.
+    pub(crate) fn of(response: Response) -> Result<Self, Failure> {
         let (response, session) = match response {
             Response::InSession(answer) => (answer.done.into(), Some(answer.seen.into_vec())),
             response => (response, None),
@@ -128,18 +115,11 @@ impl Simulation {
         let contexts = match response {
             Response::Read(read) => vec![read.context],
             Response::Written(written) => written.contexts,
-            Response::Failed(failure) => {
-                if BLAMES_THE_CLIENT.contains(&failure.kind) {
-                    let what = format!("a valid request was refused: {}", failure.message);
-                    self.violation = Some(("outcomes", what));
-                }
-                return Err(failure);
-            }
+            Response::Failed(failure) => return Err(failure),
             other => panic!("{other:?} answers no read or write"),
         };
-        self.coverage.count("a request succeeded through the API");
         let contexts = contexts.into_iter().map(|it| it.into_vec()).collect();
-        Ok(Tokens { contexts, session })
+        Ok(Self { contexts, session })
     }
 }
 
@@ -166,17 +146,3 @@ fn mutation(action: &Action) -> Mutation {
         },
     }
 }
-
-pub(crate) fn encode(request: &Request) -> Bytes {
-    let mut bytes = BytesMut::new();
-    wire::encode(request, &mut bytes).expect("simulated requests are small");
-    bytes.freeze()
-}
-
-/// The failures that no simulated client deserves.
-const BLAMES_THE_CLIENT: [FailureKind; 4] = [
-    FailureKind::BadRequest,
-    FailureKind::BadContext,
-    FailureKind::WrongKind,
-    FailureKind::UnknownBucket,
-];

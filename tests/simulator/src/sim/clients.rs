@@ -5,22 +5,20 @@ use std::collections::BTreeMap;
 use std::iter;
 
 use super::api::Tokens;
-use super::attempts::{Answer, Attempt, Order};
+use super::features::Feature;
 use super::ledger::{Acked, ClientOutcome};
-use super::network::SimMessage;
 use super::node::SimProcess;
-use super::queue::MS;
+use super::queue::{Instant, MS};
+use super::requests::{Caller, Reply};
 use super::sessions::ClientSession;
-use super::simulation::{SimEvent, Simulation};
+use super::simulation::Simulation;
+use crate::invariants::Observation;
 use crdt::{Context, Dot};
-use protocol::access::Requester;
-use protocol::api::{Accepted, encode_response};
 use protocol::coordinator::{
     ClientOperation, OperationError, OperationResult, ReadDone, WriteDone,
 };
-use protocol::messages::Refusal;
 use ring::NodeId;
-use wire::{FailureKind, Outcome};
+use wire::Outcome;
 
 /// A client.
 #[derive(Debug)]
@@ -36,12 +34,27 @@ pub(crate) struct Client {
 /// The current operation of a client.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CurrentOperation {
-    operation: usize,
-    attempt: u64,
+    pub(crate) operation: usize,
     node: usize,
     tries: u32,
     /// Whether an earlier attempt may have been applied.
     may_be_applied: bool,
+}
+
+/// One attempt of an operation, at one coordinator.
+#[derive(Debug, Clone)]
+pub(crate) struct Attempt {
+    pub(crate) operation: usize,
+    pub(crate) client: usize,
+    /// The coordinator.
+    pub(crate) node: usize,
+    pub(crate) began: Instant,
+    /// How long the client waits.
+    pub(crate) until: Instant,
+    /// How many promises had been revoked when it began.
+    pub(crate) revoked: u64,
+    /// The events that it created, or that already existed for the operation.
+    pub(crate) dots: Vec<Dot>,
 }
 
 impl Client {
@@ -58,17 +71,20 @@ impl Client {
 }
 
 impl Simulation {
-    /// Starts a new operation of a client.
-    pub(crate) fn start_operation(&mut self, client: usize) {
-        if self.is_healed {
+    /// Retries the operation of a client, or starts a new one.
+    pub(crate) fn wake_client(&mut self, client: usize) {
+        if !self.has_faults() {
             return;
         }
-        let operation = self.generate_operation(client);
+        if self.clients[client].current.is_some() {
+            return self.send_attempt(client);
+        }
+        let Some(operation) = self.generate_operation(client) else {
+            return self.wake_after(Caller::Client(client), self.plan.think);
+        };
         let now = self.queue.now();
-        self.trace.note(
-            now,
-            format_args!("c{client} starts {:?}", operation.changes),
-        );
+        self.trace
+            .say(now, format_args!("c{client} starts {operation:?}"));
         let owners = self.owners_of(operation.subject);
         let node = if operation.min_owners.is_some() {
             self.choose_sloppy_coordinator(&owners)
@@ -79,7 +95,6 @@ impl Simulation {
         self.ledger.operations.push(operation);
         let current = CurrentOperation {
             operation: index,
-            attempt: 0,
             node,
             tries: 0,
             may_be_applied: false,
@@ -90,12 +105,7 @@ impl Simulation {
 
     /// Returns the owners of a key, as a client knows them.
     fn owners_of(&mut self, subject: usize) -> Vec<usize> {
-        let subject = &self.ledger.subjects[subject];
-        if self.rings.is_empty() {
-            subject.owners.clone()
-        } else {
-            self.readable_owners(subject.vnode)
-        }
+        self.readable_owners(self.ledger.subjects[subject].vnode)
     }
 
     /// Chooses a coordinator, the first owner most often. Reads often go to the node that started
@@ -108,7 +118,7 @@ impl Simulation {
             return last.copied().unwrap_or(owners[0]);
         }
         // Monotonic reads are compared with each other, so they should use different quorums.
-        if !self.plan.monotonic && self.chance(0.5) {
+        if !self.plan.has(Feature::MonotonicReads) && self.chance(0.5) {
             owners[0]
         } else {
             owners[self.random.usize(..owners.len())]
@@ -138,152 +148,66 @@ impl Simulation {
 
     /// Sends the current operation to its coordinator.
     fn send_attempt(&mut self, client: usize) {
-        let attempt = self.next_number();
         let Some(current) = &mut self.clients[client].current else {
             return;
         };
-        current.attempt = attempt;
         current.tries += 1;
         let (node, operation) = (current.node, current.operation);
-        let order = self.order(client, operation, node);
-        let timeout = self.plan.call_timeout + self.up_to(self.plan.call_timeout);
-        self.queue
-            .after(timeout, SimEvent::ClientTimesOut { client, attempt });
-        let order = Box::new(order);
-        self.send_client(SimMessage::ClientRequest {
-            client,
-            to: node,
-            attempt,
-            order,
-        });
+        // Some deadlines are so short that the delay of a slow disk exceeds them.
+        let timeout = match self.chance(0.125) {
+            true => 2 * self.plan.slow_disk,
+            false => self.plan.call_timeout,
+        };
+        let request = self.request_for(client, operation, timeout);
+        let patience = self.plan.call_timeout + self.up_to(self.plan.call_timeout);
+        self.request(Caller::Client(client), node, &request, patience);
     }
 
-    /// Hands a client's request to the coordinator of a node, if the node is running.
-    pub(crate) fn accept_request(&mut self, client: usize, to: usize, attempt: u64, order: Order) {
-        let now = self.queue.now();
-        let Some(current) = self.clients[client].current else {
-            return;
-        };
-        // Only the client's current attempt is executed, and only once: a real client closes the
-        // stream of an earlier attempt, and a node gives each request its own ticket.
-        let is_repeated = self.attempts.contains_key(&attempt) || self.refused.contains(&attempt);
-        if current.attempt != attempt || is_repeated {
-            return;
-        }
-        if self.nodes[to].process.is_none() || self.nodes[to].paused_until > now {
-            return;
-        }
-        let Some(order) = self.admit(client, to, attempt, order) else {
-            return;
-        };
-        let operation = current.operation;
-        self.attempts.insert(
-            attempt,
-            Attempt {
-                operation,
-                client,
-                node: to,
-                began: now,
-                revoked: self.ledger.revoked(),
-                until: self.nodes[to].virtual_time(order.deadline()),
-                dots: Vec::new(),
-            },
-        );
-        self.trace.note(
-            now,
-            format_args!("n{to} accepts attempt {attempt} of c{client}"),
-        );
-        let moment = self.nodes[to].moment(now);
-        if let Some(process) = &mut self.nodes[to].process {
-            process.coordinator.handle_operation(moment, attempt, order);
-        }
-        self.handle_effects(to);
-    }
-
-    /// Returns the operation for the coordinator, unless the API refuses the request.
-    fn admit(
+    /// Records that a coordinator works on the current operation of a client.
+    pub(crate) fn begin_attempt(
         &mut self,
         client: usize,
         node: usize,
-        attempt: u64,
-        order: Order,
-    ) -> Option<ClientOperation> {
-        let bytes = match order {
-            Order::Operation(operation) => return Some(*operation),
-            Order::Encoded(bytes) => bytes,
-        };
-        let now = self.nodes[node].moment(self.queue.now());
-        let stack = self.stack_mut(node)?;
-        match stack.api.accept(now, &Requester::anonymous(), &bytes) {
-            Accepted::Operation { operation, format } => {
-                stack.formats.insert(attempt, format);
-                Some(operation)
-            }
-            Accepted::Reply(response) => {
-                self.coverage.count("the API refused a request");
-                self.refused.insert(attempt);
-                let (result, response) = (None, Some(encode_response(&response)));
-                self.answer(client, attempt, Answer { result, response });
-                None
-            }
-            Accepted::Task(task) => panic!("a read or a write became {task:?}"),
-        }
-    }
-
-    fn answer(&mut self, client: usize, attempt: u64, answer: Answer) {
-        self.send_client(SimMessage::ClientAnswer {
+        ticket: u64,
+        order: &ClientOperation,
+    ) {
+        let attempt = self.clients[client].current.map(|current| Attempt {
+            operation: current.operation,
             client,
-            attempt,
-            outcome: Box::new(answer),
+            node,
+            began: self.queue.now(),
+            revoked: self.ledger.revoked(),
+            until: self.nodes[node].virtual_time(order.deadline()),
+            dots: Vec::new(),
         });
+        self.attempts.extend(attempt.map(|it| (ticket, it)));
     }
 
-    /// Checks the outcome that a coordinator returns, and sends it to the client.
-    pub(crate) fn finish_attempt(&mut self, node: usize, ticket: u64, outcome: OperationResult) {
-        let now = self.queue.now();
-        self.trace
-            .note(now, format_args!("n{node} finishes attempt {ticket}"));
-        match &outcome {
-            OperationResult::Polled(_) => return self.finish_poll(node, ticket, outcome),
-            OperationResult::Strong(_) => return self.finish_strong(node, ticket, outcome),
-            OperationResult::Read(Ok(done)) => {
-                let dots = done.rows.values().flat_map(|row| row.versions().keys());
-                let dots: Vec<String> = dots.map(Dot::to_string).collect();
-                self.trace.say(now, format_args!("    read {dots:?}"));
-            }
-            OperationResult::Written(Ok(done)) => {
-                let WriteDone { acks, repeated, .. } = done;
-                self.trace
-                    .say(now, format_args!("    {acks} acks, repeated: {repeated}"));
-            }
-            failed => self.trace.say(now, format_args!("    {failed:?}")),
-        }
+    /// Checks the result that a coordinator returns. Returns whether it has needed a majority.
+    pub(crate) fn finish_attempt(&mut self, ticket: u64, result: &OperationResult) -> bool {
         let Some(attempt) = self.attempts.get(&ticket).cloned() else {
-            return;
+            return false;
         };
-        self.check_failure(&attempt, &outcome);
-        match &outcome {
-            OperationResult::Read(Ok(done)) => self.observe_read(&attempt, done),
-            OperationResult::Written(Ok(done)) => self.record_ack(&attempt, done),
-            OperationResult::Written(Err(OperationError::BelowQuorum { .. })) => {
-                self.coverage.count("a write was applied below its quorum");
-            }
-            OperationResult::Read(Err(OperationError::Unconfirmed { .. })) => {
-                self.coverage.count("a monotonic read was not confirmed");
-            }
-            OperationResult::Written(Err(OperationError::Unknown)) => {
-                self.coverage.count("the outcome of a write was unknown");
-            }
-            _ => {}
-        }
-        let response = self.stack_mut(node).and_then(|stack| {
-            let format = stack.formats.remove(&ticket)?;
-            Some(encode_response(
-                &stack.api.respond(&format, outcome.clone()),
-            ))
+        self.observe_result(&attempt, result);
+        let operation = &self.ledger.operations[attempt.operation];
+        let n = self.ledger.subjects[operation.subject].vnode.n;
+        operation.min_owners.is_none() && 2 * operation.quorum > n.into()
+    }
+
+    fn observe_result(&mut self, attempt: &Attempt, result: &OperationResult) {
+        let error = match result {
+            OperationResult::Read(Ok(done)) => return self.observe_read(attempt, done),
+            OperationResult::Written(Ok(done)) => return self.record_ack(attempt, done),
+            OperationResult::Read(Err(error)) | OperationResult::Written(Err(error)) => error,
+            other => panic!("{other:?} ends no read or write"),
+        };
+        self.coverage.count(match error {
+            OperationError::BelowQuorum { .. } => "a write was applied below its quorum",
+            OperationError::Unconfirmed { .. } => "a monotonic read was not confirmed",
+            OperationError::Unknown => "the outcome of a write was unknown",
+            OperationError::RegionUnavailable { .. } => "a request lacked another region",
+            _ => "a request failed for another reason",
         });
-        let result = Some(outcome);
-        self.answer(attempt.client, ticket, Answer { result, response });
     }
 
     fn record_ack(&mut self, attempt: &Attempt, done: &WriteDone) {
@@ -303,55 +227,39 @@ impl Simulation {
             revoked: (!done.repeated).then_some(attempt.revoked),
             at: self.queue.now(),
         };
-        self.check_quorums(&acked);
+        self.ledger.check(&Observation::Acknowledged(&acked, done));
         self.ledger.ack(acked);
     }
 
-    /// Delivers the outcome of an attempt to its client.
-    pub(crate) fn receive_outcome(&mut self, client: usize, attempt: u64, answer: Answer) {
+    /// Handles the reply to an attempt, or the end of the wait for it.
+    pub(crate) fn end_attempt(&mut self, client: usize, reply: Option<Reply>) {
         let Some(mut current) = self.clients[client].current else {
             return;
         };
-        if current.attempt != attempt {
-            return;
+        match reply.map(|reply| (reply.result, Tokens::of(reply.response))) {
+            None => current.may_be_applied = true,
+            Some((_, Err(failure))) => {
+                self.ledger.check(&Observation::Refused(&failure));
+                current.may_be_applied |= failure.outcome != Outcome::NotApplied;
+                let subject = self.ledger.operations[current.operation].subject;
+                self.learn_refused(client, subject, failure.kind);
+            }
+            Some((Some(OperationResult::Read(Ok(done))), Ok(tokens))) => {
+                return self.learn_read(client, current, done, tokens);
+            }
+            Some((Some(OperationResult::Written(Ok(done))), Ok(tokens))) => {
+                return self.learn_write(client, current, done, tokens);
+            }
+            Some((result, Ok(_))) => panic!("the API has reported {result:?} as a success"),
         }
-        let response = answer.response.map(|bytes| self.read_response(&bytes));
-        let (kind, may_be_applied) = match (answer.result, response.transpose()) {
-            (_, Err(failure)) => (failure.kind, failure.outcome != Outcome::NotApplied),
-            (Some(OperationResult::Read(Ok(done))), Ok(tokens)) => {
-                return self.learn_read(client, current, done, tokens.unwrap_or_default());
-            }
-            (Some(OperationResult::Written(Ok(done))), Ok(tokens)) => {
-                return self.learn_write(client, current, done, tokens.unwrap_or_default());
-            }
-            (
-                Some(OperationResult::Read(Err(error)) | OperationResult::Written(Err(error))),
-                Ok(None),
-            ) => classify(error),
-            (result, Ok(_)) => panic!("the API has reported {result:?} as a success"),
-        };
-        current.may_be_applied |= may_be_applied;
-        let subject = self.ledger.operations[current.operation].subject;
-        self.learn_refused(client, subject, kind);
-        self.clients[client].current = Some(current);
         self.retry_or_give_up(client, current);
-    }
-
-    /// Ends an attempt whose client has received no answer in time.
-    pub(crate) fn time_out_attempt(&mut self, client: usize, attempt: u64) {
-        let Some(mut current) = self.clients[client].current else {
-            return;
-        };
-        if current.attempt == attempt {
-            current.may_be_applied = true;
-            self.clients[client].current = Some(current);
-            self.retry_or_give_up(client, current);
-        }
     }
 
     /// Schedules a retry at the same coordinator or another one, or gives the operation up.
     fn retry_or_give_up(&mut self, client: usize, mut current: CurrentOperation) {
-        if self.is_healed || current.tries >= 6 || self.chance(0.15) {
+        let age = self.queue.now() - self.ledger.operations[current.operation].invoked;
+        let is_late = self.retry_window().has_passed(age / MS);
+        if is_late || current.tries >= 6 || self.chance(0.15) {
             let ending = if current.may_be_applied {
                 ClientOutcome::Unknown
             } else {
@@ -371,8 +279,6 @@ impl Simulation {
                 owners[self.random.usize(..owners.len())]
             };
         }
-        // During the pause the client ignores late answers to the last attempt.
-        let attempt = current.attempt;
         self.clients[client].current = Some(current);
         let pause = if self.chance(0.8) {
             300 * MS
@@ -380,19 +286,7 @@ impl Simulation {
             4_000 * MS
         };
         let pause = self.up_to(pause);
-        self.queue
-            .after(pause, SimEvent::RetryStarts { client, attempt });
-    }
-
-    pub(crate) fn retry(&mut self, client: usize, attempt: u64) {
-        let is_current = |current: &CurrentOperation| current.attempt == attempt;
-        if self.clients[client]
-            .current
-            .as_ref()
-            .is_some_and(is_current)
-        {
-            self.send_attempt(client);
-        }
+        self.wake_after(Caller::Client(client), pause);
     }
 
     fn learn_read(
@@ -421,7 +315,7 @@ impl Simulation {
         done: WriteDone,
         tokens: Tokens,
     ) {
-        self.learn_written(client, current.operation, done.seen, tokens.session);
+        self.learn_written(client, current.operation, &done.seen, tokens.session);
         if self.chance(0.8) {
             let changes = self.ledger.operations[current.operation].changes.iter();
             let tokens = tokens.contexts.into_iter().chain(iter::repeat(Vec::new()));
@@ -441,11 +335,10 @@ impl Simulation {
         self.clients[client].current = None;
         let think = self.plan.think;
         let pause = self.up_to(2 * think);
-        self.queue
-            .after(pause, SimEvent::OperationStarts { client });
+        self.wake_after(Caller::Client(client), pause);
     }
 
-    /// Ends all current operations when the faults are healed. Their outcome stays unknown.
+    /// Ends all current operations at the end of the faults. Their outcome stays unknown.
     pub(crate) fn end_all_operations(&mut self) {
         for client in 0..self.clients.len() {
             if let Some(current) = self.clients[client].current {
@@ -453,20 +346,5 @@ impl Simulation {
                 self.end_operation(client, current.operation, ClientOutcome::Unknown);
             }
         }
-    }
-}
-
-/// Returns what a client has to know of an error in runs without the API: whether it concerns the
-/// session, and whether the write may have been applied.
-fn classify(error: OperationError) -> (FailureKind, bool) {
-    match error {
-        OperationError::SessionLost => (FailureKind::SessionLost, false),
-        OperationError::SessionBehind => (FailureKind::SessionBehind, false),
-        OperationError::Unknown
-        | OperationError::BelowQuorum { .. }
-        | OperationError::Refused(Refusal::Storage | Refusal::DiskFull) => {
-            (FailureKind::Unavailable, true)
-        }
-        _ => (FailureKind::Unavailable, false),
     }
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::ledger::Crash;
 use super::node::InFlight;
 use super::queue::{Instant, MS};
-use super::simulation::{InvariantViolation, SimEvent, Simulation, Step};
+use super::simulation::{SimEvent, Simulation, Step};
 use protocol::messages::Refusal;
 use protocol::replica::{Commit, Input, Output};
 use protocol::storage::Stage;
@@ -42,13 +42,13 @@ impl Simulation {
     }
 
     /// Handles all waiting inputs as one batch.
-    pub(crate) fn take_batch(&mut self, node: usize) -> Result<(), InvariantViolation> {
+    pub(crate) fn take_batch(&mut self, node: usize) {
         let process = self.nodes[node].process.as_mut();
         if let Some(synced) = process.and_then(|process| process.synced.take()) {
             let has_failed = synced.is_err();
             self.finish_sync(node, synced);
             if has_failed {
-                return Ok(());
+                return;
             }
         }
         let now = self.queue.now();
@@ -56,7 +56,7 @@ impl Simulation {
         let here = &mut self.nodes[node];
         let moment = here.moment(now);
         let Some(process) = &mut here.process else {
-            return Ok(());
+            return;
         };
         process.has_tick = false;
         let inputs = std::mem::take(&mut process.inbox);
@@ -69,7 +69,7 @@ impl Simulation {
             Ok(commit) => commit,
             Err(_unreadable) => {
                 self.handle_store_failure(node, Refusal::Storage);
-                return Ok(());
+                return;
             }
         };
         let expired = self.expired(node) - expired;
@@ -82,9 +82,9 @@ impl Simulation {
             sync,
             ..
         } = commit;
-        let (events, rows) = self.record_batch(node, &outputs, &changes)?;
-        self.observe_writes(node, &outputs, &known)?;
-        self.observe_deadlines(node, &outputs)?;
+        let (events, rows) = self.record_batch(node, &outputs, &changes);
+        self.observe_writes(node, &outputs, &known);
+        self.observe_deadlines(node, &outputs);
         let batch = changes;
         let in_flight = InFlight {
             batch,
@@ -98,7 +98,6 @@ impl Simulation {
             process.batch = Some(in_flight);
         }
         self.schedule_disk_step(node, Step::WriteBatch);
-        Ok(())
     }
 
     /// Returns the tickets of waiting writes of whose operation this node already holds events.
@@ -153,15 +152,15 @@ impl Simulation {
     }
 
     /// Releases the outputs of the batch, which is now as durable as promised.
-    pub(crate) fn release_batch(&mut self, node: usize) -> Result<(), InvariantViolation> {
+    pub(crate) fn release_batch(&mut self, node: usize) {
         let now = self.queue.now();
         let here = &mut self.nodes[node];
         let moment = here.moment(now);
         let Some(process) = &mut here.process else {
-            return Ok(());
+            return;
         };
         let Some(batch) = process.batch.take() else {
-            return Ok(());
+            return;
         };
         process.replica.handle_committed(moment.time, batch.barrier);
         let (rows, events) = (batch.rows.len(), batch.events.len());
@@ -172,14 +171,13 @@ impl Simulation {
         if batch.sync {
             self.begin_sync(node);
         }
-        self.observe_commit(node, &batch.events, &batch.rows)?;
-        self.observe_start(node)?;
+        self.observe_commit(node, &batch.events, &batch.rows);
+        self.observe_start(node);
         self.continue_committer(node);
         for output in batch.outputs {
             self.release_output(node, output);
         }
         self.schedule_timeout(node);
-        Ok(())
     }
 
     /// Begins to sync everything written so far, while the committer goes on. The disk does that at
@@ -229,9 +227,9 @@ impl Simulation {
         };
         process.batch = None;
         let outputs = process.replica.handle_failure(refusal, &here.engine);
-        let n = self.ring.layout().n();
-        let ring = self.rings.get(node).map_or(&self.ring, |here| &here.ring);
-        let owned = ring.vnodes_of(here.id, &[n]).len();
+        let state = process.stack.control.state();
+        let counts = state.map_or_else(Vec::new, |state| state.buckets.counts());
+        let owned = self.rings[node].ring.vnodes_of(here.id, &counts).len();
         let known = process.replica.owned();
         self.record_quarantines(node);
         if known < owned {
@@ -324,10 +322,10 @@ impl Simulation {
     }
 
     fn schedule_disk_step(&mut self, node: usize, step: Step) {
-        let delay = if self.is_healed {
-            MS
-        } else {
+        let delay = if self.has_faults() {
             self.plan.slow_disk
+        } else {
+            MS
         };
         let delay = self.up_to(delay);
         self.schedule_step(node, delay, step);

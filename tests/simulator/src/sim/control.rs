@@ -1,21 +1,24 @@
-//! Drives the [`Control`] machine of each node, in runs with the full stack: the nodes learn ring
-//! and buckets by their own exchange, and find out who is down by their own gossip.
+//! Drives the [`Control`] machine of each node: the nodes learn ring and buckets by their own
+//! exchange, and find out who is down by their own gossip.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use fastrand::Rng;
+
 use super::bits;
-use super::node::SimProcess;
+use super::buckets::program_buckets;
+use super::node::{SimNode, SimProcess};
 use super::operators::Command;
 use super::plan::Plan;
 use super::queue::{Instant, MS};
 use super::regions::zone_of;
+use super::requests::Pending;
 use super::simulation::{CLUSTER, SimEvent, Simulation, Step};
 use super::state_file::StateWriter;
-use super::strong_clients::BUCKET;
-use protocol::api::{ClientApi, NodeReport, ResponseFormat};
+use protocol::api::{ClientApi, NodeReport};
 use protocol::cluster::{
-    BucketProperties, BucketStamp, ClusterReply, ClusterRequest, ClusterState, Gate, Hello,
-    InitGate, InitMember, InitPlan, Secret,
+    Admitted, BucketStamp, ClusterReply, ClusterRequest, ClusterState, Gate, Hello, InitGate,
+    InitMember, InitPlan, Secret,
 };
 use protocol::control::{Call, Control, ControlSetup, Effect, LayoutJob, Notice, Update};
 use protocol::health::{Condition, Impairment};
@@ -24,20 +27,23 @@ use protocol::replica::Input;
 use protocol::time::Moment;
 use ring::change::Phase;
 use ring::gossip::{Delivery, GossipError};
-use ring::{Address, MemberName, MemberState, NodeId, ReplicaCount};
-use wire::Kind;
+use ring::{Address, MemberName, MemberState, NodeId};
 
 /// What a process has above its coordinator.
 #[derive(Debug)]
 pub(crate) struct Stack {
     pub(crate) control: Control,
     pub(crate) api: ClientApi,
-    /// How to answer the operations in flight, by their tickets.
-    pub(crate) formats: BTreeMap<u64, ResponseFormat>,
+    /// The operations in flight, by their tickets.
+    pub(crate) pending: BTreeMap<u64, Pending>,
     /// Who waits for an answer of the control machine, by ticket.
     pub(crate) askers: BTreeMap<u64, Asker>,
     pub(crate) writer: StateWriter,
-    instance: u64,
+    pub(crate) instance: u64,
+    /// The processes whose requests the replica serves.
+    pub(crate) admitted: Admitted,
+    /// The peers that the replica and the coordinator may call.
+    pub(crate) confirmed: BTreeSet<NodeId>,
     /// The peers that the process has a connection to.
     connected: BTreeSet<usize>,
     /// The members that it no longer dials.
@@ -83,53 +89,61 @@ enum Body {
     Gossip { instance: u64, bytes: Vec<u8> },
 }
 
-impl Simulation {
-    /// Gives a new process its control machine, which starts with what is on the disk.
-    pub(crate) fn start_control(&mut self, node: usize) {
-        let (instance, seed) = (self.random.u64(..), self.random.u64(..));
-        let here = &mut self.nodes[node];
+impl Stack {
+    /// Returns the machines of a new process, which start with what is on the disk.
+    pub(crate) fn new(plan: &Plan, here: &SimNode, now: Instant, random: &mut Rng) -> Self {
+        let instance = random.u64(..);
         let setup = ControlSetup {
             here: Hello {
                 cluster: CLUSTER,
                 node: here.id,
                 instance,
             },
-            member: member(&self.plan, here.id),
+            member: member(plan, here.id),
             http: None,
             stored: here.state_file.clone(),
             last_stamp: here.past.stamp,
-            seed,
+            seed: random.u64(..),
         };
-        let control = Control::new(here.moment(self.queue.now()), setup);
-        let stack = Stack {
+        let control = Control::new(here.moment(now), setup);
+        Self {
             control: control.expect("the state of a simulated cluster is small"),
             api: ClientApi::new(here.id),
-            formats: BTreeMap::new(),
+            pending: BTreeMap::new(),
             askers: BTreeMap::new(),
             writer: StateWriter::default(),
             instance,
+            admitted: Admitted::default(),
+            confirmed: BTreeSet::new(),
             connected: BTreeSet::new(),
             removed: BTreeSet::new(),
             calls: BTreeMap::new(),
             jobs: Vec::new(),
             wake_at: None,
-        };
-        if let Some(process) = &mut here.process {
-            process.stack = Some(Box::new(stack));
         }
-        self.drain_control(node);
     }
 
-    /// Returns the stack of a node, if it is running and has one.
+    pub(crate) fn is_connected(&self, peer: usize) -> bool {
+        self.connected.contains(&peer)
+    }
+}
+
+impl Simulation {
+    /// Returns the stack of a node, if it is running.
     pub(crate) fn stack(&self, node: usize) -> Option<&Stack> {
-        self.nodes[node].process.as_ref()?.stack.as_deref()
+        Some(&self.nodes[node].process.as_ref()?.stack)
     }
 
     pub(crate) fn stack_mut(&mut self, node: usize) -> Option<&mut Stack> {
-        self.nodes[node].process.as_mut()?.stack.as_deref_mut()
+        Some(&mut self.nodes[node].process.as_mut()?.stack)
     }
 
-    /// Hands an input to the control machine of a node, if it has one, and carries out the effects.
+    /// Returns the agreed state as a node knows it, if that is running and has one.
+    pub(crate) fn state_of(&self, node: usize) -> Option<&ClusterState> {
+        self.stack(node)?.control.state()
+    }
+
+    /// Hands an input to the control machine of a node, if it is running, and carries out the effects.
     pub(crate) fn drive(&mut self, node: usize, input: impl FnOnce(&mut Stack, Moment)) {
         let now = self.nodes[node].moment(self.queue.now());
         if let Some(stack) = self.stack_mut(node) {
@@ -140,9 +154,8 @@ impl Simulation {
 
     pub(crate) fn drain_control(&mut self, node: usize) {
         let now = self.nodes[node].moment(self.queue.now());
-        while let Some(process) = &mut self.nodes[node].process
-            && let Some(stack) = &mut process.stack
-        {
+        while let Some(process) = &mut self.nodes[node].process {
+            let stack = &mut process.stack;
             if let Some(effect) = stack.control.poll_effect(now) {
                 self.carry_out(node, effect);
             } else if let Some(ring) = stack.control.awaited_ring()
@@ -210,9 +223,7 @@ impl Simulation {
 
     fn apply_update(&mut self, node: usize, update: &Update) {
         let Some(SimProcess {
-            coordinator,
-            stack: Some(stack),
-            ..
+            coordinator, stack, ..
         }) = &mut self.nodes[node].process
         else {
             return;
@@ -229,12 +240,14 @@ impl Simulation {
             Update::Health(..) | Update::Serving(_) => {
                 self.trace.note(now, format_args!("n{node}: {update:?}"));
             }
-            Update::Cluster(_)
-            | Update::Hello { .. }
-            | Update::Admitted { .. }
-            | Update::Confirmed(..)
-            | Update::Obstacle(_)
-            | Update::Stop => {}
+            Update::Cluster(state) => self.observe_buckets(state),
+            Update::Admitted { peer, instance } => _ = stack.admitted.insert(*peer, *instance),
+            Update::Confirmed(peer, is_confirmed) => {
+                coordinator.handle_reachable(*peer, *is_confirmed);
+                stack.confirmed.remove(peer);
+                stack.confirmed.extend(is_confirmed.then_some(*peer));
+            }
+            Update::Hello { .. } | Update::Obstacle(_) | Update::Stop => {}
         }
     }
 
@@ -356,8 +369,10 @@ impl Simulation {
 
     /// Returns what a node reports of itself. Only its condition and its format matter to other
     /// nodes.
-    fn report(&self, node: usize) -> Option<NodeReport> {
+    pub(crate) fn report(&self, node: usize) -> Option<NodeReport> {
         let replica = &self.nodes[node].process.as_ref()?.replica;
+        let recovering = replica.recovering_votes();
+        let recovering = recovering.map(|id| (id, Impairment::RecoversVotes));
         let catching_up = replica.vnodes().filter(|vnode| vnode.is_catching_up());
         let catching_up = catching_up.map(|vnode| (vnode.id(), Impairment::CatchingUp));
         let damaged = replica
@@ -366,7 +381,7 @@ impl Simulation {
         let is_known = replica.vnodes().next().is_some();
         let condition = Condition {
             keeps_hints: !replica.hints().all(Hints::is_empty),
-            impaired: is_known.then(|| catching_up.chain(damaged).collect()),
+            impaired: is_known.then(|| recovering.chain(catching_up).chain(damaged).collect()),
             ..self.stack(node)?.control.condition()
         };
         Some(NodeReport {
@@ -447,39 +462,27 @@ impl Simulation {
     }
 }
 
-/// Returns the state of a cluster that was created with these owners, with a bucket of each kind.
-pub(crate) fn first_state(owners: &[NodeId], run: &Plan) -> ClusterState {
-    let n = ReplicaCount::DEFAULT;
+/// Returns the state of a cluster that the founders have formed, with the buckets of the programs.
+pub(crate) fn first_state(run: &Plan) -> ClusterState {
+    let founders = (1..).map(NodeId).take(run.founders);
     let plan = InitPlan {
         cluster: CLUSTER,
         secret: Secret::new([7; 16]),
-        members: owners.iter().map(|&id| member(run, id)).collect(),
+        members: founders.map(|id| member(run, id)).collect(),
         q_bits: bits(),
-        n,
+        n: run.n,
         gate: Some(InitGate::newest(false)),
     };
     let mut state = ClusterState::from_plan(&plan).expect("a valid plan");
     let stamp = BucketStamp {
         wall_ms: 0,
-        node: owners[0],
+        node: NodeId(1),
     };
-    let strong = run
-        .has_strong_keys
-        .then(|| (BUCKET.to_owned(), BucketProperties::strong(n)));
-    let others = run
-        .kinds
-        .iter()
-        .map(|&kind| (bucket_of(kind), BucketProperties::new(kind, n)));
-    for (name, properties) in others.chain(strong) {
+    for (name, properties) in program_buckets(run) {
         let created = state.buckets.create(&name, properties, stamp);
         created.expect("a valid bucket");
     }
     state
-}
-
-/// Returns the name of the bucket that holds the keys of a kind.
-pub(crate) fn bucket_of(kind: Kind) -> String {
-    format!("{kind:?}")
 }
 
 fn member(plan: &Plan, node: NodeId) -> InitMember {

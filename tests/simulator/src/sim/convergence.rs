@@ -1,12 +1,13 @@
 //! Heals all faults, and waits until the cluster has converged.
 
+use super::features::Feature;
 use super::queue::{Instant, SECOND};
-use super::simulation::{InvariantViolation, Simulation};
+use super::simulation::{RunPhase, Simulation};
 use super::trace::Trace;
 use crate::invariants::convergence::{
     is_converged, is_settled, no_expired_versions, no_tombstones,
 };
-use crate::invariants::{Observation, RestingNode};
+use crate::invariants::{Observation, RestingNode, Violation};
 use protocol::repair::hints::Hints;
 use store::Engine;
 
@@ -14,11 +15,12 @@ impl Simulation {
     /// Heals all links, disks and clocks, and ends the clients. A paused node still continues only
     /// at the end of its pause.
     pub(crate) fn heal(&mut self) {
-        self.is_healed = true;
+        self.phase = RunPhase::Healed;
         self.trace
             .note(self.queue.now(), format_args!("all faults are healed"));
         self.end_all_operations();
         self.cuts.clear();
+        self.notice_all_links();
         if let Some(wire) = &mut self.wire {
             wire.heal();
         }
@@ -29,16 +31,17 @@ impl Simulation {
     }
 
     /// Waits until replicas are equal and dotlogs are trimmed, and then checks all invariants.
-    pub(crate) fn wait_for_convergence(&mut self) -> Result<(), InvariantViolation> {
+    pub(crate) fn wait_for_convergence(&mut self) -> Result<(), Violation> {
         let healed_at = self.queue.now();
         let mut last = String::new();
         let (mut state, mut unchanged) = (0, 0);
-        let mut timeout = if self.plan.expires || self.plan.purges {
+        let has = |feature| self.plan.has(feature);
+        let mut timeout = if has(Feature::Expiry) || has(Feature::ShortRetryWindow) {
             TIMEOUT + LAST_EXPIRY
         } else {
             TIMEOUT
         };
-        let (mut to_lose, mut lost) = (self.plan.scrubs, 0);
+        let (mut to_lose, mut lost) = (has(Feature::Scrubs), 0);
         while self.queue.now() < healed_at + timeout {
             let next = self.queue.now() + SECOND;
             self.run_until(next)?;
@@ -56,18 +59,18 @@ impl Simulation {
                     }
                 }
                 Ok(()) if unchanged >= UNCHANGED_SECONDS => {
-                    self.check_scrubs(lost)?;
-                    return self.check_at_rest();
+                    self.check_scrubs(lost);
+                    self.ledger.check(&Observation::Converged(&self.resting()));
+                    return Ok(());
                 }
                 Ok(()) => "the state still changes".clone_into(&mut last),
                 Err(what) => last = what,
             }
         }
         let seconds = timeout / SECOND;
-        Err((
-            "convergence",
-            format!("{seconds} s after the last fault: {last}"),
-        ))
+        let what = format!("{seconds} s after the last fault: {last}");
+        self.ledger.violate("convergence", what);
+        Ok(())
     }
 
     /// Returns a hash of the clocks and the number of rows of all nodes.
@@ -119,14 +122,14 @@ impl Simulation {
         }
         is_converged(&resting, &self.ledger)?;
         self.are_dropped_rows_gone()?;
-        if self.plan.expires {
+        if self.plan.has(Feature::Expiry) && !self.plan.has_wrong_clocks() {
             for resting in &resting {
                 for vnode in resting.replica.vnodes() {
                     no_expired_versions(resting, vnode.id())?;
                 }
             }
         }
-        if self.plan.purges {
+        if self.plan.has(Feature::ShortRetryWindow) {
             resting.iter().try_for_each(no_tombstones)?;
         }
         if self.ledger.has_loss {
@@ -138,11 +141,6 @@ impl Simulation {
             }
         }
         Ok(())
-    }
-
-    fn check_at_rest(&mut self) -> Result<(), InvariantViolation> {
-        let resting = self.resting();
-        Self::check(&self.ledger, &Observation::Converged(&resting))
     }
 
     /// Returns the nodes that are running and have no batch in progress.
@@ -158,6 +156,7 @@ impl Simulation {
                 node,
                 replica: &process.replica,
                 source: &here.engine,
+                state: process.stack.control.state()?,
             })
         });
         resting.collect()
@@ -176,12 +175,11 @@ const UNCHANGED_SECONDS: u32 = 5;
 #[cfg(test)]
 mod tests {
     use super::{SECOND, Simulation, UNCHANGED_SECONDS};
-    use crate::sim::plan::Plan;
+    use crate::sim::{Features, Plan};
 
     #[test]
     fn a_cluster_does_not_count_as_converged_while_a_node_is_paused() {
-        let mut plan = Plan::of(1);
-        plan.faults.clear();
+        let mut plan = Plan::with(1, Features::default());
         plan.clients = 0;
         let mut simulation = Simulation::new(plan, None, false);
         let paused_until = 10 * SECOND;

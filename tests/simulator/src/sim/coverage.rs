@@ -4,11 +4,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use super::features::{EXCLUSIONS, Feature, Features};
 use protocol::messages::{Cursor, Page};
 
 /// The number of times that each path was taken.
 #[derive(Debug, Clone, Default)]
-pub struct Coverage(BTreeMap<&'static str, u64>);
+pub struct Coverage {
+    paths: BTreeMap<&'static str, u64>,
+    /// In how many runs two features have both taken effect.
+    pairs: BTreeMap<(Feature, Feature), u64>,
+}
 
 impl Coverage {
     /// Adds one to a count.
@@ -18,34 +23,81 @@ impl Coverage {
 
     /// Adds to a count.
     pub(crate) fn add(&mut self, what: &'static str, times: u64) {
-        *self.0.entry(what).or_default() += times;
+        *self.paths.entry(what).or_default() += times;
     }
 
     /// Adds the counts of another run.
     pub fn join(&mut self, other: &Self) {
-        for (&what, &times) in &other.0 {
+        for (&what, &times) in &other.paths {
             self.add(what, times);
         }
+        for (&pair, &times) in &other.pairs {
+            *self.pairs.entry(pair).or_default() += times;
+        }
+    }
+
+    /// Counts the pairs among the features of one run that have taken effect.
+    pub(crate) fn count_pairs(&mut self, drawn: Features) {
+        let has_effect = |it: &Feature| it.witness().is_none_or(|path| self.of(path) > 0);
+        let features: Vec<Feature> = drawn.iter().filter(has_effect).collect();
+        for (at, &one) in features.iter().enumerate() {
+            for &other in &features[..=at] {
+                self.pairs.insert((one, other), 1);
+            }
+        }
+    }
+
+    /// Returns the pairs of features that may run together, and never have.
+    #[must_use]
+    pub fn unmet_pairs(&self) -> Vec<(Feature, Feature)> {
+        let earlier = |one| Feature::all().take_while(move |&it| it < one);
+        let pairs = Feature::all().flat_map(|one| earlier(one).map(move |other| (one, other)));
+        pairs
+            .filter(|pair| !self.pairs.contains_key(pair) && !is_excluded(*pair))
+            .collect()
+    }
+
+    /// Returns those of these paths that no run has taken.
+    #[must_use]
+    pub fn unreached<'a>(&self, paths: &[&'a str]) -> Vec<&'a str> {
+        let paths = paths.iter().copied();
+        paths.filter(|path| self.of(path) == 0).collect()
+    }
+
+    /// Returns the table of how often each pair of features has met, in blocks of some columns.
+    #[must_use]
+    pub fn table_of_pairs(&self) -> String {
+        let all: Vec<_> = Feature::all().enumerate().collect();
+        let mut lines = Vec::new();
+        for columns in all.chunks(14) {
+            let numbers = columns.iter().map(|(number, _)| format!("{number:>6}"));
+            lines.push(format!("\n{:21}{}", "", numbers.collect::<String>()));
+            for &(number, one) in &all[columns[0].0..] {
+                let cells = columns.iter().take_while(|(_, other)| *other <= one);
+                let cells = cells.map(|&(_, other)| match self.pairs.get(&(one, other)) {
+                    None if is_excluded((one, other)) => format!("{:>6}", "-"),
+                    times => format!("{:>6}", times.unwrap_or(&0)),
+                });
+                let name = format!("{one:?}");
+                lines.push(format!(
+                    "{number:>2} {name:18}{}",
+                    cells.collect::<String>()
+                ));
+            }
+        }
+        lines.join("\n")
     }
 
     /// Returns the count of a path.
     #[must_use]
     pub fn of(&self, what: &str) -> u64 {
-        self.0.get(what).copied().unwrap_or(0)
+        self.paths.get(what).copied().unwrap_or(0)
     }
+}
 
-    /// Checks that every path was taken at least once.
-    ///
-    /// # Panics
-    /// If one was not.
-    pub fn assert_has(&self, paths: &[&str]) {
-        let is_missing = |path: &&&str| self.of(path) == 0;
-        let missing: Vec<_> = paths.iter().filter(is_missing).collect();
-        assert!(
-            missing.is_empty(),
-            "no run took these paths: {missing:?}\n{self}"
-        );
-    }
+fn is_excluded((one, other): (Feature, Feature)) -> bool {
+    let mut pairs = EXCLUSIONS.iter();
+    pairs.any(|&(a, b, _)| (a, b) == (one, other) || (b, a) == (one, other))
 }
 
 /// Recognises full syncs that went on after a restart of their receiver.
@@ -71,7 +123,7 @@ impl FullSyncs {
 
 impl fmt::Display for Coverage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (what, times) in &self.0 {
+        for (what, times) in &self.paths {
             writeln!(f, "  {times:>9}  {what}")?;
         }
         Ok(())

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use super::bits;
-use super::simulation::{InvariantViolation, Simulation};
+use super::simulation::Simulation;
 use crdt::Clock;
 use crdt::kinds::Leaf;
 use protocol::keys::{RowKey, checkpoint_key, damaged_key, data_range, vnode_end, vnode_prefix};
@@ -22,7 +22,7 @@ impl Simulation {
     /// repaired.
     pub(crate) fn flip_bit(&mut self, node: usize) {
         let vnodes = self.vnodes_of(node);
-        if vnodes.is_empty() || self.is_any_row_damaged() {
+        if vnodes.is_empty() || self.removing.is_some() || self.is_any_row_damaged() {
             return;
         }
         let id = vnodes[self.random.usize(..vnodes.len())];
@@ -37,6 +37,7 @@ impl Simulation {
         batch.put(Table::Data, &key[..], stored);
         if self.nodes[node].engine.write(&batch).is_ok() {
             self.coverage.count("a row was damaged");
+            self.nodes[node].flipped = Some(id);
             let (now, key) = (self.queue.now(), key.escape_ascii());
             self.trace
                 .note(now, format_args!("n{node}: flipped a bit of {key}"));
@@ -45,25 +46,18 @@ impl Simulation {
 
     /// Returns whether any node stores a damaged row, or has a vnode in quarantine.
     pub(crate) fn is_any_row_damaged(&self) -> bool {
-        // Without flipped bits only vnodes that are being dropped have marks.
-        self.rings.is_empty()
-            && (0..self.nodes.len()).any(|node| {
-                let process = self.nodes[node].process.as_ref();
-                let quarantined = process.is_some_and(|p| p.replica.quarantined().count() > 0);
-                quarantined || self.is_damaged(node)
-            })
+        (0..self.nodes.len()).any(|node| self.is_damaged(node))
     }
 
     fn is_damaged(&self, node: usize) -> bool {
-        let counts = [self.ring.layout().n()];
-        let owned = self.ring.vnodes_of(self.nodes[node].id, &counts);
-        let mut damaged = owned.into_iter().filter(|&id| {
-            let disk = &self.nodes[node].engine;
-            let is_marked = disk.get(Table::Meta, &damaged_key(id));
+        let here = &self.nodes[node];
+        here.flipped.is_some_and(|id| {
+            let mut replicas = here.process.iter().map(|process| &process.replica);
             let mut rows = self.rows_of(node, id).into_iter();
-            !matches!(is_marked, Ok(None)) || rows.any(|(key, row)| decode_row(&key, &row).is_err())
-        });
-        damaged.next().is_some()
+            replicas.any(|replica| replica.quarantined().count() > 0)
+                || !matches!(here.engine.get(Table::Meta, &damaged_key(id)), Ok(None))
+                || rows.any(|(key, row)| decode_row(&key, &row).is_err())
+        })
     }
 
     /// Records vnodes that a node has put into quarantine, restarted, or failed to read. A
@@ -110,12 +104,15 @@ impl Simulation {
         let node = self.random.usize(..self.nodes.len());
         let mut rows = Vec::new();
         for id in self.vnodes_of(node) {
-            if self.does_log(node, id) {
+            let is_alone = self.rings[node].ring.all_owners(id.n, id.partition).len() == 1;
+            if is_alone || self.is_removed(node) || self.does_log(node, id) {
                 continue;
             }
             rows.extend(self.rows_of(node, id).into_iter().filter_map(|(key, row)| {
                 let row = decode_row(&key, &row).ok()?;
-                let is_clear = RowKey::decode(&key).ok()?.leaf() == Leaf::Cleared;
+                let of = RowKey::decode(&key).ok()?;
+                self.ledger.subject_of(&of.prefix())?;
+                let is_clear = of.leaf() == Leaf::Cleared;
                 let mut versions = row.versions().values();
                 let is_permanent = versions.all(|version| version.expires_ms.is_none());
                 let count = u64::try_from(row.versions().len()).unwrap_or(u64::MAX);
@@ -151,7 +148,7 @@ impl Simulation {
 
     /// Checks that scrubs have restored exactly the `lost` versions, and found no difference that
     /// they could not decide.
-    pub(crate) fn check_scrubs(&mut self, lost: u64) -> Result<(), InvariantViolation> {
+    pub(crate) fn check_scrubs(&mut self, lost: u64) {
         let processes = self.nodes.iter().filter_map(|node| node.process.as_ref());
         let counts = processes.flat_map(|process| process.replica.scrub_counts());
         let counts: Vec<ScrubCounts> = counts.collect();
@@ -160,9 +157,8 @@ impl Simulation {
         self.coverage.add("a lost version was restored", restored);
         if restored != lost || alarms > 0 {
             let what = format!("{lost} versions were lost, {restored} restored, {alarms} alarms");
-            return Err(("scrub", what));
+            self.ledger.violate("convergence", what);
         }
-        Ok(())
     }
 
     fn vnodes_of(&self, node: usize) -> Vec<VnodeId> {
@@ -195,12 +191,12 @@ impl Simulation {
         if settled == Clock::default() {
             return false;
         }
-        let owners = self.ring.owners(id.n, id.partition);
-        let mut others = owners
-            .iter()
-            .flat_map(|list| list.iter())
-            .map(|owner| self.index_of(owner))
-            .filter(|&other| other != node);
+        let owners = self.rings[node].ring.all_owners(id.n, id.partition);
+        if owners.len() == 1 {
+            return false;
+        }
+        let owners = owners.into_iter().map(|owner| self.index_of(owner));
+        let mut others = owners.filter(|&other| other != node);
         others.all(|other| {
             let process = self.nodes[other].process.as_ref();
             let vnode = process.and_then(|process| process.replica.vnode(id));

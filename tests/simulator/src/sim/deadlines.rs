@@ -4,7 +4,7 @@
 //! was in transit. That of a client's request runs from when the client sent it.
 
 use super::queue::Instant;
-use super::simulation::{InvariantViolation, Simulation};
+use super::simulation::Simulation;
 use crate::invariants::Observation;
 use protocol::messages::PeerReply;
 use protocol::replica::Output;
@@ -25,11 +25,7 @@ impl Simulation {
     }
 
     /// Compares the work of a batch with the deadlines of its callers.
-    pub(crate) fn observe_deadlines(
-        &mut self,
-        node: usize,
-        outputs: &[Output],
-    ) -> Result<(), InvariantViolation> {
+    pub(crate) fn observe_deadlines(&mut self, node: usize, outputs: &[Output]) {
         let at = self.queue.now();
         for output in outputs {
             let (what, until) = match output {
@@ -55,9 +51,8 @@ impl Simulation {
                 at,
                 until,
             };
-            Self::check(&self.ledger, &executed)?;
+            self.ledger.check(&executed);
         }
-        Ok(())
     }
 
     fn order_until(&self, ticket: u64) -> Option<Instant> {

@@ -2,20 +2,21 @@
 
 use bytes::Bytes;
 
-use super::N;
-use super::ledger::{KeyChange, SimOperation};
+use super::features::Feature;
+use super::ledger::{KeyChange, SimOperation, TestKey};
 use super::simulation::Simulation;
 use crdt::OpId;
 use crdt::kinds::map::Path;
 use crdt::kinds::rules::Update;
 use crdt::kinds::{Leaf, hll};
+use protocol::quorum::majority;
 use protocol::vnode::{Action, FieldEdit};
-use wire::{Durability, Kind};
+use wire::{Durability, Kind, Mutation};
 
 impl Simulation {
-    /// Returns a random operation for a client.
-    pub(crate) fn generate_operation(&mut self, client: usize) -> SimOperation {
-        let (subject, reads) = self.choose_subject();
+    /// Returns a random operation for a client, if a node knows a bucket.
+    pub(crate) fn generate_operation(&mut self, client: usize) -> Option<SimOperation> {
+        let (subject, reads) = self.choose_subject()?;
         self.clients[client].sequence += 1;
         let id = OpId {
             client: self.clients[client].id,
@@ -24,40 +25,33 @@ impl Simulation {
         let mut changes = Vec::new();
         if !self.chance(reads) {
             changes.extend(self.change(client, subject, id));
-            if self.plan.batches && self.chance(0.2) {
+            if self.plan.has(Feature::Batches) && self.chance(0.2) {
                 changes.extend(self.change_other_key(client, subject, id));
             }
         }
-        let has_ttl = self.plan.expires && self.chance(0.3) && can_expire(&changes);
+        let has_ttl = self.plan.has(Feature::Expiry) && self.chance(0.3);
+        let has_ttl = has_ttl && self.can_expire(&changes);
         let ttl_ms = has_ttl.then(|| self.random.u64(500..=20_000));
+        let is_monotonic = self.is_monotonic(changes.is_empty(), id.sequence);
+        let TestKey { kind, vnode, .. } = self.ledger.subjects[subject];
         let quorum = match self.random.u32(..10) {
-            0..2 => 1,
-            2..9 => 2,
-            _ => 3,
+            0..2 if !is_monotonic => 1,
+            0..9 => u8::try_from(majority(vnode.n.into())).unwrap_or(u8::MAX),
+            _ => vnode.n.into(),
         };
         let scope = self.choose_scope();
-        let may_be_sloppy = self.plan.sloppy_writes
-            && self.nodes.len() > N
+        let may_be_sloppy = self.plan.has(Feature::SloppyWrites)
             && !changes.is_empty()
-            && scope.is_local();
-        let min_owners = if may_be_sloppy && self.chance(0.6) {
-            Some(self.random.u8(0..=1))
-        } else {
-            None
-        };
+            && scope.is_local()
+            && kind != Kind::BoundedCounter;
+        let min_owners = (may_be_sloppy && self.chance(0.6)).then(|| self.random.u8(0..=1));
         let durability = match self.random.u32(..10) {
+            _ if is_monotonic => Durability::Wal,
             0..2 => Durability::Memory,
             2..7 => Durability::Wal,
             _ => Durability::Synced,
         };
-        let is_monotonic = self.is_monotonic(changes.is_empty(), id.sequence);
-        let (quorum, durability) = if is_monotonic {
-            (quorum.max(2), durability.max(Durability::Wal))
-        } else {
-            (quorum, durability)
-        };
-        let invoked = self.queue.now();
-        let mut operation = SimOperation {
+        Some(SimOperation {
             id,
             subject,
             changes,
@@ -67,27 +61,28 @@ impl Simulation {
             min_owners,
             durability,
             is_monotonic,
-            invoked,
+            invoked: self.queue.now(),
             ended: None,
-        };
-        if self.plan.full_stack {
-            self.fit_to_api(&mut operation);
-        }
-        operation
+        })
     }
 
-    /// Returns a change to another key of the same partition, for the same atomic batch.
+    /// Returns whether all changes accept a time to live.
+    fn can_expire(&self, changes: &[KeyChange]) -> bool {
+        let mut edits = changes.iter().flat_map(|change| self.edits(change));
+        edits.all(|edit| {
+            let adds = matches!(
+                edit.mutation,
+                Mutation::Put(_) | Mutation::Add(_) | Mutation::Insert { .. }
+            );
+            adds && edit.kind.takes_ttl()
+        })
+    }
+
+    /// Returns a change to another key with the same partition key, for the same atomic batch.
     fn change_other_key(&mut self, client: usize, subject: usize, id: OpId) -> Option<KeyChange> {
         let subjects = &self.ledger.subjects;
-        let other = if self.plan.full_stack {
-            let place = |it: usize| (subjects[it].kind, &subjects[it].key.partition);
-            (0..subjects.len()).find(|&it| it != subject && place(it) == place(subject))?
-        } else {
-            self.random.usize(..subjects.len())
-        };
-        if other == subject || subjects[other].vnode != subjects[subject].vnode {
-            return None;
-        }
+        let place = |it: usize| (subjects[it].generation, &subjects[it].key.partition);
+        let other = (0..subjects.len()).find(|&it| it != subject && place(it) == place(subject))?;
         self.change(client, other, id)
     }
 
@@ -178,12 +173,11 @@ impl Simulation {
                 places.truncate(2);
                 Action::each(Leaf::Item, places, &Update::Insert(name))
             }
-            Kind::List if self.plan.full_stack => Action::each(
+            Kind::List => Action::each(
                 Leaf::Item,
                 vec![self.position(subject, at)?],
                 &Update::Remove,
             ),
-            Kind::List => Action::each(Leaf::Item, elements(self), &Update::Remove),
             Kind::Map => removal(&[]).action,
             // Bounded counters have their own model in `tests/bounded.rs`.
             Kind::BoundedCounter => return None,
@@ -237,19 +231,6 @@ impl Simulation {
         names.truncate(self.random.usize(1..=3));
         names.into_iter().map(Bytes::from).collect()
     }
-}
-
-/// Returns whether all changes accept a time to live. Numbers do not: their sum would be lost with
-/// the last version.
-fn can_expire(changes: &[KeyChange]) -> bool {
-    let mut edits = changes.iter().flat_map(|key_change| &key_change.edits);
-    edits.all(|edit| match &edit.action {
-        Action::Put(_) => true,
-        Action::Update(_, updates) => updates.iter().all(|(_, update)| {
-            matches!(update, Update::Assign(_) | Update::Add | Update::Insert(_))
-        }),
-        Action::Increment(_) | Action::Bounded(_) | Action::Clear(_) => false,
-    })
 }
 
 /// Returns the kind of a field of the maps. `None` for a key itself.

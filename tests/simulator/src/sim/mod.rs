@@ -52,7 +52,7 @@
 //! Method: TigerBeetle's VOPR and FoundationDB's simulation (Zhou et al., SIGMOD'21).
 
 mod api;
-mod attempts;
+mod buckets;
 mod clients;
 mod committer;
 mod control;
@@ -61,8 +61,9 @@ mod coverage;
 mod damage;
 mod deadlines;
 pub mod disk;
-mod drops;
+mod features;
 mod generator;
+mod leases;
 pub(crate) mod ledger;
 pub(crate) mod monotonic;
 mod nemesis;
@@ -76,11 +77,13 @@ pub(crate) mod queue;
 mod record;
 pub(crate) mod regions;
 pub(crate) mod replicas;
+mod requests;
 mod seed_runner;
 pub(crate) mod sessions;
 mod simulation;
+mod snapshots;
 mod state_file;
-mod strong_clients;
+pub(crate) mod strong_clients;
 mod summaries;
 mod trace;
 mod trims;
@@ -91,14 +94,12 @@ mod wire;
 use std::fmt;
 
 pub use coverage::{Coverage, SOMETIMES};
+pub use features::{Feature, Features};
 pub use plan::Plan;
 use ring::QBits;
 pub use seed_runner::SeedRunner;
 use simulation::Simulation;
 pub use wire::{LinkFaults, Wire, WireEvent, WireEventKind};
-
-/// How many owners each key has.
-pub(crate) const N: usize = 3;
 
 /// Two partitions, so that some nodes have several vnodes and others only one.
 pub(crate) fn bits() -> QBits {
@@ -147,22 +148,9 @@ impl fmt::Display for RunFailure {
             at % 1_000_000
         )?;
         writeln!(f, "  plan: {plan}")?;
-        let variable = if plan.regions.count > 1 {
-            "STARLING_REGION_SEED"
-        } else if plan.watch_keep.is_some() {
-            "STARLING_WATCH_SEED"
-        } else if plan.has_strong_keys {
-            "STARLING_STRONG_SEED"
-        } else if plan.is_long_lived {
-            "STARLING_LIFE_SEED"
-        } else if plan.over_wire {
-            "STARLING_WIRE_SEED"
-        } else if plan.changes_ring {
-            "STARLING_RING_SEED"
-        } else if plan.full_stack {
-            "STARLING_FULL_SEED"
-        } else {
-            "STARLING_SEED"
+        let variable = match plan.over_wire {
+            true => "STARLING_WIRE_SEED",
+            false => "STARLING_SEED",
         };
         write!(
             f,
@@ -176,60 +164,12 @@ impl fmt::Display for RunFailure {
 /// How a run ended.
 pub type RunResult = Result<Report, Box<RunFailure>>;
 
-/// Runs one seed. Records a log if `verbose` is set, which is part of a failure.
+/// Runs a plan. Records a log if `verbose` is set, which is part of a failure.
 ///
 /// # Errors
 /// If an invariant is violated.
-pub fn run(seed: u64, verbose: bool) -> RunResult {
-    Simulation::new(Plan::of(seed), None, verbose).run()
-}
-
-/// Runs one seed with the full stack and a stable ring. Records a log if `verbose` is set.
-///
-/// # Errors
-/// If an invariant is violated.
-pub fn run_full_stack(seed: u64, verbose: bool) -> RunResult {
-    Simulation::new(Plan::with_full_stack(seed), None, verbose).run()
-}
-
-/// Runs one seed with the full stack and changes of the ring. Records a log if `verbose` is set.
-///
-/// # Errors
-/// If an invariant is violated.
-pub fn run_changing(seed: u64, verbose: bool) -> RunResult {
-    Simulation::new(Plan::changing(seed), None, verbose).run()
-}
-
-/// Runs one seed of a cluster that ages quickly. Records a log if `verbose` is set.
-///
-/// # Errors
-/// If an invariant is violated.
-pub fn run_long_lived(seed: u64, verbose: bool) -> RunResult {
-    Simulation::new(Plan::long_lived(seed), None, verbose).run()
-}
-
-/// Runs one seed with strong keys and leases. Records a log if `verbose` is set.
-///
-/// # Errors
-/// If an invariant is violated.
-pub fn run_with_strong_keys(seed: u64, verbose: bool) -> RunResult {
-    Simulation::new(Plan::with_strong_keys(seed), None, verbose).run()
-}
-
-/// Runs one seed with watchers. Records a log if `verbose` is set.
-///
-/// # Errors
-/// If an invariant is violated.
-pub fn run_with_watchers(seed: u64, verbose: bool) -> RunResult {
-    Simulation::new(Plan::with_watchers(seed), None, verbose).run()
-}
-
-/// Runs one seed with several regions. Records a log if `verbose` is set.
-///
-/// # Errors
-/// If an invariant is violated.
-pub fn run_with_regions(seed: u64, verbose: bool) -> RunResult {
-    Simulation::new(regions::plan_with_regions(seed), None, verbose).run()
+pub fn run(plan: Plan, verbose: bool) -> RunResult {
+    Simulation::new(plan, None, verbose).run()
 }
 
 /// Runs a plan over real connections. Records a log if `verbose` is set.

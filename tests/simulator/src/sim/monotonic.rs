@@ -3,7 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use super::attempts::Attempt;
+use super::clients::Attempt;
+use super::features::Feature;
 use super::ledger::TestKey;
 use super::queue::Instant;
 use super::simulation::Simulation;
@@ -62,19 +63,19 @@ impl DurableRead {
 impl Simulation {
     /// Chooses a key, and the probability of reading it. Monotonic reads mostly use the key of the
     /// last operation, so that they follow each other and the writes of that key closely.
-    pub(crate) fn choose_subject(&mut self) -> (usize, f64) {
-        let any = self.random.usize(..self.ledger.subjects.len());
-        if !self.plan.monotonic {
-            return (any, 0.35);
+    pub(crate) fn choose_subject(&mut self) -> Option<(usize, f64)> {
+        let any = self.random_subject()?;
+        if !self.plan.has(Feature::MonotonicReads) {
+            return Some((any, 0.35));
         }
         let last = self.ledger.operations.last().map(|last| last.subject);
         let same = last.filter(|_| self.chance(0.7));
-        (same.unwrap_or(any), 0.6)
+        Some((same.unwrap_or(any), 0.6))
     }
 
     /// Returns whether an operation is a monotonic read.
     pub(crate) fn is_monotonic(&self, is_read: bool, sequence: u64) -> bool {
-        self.plan.monotonic && is_read && !sequence.is_multiple_of(4)
+        self.plan.has(Feature::MonotonicReads) && is_read && !sequence.is_multiple_of(4)
     }
 
     /// Records the promise of a node that has answered a durable read.

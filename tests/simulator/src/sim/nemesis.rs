@@ -1,83 +1,101 @@
 //! The nemesis: injects faults into links, processes, machines, disks and clocks.
 
-use super::N;
+use super::control::Stack;
 use super::disk::Image;
+use super::features::Feature;
 use super::ledger::Crash;
-use super::node::Backup;
-use super::plan::FaultKind;
+use super::node::DiskCopy;
 use super::queue::{Instant, MS, SECOND};
-use super::simulation::{SimEvent, Simulation, Step};
+use super::simulation::{SimEvent, Simulation};
 use protocol::replica::Past;
 use protocol::vnode::{forget_votes, mark_all_catching_up};
 use store::{Engine, Fault, MemoryEngine};
 use wire::Durability;
 
 impl Simulation {
-    /// Injects a fault, and schedules the next one of its kind.
-    pub(crate) fn inject_fault(&mut self, fault: FaultKind, mean: Instant) {
-        if self.is_healed {
+    /// Injects a fault or lets an operator act, and schedules the next time.
+    pub(crate) fn recur(&mut self, feature: Feature, mean: Instant) {
+        if !self.has_faults() {
             return;
         }
         let pause = mean / 4 + self.up_to(mean + mean / 2);
-        self.queue
-            .after(pause, SimEvent::FaultStarts { fault, mean });
+        self.queue.after(pause, SimEvent::Recurs { feature, mean });
         let node = self.random.usize(..self.nodes.len());
         let now = self.queue.now();
-        self.trace.note(now, format_args!("{fault:?} at n{node}"));
-        match fault {
-            FaultKind::Cut => self.cut_one_way(node),
-            FaultKind::Isolate => self.isolate(node),
-            FaultKind::CutRegion => self.cut_region(node),
-            FaultKind::ProcessCrash => self.crash(node, Crash::Process),
-            FaultKind::MachineCrash => self.crash(node, Crash::Machine),
-            // The only intact copy of data that is damaged elsewhere may be on this disk.
-            FaultKind::Wipe | FaultKind::Restore if self.is_any_row_damaged() => {}
-            FaultKind::Wipe if self.has_only_state_file(node) => {}
-            FaultKind::Wipe | FaultKind::Restore if !self.may_lose_votes(node) => {}
-            FaultKind::Wipe => self.replace_disk(node, None),
-            FaultKind::Restore => {
-                let backups = self.nodes[node].backups.len();
-                if backups > 0 {
-                    let backup = self.nodes[node].backups[self.random.usize(..backups)].clone();
-                    self.replace_disk(node, Some(&backup));
+        self.trace.note(now, format_args!("{feature:?} at n{node}"));
+        match feature {
+            Feature::Cuts => self.cut_one_way(node),
+            Feature::LongCuts => self.cut_for_long(node),
+            Feature::Isolation if self.plan.regions > 1 && self.random.bool() => {
+                self.cut_region(node);
+            }
+            Feature::Isolation => self.isolate(node),
+            Feature::ProcessCrashes => self.crash(node, Crash::Process),
+            Feature::MachineCrashes => self.crash(node, Crash::Machine),
+            Feature::Wipes if self.may_lose_disk(node) => self.replace_disk(node, None),
+            Feature::OldDisks if self.may_lose_disk(node) => {
+                if let Some(copy) = self.random.choice(&self.nodes[node].copies).cloned() {
+                    self.replace_disk(node, Some(&copy));
                 }
             }
-            FaultKind::Pause => {
-                let pause = if self.chance(0.7) { SECOND } else { 8 * SECOND };
-                let pause = self.up_to(pause);
-                self.nodes[node].paused_until = now + pause;
-                if let Some(wire) = &mut self.wire {
-                    wire.pause(node, now + pause);
-                }
-                self.coverage.count("a node was paused");
+            Feature::Wipes | Feature::OldDisks => {}
+            Feature::Pauses => self.pause(node),
+            Feature::ClockJumps => self.jump_clock(node),
+            Feature::WrongClocks => {
+                self.nodes[node].wall_ahead = self.random.i64(-HOURS_MS..=HOURS_MS);
+                self.coverage.count("a wall clock was wrong by hours");
             }
-            FaultKind::WallStep => {
-                // Retries and expiry rely on the median of all wall clocks, so most clocks must be
-                // right.
-                let mut others = (0..self.nodes.len()).filter(|&other| other != node);
-                let are_right = others.all(|o| self.nodes[o].wall_ahead.abs() <= MINUTES_MS);
-                let is_far = are_right && self.chance(0.5);
-                let farthest = if is_far { DAY_MS } else { MINUTES_MS };
-                // A clock never goes back beyond the last stamp of its node, except on a new disk.
-                let step = self.random.i64(-MINUTES_MS..=farthest);
-                self.nodes[node].wall_ahead = step;
-                self.coverage.count("a wall clock jumped");
-            }
-            FaultKind::StoreFault => self.inject_store_fault(node),
-            FaultKind::FlipBit => self.flip_bit(node),
-            FaultKind::ChangeRole => self.change_role(),
-            FaultKind::Operate => self.operate(node),
-            FaultKind::ChangeBucket => self.change_scratch_bucket(node),
+            Feature::StoreFaults => self.inject_store_fault(node),
+            Feature::FlippedBits => self.flip_bit(node),
+            Feature::RingChanges => self.change_role(),
+            Feature::Commands => self.operate(node),
+            Feature::Drops => self.delete_bucket(node),
+            other => unreachable!("{other:?} does not recur"),
         }
     }
 
     /// Returns whether this kind of fault can happen now.
-    pub(crate) fn is_exposed_to(&self, fault: FaultKind) -> bool {
-        !self.is_healed && self.plan.faults.iter().any(|(kind, _)| *kind == fault)
+    pub(crate) fn is_exposed_to(&self, fault: Feature) -> bool {
+        self.has_faults() && self.plan.has(fault)
+    }
+
+    fn pause(&mut self, node: usize) {
+        let longest = if self.chance(0.7) { SECOND } else { 8 * SECOND };
+        let until = self.queue.now() + self.up_to(longest);
+        self.nodes[node].paused_until = until;
+        if let Some(wire) = &mut self.wire {
+            wire.pause(node, until);
+        }
+        self.coverage.count("a node was paused");
+    }
+
+    /// Sets a wall clock wrong by minutes, or by up to a day while all others are about right.
+    fn jump_clock(&mut self, node: usize) {
+        let mut others = (0..self.nodes.len()).filter(|&other| other != node);
+        let are_right = others.all(|o| self.nodes[o].wall_ahead.abs() <= MINUTES_MS);
+        let is_far = are_right && self.chance(0.5);
+        let farthest = if is_far { DAY_MS } else { MINUTES_MS };
+        self.nodes[node].wall_ahead = self.random.i64(-MINUTES_MS..=farthest);
+        self.coverage.count("a wall clock jumped");
+    }
+
+    /// Returns a node other than this one.
+    pub(super) fn another_node(&mut self, node: usize) -> usize {
+        (node + self.random.usize(1..self.nodes.len())) % self.nodes.len()
+    }
+
+    fn cut_for_long(&mut self, one: usize) {
+        let (other, duration) = (
+            self.another_node(one),
+            10 * SECOND + self.up_to(50 * SECOND),
+        );
+        self.coverage.count("a link was cut for long");
+        self.cut(one, other, duration);
+        self.cut(other, one, duration);
     }
 
     fn cut_one_way(&mut self, from: usize) {
-        let to = (from + self.random.usize(1..self.nodes.len())) % self.nodes.len();
+        let to = self.another_node(from);
         let duration = self.up_to(6 * SECOND);
         self.cut(from, to, duration);
     }
@@ -87,7 +105,7 @@ impl Simulation {
         for other in (0..self.nodes.len()).filter(|&other| other != node) {
             self.cut(node, other, duration);
             self.cut(other, node, duration);
-            if self.plan.sloppy_writes && self.nodes.len() > N {
+            if self.plan.has(Feature::SloppyWrites) {
                 // A node acts as a stand-in only while it considers the owners unreachable.
                 let (peer, end) = (other, duration + 2 * MS);
                 self.schedule_reachability(node, MS, peer, false);
@@ -159,19 +177,21 @@ impl Simulation {
             .add("an acknowledged write was lost as its level allows", lost);
     }
 
-    /// Returns whether the cluster would cease to exist without the disk of this node.
-    fn has_only_state_file(&self, node: usize) -> bool {
+    /// Returns whether the cluster survives the loss of a disk now.
+    pub(super) fn may_lose_disk(&mut self, node: usize) -> bool {
         let mut others = (0..self.nodes.len()).filter(|&it| it != node && !self.is_removed(it));
-        self.plan.full_stack && others.all(|other| self.nodes[other].state_file.is_none())
+        let has_other_state = others.any(|other| self.nodes[other].state_file.is_some());
+        // The only intact copy of data that is damaged elsewhere may be on this disk.
+        has_other_state && !self.is_any_row_damaged() && self.may_lose_votes(node)
     }
 
     /// Crashes the machine and replaces its disk by an empty one or an older copy.
-    fn replace_disk(&mut self, node: usize, backup: Option<&Backup>) {
+    fn replace_disk(&mut self, node: usize, copy: Option<&DiskCopy>) {
         if self.nodes[node].process.is_none() {
             return;
         }
-        let has_lost_data = backup.is_none() || self.plan.restores_known;
-        let engine = match backup.map(|backup| backup.image.restore()) {
+        let has_lost_data = copy.is_none() || !self.plan.has(Feature::UnnoticedOldDisks);
+        let engine = match copy.map(|copy| copy.image.restore()) {
             None => {
                 self.coverage.count("a disk was wiped");
                 MemoryEngine::new()
@@ -182,7 +202,7 @@ impl Simulation {
             }
             Some(Err(_)) => return,
         };
-        if self.plan.has_strong_keys {
+        if self.plan.has_votes() {
             engine
                 .write(&forget_votes(&engine).expect("a new disk has no faults"))
                 .expect("a new disk has no faults");
@@ -190,21 +210,21 @@ impl Simulation {
                 .barrier(Durability::Synced)
                 .expect("a new disk has no faults");
         }
-        if self.plan.purges {
+        if self.plan.has(Feature::ShortRetryWindow) {
             // A backup from before a loss may have a proposal that no purge has heard of.
-            self.nodes[node].backups.clear();
+            self.nodes[node].copies.clear();
         }
-        self.ledger.has_loss = true;
+        (self.ledger.has_loss, self.ledger.has_lost_state) = (true, true);
         self.ledger.new_disks.insert(node);
         self.ledger.has_unknown_loss |= !has_lost_data;
         self.lose_promises(node, Crash::Disk);
         self.stop(node);
-        self.nodes[node].state_file = backup.and_then(|backup| backup.state_file.clone());
+        self.nodes[node].state_file = copy.and_then(|copy| copy.state_file.clone());
         if let Some(stored) = &mut self.nodes[node].state_file {
             stored.forget_votes().expect("the state was stored before");
         }
         self.nodes[node].engine = engine;
-        self.nodes[node].past = backup.map_or_else(Past::default, |backup| backup.past);
+        self.nodes[node].past = copy.map_or_else(Past::default, |copy| copy.past);
         self.nodes[node].disk_since = self.queue.now();
         self.schedule_start(node, has_lost_data);
     }
@@ -235,7 +255,7 @@ impl Simulation {
     /// one before.
     fn next_shards(&self, node: usize) -> usize {
         let starts = usize::try_from(self.nodes[node].incarnation).unwrap_or(0);
-        if self.plan.shards {
+        if self.plan.has(Feature::Shards) {
             1 + (node + starts / 2) % 2
         } else {
             1
@@ -253,7 +273,10 @@ impl Simulation {
             return self.schedule_start(node, has_lost_data);
         }
         let shards = self.next_shards(node);
-        self.nodes[node].start(now, (&replica, shards), coordinator, has_lost_data, seed);
+        self.nodes[node].started_at = now;
+        let stack = Stack::new(&self.plan, &self.nodes[node], now, &mut self.random);
+        let machines = (coordinator, stack);
+        self.nodes[node].start(now, (&replica, shards), machines, has_lost_data, seed);
         if let Some(wire) = &mut self.wire {
             wire.start(node);
         }
@@ -269,18 +292,8 @@ impl Simulation {
                 self.schedule_reachability(node, delay, other, true);
             }
         }
-        if let Some(here) = self.rings.get_mut(node) {
-            here.leaving.clear();
-        }
-        if self.plan.full_stack {
-            return self.start_control(node);
-        }
-        if let Some(process) = &mut self.nodes[node].process {
-            process.set_ring(&self.ring);
-            process.is_busy = true;
-        }
-        let delay = self.up_to(5 * MS);
-        self.schedule_step(node, delay, Step::TakeBatch);
+        self.rings[node].leaving.clear();
+        self.drain_control(node);
     }
 
     fn inject_store_fault(&mut self, node: usize) {
@@ -296,8 +309,8 @@ impl Simulation {
     }
 
     /// Saves a copy of a node's disk. The three newest copies are kept.
-    pub(crate) fn back_up(&mut self, node: usize) {
-        if self.is_healed {
+    pub(crate) fn copy_disk(&mut self, node: usize) {
+        if !self.has_faults() {
             return;
         }
         if !self.is_any_row_damaged()
@@ -305,17 +318,17 @@ impl Simulation {
         {
             let past = self.nodes[node].known_past();
             let state_file = self.nodes[node].state_file.clone();
-            let backups = &mut self.nodes[node].backups;
-            backups.push(Backup {
+            let copies = &mut self.nodes[node].copies;
+            copies.push(DiskCopy {
                 image,
                 state_file,
                 past,
             });
-            let surplus = backups.len().saturating_sub(3);
-            backups.drain(..surplus);
+            let surplus = copies.len().saturating_sub(3);
+            copies.drain(..surplus);
         }
         let next = SECOND + self.up_to(6 * SECOND);
-        self.queue.after(next, SimEvent::BackupStarts { node });
+        self.queue.after(next, SimEvent::DiskIsCopied { node });
     }
 }
 
@@ -328,5 +341,7 @@ fn mark_incomplete(engine: &MemoryEngine) -> Option<()> {
 
 /// A day, in milliseconds. It exceeds the retry window and most times to live.
 const DAY_MS: i64 = 86_400_000;
+/// Six hours, in milliseconds.
+const HOURS_MS: i64 = 21_600_000;
 /// Five minutes, in milliseconds. It is shorter than the retry window.
 const MINUTES_MS: i64 = 300_000;

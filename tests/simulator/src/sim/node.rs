@@ -16,7 +16,7 @@ use protocol::keys::RowKey;
 use protocol::replica::{Input, Output, Past, ReplicaConfig};
 use protocol::storage::WriteBatch;
 use protocol::time::{Moment, Time};
-use ring::{NodeId, Ring, VnodeId};
+use ring::{NodeId, VnodeId};
 use store::{MemoryEngine, StoreError};
 use wire::Durability;
 
@@ -25,7 +25,7 @@ use wire::Durability;
 pub(crate) struct SimNode {
     pub(crate) id: NodeId,
     pub(crate) engine: MemoryEngine,
-    /// What the node has stored of its cluster, in runs with the full stack.
+    /// What the node has stored of its cluster.
     pub(crate) state_file: Option<StoredState>,
     /// When the disk was last replaced or lost data to damage.
     pub(crate) disk_since: Instant,
@@ -40,12 +40,14 @@ pub(crate) struct SimNode {
     /// The last known state of the clock, which a real node stores on its disk.
     pub(crate) past: Past,
     /// Copies of the disk, oldest first.
-    pub(crate) backups: Vec<Backup>,
+    pub(crate) copies: Vec<DiskCopy>,
+    /// The vnode in which a bit was flipped last.
+    pub(crate) flipped: Option<VnodeId>,
 }
 
 /// A copy of a disk.
 #[derive(Debug, Clone)]
-pub(crate) struct Backup {
+pub(crate) struct DiskCopy {
     pub(crate) image: Image,
     pub(crate) state_file: Option<StoredState>,
     pub(crate) past: Past,
@@ -56,8 +58,7 @@ pub(crate) struct Backup {
 pub(crate) struct SimProcess {
     pub(crate) replica: Replicas,
     pub(crate) coordinator: Coordinator,
-    /// `None` in runs without the full stack.
-    pub(crate) stack: Option<Box<Stack>>,
+    pub(crate) stack: Stack,
     /// Inputs that wait for the committer.
     pub(crate) inbox: Vec<Input>,
     /// Whether a tick is among them.
@@ -113,7 +114,8 @@ impl SimNode {
             wall_ahead: 0,
             paused_until: 0,
             past: Past::default(),
-            backups: Vec::new(),
+            copies: Vec::new(),
+            flipped: None,
         }
     }
 
@@ -122,17 +124,16 @@ impl SimNode {
         &mut self,
         now: Instant,
         (replica, shards): (&ReplicaConfig, usize),
-        coordinator: CoordinatorConfig,
+        (coordinator, stack): (CoordinatorConfig, Stack),
         has_lost_data: bool,
         seed: u64,
     ) {
         self.incarnation += 1;
-        self.started_at = now;
         self.paused_until = now;
         self.process = Some(SimProcess {
             replica: Replicas::new(self.id, shards, replica, has_lost_data, seed, self.past),
             coordinator: Coordinator::new(self.id, coordinator),
-            stack: None,
+            stack,
             inbox: Vec::new(),
             has_tick: false,
             is_busy: false,
@@ -177,19 +178,6 @@ impl SimNode {
     pub(crate) fn virtual_time(&self, time: Time) -> Instant {
         let since_start = u64::try_from(time.since_start().as_micros()).unwrap_or(u64::MAX);
         self.started_at.saturating_add(since_start)
-    }
-}
-
-impl SimProcess {
-    /// Passes the ring to both machines.
-    pub(crate) fn set_ring(&mut self, ring: &Ring) {
-        self.coordinator.set_ring(ring.clone());
-        let counts = vec![ring.layout().n()];
-        self.inbox.push(Input::Topology {
-            ring: Box::new(ring.clone()),
-            counts,
-            new_counts: Vec::new(),
-        });
     }
 }
 

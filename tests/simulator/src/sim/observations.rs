@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::attempts::Attempt;
-use super::simulation::{InvariantViolation, Simulation};
+use super::clients::Attempt;
+use super::simulation::Simulation;
 use crate::invariants::{AnsweredRead, Committed, Observation, quorum_reads};
 use protocol::coordinator::ReadDone;
 use protocol::event::Event;
@@ -19,7 +19,7 @@ impl Simulation {
         node: usize,
         outputs: &[Output],
         known: &BTreeSet<u64>,
-    ) -> Result<(), InvariantViolation> {
+    ) {
         for output in outputs {
             let Output::Written {
                 ticket,
@@ -35,10 +35,9 @@ impl Simulation {
                     is_known: known.contains(ticket),
                     is_repeated: written.repeated,
                 };
-                Self::check(&self.ledger, &entered)?;
+                self.ledger.check(&entered);
             }
         }
-        Ok(())
     }
 
     /// Checks the events and rows of a batch that a node has committed.
@@ -47,10 +46,10 @@ impl Simulation {
         node: usize,
         events: &BTreeMap<VnodeId, Vec<Event>>,
         rows: &BTreeMap<VnodeId, Vec<RowKey>>,
-    ) -> Result<(), InvariantViolation> {
+    ) {
         let here = &self.nodes[node];
         let Some(process) = &here.process else {
-            return Ok(());
+            return;
         };
         let source = &here.engine;
         for vnode in process.replica.vnodes() {
@@ -67,19 +66,18 @@ impl Simulation {
                 rows,
                 source,
             };
-            Self::check(&self.ledger, &Observation::Committed(committed))?;
+            self.ledger.check(&Observation::Committed(committed));
         }
-        Ok(())
     }
 
     /// Checks what a process has recovered, once all of its vnodes and hints can be read.
-    pub(crate) fn observe_start(&mut self, node: usize) -> Result<(), InvariantViolation> {
+    pub(crate) fn observe_start(&mut self, node: usize) {
         let Some(process) = &mut self.nodes[node].process else {
-            return Ok(());
+            return;
         };
         process.has_recovered = true;
         if !process.has_topology {
-            return Ok(());
+            return;
         }
         // Data that is unreadable now is checked when it can be read.
         let replica = &process.replica;
@@ -88,9 +86,9 @@ impl Simulation {
             .hints()
             .any(|hints| hints.list_error().is_some() || hints.unreadable().next().is_some());
         if is_hidden || unread.is_some() || std::mem::replace(&mut process.is_checked, true) {
-            return Ok(());
+            return;
         }
-        Self::check(&self.ledger, &Observation::Recovered { node, replica })
+        self.ledger.check(&Observation::Recovered { node, replica });
     }
 
     /// Checks the answer to a read.
@@ -118,8 +116,7 @@ impl Simulation {
         let binding = u64::try_from(binding.count()).unwrap_or(0);
         self.coverage.add("a quorum read was checked", binding);
         self.coverage.add("a session read was checked", sessions);
-        let checked = Self::check(&self.ledger, &Observation::Read(answered));
-        self.violation = self.violation.take().or(checked.err());
+        self.ledger.check(&Observation::Read(answered));
         if is_monotonic {
             self.record_monotonic_read(attempt, subject, done);
         }

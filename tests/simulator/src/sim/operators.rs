@@ -1,23 +1,24 @@
-//! Operators, in runs with the full stack. They send the requests of the command `starling` to any
-//! running node: they create buckets, grant and revoke rights, drain nodes, and give roles to nodes
-//! or remove them.
+//! Operators. They send the requests of the command `starling` to any running node: they create and
+//! change buckets, drain nodes, and give roles to nodes or remove them. Some of their commands are
+//! wrong, and some meet each other.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use super::N;
-use super::api::encode;
+use super::buckets::{bucket_of, creation};
 use super::control::Asker;
 use super::queue::{Instant, SECOND};
 use super::regions::{nodes_in, region_of};
+use super::requests::encode;
 use super::simulation::{SimEvent, Simulation, Step};
 use crate::invariants::Observation;
 use protocol::access::Requester;
 use protocol::api::Accepted;
-use protocol::cluster::ClusterState;
-use ring::{NodeId, NodeRole, ReplicaCount, RingState};
+use protocol::cluster::{BucketProperties, ClusterState};
+use ring::{BucketId, NodeId, NodeRole, ReplicaCount, RingState};
 use wire::{
-    AcceptedHarm, AccessChange, AccessRequest, CreateBucket, Grant, Kind, Request, Response, Right,
-    RingRequest, Role, RoleChange, Siblings,
+    AcceptedHarm, BucketChange, BucketSetting, Durability, Kind, Request, Response, RingRequest,
+    Role, RoleChange,
 };
 
 /// A request of an operator that waits for its response.
@@ -25,74 +26,92 @@ use wire::{
 pub(crate) enum Command {
     CreateBucket {
         name: String,
-        /// The nodes that owned data when it was asked.
-        owners: BTreeSet<NodeId>,
+        properties: BucketProperties,
+        /// The nodes that owned data when it was asked. `None` if the node had the decided record,
+        /// which needs no other node.
+        owners: Option<BTreeSet<NodeId>>,
         asked_at: Instant,
     },
-    /// The creation of a bucket whose decided record the node has. It needs no other node.
-    ConfirmBucket,
+    /// A change of a default, with its number in the ledger.
+    SetDefault(usize),
+    /// A deletion that needs the owners, with the generations that existed before it.
+    Delete {
+        generations: Vec<BucketId>,
+    },
     /// The operator applies the plan next, accepting this harm.
     Stage(Box<ClusterState>, AcceptedHarm),
-    /// A change of the bucket in `drops`.
-    Scratch {
-        is_drop: bool,
-    },
     Apply,
     Drain(bool),
-    /// The state after a change of the access rules.
-    Access(Box<ClusterState>),
+    /// Nothing follows from its answer.
+    Unchecked,
 }
 
 impl Simulation {
-    /// An operator creates a bucket at a node, changes a rule, or drains it for some seconds.
+    /// An operator sends a command to a node, and sometimes another one does so at the same moment.
     pub(crate) fn operate(&mut self, node: usize) {
-        if self.chance(0.25) {
-            return self.set_drained(node, true);
-        }
-        if self.chance(0.3) {
-            return self.change_rule(node);
-        }
-        // There are few names, so that creations are repeated and meet each other.
-        let name = format!("extra{}", self.random.u32(..6));
-        let request = Request::CreateBucket(CreateBucket {
-            name: name.clone(),
-            kind: [Kind::Value, Kind::Set][usize::from(self.chance(0.2))],
-            n: ReplicaCount::DEFAULT.into(),
-            siblings: Siblings::default(),
-            sloppy: false,
-            settings: Vec::new(),
-        });
-        let asked_at = self.queue.now();
-        self.command(node, &request, |state| {
-            let known = state.buckets.of_name(&name);
-            if known.is_some_and(|record| record.is_decided) {
-                return Command::ConfirmBucket;
+        // There are few names, so that commands are repeated and meet each other.
+        let name = format!("extra{}", self.random.u32(..4));
+        let (choice, other) = (self.random.u32(..10), self.another_node(node));
+        let nodes = [node, other];
+        for &node in &nodes[..self.random.usize(1..=2)] {
+            match choice {
+                0 => self.set_drained(node, true),
+                1 => self.make_mistake(node),
+                2..6 => self.create_bucket(node, name.clone()),
+                _ => self.set_default(node, name.clone()),
             }
+        }
+    }
+
+    fn create_bucket(&mut self, node: usize, name: String) {
+        let kind = [Kind::Value, Kind::Set][self.random.usize(..2)];
+        let n = ReplicaCount::new(self.random.u8(1..=3)).ok();
+        let n = n.filter(|_| self.chance(0.1)).unwrap_or(self.plan.n);
+        let (properties, asked_at) = (BucketProperties::new(kind, n), self.queue.now());
+        self.command(node, &creation(name.clone(), properties), |state| {
+            let is_decided = state.buckets.of_name(&name).is_some_and(|it| it.is_decided);
             let owners = state.ring.iter().flat_map(RingState::participants);
             Command::CreateBucket {
                 name,
-                owners: owners.collect(),
+                properties,
+                owners: (!is_decided).then(|| owners.collect()),
                 asked_at,
             }
         });
     }
 
-    /// Grants or revokes one of a few rights that overlap, so that concurrent changes meet.
-    fn change_rule(&mut self, node: usize) {
-        let pattern = ["*", "extra*", "extra1"][self.random.usize(..3)];
-        let grant = Grant {
-            client: "shop".to_owned(),
-            rights: vec![Right::Read],
-            buckets: vec![pattern.parse().expect("a valid pattern")],
+    fn set_default(&mut self, node: usize, name: String) {
+        let setting = match self.random.u32(..3) {
+            0 => BucketSetting::Ttl(Some(Duration::from_secs(1 + self.next_number()))),
+            1 => BucketSetting::Sloppy(self.random.bool()),
+            _ if self.random.bool() => BucketSetting::Durability(Durability::Synced),
+            _ => BucketSetting::Durability(Durability::Memory),
         };
-        let change = match self.chance(0.5) {
-            true => AccessChange::Grant(grant),
-            false => AccessChange::Revoke(grant),
+        let number = self
+            .ledger
+            .ask_for_default(&name, setting, self.queue.now());
+        let change = BucketChange::Set(vec![setting]);
+        let request = Request::ChangeBucket { name, change };
+        self.command(node, &request, |_| Command::SetDefault(number));
+    }
+
+    /// Sends a command that must be refused, or must do no harm.
+    fn make_mistake(&mut self, node: usize) {
+        let (kind, n) = self.plan.buckets[0];
+        let stage = |change| Request::Ring(RingRequest::Stage(vec![change]));
+        let request = match self.random.u32(..6) {
+            0 => creation("no name".to_owned(), BucketProperties::new(kind, n)),
+            1 => Request::ChangeBucket {
+                name: bucket_of(kind),
+                change: BucketChange::Set(vec![BucketSetting::W(Some(9))]),
+            },
+            2 => stage(RoleChange::Remove { node: 99 }),
+            3 => Request::Ring(RingRequest::Revert),
+            4 => Request::Ring(RingRequest::Apply),
+            _ => Request::FinishUpgrade,
         };
-        let request = Request::Access(AccessRequest::Change(change));
-        self.command(node, &request, |state| {
-            Command::Access(Box::new(state.clone()))
-        });
+        self.coverage.count("an operator made a mistake");
+        self.command(node, &request, |_| Command::Unchecked);
     }
 
     pub(crate) fn set_drained(&mut self, node: usize, drains: bool) {
@@ -116,7 +135,8 @@ impl Simulation {
             return self.stage(by, changes, AcceptedHarm::default());
         }
         let neighbours = nodes_in(&self.plan, region_of(&self.plan, chosen));
-        let has_spare = owners.iter().filter(|it| neighbours.contains(it)).count() > N;
+        let has_spare =
+            owners.iter().filter(|it| neighbours.contains(it)).count() > self.plan.widest();
         let id = self.nodes[chosen].id;
         let may_own = roles.role(id).is_some_and(NodeRole::may_own);
         if self.removing == Some(chosen) || (may_own && !has_spare && choice < 8) {
@@ -140,7 +160,7 @@ impl Simulation {
 
     /// An operator wants to get rid of a node. It may be down for good, cut off, or running.
     fn decide_removal(&mut self, node: usize) {
-        if !self.may_lose_votes(node) {
+        if !self.may_lose_disk(node) {
             return;
         }
         self.removing = Some(node);
@@ -173,7 +193,7 @@ impl Simulation {
         let is_handing_over = is_retiring && !self.is_removed(node);
         if !roles.is_removed(id) && !is_handing_over {
             let accepted = AcceptedHarm {
-                data_loss: !self.plan.has_strong_keys,
+                data_loss: !self.plan.has_votes(),
                 fewer_copies: true,
             };
             self.stage(by, vec![RoleChange::Remove { node: id.0 }], accepted);
@@ -197,7 +217,7 @@ impl Simulation {
         let first = self.random.usize(..self.nodes.len());
         let nodes = (first..self.nodes.len()).chain(0..first);
         let mut staying = nodes.filter(|node| self.removing != Some(*node));
-        staying.find_map(|node| Some((node, self.stack(node)?.control.state()?.clone())))
+        staying.find_map(|node| Some((node, self.state_of(node)?.clone())))
     }
 
     fn stage(&mut self, node: usize, changes: Vec<RoleChange>, accepted: AcceptedHarm) {
@@ -246,16 +266,31 @@ impl Simulation {
         match command {
             Command::CreateBucket {
                 name,
+                properties,
                 owners,
                 asked_at,
-            } => self.observe_bucket(node, &name, owners, asked_at),
+            } => {
+                self.coverage.count("a bucket was acknowledged");
+                if let Some(owners) = owners {
+                    self.observe_bucket(node, &name, owners, asked_at);
+                }
+                self.ledger.created.push((name, properties));
+            }
+            Command::SetDefault(number) => {
+                self.coverage.count("a default was changed");
+                self.ledger.defaults[number].acknowledged = Some(self.queue.now());
+            }
             Command::Stage(state, accepted) => {
                 self.observe_acknowledged(node, &state);
                 let delay = self.up_to(SECOND / 10);
                 self.schedule_step(node, delay, Step::ApplyPlan(accepted));
             }
-            Command::Scratch { is_drop } => {
-                self.coverage.add("a bucket was dropped", is_drop.into())
+            Command::Delete { generations } => {
+                self.coverage.count("a bucket was dropped");
+                for generation in generations {
+                    let deleted = self.ledger.deleted.entry(generation);
+                    deleted.or_insert(self.queue.now());
+                }
             }
             Command::Apply => self.coverage.count("a role was changed"),
             Command::Drain(true) => {
@@ -263,16 +298,7 @@ impl Simulation {
                 let delay = self.up_to(3 * SECOND);
                 self.schedule_step(node, delay, Step::EndDrain);
             }
-            Command::Drain(false) | Command::ConfirmBucket => {}
-            Command::Access(state) => {
-                self.coverage.count("an access rule was changed");
-                let here = self.nodes[node].id.0;
-                if let Some(Response::Confirmed(done)) = response
-                    && !done.unconfirmed.contains(&here)
-                {
-                    self.observe_acknowledged(node, &state);
-                }
-            }
+            Command::Drain(false) | Command::Unchecked => {}
         }
     }
 
@@ -288,26 +314,18 @@ impl Simulation {
         owners: BTreeSet<NodeId>,
         asked_at: Instant,
     ) {
-        self.coverage.count("a bucket was acknowledged");
         let holds = |id: &&NodeId| {
             let node = &self.nodes[self.index_of(**id)];
             let mut stored = node.state_file.iter();
             // A disk that was replaced since may have held it.
             node.disk_since >= asked_at || stored.any(|it| it.state.buckets.of_name(name).is_some())
         };
-        let check = |owners: BTreeSet<NodeId>| {
-            let acknowledged = Observation::BucketAcknowledged {
-                name,
-                owners: owners.len(),
-                holders: owners.iter().filter(holds).count(),
-            };
-            Self::check(&self.ledger, &acknowledged)
-        };
         // The decision itself may have ended a change of the ring, and with it some owners' part.
-        let state = self.stack(node).and_then(|stack| stack.control.state());
-        let ring = state.and_then(|state| state.ring.as_ref());
+        let ring = self.state_of(node).and_then(|state| state.ring.as_ref());
         let owners_now = ring.map(RingState::participants).unwrap_or_default();
-        let checked = check(owners).or_else(|_| check(owners_now));
-        self.violation = self.violation.take().or(checked.err());
+        let count = |all: BTreeSet<NodeId>| (all.iter().filter(holds).count(), all.len());
+        let holders = [owners, owners_now].map(count);
+        self.ledger
+            .check(&Observation::BucketAcknowledged { name, holders });
     }
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::queue::SECOND;
 use super::simulation::Simulation;
 use crdt::Dot;
-use ring::{ReplicaCount, Ring, VnodeId};
+use ring::{Ring, VnodeId};
 
 /// What the simulator has seen of a node's ring.
 #[derive(Debug)]
@@ -31,10 +31,7 @@ impl NodeRing {
 impl Simulation {
     /// Records that a node works by a ring from now on.
     pub(crate) fn observe_ring(&mut self, node: usize, ring: &Ring) {
-        let Some(here) = self.rings.get_mut(node) else {
-            return;
-        };
-        let before = std::mem::replace(&mut here.ring, ring.clone());
+        let before = std::mem::replace(&mut self.rings[node].ring, ring.clone());
         let (now, reads, newest) = (self.queue.now(), ring.layout().id(), ring.newest().id());
         let oldest = ring.oldest();
         let what = format_args!("n{node} has {oldest} to {newest}, reads by {reads}");
@@ -49,7 +46,7 @@ impl Simulation {
             }
             self.note_removed(removed);
         }
-        let (id, counts) = (self.nodes[node].id, [ReplicaCount::DEFAULT]);
+        let (id, counts) = (self.nodes[node].id, self.plan.counts());
         let (had, has) = (before.vnodes_of(id, &counts), ring.vnodes_of(id, &counts));
         for vnode in had.difference(&has) {
             self.trace.say(now, format_args!("n{node} leaves {vnode}"));
@@ -65,14 +62,14 @@ impl Simulation {
     }
 
     pub(crate) fn is_removed(&self, node: usize) -> bool {
-        self.rings.get(node).is_some_and(|ring| ring.is_removed)
+        self.rings[node].is_removed
     }
 
     /// Releases a node from all its promises.
     pub(crate) fn note_removed(&mut self, node: usize) {
         if !std::mem::replace(&mut self.rings[node].is_removed, true) {
             self.coverage.count("a node was removed");
-            self.ledger.has_loss = true;
+            (self.ledger.has_loss, self.ledger.has_lost_state) = (true, true);
             self.ledger.new_disks.insert(node);
             self.ledger.remove_node(node);
         }
@@ -80,7 +77,7 @@ impl Simulation {
 
     /// Notes what a node has acknowledged of the vnodes that it is about to leave.
     pub(crate) fn note_leaving(&mut self, node: usize) {
-        let (id, counts) = (self.nodes[node].id, [ReplicaCount::DEFAULT]);
+        let (id, counts) = (self.nodes[node].id, self.plan.counts());
         let ring = self.rings[node].ring.clone();
         let kept: BTreeSet<VnodeId> = ring.newest().vnodes_of(id, &counts).collect();
         let left = ring.vnodes_of(id, &counts).into_iter();

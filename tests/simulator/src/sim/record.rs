@@ -6,7 +6,7 @@ use super::bits;
 use super::ledger::{KeyChange, LedgerEntry};
 use super::monotonic::DurableRead;
 use super::queue::{Instant, SECOND};
-use super::simulation::{InvariantViolation, Simulation};
+use super::simulation::Simulation;
 use super::summaries::EventSummary;
 use crate::invariants::Observation;
 use crdt::kinds::{Leaf, cleared};
@@ -18,7 +18,7 @@ use protocol::repair::hints::kept_dot;
 use protocol::replica::Output;
 use protocol::storage::{Table, WriteBatch, decode_row};
 use protocol::vnode::{FieldEdit, Sending, Vnode, Written};
-use ring::VnodeId;
+use ring::{ReplicaCount, VnodeId};
 use wire::Durability;
 
 type LoggedEvents = BTreeMap<VnodeId, Vec<Event>>;
@@ -32,14 +32,14 @@ impl Simulation {
         node: usize,
         outputs: &[Output],
         changes: &WriteBatch,
-    ) -> Result<(LoggedEvents, ChangedRows), InvariantViolation> {
+    ) -> (LoggedEvents, ChangedRows) {
         for output in outputs {
             match output {
                 Output::Written {
                     ticket,
                     result: Ok(written),
                 } => {
-                    self.record_write(*ticket, written)?;
+                    self.record_write(*ticket, written);
                 }
                 Output::Call {
                     request: PeerRequest::Strong(_, call),
@@ -61,27 +61,27 @@ impl Simulation {
         for (table, key, value) in changes.iter() {
             match (table, value) {
                 (Table::Dotlog, Some(value)) => {
-                    let event = decode(key, value)?;
-                    if let Some(vnode) = self.vnode_of(&event.row) {
+                    let event = decode(key, value);
+                    if let Some(vnode) = vnode_of(&event.row) {
                         self.record_lone_event(node, vnode, &event, changes);
                         events.entry(vnode).or_default().push(event);
                     }
                 }
                 (Table::Dotlog, None) => {
-                    let dot = dot_of_event_key(key).map_err(|error| naming(&error))?;
+                    let dot = dot_of_event_key(key).expect(VALID);
                     self.record_trimmed(node, dot);
                 }
                 (Table::Data, _) => {
-                    let row = RowKey::decode(key).map_err(|error| naming(&error))?;
-                    if let Some(vnode) = self.vnode_of(&row) {
+                    let row = RowKey::decode(key).expect(VALID);
+                    if let Some(vnode) = vnode_of(&row) {
                         rows.entry(vnode).or_default().push(row);
                     }
                 }
-                (Table::Hints, value) => self.record_hint(node, key, value.is_some())?,
+                (Table::Hints, value) => self.record_hint(node, key, value.is_some()),
                 (Table::Records | Table::Meta, _) => {}
             }
         }
-        Ok((events, rows))
+        (events, rows)
     }
 
     /// Records an event that no client asked for, and that its vnode has no other owner to send to.
@@ -117,19 +117,19 @@ impl Simulation {
     }
 
     /// Records the events of a client's write.
-    fn record_write(&mut self, ticket: u64, written: &Written) -> Result<(), InvariantViolation> {
+    fn record_write(&mut self, ticket: u64, written: &Written) {
         let Some(attempt) = self.attempts.get(&ticket) else {
             if let Sending::Changes(changes) = &written.sending {
                 changes
                     .iter()
                     .for_each(|change| self.record_internal_event(change));
             }
-            return Ok(());
+            return;
         };
         let operation = attempt.operation;
         if let Sending::Changes(changes) = &written.sending {
             for change in changes {
-                self.record_change(operation, change)?;
+                self.record_change(operation, change);
             }
         } else if written.repeated {
             self.coverage.count("a vnode recognised a retry");
@@ -141,22 +141,18 @@ impl Simulation {
         if let Some(attempt) = self.attempts.get_mut(&ticket) {
             attempt.dots = dots;
         }
-        Ok(())
     }
 
-    fn record_change(
-        &mut self,
-        operation: usize,
-        change: &Change,
-    ) -> Result<(), InvariantViolation> {
+    fn record_change(&mut self, operation: usize, change: &Change) {
         let Change { event, delta } = change;
         if event.operation.is_none() {
             self.record_internal_event(change);
-            return Ok(());
+            return;
         }
         if let Some(earlier) = self.ledger.entry(event.dot) {
             let earlier = &earlier.event;
-            return Err(("naming", format!("{event:?} reuses the dot of {earlier:?}")));
+            let what = format!("{event:?} reuses the dot of {earlier:?}");
+            return self.ledger.violate("naming", what);
         }
         let covers = self.removable_by(operation, change);
         if event.row.leaf() == Leaf::Share && is_removal(event) {
@@ -181,7 +177,6 @@ impl Simulation {
             covers,
             covered_by: Vec::new(),
         });
-        Ok(())
     }
 
     /// Returns what an event of a client's write may remove. If the client passed a context, that
@@ -230,7 +225,7 @@ impl Simulation {
                 (true, true) => "a reset counter share was removed",
                 (true, false) => "a duplicate increment was cancelled",
                 (false, true) => "an alias was removed",
-                (false, false) if is_operators => "an operator wrote a key",
+                (false, false) if is_operators => "a key outside the ledger was written",
                 (false, false) => "an archive was written",
             });
             self.trace.say(
@@ -367,30 +362,29 @@ impl Simulation {
 
     /// Records that a stand-in keeps or drops a hint. Once it is dropped, the owners are bound by
     /// its promise instead.
-    fn record_hint(
-        &mut self,
-        node: usize,
-        key: &[u8],
-        is_kept: bool,
-    ) -> Result<(), InvariantViolation> {
-        let kept = kept_dot(key).map_err(|error| ("naming", format!("{error:?}")))?;
+    fn record_hint(&mut self, node: usize, key: &[u8], is_kept: bool) {
+        let kept = kept_dot(key).expect(VALID);
         let Some((vnode, dot)) = kept else {
-            return Ok(());
+            return;
         };
         let now = self.queue.now();
         if is_kept {
             self.coverage.count("a hint was kept");
             self.ledger.keep_hint(node, dot, now);
-            return Ok(());
+            return;
         }
         self.coverage.count("a hint was dropped");
         let Some(since) = self.ledger.drop_hint(node, dot) else {
-            return Ok(());
+            return;
         };
-        let subjects = &self.ledger.subjects;
-        let owners = subjects.iter().find(|subject| subject.vnode == vnode);
-        let owners = owners.map_or_else(Vec::new, |subject| subject.owners.clone());
+        let ring = &self.rings[node].ring;
+        let owners = ring.all_owners(vnode.n, vnode.partition).into_iter();
+        let owners: Vec<_> = owners.map(|owner| self.index_of(owner)).collect();
         for owner in owners {
+            let before = since.saturating_sub(STALE_REPORTS);
+            if self.is_removed(owner) || self.ledger.has_got_since(owner, dot, before) {
+                continue;
+            }
             let there = &self.nodes[owner];
             // The stand-in may have compared clocks with a disk that has been replaced since.
             let is_new_disk = there.disk_since > 0 && there.disk_since + STALE_REPORTS > since;
@@ -408,20 +402,17 @@ impl Simulation {
                 owner,
                 holds: clock.contains(dot),
             };
-            Self::check(&self.ledger, &dropped)?;
+            self.ledger.check(&dropped);
             let now = self.queue.now();
             self.ledger.promise(dot, owner, Durability::Synced, now);
         }
-        Ok(())
     }
+}
 
-    pub(super) fn vnode_of(&self, row: &RowKey) -> Option<VnodeId> {
-        let (_, partition) = row.vnode(bits())?;
-        Some(VnodeId {
-            n: self.ring.layout().n(),
-            partition,
-        })
-    }
+pub(crate) fn vnode_of(row: &RowKey) -> Option<VnodeId> {
+    let (n, partition) = row.vnode(bits())?;
+    let n = ReplicaCount::new(n).ok()?;
+    Some(VnodeId { n, partition })
 }
 
 fn is_removal(event: &Event) -> bool {
@@ -431,17 +422,11 @@ fn is_removal(event: &Event) -> bool {
 
 /// Decodes the event in a dotlog entry. The first byte of the value says whether its row needs to
 /// be settled.
-fn decode(key: &[u8], value: &[u8]) -> Result<Event, InvariantViolation> {
-    let dot = dot_of_event_key(key).map_err(|error| naming(&error))?;
-    Event::decode_value(dot, value.get(1..).unwrap_or_default()).map_err(|error| naming(&error))
+fn decode(key: &[u8], value: &[u8]) -> Event {
+    let dot = dot_of_event_key(key).expect(VALID);
+    Event::decode_value(dot, value.get(1..).unwrap_or_default()).expect(VALID)
 }
 
-fn naming(error: &crdt::codec::DecodeError) -> InvariantViolation {
-    (
-        "naming",
-        format!("a batch contains undecodable bytes: {error}"),
-    )
-}
-
+const VALID: &str = "a batch holds only bytes that can be decoded";
 /// How long after a disk was replaced other nodes may still act on what the old disk contained.
 const STALE_REPORTS: Instant = 12 * SECOND;

@@ -140,6 +140,14 @@ impl Replicas {
         self.shards.iter().flat_map(Replica::vnodes)
     }
 
+    /// Returns the vnodes that do not vote on strong keys yet.
+    pub(crate) fn recovering_votes(&self) -> impl Iterator<Item = VnodeId> {
+        self.shards.iter().flat_map(|replica| {
+            let recovering = replica.vnodes().filter(|it| replica.recovers_votes(it));
+            recovering.map(Vnode::id)
+        })
+    }
+
     pub(crate) fn has_cut_a_log(&self) -> bool {
         self.shards.iter().any(|it| it.log_usage().cut_vnodes > 0)
     }

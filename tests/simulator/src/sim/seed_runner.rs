@@ -8,6 +8,7 @@
 //! | [`SeedRunner::replayed_seed`] | the seed to repeat, which prints a log if it fails |
 
 use std::num::NonZero;
+use std::panic;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
@@ -25,6 +26,8 @@ pub struct SeedRunner {
     pub new_seeds: &'static str,
     /// The variable with a seed to repeat.
     pub replayed_seed: &'static str,
+    /// The rare paths that many seeds should take.
+    pub paths: &'static [&'static str],
 }
 
 /// The seeds that are left, and what the others have shown.
@@ -42,13 +45,15 @@ impl<I: Iterator<Item = u64>> Results<I> {
             let Some(seed) = lock(&self.seeds).next() else {
                 return;
             };
-            match run(seed, false) {
-                Ok(report) => lock(&self.coverage).join(&report.coverage),
-                Err(failure) => {
-                    println!("{failure}");
-                    self.failures.fetch_add(1, Ordering::Relaxed);
+            match panic::catch_unwind(|| run(seed, false)) {
+                Ok(Ok(report)) => {
+                    lock(&self.coverage).join(&report.coverage);
+                    continue;
                 }
+                Ok(Err(failure)) => println!("{failure}"),
+                Err(_) => println!("seed {seed} has panicked"),
             }
+            self.failures.fetch_add(1, Ordering::Relaxed);
         }
     }
 }
@@ -76,7 +81,13 @@ impl SeedRunner {
             .into_inner()
             .unwrap_or_else(PoisonError::into_inner);
         let (runs, took) = (coverage.of("a run ended"), began.elapsed().as_secs_f64());
-        println!("{runs} seeds in {took:.0} s:\n{coverage}");
+        println!("{runs} seeds passed in {took:.0} s:\n{coverage}");
+        println!(
+            "the runs in which two features met:{}",
+            coverage.table_of_pairs()
+        );
+        println!("\npairs that never met: {:?}", coverage.unmet_pairs());
+        println!("paths never taken: {:?}", coverage.unreached(self.paths));
         assert_eq!(results.failures.into_inner(), 0, "number of failed seeds");
         coverage
     }

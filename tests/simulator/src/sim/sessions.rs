@@ -3,8 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::features::Feature;
 use super::ledger::Ledger;
 use super::simulation::Simulation;
+use crate::invariants::Observation;
 use crdt::Dot;
 use crdt::dots::DotSet;
 use protocol::coordinator::ReadDone;
@@ -14,9 +16,7 @@ use wire::FailureKind;
 /// The session of a client.
 #[derive(Debug, Default)]
 pub(crate) struct ClientSession {
-    /// The events seen in each vnode, as reported by coordinators.
-    seen: BTreeMap<VnodeId, DotSet>,
-    /// The same as the API has sealed it, in runs with the full stack.
+    /// The events seen in each vnode, as the API has sealed them.
     tokens: BTreeMap<VnodeId, Vec<u8>>,
     /// What the client itself has seen of each key.
     known: BTreeMap<usize, SeenKey>,
@@ -42,13 +42,6 @@ impl ClientSession {
 }
 
 impl Simulation {
-    /// Returns the session token that a client passes with a request, if it uses a session.
-    pub(crate) fn session_of(&self, client: usize, vnode: VnodeId) -> Option<DotSet> {
-        let seen = &self.clients[client].session.seen;
-        let seen = || seen.get(&vnode).cloned().unwrap_or_default();
-        self.plan.sessions.then(seen)
-    }
-
     /// Records what a read has shown to a session.
     pub(crate) fn learn_shown(
         &mut self,
@@ -57,12 +50,11 @@ impl Simulation {
         done: &ReadDone,
         token: Option<Vec<u8>>,
     ) {
-        if !self.plan.sessions {
+        if !self.plan.has(Feature::Sessions) {
             return;
         }
         let vnode = self.ledger.subjects[subject].vnode;
         let session = &mut self.clients[client].session;
-        session.seen.insert(vnode, done.seen.clone());
         session.tokens.extend(token.map(|token| (vnode, token)));
         let SeenKey { events, gone } = session.known.entry(subject).or_default();
         let shown = done.rows.values().flat_map(|row| row.versions().keys());
@@ -76,17 +68,16 @@ impl Simulation {
         &mut self,
         client: usize,
         operation: usize,
-        seen: DotSet,
+        seen: &DotSet,
         token: Option<Vec<u8>>,
     ) {
-        if !self.plan.sessions {
+        if !self.plan.has(Feature::Sessions) {
             return;
         }
         let subject = self.ledger.operations[operation].subject;
         let vnode = self.ledger.subjects[subject].vnode;
-        let own = own_dots(&self.ledger, operation, &seen);
+        let own = own_dots(&self.ledger, operation, seen);
         let session = &mut self.clients[client].session;
-        session.seen.insert(vnode, seen);
         session.tokens.extend(token.map(|token| (vnode, token)));
         for (subject, dot) in own {
             let known = session.known.entry(subject).or_default();
@@ -100,6 +91,7 @@ impl Simulation {
         let is_lost = failed == FailureKind::SessionLost;
         if is_lost {
             self.coverage.count("a session was lost");
+            self.ledger.check(&Observation::SessionLost);
         } else if failed == FailureKind::SessionBehind {
             self.coverage.count("a session read timed out");
         } else {
@@ -109,7 +101,6 @@ impl Simulation {
             let vnode = self.ledger.subjects[subject].vnode;
             let subjects = &self.ledger.subjects;
             let session = &mut self.clients[client].session;
-            session.seen.remove(&vnode);
             session.tokens.remove(&vnode);
             session.known.retain(|&key, _| subjects[key].vnode != vnode);
         }

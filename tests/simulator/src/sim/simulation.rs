@@ -5,32 +5,33 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
-use super::attempts::Attempt;
-use super::clients::Client;
-use super::control::{ControlMessage, bucket_of, first_state};
+use super::clients::{Attempt, Client};
+use super::control::{ControlMessage, first_state};
 use super::coverage::{Coverage, FullSyncs};
-use super::ledger::{Ledger, TestKey};
+use super::features::{Feature, random_for};
+use super::leases::Contender;
+use super::ledger::Ledger;
 use super::network::{Call, SimMessage};
 use super::node::{SimNode, wall_ms};
 use super::owners::NodeRing;
-use super::plan::{FaultKind, Plan};
+use super::plan::Plan;
 use super::queue::{Instant, MS, Queue, SECOND};
-use super::regions::{nodes_in, zone_of};
-use super::strong_clients::{StrongClients, StrongEvent};
+use super::regions::zone_of;
+use super::requests::{Caller, Reply, Sent};
+use super::strong_clients::StrongClients;
 use super::trace::Trace;
-use super::watchers::{WatchStep, Watchers};
+use super::watchers::Watcher;
 use super::wire::Wire;
-use super::{N, Report, RunFailure, RunResult, bits};
-use crate::invariants::{Observation, TABLE};
+use super::{Report, RunFailure, RunResult, bits};
+use crate::invariants::{Observation, Violation};
 use crate::rings::of_zones;
 use protocol::control::StoredState;
 use protocol::coordinator::CoordinatorConfig;
-use protocol::keys::KeyPrefix;
 use protocol::replica::ReplicaConfig;
 use protocol::retries::RetryWindow;
 use ring::change::Progress;
-use ring::{BucketId, ClusterId, NodeId, ReplicaCount, Ring, VnodeId};
-use wire::{AcceptedHarm, Key, Kind};
+use ring::{ClusterId, NodeId};
+use wire::AcceptedHarm;
 
 /// A simulated cluster and its clients.
 #[derive(Debug)]
@@ -38,10 +39,9 @@ pub(crate) struct Simulation {
     pub(crate) plan: Plan,
     pub(crate) random: Rng,
     pub(crate) queue: Queue<SimEvent>,
-    /// The ring at first.
-    pub(crate) ring: Ring,
+    pub(crate) phase: RunPhase,
     pub(crate) nodes: Vec<SimNode>,
-    /// The ring of each node. Empty in runs in which that does not change.
+    /// The ring of each node.
     pub(crate) rings: Vec<NodeRing>,
     /// The node that operators have decided to remove. A run has at most one.
     pub(crate) removing: Option<usize>,
@@ -49,16 +49,17 @@ pub(crate) struct Simulation {
     pub(crate) recovering: BTreeSet<usize>,
     pub(crate) clients: Vec<Client>,
     pub(crate) strong: StrongClients,
-    pub(crate) watchers: Watchers,
+    pub(crate) contenders: Vec<Contender>,
+    pub(crate) watchers: Vec<Watcher>,
     /// The number of active cuts of each link.
     pub(crate) cuts: BTreeMap<(usize, usize), u32>,
     /// When each node was last told whether it reaches a peer.
     pub(crate) noticed: BTreeMap<(usize, usize), Instant>,
     pub(crate) calls: BTreeMap<u64, Call>,
+    /// The requests whose callers wait for a reply, by ticket.
+    pub(crate) waiting: BTreeMap<u64, Caller>,
     pub(crate) attempts: BTreeMap<u64, Attempt>,
-    /// The attempts that an API has refused.
-    pub(crate) refused: BTreeSet<u64>,
-    /// The id of the next call or attempt.
+    /// The id of the next call or request.
     pub(crate) next: u64,
     pub(crate) ledger: Ledger,
     pub(crate) coverage: Coverage,
@@ -66,10 +67,17 @@ pub(crate) struct Simulation {
     pub(crate) trace: Trace,
     /// The transport between nodes, if it is not the queue.
     pub(crate) wire: Option<Box<dyn Wire>>,
-    /// Whether all faults are healed.
-    pub(crate) is_healed: bool,
-    /// A violation that the last event has found.
-    pub(crate) violation: Option<InvariantViolation>,
+}
+
+/// The phases of a run, in their order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum RunPhase {
+    /// Clients and operators work, and faults come and go.
+    Faults,
+    /// All faults are healed, and the cluster comes to rest.
+    Healed,
+    /// The cluster has converged, and the readers of changes catch up once more.
+    Converged,
 }
 
 /// An event in the queue.
@@ -81,12 +89,23 @@ pub(crate) enum SimEvent {
         incarnation: u32,
         step: Step,
     },
-    /// A message arrives.
+    /// A message for a replica or a coordinator arrives.
     MessageArrives(Box<SimMessage>),
     /// A message for a control machine arrives.
     ControlArrives(Box<ControlMessage>),
+    /// The request of a client arrives.
+    RequestArrives(Sent),
+    /// Its reply arrives, or the client stops waiting.
+    RequestEnds {
+        ticket: u64,
+        reply: Option<Box<Reply>>,
+    },
+    /// The pause of a client ends.
+    CallerWakes(Caller),
     /// An operator checks whether a node has been removed.
     RemovalIsChecked,
+    /// A program starts, and creates its buckets.
+    ProgramStarts,
     /// A call fails without a reply.
     CallFails { call: u64 },
     /// A cut of a link ends.
@@ -97,20 +116,10 @@ pub(crate) enum SimEvent {
         incarnation: u32,
         has_lost_data: bool,
     },
-    /// A client starts a new operation.
-    OperationStarts { client: usize },
-    /// A client retries its operation.
-    RetryStarts { client: usize, attempt: u64 },
-    /// A client stops waiting for an answer.
-    ClientTimesOut { client: usize, attempt: u64 },
-    /// Something happens to a client of strong keys.
-    Strong { client: usize, event: StrongEvent },
-    /// Something happens to a watcher.
-    Watch { watcher: usize, step: WatchStep },
-    /// The nemesis injects a fault. Ignored after all faults are healed.
-    FaultStarts { fault: FaultKind, mean: Instant },
-    /// A node's disk is backed up.
-    BackupStarts { node: usize },
+    /// A fault or an operator's command recurs.
+    Recurs { feature: Feature, mean: Instant },
+    /// A node's disk is copied.
+    DiskIsCopied { node: usize },
 }
 
 /// A step of a node's process.
@@ -145,52 +154,38 @@ pub(crate) enum Step {
     EndDrain,
 }
 
-/// The name of a violated invariant, and how it was violated.
-pub(crate) type InvariantViolation = (&'static str, String);
-
 impl Simulation {
     pub(crate) fn new(plan: Plan, wire: Option<Box<dyn Wire>>, verbose: bool) -> Self {
-        let owning = if plan.changes_ring && plan.regions.count > 1 {
-            nodes_in(&plan, usize::from(plan.seed.is_multiple_of(3))).end
-        } else if plan.changes_ring {
-            N + usize::try_from(plan.seed % 3).unwrap_or(0)
-        } else {
-            plan.nodes
-        };
-        let ring = ring_of(&plan, owning.min(plan.nodes));
-        let subjects = subjects_of(&plan, &ring);
-        let ids: Vec<NodeId> = (1..).map(NodeId).take(plan.nodes).collect();
-        let rings = ids.iter().filter(|_| plan.changes_ring);
+        let zones = (1..).map(|id| zone_of(&plan, NodeId(id)));
+        let ring = of_zones(CLUSTER, zones.take(plan.founders), bits(), plan.n);
+        let ids = (1..).map(NodeId).take(plan.nodes);
         let mut simulation = Self {
-            random: Rng::with_seed(plan.seed ^ RUN_SALT),
+            random: random_for(plan.seed, "run"),
             queue: Queue::new(),
-            rings: rings.map(|_| NodeRing::new(&ring)).collect(),
+            phase: RunPhase::Faults,
+            rings: ids.clone().map(|_| NodeRing::new(&ring)).collect(),
             removing: None,
             recovering: (0..plan.nodes).collect(),
             strong: StrongClients::default(),
-            watchers: Watchers::default(),
-            nodes: ids.into_iter().map(SimNode::new).collect(),
+            contenders: Vec::new(),
+            watchers: Vec::new(),
+            nodes: ids.map(SimNode::new).collect(),
             clients: (0..plan.clients).map(Client::new).collect(),
             cuts: BTreeMap::new(),
             noticed: BTreeMap::new(),
             calls: BTreeMap::new(),
+            waiting: BTreeMap::new(),
             attempts: BTreeMap::new(),
-            refused: BTreeSet::new(),
             next: 0,
-            ledger: Ledger::new(plan.clone(), subjects),
+            ledger: Ledger::new(plan.clone()),
             coverage: Coverage::default(),
             full_syncs: FullSyncs::default(),
             trace: Trace::new(verbose),
             wire,
-            is_healed: false,
-            violation: None,
-            ring,
             plan,
         };
         simulation.trace.say(0, format_args!("{}", simulation.plan));
-        if simulation.plan.full_stack {
-            simulation.create_cluster();
-        }
+        simulation.create_cluster();
         simulation.start_all();
         simulation
     }
@@ -199,32 +194,31 @@ impl Simulation {
     fn start_all(&mut self) {
         for node in 0..self.nodes.len() {
             self.start(node, false);
-            self.queue.at(SECOND, SimEvent::BackupStarts { node });
+            self.queue.at(SECOND, SimEvent::DiskIsCopied { node });
         }
         for client in 0..self.clients.len() {
             let soon = self.random.u64(500 * MS..=SECOND);
-            self.queue.at(soon, SimEvent::OperationStarts { client });
+            self.wake_after(Caller::Client(client), soon);
         }
         self.start_watchers();
-        if self.plan.has_strong_keys {
-            self.start_strong_clients();
-        }
-        for (fault, mean) in self.plan.faults.clone() {
+        self.start_strong_clients();
+        self.start_contenders();
+        self.queue.at(SECOND, SimEvent::ProgramStarts);
+        for (feature, mean) in self.ledger.plan.recurring() {
             let first = SECOND + self.random.u64(0..=mean);
-            self.queue.at(first, SimEvent::FaultStarts { fault, mean });
+            self.queue.at(first, SimEvent::Recurs { feature, mean });
         }
     }
 
-    /// Puts the first state on the disks of the nodes that have a role. The others join later.
+    /// Puts the first state on the disks of the founders. The other nodes join later.
     fn create_cluster(&mut self) {
-        let layout = self.ring.layout();
-        let owners: Vec<NodeId> = layout.roles().iter().map(|(id, _)| id).collect();
         let stored = StoredState {
-            state: first_state(&owners, &self.plan),
-            progress: Progress::done(layout.id()),
+            state: first_state(&self.plan),
+            progress: Progress::done(self.rings[0].ring.layout().id()),
             voter: None,
         };
-        for node in &mut self.nodes[..owners.len()] {
+        self.observe_buckets(&stored.state);
+        for node in &mut self.nodes[..self.plan.founders] {
             node.state_file = Some(stored.clone());
         }
     }
@@ -240,6 +234,7 @@ impl Simulation {
         for (what, times) in self.wire.iter().flat_map(|wire| wire.counts()) {
             self.coverage.add(what, times);
         }
+        self.coverage.count_pairs(self.plan.features);
         let trace = self.trace.hash();
         match done {
             Ok(()) => Ok(Report {
@@ -260,50 +255,64 @@ impl Simulation {
         }
     }
 
-    fn run_phases(&mut self) -> Result<(), InvariantViolation> {
+    fn run_phases(&mut self) -> Result<(), Violation> {
         self.run_until(self.plan.fault_phase)?;
         self.heal();
-        if self.plan.has_strong_keys {
-            self.check_strong_keys()?;
-        }
+        self.read_strong_keys()?;
+        self.ledger.check(&Observation::FaultsEnded);
         self.wait_for_convergence()?;
-        self.check_watchers()
+        self.phase = RunPhase::Converged;
+        self.read_strong_keys()?;
+        self.finish_watchers()?;
+        self.ledger.take_violation()
     }
 
-    /// Handles all events before `limit`.
-    pub(crate) fn run_until(&mut self, limit: Instant) -> Result<(), InvariantViolation> {
+    /// Handles all events before `limit`, or until an invariant is violated.
+    pub(crate) fn run_until(&mut self, limit: Instant) -> Result<(), Violation> {
+        self.ledger.take_violation()?;
         while let Some(event) = self.next_before(limit) {
-            self.handle_event(event)?;
+            self.ledger.wall_ms = wall_ms(self.queue.now());
+            self.handle_event(event);
+            self.ledger.take_violation()?;
         }
         Ok(())
     }
 
-    fn handle_event(&mut self, event: SimEvent) -> Result<(), InvariantViolation> {
-        self.ledger.wall_ms = wall_ms(self.queue.now());
+    /// Handles events until something is done, for at most `longest`. Returns whether it is.
+    pub(crate) fn run_until_done(
+        &mut self,
+        longest: Instant,
+        is_done: impl Fn(&Self) -> bool,
+    ) -> Result<bool, Violation> {
+        let limit = self.queue.now() + longest;
+        while !is_done(self) && self.queue.now() < limit {
+            self.run_until(self.queue.now() + 100 * MS)?;
+        }
+        Ok(is_done(self))
+    }
+
+    fn handle_event(&mut self, event: SimEvent) {
         match event {
             SimEvent::ProcessStep {
                 node,
                 incarnation,
                 step,
-            } => {
-                if self.nodes[node].incarnation != incarnation {
-                    return Ok(());
+            } => match &self.nodes[node] {
+                here if here.incarnation != incarnation => {}
+                here if here.paused_until > self.queue.now() => {
+                    self.queue.at(here.paused_until, event);
                 }
-                let paused_until = self.nodes[node].paused_until;
-                if paused_until > self.queue.now() {
-                    let later = SimEvent::ProcessStep {
-                        node,
-                        incarnation,
-                        step,
-                    };
-                    self.queue.at(paused_until, later);
-                    return Ok(());
-                }
-                return self.step(node, step);
-            }
-            SimEvent::MessageArrives(message) => self.deliver(*message),
+                _ => self.step(node, step),
+            },
+            SimEvent::MessageArrives(message) => self.deliver(message),
             SimEvent::ControlArrives(message) => self.deliver_control(message),
+            SimEvent::RequestArrives(sent) => self.accept_request(sent),
+            SimEvent::RequestEnds { ticket, reply } => {
+                self.end_request(ticket, reply.map(|it| *it))
+            }
+            SimEvent::CallerWakes(caller) => self.wake(caller),
             SimEvent::RemovalIsChecked => self.check_removal(),
+            SimEvent::ProgramStarts => self.start_program(),
             SimEvent::CallFails { call } => self.end_call(call, None),
             SimEvent::LinkHeals { from, to } => self.heal_link(from, to),
             SimEvent::NodeStarts {
@@ -315,23 +324,17 @@ impl Simulation {
                     self.start(node, has_lost_data);
                 }
             }
-            SimEvent::OperationStarts { client } => self.start_operation(client),
-            SimEvent::RetryStarts { client, attempt } => self.retry(client, attempt),
-            SimEvent::ClientTimesOut { client, attempt } => self.time_out_attempt(client, attempt),
-            SimEvent::Watch { watcher, step } => self.handle_watch(watcher, step),
-            SimEvent::Strong { client, event } => self.handle_strong(client, event),
-            SimEvent::FaultStarts { fault, mean } => self.inject_fault(fault, mean),
-            SimEvent::BackupStarts { node } => self.back_up(node),
+            SimEvent::Recurs { feature, mean } => self.recur(feature, mean),
+            SimEvent::DiskIsCopied { node } => self.copy_disk(node),
         }
-        self.take_violation()
     }
 
-    fn step(&mut self, node: usize, step: Step) -> Result<(), InvariantViolation> {
+    fn step(&mut self, node: usize, step: Step) {
         match step {
-            Step::TakeBatch => self.take_batch(node)?,
+            Step::TakeBatch => self.take_batch(node),
             Step::WriteBatch => self.write_batch(node),
             Step::SyncBatch => self.sync_batch(node),
-            Step::ReleaseOutputs => self.release_batch(node)?,
+            Step::ReleaseOutputs => self.release_batch(node),
             Step::EndSync { is_done } => self.end_sync(node, is_done),
             Step::HandleTimeout => self.handle_timeout(node),
             Step::SetReachable {
@@ -349,29 +352,17 @@ impl Simulation {
             Step::ApplyPlan(accepted) => self.apply_plan(node, accepted),
             Step::EndDrain => self.set_drained(node, false),
         }
-        self.take_violation()
     }
 
-    /// Checks all invariants with an observation.
-    pub(crate) fn check(
-        ledger: &Ledger,
-        observation: &Observation<'_>,
-    ) -> Result<(), InvariantViolation> {
-        for invariant in TABLE {
-            (invariant.check)(observation, ledger).map_err(|what| (invariant.name, what))?;
-        }
-        Ok(())
-    }
-
-    /// Returns the violation that the last event has found.
-    fn take_violation(&mut self) -> Result<(), InvariantViolation> {
-        self.violation.take().map_or(Ok(()), Err)
+    /// Returns whether faults still come and go.
+    pub(crate) fn has_faults(&self) -> bool {
+        self.phase == RunPhase::Faults
     }
 
     /// Returns the configuration of the coordinators of this run.
     pub(crate) fn coordinator_config(&self) -> CoordinatorConfig {
         let mut config = CoordinatorConfig::default();
-        if self.plan.small_messages {
+        if self.plan.has(Feature::SmallMessages) {
             config.bodies_up_to = 0;
         }
         config
@@ -385,36 +376,45 @@ impl Simulation {
             far_behind: 4,
             ..ReplicaConfig::default()
         };
-        if self.plan.small_messages {
-            config.limits.events_per_range = 1;
-            config.limits.message_bytes = 600;
+        let (limits, has) = (&mut config.limits, |feature| self.plan.has(feature));
+        if has(Feature::SmallMessages) {
+            (limits.events_per_range, limits.message_bytes) = (1, 600);
         }
-        if self.plan.watch_keep.is_some() && self.plan.clears_at_once {
-            config.limits.rows_per_page = 1;
+        if has(Feature::Clears) {
+            limits.rows_cleared_singly = 1;
         }
-        if !self.plan.scrubs {
+        if has(Feature::Clears) && has(Feature::Watchers) {
+            limits.rows_per_page = 1;
+        }
+        if has(Feature::ShortLogs) {
+            (limits.event_log_bytes, limits.events_per_summary) = (2_000, 4);
+        }
+        if has(Feature::Archives) {
+            limits.actors_per_archive = 2;
+        }
+        limits.retry_window = self.retry_window();
+        if !has(Feature::Scrubs) {
             config.scrub_rows = 0;
         }
-        if self.plan.clears_at_once {
-            config.limits.rows_cleared_singly = 1;
-        }
-        if !self.plan.hints {
+        if has(Feature::NoHints) {
             config.hints.events = 0;
         }
-        if self.plan.is_long_lived {
-            // With the full stack, the control machine opens the gate.
-            config.limits.is_gate_open = !self.plan.full_stack;
-            config.limits.event_log_bytes = 2_000;
-            config.limits.events_per_summary = 4;
-            config.limits.actors_per_archive = 2;
-        }
-        if self.plan.purges {
-            config.limits.retry_window = RetryWindow::of_milliseconds(15_000);
-        }
-        if self.plan.waits_for_all {
+        if has(Feature::LongPatience) {
             config.patience = Duration::from_secs(1_000_000);
         }
         config
+    }
+
+    pub(crate) fn retry_window(&self) -> RetryWindow {
+        match self.plan.has(Feature::ShortRetryWindow) {
+            true => RetryWindow::of_milliseconds(15_000),
+            false => RetryWindow::default(),
+        }
+    }
+
+    /// Returns the time as the steady clock of a client shows it.
+    pub(crate) fn client_time(&self) -> Duration {
+        Duration::from_micros(self.queue.now())
     }
 
     pub(crate) fn index_of(&self, id: NodeId) -> usize {
@@ -440,65 +440,5 @@ impl Simulation {
     }
 }
 
-fn ring_of(plan: &Plan, nodes: usize) -> Ring {
-    let zones = (1..).map(|id| zone_of(plan, NodeId(id))).take(nodes);
-    of_zones(CLUSTER, zones, bits(), ReplicaCount::DEFAULT)
-}
-
-/// Returns the keys of a run: several of each kind, spread over the partitions.
-fn subjects_of(plan: &Plan, ring: &Ring) -> Vec<TestKey> {
-    let n = ring.layout().n();
-    let nodes: Vec<NodeId> = (1..).map(NodeId).take(plan.nodes).collect();
-    let mut subjects = Vec::new();
-    for &kind in &plan.kinds {
-        let bucket = BucketId::of_name(&bucket_of(kind));
-        let count = match kind {
-            Kind::Value | Kind::Set => plan.keys,
-            Kind::Counter => plan.keys + 2,
-            Kind::Map => 2,
-            _ => 1,
-        };
-        for index in 0..count {
-            // The API takes a batch only for keys with one partition key.
-            let (partition, sort) = if plan.full_stack && plan.batches {
-                (format!("k{}", index / 2), format!("s{index}"))
-            } else {
-                (format!("k{index}"), String::new())
-            };
-            let key = Key {
-                partition: partition.into_bytes().into(),
-                sort: sort.into_bytes().into(),
-            };
-            let token = ring.token(bucket, &key.partition);
-            let prefix = KeyPrefix::new(u8::from(n), token, bucket, &key.partition, &key.sort);
-            let vnode = VnodeId {
-                n,
-                partition: ring.partition(token),
-            };
-            let is_reset = kind == Kind::Counter && index % 2 == 1;
-            let owners = ring.owners(n, vnode.partition);
-            let owners = owners.iter().flat_map(|list| list.iter());
-            subjects.push(TestKey {
-                kind,
-                key,
-                prefix,
-                vnode,
-                // Every node may become an owner if the ring changes.
-                owners: if plan.changes_ring {
-                    (0..plan.nodes).collect()
-                } else {
-                    owners
-                        .filter_map(|id| nodes.iter().position(|node| *node == id))
-                        .collect()
-                },
-                is_reset,
-            });
-        }
-    }
-    subjects
-}
-
 /// The cluster of all runs.
 pub(crate) const CLUSTER: ClusterId = ClusterId(0x5eed);
-/// Separates the random numbers of the run from those of the plan.
-const RUN_SALT: u64 = 0x5374_6172_6c69_6e67;

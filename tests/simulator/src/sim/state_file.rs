@@ -1,8 +1,8 @@
 //! The file `cluster.state` of a simulated node. A write takes time and can fail, and a crash can
 //! come before it or between it and the replies that wait for it.
 
+use super::features::Feature;
 use super::ledger::Crash;
-use super::plan::FaultKind;
 use super::queue::MS;
 use super::simulation::{Simulation, Step};
 use crate::invariants::Observation;
@@ -45,7 +45,7 @@ impl Simulation {
                 .coverage
                 .count("a node crashed before it stored the state");
         }
-        let has_failed = self.is_exposed_to(FaultKind::StoreFault) && self.chance(0.1);
+        let has_failed = self.is_exposed_to(Feature::StoreFaults) && self.chance(0.1);
         let Some((number, bytes)) = self.stack(node).and_then(|it| it.writer.writing.as_ref())
         else {
             return;
@@ -82,7 +82,7 @@ impl Simulation {
     /// few milliseconds.
     fn crashes_with_open_request(&mut self, node: usize) -> bool {
         let is_asked = self.stack(node).is_some_and(|it| !it.askers.is_empty());
-        let crashes = is_asked && self.is_exposed_to(FaultKind::ProcessCrash) && self.chance(0.02);
+        let crashes = is_asked && self.is_exposed_to(Feature::ProcessCrashes) && self.chance(0.02);
         if crashes {
             self.crash(node, Crash::Process);
         }
@@ -115,8 +115,7 @@ impl Simulation {
             state,
             stored: self.nodes[node].state_file.as_ref(),
         };
-        let checked = Self::check(&self.ledger, &acknowledged);
-        self.violation = self.violation.take().or(checked.err());
+        self.ledger.check(&acknowledged);
     }
 
     /// Checks the decisions that a node stores against those on every disk.
@@ -125,16 +124,13 @@ impl Simulation {
             .nodes
             .iter()
             .filter_map(|other| other.state_file.as_ref());
-        let mut checked = files.map(|other| {
-            let stored = Observation::DecisionsStored {
+        for other in files {
+            self.ledger.check(&Observation::DecisionsStored {
                 node,
                 stored: &state.decisions,
                 elsewhere: &other.state.decisions,
-            };
-            Self::check(&self.ledger, &stored)
-        });
-        let violation = checked.find_map(Result::err);
-        self.violation = self.violation.take().or(violation);
+            });
+        }
     }
 
     /// Checks what a node tells the members of its progress.
@@ -148,7 +144,6 @@ impl Simulation {
             mark: own.and_then(Member::mark),
             stored: here.state_file.as_ref(),
         };
-        let checked = Self::check(&self.ledger, &announced);
-        self.violation = self.violation.take().or(checked.err());
+        self.ledger.check(&announced);
     }
 }

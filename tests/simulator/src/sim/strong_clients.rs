@@ -1,191 +1,131 @@
-//! The clients of strong keys and leases, in runs that have a strong bucket. Their requests go
-//! through the API, and may arrive after a later attempt. [`History`] judges what they are told.
+//! The clients of strong keys. Their requests may arrive after a later attempt. The
+//! [`History`](crate::history::History) of the ledger judges what they are told.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use bytes::Bytes;
-
-use super::api::encode;
+use super::features::Feature;
 use super::queue::{Instant, MS, SECOND};
-use super::simulation::{InvariantViolation, SimEvent, Simulation};
-use crate::history::{Grant, History};
-use protocol::access::Requester;
-use protocol::api::Accepted;
-use protocol::coordinator::OperationResult;
+use super::requests::{Caller, milliseconds};
+use super::simulation::Simulation;
+use crate::invariants::Violation;
+use ring::BucketId;
 use wire::{
-    Key, LeaseAction, OperationId, Outcome, Precondition, Request, Response, StrongAction,
-    StrongRequest, StrongResponse,
+    Key, OperationId, Outcome, Precondition, Request, Response, StrongAction, StrongRequest,
+    StrongResponse,
 };
 
-/// The name of the strong bucket.
+/// The name of the bucket.
 pub(super) const BUCKET: &str = "strong";
-/// The first clients work on keys, and the others compete for one lease.
-const WRITERS: usize = 3;
-const CLIENTS: usize = WRITERS + 3;
-const TTL_MS: u32 = 2_000;
+const CLIENTS: usize = 3;
 /// After this time clients move on to new keys, so that old tombstones can be purged.
 const KEY_LIFE: Instant = 6 * SECOND;
 
-/// The clients, and what they were told.
+/// The clients.
 #[derive(Debug, Default)]
 pub(crate) struct StrongClients {
-    clients: [Client; CLIENTS],
-    history: History,
-    /// The client of each attempt that a coordinator works on.
-    attempts: BTreeMap<u64, usize>,
+    tasks: [Option<Task>; CLIENTS],
     /// The version of each key that some client has seen last.
     versions: BTreeMap<usize, u64>,
-    /// The keys that are still to be read after all faults are healed.
+    /// The keys that are still to be read after the faults.
     unread: Vec<usize>,
+    /// The values that those reads have found.
+    pub(super) values: StrongValues,
 }
 
-#[derive(Debug, Default)]
-struct Client {
-    /// The number of the attempt whose answer it waits for, and when it was sent.
-    attempt: Option<(u64, Instant)>,
-    task: Option<Task>,
-}
+/// The values of strong keys.
+pub(crate) type StrongValues = BTreeMap<Key, Vec<u8>>;
 
-/// An operation on a key, or an acquisition of the lease.
+/// An operation on a key.
 #[derive(Debug)]
 struct Task {
+    generation: BucketId,
     key: usize,
     action: StrongAction,
     sequence: u64,
     began: Instant,
     /// The number of the operation in the history.
-    operation: Option<usize>,
+    operation: usize,
     may_be_applied: bool,
-    held_until: Duration,
 }
 
-/// What happens to a client.
-#[derive(Debug)]
-pub(crate) enum StrongEvent {
-    Sends,
-    Arrives {
-        node: usize,
-        attempt: u64,
-        request: Bytes,
-    },
-    /// `None` if the client stops waiting.
-    Ends {
-        attempt: u64,
-        response: Option<Box<Response>>,
-    },
+impl StrongClients {
+    pub(crate) fn generation_for(&self, client: usize) -> Option<BucketId> {
+        Some(self.tasks[client].as_ref()?.generation)
+    }
 }
 
 impl Simulation {
     pub(crate) fn start_strong_clients(&mut self) {
-        for client in 0..CLIENTS {
-            self.schedule_strong(client, SECOND, StrongEvent::Sends);
+        if self.plan.has(Feature::StrongKeys) {
+            (0..CLIENTS).for_each(|client| self.wake_after(Caller::Strong(client), SECOND));
         }
     }
 
-    pub(crate) fn handle_strong(&mut self, client: usize, event: StrongEvent) {
-        match event {
-            StrongEvent::Sends => self.send_strong(client),
-            StrongEvent::Arrives {
-                node,
-                attempt,
-                request,
-            } => self.accept_strong(client, node, attempt, &request),
-            StrongEvent::Ends { attempt, response } => {
-                let current = &mut self.strong.clients[client].attempt;
-                if let Some((_, sent)) = current.take_if(|(it, _)| *it == attempt) {
-                    self.trace.note(
-                        self.queue.now(),
-                        format_args!("s{client} gets {response:?}"),
-                    );
-                    let pause = self.end_strong_attempt(client, sent, response.map(|it| *it));
-                    let pause = self.up_to(pause);
-                    self.schedule_strong(client, pause, StrongEvent::Sends);
-                }
-            }
-        }
-    }
-
-    fn send_strong(&mut self, client: usize) {
-        let task = self.strong.clients[client].task.take();
-        let Some(task) = task.or_else(|| self.next_strong_task(client)) else {
-            return;
+    /// Sends the next attempt of a client to any node.
+    pub(crate) fn wake_strong_client(&mut self, client: usize) {
+        let node = self.random.usize(..self.nodes.len());
+        let task = self.strong.tasks[client].take();
+        let Some(task) = task.or_else(|| self.next_strong_task(node)) else {
+            return self.wake_after(Caller::Strong(client), 200 * MS);
         };
-        let (now, attempt) = (self.queue.now(), self.next_number());
         let request = Request::Strong(StrongRequest {
-            bucket: BUCKET.to_owned(),
-            key: Key {
-                partition: task.key.to_string().into_bytes().into(),
-                sort: Vec::new().into(),
-            },
             action: task.action.clone(),
             operation: OperationId {
                 client: (2, 0),
                 sequence: task.sequence,
             },
-            age_ms: (now - task.began).div_ceil(MS),
-            timeout_ms: u32::try_from(self.plan.call_timeout / MS).unwrap_or(u32::MAX),
+            age_ms: (self.queue.now() - task.began).div_ceil(MS),
+            ..self.strong_read(key_of(task.key))
         });
-        let node = self.random.usize(..self.nodes.len());
-        self.trace
-            .note(now, format_args!("s{client} sends to n{node}: {task:?}"));
-        self.strong.clients[client] = Client {
-            attempt: Some((attempt, now)),
-            task: Some(task),
-        };
-        self.transmit(
-            client,
-            StrongEvent::Arrives {
-                node,
-                attempt,
-                request: encode(&request),
-            },
-        );
-        let timeout = self.up_to(2 * self.plan.call_timeout) + 50 * MS;
-        self.schedule_strong(
-            client,
-            timeout,
-            StrongEvent::Ends {
-                attempt,
-                response: None,
-            },
-        );
+        self.strong.tasks[client] = Some(task);
+        let patience = self.up_to(2 * self.plan.call_timeout) + 50 * MS;
+        self.request(Caller::Strong(client), node, &request, patience);
     }
 
-    fn next_strong_task(&mut self, client: usize) -> Option<Task> {
+    /// Returns the request that reads a key of the bucket.
+    pub(crate) fn strong_read(&self, key: Key) -> StrongRequest {
+        StrongRequest {
+            bucket: BUCKET.to_owned(),
+            key,
+            action: StrongAction::Get,
+            operation: OperationId {
+                client: (2, 1),
+                sequence: self.next,
+            },
+            age_ms: 0,
+            timeout_ms: milliseconds(self.plan.call_timeout),
+        }
+    }
+
+    fn next_strong_task(&mut self, node: usize) -> Option<Task> {
+        let generation = self.generation_at(node, BUCKET);
+        let generation = generation.filter(|it| !self.ledger.dropped.contains(it))?;
         let (sequence, newest) = (self.next_number(), self.newest_strong_key());
-        let (key, action) = if self.is_healed {
+        let (key, action) = if !self.has_faults() {
             (self.strong.unread.pop()?, StrongAction::Get)
-        } else if client >= WRITERS {
-            let wait_ms = self.chance(0.7).then_some(TTL_MS / 3);
-            (
-                0,
-                StrongAction::Lease(LeaseAction::Acquire {
-                    ttl_ms: TTL_MS,
-                    note: String::new(),
-                    wait_ms,
-                }),
-            )
         } else if self.chance(0.1) {
             (self.random.usize(..=newest), StrongAction::Get)
         } else {
             let key = newest - self.random.usize(..2);
             (key, self.strong_action(key, sequence))
         };
-        let is_lease = matches!(action, StrongAction::Lease(_));
+        // Each generation has other keys.
+        let earlier = generation.0.wrapping_sub(BucketId::of_name(BUCKET).0);
+        let number = 1_000 * usize::try_from(earlier).unwrap_or(0) + key;
         Some(Task {
+            generation,
             key,
-            operation: (!is_lease).then(|| self.strong.history.call(key, action.clone())),
+            operation: self.ledger.history.call(number, action.clone()),
             action,
             sequence,
             began: self.queue.now(),
             may_be_applied: false,
-            held_until: Duration::ZERO,
         })
     }
 
     fn newest_strong_key(&self) -> usize {
-        2 * usize::try_from(self.queue.now() / KEY_LIFE).unwrap_or(0) + 1
+        let time = self.queue.now().min(self.plan.fault_phase);
+        2 * usize::try_from(time / KEY_LIFE).unwrap_or(0) + 1
     }
 
     fn strong_action(&mut self, key: usize, sequence: u64) -> StrongAction {
@@ -202,96 +142,49 @@ impl Simulation {
         StrongAction::Write { value, condition }
     }
 
-    fn accept_strong(&mut self, client: usize, node: usize, attempt: u64, request: &Bytes) {
-        let (here, now) = (&mut self.nodes[node], self.queue.now());
-        let (moment, is_paused) = (here.moment(now), here.paused_until > now);
-        let Some(process) = here.process.as_mut().filter(|_| !is_paused) else {
+    /// Handles the response to an attempt, or the end of the wait for it.
+    pub(crate) fn end_strong_attempt(&mut self, client: usize, response: Option<Response>) {
+        let Some(mut task) = self.strong.tasks[client].take() else {
             return;
         };
-        let Some(stack) = &mut process.stack else {
-            return;
-        };
-        match stack.api.accept(moment, &Requester::anonymous(), request) {
-            Accepted::Operation { operation, format } => {
-                stack.formats.insert(attempt, format);
-                self.strong.attempts.insert(attempt, client);
-                process
-                    .coordinator
-                    .handle_operation(moment, attempt, operation);
-                self.handle_effects(node);
-            }
-            Accepted::Reply(response) => {
-                self.transmit(
-                    client,
-                    StrongEvent::Ends {
-                        attempt,
-                        response: Some(response.into()),
-                    },
-                );
-            }
-            Accepted::Task(task) => panic!("a request for a strong key became {task:?}"),
-        }
-    }
-
-    /// Sends the outcome that a coordinator returns to its client.
-    pub(crate) fn finish_strong(&mut self, node: usize, attempt: u64, result: OperationResult) {
-        let response = self.stack_mut(node).and_then(|stack| {
-            let format = stack.formats.remove(&attempt)?;
-            Some(Box::new(stack.api.respond(&format, result)))
-        });
-        if let Some(client) = self.strong.attempts.remove(&attempt) {
-            self.transmit(client, StrongEvent::Ends { attempt, response });
-        }
-    }
-
-    /// Returns the longest pause before the client's next request.
-    fn end_strong_attempt(
-        &mut self,
-        client: usize,
-        sent: Instant,
-        response: Option<Response>,
-    ) -> Instant {
-        let Some(mut task) = self.strong.clients[client].task.take() else {
-            return 0;
-        };
-        let Some(operation) = task.operation else {
-            return self.continue_lease(client, task, sent, response);
-        };
-        let failure = match response {
-            Some(Response::Strong(response)) => {
-                self.learn_strong(task.key, operation, response);
-                return 2 * self.plan.think;
-            }
-            Some(Response::Failed(failure)) => Some(failure),
-            _ => None,
-        };
-        task.may_be_applied |= failure.is_none_or(|it| it.outcome != Outcome::NotApplied);
-        let window = self.config().limits.retry_window;
-        let is_late =
-            !task.action.is_read() && window.has_passed((self.queue.now() - task.began) / MS);
-        if !task.may_be_applied && !self.is_healed && self.chance(0.1) {
-            self.coverage.count("a strong operation was not applied");
-            self.strong.history.withdraw(operation);
-        } else if is_late || (!self.is_healed && self.chance(0.01)) {
-            self.coverage.count("a strong operation was given up");
+        let mut longest_pause = 100 * MS;
+        if let Some(Response::Strong(response)) = response {
+            self.learn_strong(&task, response);
+            longest_pause = 2 * self.plan.think;
         } else {
-            self.strong.clients[client].task = Some(task);
+            let is_refused =
+                matches!(response, Some(Response::Failed(it)) if it.outcome == Outcome::NotApplied);
+            task.may_be_applied |= !is_refused;
+            self.strong.tasks[client] = self.keep_or_give_up(task);
         }
-        100 * MS
+        let pause = self.up_to(longest_pause);
+        self.wake_after(Caller::Strong(client), pause);
     }
 
-    fn learn_strong(&mut self, key: usize, operation: usize, response: StrongResponse) {
-        if let StrongResponse::Entry {
-            version: version @ 1..,
-            ..
+    fn keep_or_give_up(&mut self, task: Task) -> Option<Task> {
+        let age_ms = (self.queue.now() - task.began) / MS;
+        let is_late = !task.action.is_read() && self.retry_window().has_passed(age_ms);
+        let is_dropped = self.ledger.dropped.contains(&task.generation);
+        if !task.may_be_applied && self.has_faults() && self.chance(0.1) {
+            self.coverage.count("a strong operation was not applied");
+            self.ledger.history.withdraw(task.operation);
+            None
+        } else if is_late || is_dropped || (self.has_faults() && self.chance(0.01)) {
+            self.coverage.count("a strong operation was given up");
+            None
+        } else {
+            Some(task)
         }
-        | StrongResponse::Written {
-            version: version @ 1..,
-            ..
-        } = response
+    }
+
+    fn learn_strong(&mut self, task: &Task, response: StrongResponse) {
+        if let StrongResponse::Entry { version, .. } | StrongResponse::Written { version, .. } =
+            response
+            && version > 0
         {
-            self.strong.versions.insert(key, version);
+            self.strong.versions.insert(task.key, version);
         }
+        note_value(&mut self.strong.values, key_of(task.key), &response);
         self.coverage.count(match response {
             StrongResponse::Written {
                 is_repeated: true, ..
@@ -302,91 +195,44 @@ impl Simulation {
             StrongResponse::Written { .. } => "the condition of a strong write failed",
             StrongResponse::Entry { .. } | StrongResponse::Lease { .. } => "a strong key was read",
         });
-        let answered = self.strong.history.answer(operation, response);
-        self.violation = self
-            .violation
-            .take()
-            .or(answered.err().map(|what| (INVARIANT, what)));
+        if let Err(what) = self.ledger.history.answer(task.operation, response) {
+            self.ledger.violate("strong_keys", what);
+        }
     }
 
-    /// A client waits for the lease, renews it for a while, and then releases it or falls silent.
-    fn continue_lease(
-        &mut self,
-        client: usize,
-        mut task: Task,
-        sent: Instant,
-        response: Option<Response>,
-    ) -> Instant {
-        let now = Duration::from_micros(self.queue.now());
-        let is_renewal = task.action == StrongAction::Lease(LeaseAction::Renew);
-        let is_released = task.action == StrongAction::Lease(LeaseAction::Release);
-        if is_released || self.is_healed || (is_renewal && task.held_until <= now) {
-            return SECOND;
+    /// Lets the clients finish their operations after the faults, and read every key.
+    pub(crate) fn read_strong_keys(&mut self) -> Result<(), Violation> {
+        if !self.plan.has(Feature::StrongKeys) {
+            return Ok(());
         }
-        if let Some(Response::Strong(StrongResponse::Lease {
-            holder: Some(holder),
-            is_own: true,
-        })) = response
-        {
-            self.coverage.count(if is_renewal {
-                "a lease was renewed"
-            } else {
-                "a lease was acquired"
-            });
-            task.action = StrongAction::Lease(LeaseAction::Renew);
-            task.held_until = self.strong.history.hold(Grant {
-                lease: task.key,
-                acquisition: task.sequence,
-                token: holder.fencing_token,
-                ttl: Duration::from_millis(TTL_MS.into()),
-                sent: Duration::from_micros(sent),
-                answered: now,
-            });
-            if self.chance(0.15) {
-                self.coverage.count("the holder of a lease fell silent");
-                return 4 * SECOND;
-            }
-        }
-        if self.chance(if is_renewal { 0.3 } else { 0.05 }) {
-            self.strong.history.release(task.sequence, now);
-            task.action = StrongAction::Lease(LeaseAction::Release);
-        }
-        self.strong.clients[client].task = Some(task);
-        if is_renewal { SECOND } else { 200 * MS }
-    }
-
-    /// Reads every key once all faults are healed, and checks the whole history.
-    pub(crate) fn check_strong_keys(&mut self) -> Result<(), InvariantViolation> {
         self.strong.unread = (0..=self.newest_strong_key()).collect();
-        for _ in 0..60 {
-            self.run_until(self.queue.now() + SECOND)?;
-            let StrongClients {
-                clients,
-                unread,
-                history,
-                ..
-            } = &self.strong;
-            if unread.is_empty() && clients.iter().all(|it| it.task.is_none()) {
-                return history.check().map_err(|what| (INVARIANT, what));
-            }
+        self.strong.values.clear();
+        let is_done = self.run_until_done(60 * SECOND, |it| {
+            let mut generations = it.ledger.generations.get(BUCKET).into_iter().flatten();
+            let is_dropped = generations.all(|known| it.ledger.dropped.contains(known));
+            let is_read = is_dropped || it.strong.unread.is_empty();
+            is_read && it.strong.tasks.iter().all(Option::is_none)
+        })?;
+        if !is_done {
+            let open = self.strong.tasks.iter().flatten().next();
+            let what = format!("a minute after the last fault, {open:?} has no answer");
+            self.ledger.violate("progress", what);
         }
-        let open = self.strong.clients.iter().find_map(|it| it.task.as_ref());
-        Err((
-            INVARIANT,
-            format!("a minute after the last fault, {open:?} has no answer"),
-        ))
-    }
-
-    fn transmit(&mut self, client: usize, event: StrongEvent) {
-        if !self.loses_message() {
-            let delay = self.delay();
-            self.schedule_strong(client, delay, event);
-        }
-    }
-
-    fn schedule_strong(&mut self, client: usize, delay: Instant, event: StrongEvent) {
-        self.queue.after(delay, SimEvent::Strong { client, event });
+        Ok(())
     }
 }
 
-const INVARIANT: &str = "strong keys";
+/// Records what the read of a strong key has found.
+pub(crate) fn note_value(values: &mut StrongValues, key: Key, response: &StrongResponse) {
+    match response {
+        StrongResponse::Entry {
+            value: Some(value), ..
+        } => _ = values.insert(key, value.to_vec()),
+        StrongResponse::Entry { value: None, .. } => _ = values.remove(&key),
+        StrongResponse::Written { .. } | StrongResponse::Lease { .. } => {}
+    }
+}
+
+fn key_of(number: usize) -> Key {
+    Key::new(number.to_string(), "")
+}

@@ -1,5 +1,6 @@
 //! Records in the ledger which events the nodes trim.
 
+use super::record::vnode_of;
 use super::simulation::Simulation;
 use crdt::Dot;
 use protocol::keys::dots_of_event_keys;
@@ -11,7 +12,7 @@ impl Simulation {
     /// is emptied do not count: that vnode's clock does not contain them any more.
     pub(super) fn record_trimmed(&mut self, node: usize, dot: Dot) {
         let entry = self.ledger.entry(dot);
-        let vnode = entry.and_then(|entry| self.vnode_of(&entry.event.row));
+        let vnode = entry.and_then(|entry| vnode_of(&entry.event.row));
         let process = self.nodes[node].process.as_ref();
         let clock_of = |id| Some(process?.replica.vnode(id)?.clock());
         let has_seen = |&id: &VnodeId| clock_of(id).is_some_and(|clock| clock.contains(dot));

@@ -3,15 +3,18 @@
 
 use super::simulation::Simulation;
 use protocol::vnode::Vnode;
-use ring::ReplicaCount;
 use store::Engine;
 use wire::Durability;
 
 impl Simulation {
     /// Returns whether a node may lose its data now. If so, it counts as recovering.
     pub(crate) fn may_lose_votes(&mut self, node: usize) -> bool {
-        if !self.plan.has_strong_keys {
+        if !self.plan.has_votes() {
             return true;
+        }
+        // Half of the owners must still remember their votes.
+        if usize::from(self.plan.n) < 2 {
+            return false;
         }
         let recovering = std::mem::take(&mut self.recovering).into_iter();
         self.recovering = recovering
@@ -34,9 +37,7 @@ impl Simulation {
             return false;
         };
         let rings = self.rings.iter().map(|it| &it.ring);
-        let mut owned = rings
-            .chain(self.rings.is_empty().then_some(&self.ring))
-            .flat_map(|ring| ring.vnodes_of(here.id, &[ReplicaCount::DEFAULT]));
+        let mut owned = rings.flat_map(|ring| ring.vnodes_of(here.id, &[self.plan.n]));
         owned.all(|id| process.replica.vnode(id).is_some_and(Vnode::is_voter))
             && here.engine.barrier(Durability::Synced).is_ok()
     }

@@ -1,454 +1,305 @@
-//! Consumers of changes: one for each partition of each bucket. They poll through the API, pause,
-//! lose sight of nodes, and crash back to the cursor that they saved last.
-//!
-//! What a watcher is shown never steps back. Whenever it has caught up, its copy equals what the
-//! owner reads, and in the end it equals the bucket. It is not reset unless something was lost.
+//! Consumers of changes: one for each partition of each bucket. The [`WatchFollower`] of the client
+//! library decides for them. They pause, lose sight of nodes, and crash back to the cursor that they
+//! saved last.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bytes::Bytes;
-
-use super::api::encode;
-use super::control::bucket_of;
-use super::ledger::TestKey;
+use super::bits;
+use super::buckets::bucket_of;
+use super::features::Feature;
 use super::queue::{Instant, MS, SECOND};
-use super::simulation::{InvariantViolation, SimEvent, Simulation};
-use super::{N, bits};
-use crdt::Context;
+use super::regions::region_of;
+use super::requests::{Caller, Reply, milliseconds};
+use super::simulation::{CLUSTER, RunPhase, Simulation};
+use super::snapshots::Shown;
+use super::strong_clients::{self, StrongValues, note_value};
+use crate::invariants::{Observation, Violation};
 use crdt::dots::DotSet;
-use crdt::kinds::Leaf;
-use protocol::access::Requester;
-use protocol::api::Accepted;
-use protocol::coordinator::{ClientOperation, OperationResult, ReadDone};
-use protocol::messages::PollAnswer;
-use protocol::mutants::{Mutant, is_active};
-use protocol::vnode::{Limits, read_rows};
+use protocol::quorum::majority;
+use ring::{BucketId, PartitionId, Token, VnodeId};
 use wire::{
-    FailureKind, Key, Kind, Part, ReadRequest, Request, ResetRule, Response, State, WatchEvent,
-    WatchPage, WatchRequest, WatchResponse, WatchScope, WatchStart,
+    Failure, FailureCode, FailureKind, FollowerStep, Key, PollFailure, Request, Response, State,
+    WatchEvent, WatchFollower, WatchRequest, WatchScope, WatchStart,
 };
 
-/// All watchers.
-#[derive(Debug, Default)]
-pub(crate) struct Watchers {
-    all: Vec<Watcher>,
-    /// The watcher of each poll that a coordinator works on.
-    attempts: BTreeMap<u64, usize>,
-    /// The cluster has converged, and each watcher catches up once more.
-    is_ending: bool,
-}
-
+/// A program that keeps a copy of one partition of a bucket.
 #[derive(Debug)]
-struct Watcher {
-    kind: Kind,
-    partition: u32,
+pub(crate) struct Watcher {
+    bucket: String,
+    pub(super) vnode: VnodeId,
+    region: usize,
     r: u8,
-    copy: Keys,
+    keep: Duration,
+    follower: WatchFollower,
+    saved: WatchStart,
+    copy: BTreeMap<Key, State>,
+    strong_copy: StrongValues,
+    /// The strong keys that the last page has named, and that are still to be read.
+    candidates: Vec<Key>,
     /// The keys that have once been too large for the small messages of a run.
     unreadable: BTreeSet<Key>,
-    start: WatchStart,
-    saved: WatchStart,
-    is_caught_up: bool,
-    rule: ResetRule,
-    /// The nodes that are still to be asked in this round.
-    unasked: Vec<usize>,
-    attempt: Option<u64>,
     /// A node that it cannot reach, and until when.
     hidden: (usize, Instant),
     /// The events that it was shown since its last crash, and since its last reset.
     shown: DotSet,
     ever_shown: DotSet,
-    is_checked: bool,
-}
-
-type Keys = BTreeMap<Key, State>;
-
-/// What happens to a watcher.
-#[derive(Debug)]
-pub(crate) enum WatchStep {
-    Sends,
-    Arrives {
-        node: usize,
-        attempt: u64,
-        request: Bytes,
-    },
-    /// `None` if the watcher stops waiting.
-    Ends {
-        attempt: u64,
-        reply: Option<Box<Reply>>,
-    },
-}
-
-/// A response, with what only the checks know.
-#[derive(Debug)]
-pub(crate) struct Reply {
-    response: Response,
-    shown: DotSet,
-    /// What the owner reads at that clock, if it still has it.
-    expected: Option<Keys>,
+    /// Whether it has caught up with the converged cluster.
+    is_done: bool,
 }
 
 impl Watcher {
-    fn new(kind: Kind, partition: u32, r: u8) -> Self {
-        Self {
-            kind,
-            partition,
-            r,
-            copy: Keys::new(),
-            unreadable: BTreeSet::new(),
-            start: WatchStart::Snapshot,
-            saved: WatchStart::Snapshot,
-            is_caught_up: false,
-            rule: ResetRule::default(),
-            unasked: Vec::new(),
-            attempt: None,
-            hidden: (0, 0),
-            shown: DotSet::default(),
-            ever_shown: DotSet::default(),
-            is_checked: false,
-        }
+    /// Starts the program again at the cursor that it has saved.
+    fn restart(&mut self) {
+        self.follower = WatchFollower::new(self.saved.clone(), self.r, self.keep);
+        (self.shown, self.candidates) = Default::default();
     }
 
-    fn restart_at(&mut self, start: WatchStart) {
-        (self.start, self.is_caught_up) = (start, false);
-        (self.shown, self.rule) = Default::default();
-    }
-
-    /// Applies a page. Returns what it has exercised.
-    fn apply(&mut self, page: WatchPage) -> Vec<&'static str> {
-        if self.start == WatchStart::Snapshot {
-            (self.copy, self.ever_shown) = Default::default();
-        }
-        (self.start, self.is_caught_up) = (WatchStart::Cursor(page.cursor), page.is_caught_up);
-        (self.rule, self.unasked) = Default::default();
-        let apply = |event| {
-            let (path, key, state) = match event {
-                WatchEvent::Changed { key, state, .. } => ("a watcher got a key", key, Some(state)),
-                WatchEvent::Removed(key) => ("a watcher got a removal", key, None),
-                WatchEvent::Cleared(key) => ("a watcher got a clear", key, None),
-                WatchEvent::Part { key, part, state } => {
-                    let state = part.apply(self.copy.remove(&key), state);
-                    ("a watcher got a part", key, state)
-                }
-                WatchEvent::Unreadable { key, .. } => {
-                    self.unreadable.insert(key);
-                    return "a key was too large for a watcher";
-                }
-                other => panic!("no simulated key deserves {other:?}"),
-            };
-            self.copy.remove(&key);
-            self.copy.extend(state.map(|state| (key, state)));
-            path
+    /// Applies an event. Returns what it has exercised.
+    fn apply(&mut self, event: WatchEvent) -> &'static str {
+        let (path, key, state) = match event {
+            WatchEvent::Changed { key, state, .. } => ("a watcher got a key", key, Some(state)),
+            WatchEvent::Removed(key) => ("a watcher got a removal", key, None),
+            WatchEvent::Cleared(key) => ("a watcher got a clear", key, None),
+            WatchEvent::Part { key, part, state } => {
+                let state = part.apply(self.copy.remove(&key), state);
+                ("a watcher got a part", key, state)
+            }
+            WatchEvent::Unreadable { key, .. } => {
+                self.unreadable.insert(key);
+                return "a key was too large for a watcher";
+            }
+            WatchEvent::Candidate(key) => {
+                self.candidates.push(key);
+                return "a watcher got a strong key";
+            }
         };
-        page.events.into_iter().map(apply).collect()
+        self.copy.remove(&key);
+        self.copy.extend(state.map(|state| (key, state)));
+        path
     }
 }
 
 impl Simulation {
     pub(crate) fn start_watchers(&mut self) {
-        let kinds: BTreeSet<Kind> = self.ledger.subjects.iter().map(|it| it.kind).collect();
-        for kind in kinds
-            .into_iter()
-            .filter(|_| self.plan.watch_keep.is_some())
-            .collect::<Vec<_>>()
-        {
-            for partition in 0..bits().partition_count() {
-                let r = if self.chance(0.3) { 1 } else { 2 };
+        if !self.plan.has(Feature::Watchers) {
+            return;
+        }
+        let plan = &self.ledger.plan;
+        let buckets = plan.buckets.iter().map(|&(kind, n)| (bucket_of(kind), n));
+        let strong = plan.has(Feature::StrongKeys);
+        let strong = strong.then(|| (strong_clients::BUCKET.to_owned(), plan.n));
+        let keep = match plan.has(Feature::ShortJournals) {
+            true => Duration::from_secs(4),
+            false => Duration::from_secs(7 * 24 * 3_600),
+        };
+        for (bucket, n) in buckets.chain(strong).collect::<Vec<_>>() {
+            for partition in (0..bits().partition_count()).map(PartitionId) {
+                let r = match bucket != strong_clients::BUCKET && self.chance(0.3) {
+                    true => 1,
+                    false => u8::try_from(majority(n.into())).unwrap_or(u8::MAX),
+                };
                 let delay = self.up_to(10 * SECOND);
-                self.schedule_watch(self.watchers.all.len(), delay, WatchStep::Sends);
-                self.watchers.all.push(Watcher::new(kind, partition, r));
-            }
-        }
-    }
-
-    pub(crate) fn handle_watch(&mut self, watcher: usize, step: WatchStep) {
-        match step {
-            // Renewed subscriptions would keep the cluster from coming to rest.
-            WatchStep::Sends if self.is_healed && !self.watchers.is_ending => {
-                self.schedule_watch(watcher, SECOND, WatchStep::Sends);
-            }
-            WatchStep::Sends => self.send_poll(watcher),
-            WatchStep::Arrives {
-                node,
-                attempt,
-                request,
-            } => self.accept_poll(watcher, node, attempt, &request),
-            WatchStep::Ends { attempt, reply } => {
-                if self.watchers.all[watcher]
-                    .attempt
-                    .take_if(|it| *it == attempt)
-                    .is_some()
-                {
-                    self.trace
-                        .note(self.queue.now(), format_args!("w{watcher} gets {reply:?}"));
-                    self.end_poll(watcher, reply.map(|it| *it));
-                    let pause = self.disturb(watcher);
-                    self.schedule_watch(watcher, pause, WatchStep::Sends);
-                }
-            }
-        }
-    }
-
-    fn send_poll(&mut self, watcher: usize) {
-        let (now, attempt) = (self.queue.now(), self.next_number());
-        let it = &mut self.watchers.all[watcher];
-        if it.unasked.is_empty() {
-            it.unasked.extend(0..self.nodes.len());
-            self.random.shuffle(&mut it.unasked);
-        }
-        let node = it.unasked.pop().unwrap_or_default();
-        let wait = if it.is_caught_up { SECOND } else { 0 };
-        let ms = |time: Instant| u32::try_from(time / MS).unwrap_or(u32::MAX);
-        let request = encode(&Request::Watch(WatchRequest {
-            bucket: bucket_of(it.kind),
-            scope: WatchScope::Partition(it.partition),
-            start: it.start.clone(),
-            r: Some(it.r),
-            keep_ms: self.plan.watch_keep.unwrap_or(0) / MS,
-            wait_ms: ms(wait),
-            timeout_ms: ms(self.plan.call_timeout),
-        }));
-        it.attempt = Some(attempt);
-        self.trace
-            .note(now, format_args!("w{watcher} polls n{node}"));
-        let timeout = if it.hidden.0 == node && now < it.hidden.1 {
-            0
-        } else {
-            self.transmit_watch(
-                watcher,
-                WatchStep::Arrives {
-                    node,
-                    attempt,
-                    request,
-                },
-            );
-            wait + self.plan.call_timeout + 2 * self.plan.delay
-        };
-        self.schedule_watch(
-            watcher,
-            timeout,
-            WatchStep::Ends {
-                attempt,
-                reply: None,
-            },
-        );
-    }
-
-    fn accept_poll(&mut self, watcher: usize, node: usize, attempt: u64, request: &Bytes) {
-        let (here, now) = (&mut self.nodes[node], self.queue.now());
-        let (moment, is_paused) = (here.moment(now), here.paused_until > now);
-        let Some(process) = here.process.as_mut().filter(|_| !is_paused) else {
-            return;
-        };
-        let Some(stack) = &mut process.stack else {
-            return;
-        };
-        match stack.api.accept(moment, &Requester::anonymous(), request) {
-            Accepted::Operation { operation, format } => {
-                stack.formats.insert(attempt, format);
-                self.watchers.attempts.insert(attempt, watcher);
-                process
-                    .coordinator
-                    .handle_operation(moment, attempt, operation);
-                self.handle_effects(node);
-            }
-            Accepted::Reply(response) => {
-                let reply = Some(Box::new(Reply {
-                    response,
+                self.wake_after(Caller::Watcher(self.watchers.len()), delay);
+                self.watchers.push(Watcher {
+                    bucket: bucket.clone(),
+                    vnode: VnodeId { n, partition },
+                    region: self.random.usize(..self.plan.regions),
+                    r,
+                    keep,
+                    follower: WatchFollower::new(WatchStart::Snapshot, r, keep),
+                    saved: WatchStart::Snapshot,
+                    copy: BTreeMap::new(),
+                    strong_copy: StrongValues::new(),
+                    candidates: Vec::new(),
+                    unreadable: BTreeSet::new(),
+                    hidden: (0, 0),
                     shown: DotSet::default(),
-                    expected: None,
-                }));
-                self.transmit_watch(watcher, WatchStep::Ends { attempt, reply });
+                    ever_shown: DotSet::default(),
+                    is_done: false,
+                });
             }
-            Accepted::Task(task) => panic!("a poll became {task:?}"),
         }
     }
 
-    /// Sends the outcome that a coordinator returns to its watcher.
-    pub(crate) fn finish_poll(&mut self, node: usize, attempt: u64, result: OperationResult) {
-        let Some(watcher) = self.watchers.attempts.remove(&attempt) else {
-            return;
+    /// Reads the next strong key of a watcher's page, or begins its next round of polls.
+    pub(crate) fn wake_watcher(&mut self, watcher: usize) {
+        let (it, caller) = (&self.watchers[watcher], Caller::Watcher(watcher));
+        // Renewed subscriptions would keep the cluster from coming to rest.
+        if it.is_done || !(self.has_faults() || self.phase == RunPhase::Converged) {
+            return self.wake_after(caller, SECOND);
+        }
+        if let Some(key) = it.candidates.last() {
+            let request = Request::Strong(self.strong_read(key.clone()));
+            let node = self.random.usize(..self.nodes.len());
+            return self.request(caller, node, &request, self.plan.call_timeout);
+        }
+        let (vnode, region) = (it.vnode, it.region);
+        let mut owners = self.readable_owners(vnode);
+        // A region without owners is served by another one.
+        let mut regions = owners.iter().map(|&owner| region_of(&self.plan, owner));
+        let region = regions.find(|&it| it == region);
+        let region = region.unwrap_or_else(|| region_of(&self.plan, owners[0]));
+        owners.retain(|&owner| region_of(&self.plan, owner) == region);
+        self.random.shuffle(&mut owners);
+        let owners = owners.into_iter().map(|it| self.nodes[it].id).collect();
+        let now = self.client_time();
+        let step = self.watchers[watcher].follower.begin_round(now, owners);
+        self.follow(watcher, step, None);
+    }
+
+    /// Handles the reply to a watcher, or the end of the wait for it.
+    pub(crate) fn end_poll(&mut self, watcher: usize, reply: Option<Reply>) {
+        let (response, shown) = reply.map(|it| (it.response, it.shown)).unzip();
+        if !self.watchers[watcher].candidates.is_empty() {
+            return self.end_strong_read(watcher, response);
+        }
+        let result = match response {
+            Some(Response::Watch(answer)) => Ok(answer),
+            Some(Response::Failed(failure)) => Err(classify(&failure)),
+            _ => Err(PollFailure::Transient),
         };
-        let shown = match &result {
-            OperationResult::Polled(Ok(PollAnswer::Page(page))) => page.position.shown.clone(),
-            _ => DotSet::default(),
-        };
-        let expected = self.read_watched(node, &self.watchers.all[watcher], &shown);
-        let reply = self.stack_mut(node).and_then(|stack| {
-            let format = stack.formats.remove(&attempt)?;
-            let response = stack.api.respond(&format, result);
-            Some(Box::new(Reply {
-                response,
-                shown,
-                expected,
-            }))
-        });
-        self.transmit_watch(watcher, WatchStep::Ends { attempt, reply });
+        let now = self.client_time();
+        let step = self.watchers[watcher].follower.handle_poll(now, result);
+        self.follow(watcher, step, shown.flatten());
     }
 
-    /// Reads the keys of a watcher as a client would, if the node's rows are those of this clock.
-    fn read_watched(&self, node: usize, watcher: &Watcher, clock: &DotSet) -> Option<Keys> {
-        let (here, api) = (&self.nodes[node], &self.stack(node)?.api);
-        let is_watched =
-            |it: &&TestKey| (it.kind, it.vnode.partition.0) == (watcher.kind, watcher.partition);
-        let mut keys = Keys::new();
-        for subject in self.ledger.subjects.iter().filter(is_watched) {
-            let mut vnodes = here.process.as_ref()?.replica.vnodes();
-            let vnode = vnodes.find(|it| it.id() == subject.vnode && it.clock().dots() == clock)?;
-            let request = encode(&Request::Read(ReadRequest {
-                bucket: bucket_of(subject.kind),
-                key: subject.key.clone(),
-                path: Vec::new(),
-                kind: subject.kind,
-                part: Part::Whole,
-                r: None,
-                local: true,
-                timeout_ms: 1,
-                pr: None,
-                monotonic: false,
-                scope: wire::Scope::Local,
-            }));
-            let accepted = api.accept(
-                here.moment(self.queue.now()),
-                &Requester::anonymous(),
-                &request,
-            );
-            let Accepted::Operation {
-                operation: ClientOperation::Read(read),
-                format,
-            } = accepted
-            else {
-                return None;
-            };
-            let rows = read_rows(
-                &here.engine,
-                &read.selection,
-                vnode.clears(),
-                &Limits::default(),
-            );
-            let rows = rows
-                .ok()?
-                .ok()?
-                .rows
-                .into_iter()
-                .filter(|it| it.key.leaf() != Leaf::Cleared);
-            let done = ReadDone {
-                rows: rows.map(|it| (it.key, it.row)).collect(),
-                until: None,
-                sampled: None,
-                bases: Context::default(),
-                context: Context::default(),
-                answered: 1,
-                seen: DotSet::default(),
-            };
-            let Response::Read(read) = api.respond(&format, OperationResult::Read(Ok(done))) else {
-                return None;
-            };
-            keys.insert(subject.key.clone(), read.state);
+    fn end_strong_read(&mut self, watcher: usize, response: Option<Response>) {
+        let it = &mut self.watchers[watcher];
+        match response {
+            Some(Response::Strong(response)) => {
+                let key = it.candidates.pop().expect("a key was read");
+                note_value(&mut it.strong_copy, key, &response);
+            }
+            Some(Response::Failed(failure)) if classify(&failure) == PollFailure::Final => {
+                return self.follow(watcher, FollowerStep::End, None);
+            }
+            _ => {}
         }
-        Some(keys)
+        self.wake_after(Caller::Watcher(watcher), 10 * MS);
     }
 
-    fn end_poll(&mut self, watcher: usize, reply: Option<Reply>) {
-        let it = &mut self.watchers.all[watcher];
-        match reply.map(|it| (it.response, it.shown, it.expected)) {
-            Some((Response::Watch(WatchResponse::Page(page)), shown, expected)) => {
-                it.apply(page)
-                    .into_iter()
-                    .for_each(|path| self.coverage.count(path));
-                let checked = self.check_page(watcher, shown, expected);
-                self.violation = self
-                    .violation
-                    .take()
-                    .or(checked.err().map(|what| (INVARIANT, what)));
-                return;
+    /// Carries out a step of a watcher's follower.
+    fn follow(&mut self, watcher: usize, step: FollowerStep, shown: Option<Shown>) {
+        let it = &mut self.watchers[watcher];
+        let pause = match step {
+            FollowerStep::Poll(owner) => return self.send_poll(watcher, self.index_of(owner)),
+            FollowerStep::Deliver { events, is_first } => {
+                self.deliver_changes(watcher, events, is_first, shown)
             }
-            Some((Response::Watch(answer), ..)) => it.rule.handle_answer(&answer),
-            Some((Response::Failed(failure), ..))
-                if failure.kind == FailureKind::QuorumNotReached =>
-            {
-                it.rule.handle_unconfirmed()
-            }
-            Some(_) | None => {}
-        }
-        let now = Duration::from_micros(self.queue.now());
-        if it.unasked.is_empty() && it.rule.is_lost(now, N, it.r.into()) {
-            self.coverage.count("a watcher was reset");
-            let is_kept = self.plan.watch_keep > Some(60 * SECOND) && !self.plan.is_long_lived;
-            if is_kept && it.r > 1 && !self.ledger.has_loss {
-                self.violation = Some((
-                    INVARIANT,
-                    format!("w{watcher} is reset, and nothing was lost"),
-                ));
-            }
-            it.restart_at(WatchStart::Snapshot);
-            if !is_active(Mutant::ResetBeforeSave) {
+            FollowerStep::Repeat => 0,
+            FollowerStep::Pause => self.up_to(SECOND / 2),
+            FollowerStep::End => {
+                self.coverage.count("a watch has ended");
                 it.saved = WatchStart::Snapshot;
+                it.restart();
+                SECOND
             }
-            it.copy.clear();
-        }
+        };
+        self.wake_after(Caller::Watcher(watcher), pause);
     }
 
-    fn check_page(
+    fn send_poll(&mut self, watcher: usize, node: usize) {
+        let it = &self.watchers[watcher];
+        if it.hidden.0 == node && self.queue.now() < it.hidden.1 && self.has_faults() {
+            return self.end_poll(watcher, None);
+        }
+        // A node may end a wait early, and a run is short.
+        let wait_ms = it.follower.wait_ms().min(1_000);
+        let request = Request::Watch(WatchRequest {
+            bucket: it.bucket.clone(),
+            scope: WatchScope::Partition(it.vnode.partition.0),
+            start: it.follower.start().clone(),
+            r: (it.bucket != strong_clients::BUCKET).then_some(it.r),
+            keep_ms: u64::try_from(it.keep.as_millis()).unwrap_or(u64::MAX),
+            wait_ms,
+            timeout_ms: milliseconds(self.plan.call_timeout),
+        });
+        let patience = u64::from(wait_ms) * MS + self.plan.call_timeout + 2 * self.plan.delay;
+        self.request(Caller::Watcher(watcher), node, &request, patience);
+    }
+
+    /// Lets the program apply a batch. Returns its pause.
+    fn deliver_changes(
         &mut self,
         watcher: usize,
-        shown: DotSet,
-        expected: Option<Keys>,
-    ) -> Result<(), String> {
-        let it = &mut self.watchers.all[watcher];
-        if !shown.covers(&it.shown) {
-            return Err(format!(
-                "w{watcher} steps back from {:?} to {shown:?}",
-                it.shown
-            ));
+        events: Vec<WatchEvent>,
+        is_first: bool,
+        shown: Option<Shown>,
+    ) -> Instant {
+        let crashes = self.has_faults() && self.chance(if is_first { 0.3 } else { 0.05 });
+        let it = &mut self.watchers[watcher];
+        if is_first {
+            (it.copy, it.strong_copy, it.shown, it.ever_shown) = Default::default();
         }
-        it.ever_shown.join(&shown);
-        it.shown = shown;
-        // Until the end, some versions have expired whose removals are still to come.
-        let is_comparable = it.is_caught_up && (self.watchers.is_ending || !self.plan.expires);
-        let Some(expected) = expected.filter(|_| is_comparable) else {
-            return Ok(());
-        };
-        it.is_checked = self.watchers.is_ending;
-        // One that has resumed from an older cursor may keep a write that has lost all its copies.
-        if it.ever_shown != it.shown {
-            return Ok(());
+        if crashes {
+            self.coverage.count("a watcher crashed");
+            it.restart();
+            return self.up_to(SECOND);
         }
-        self.coverage.count("the copy of a watcher was checked");
-        let differs = |(key, state): &(&Key, &State)| {
-            it.copy
-                .get(*key)
-                .map_or(!is_empty(state), |copy| copy != *state)
+        let Some(shown) = shown else {
+            self.coverage.count("a watcher was reset");
+            let needs_majority = 2 * it.r > it.vnode.n.into();
+            self.ledger
+                .check(&Observation::WatcherReset { needs_majority });
+            it.saved = it.follower.start().clone();
+            return 0;
         };
-        expected
-            .iter()
-            .filter(|(key, _)| !it.unreadable.contains(key))
-            .find(differs)
-            .map_or(Ok(()), |(key, state)| {
-                Err(format!(
-                    "w{watcher} has {key} = {:?}, and its owner {state:?}",
-                    it.copy.get(key)
-                ))
-            })
+        for event in events {
+            self.coverage.count(it.apply(event));
+        }
+        self.check_copy(watcher, shown);
+        self.disturb(watcher)
     }
 
-    /// Lets a watcher save its cursor, crash, or lose sight of a node. Returns its pause.
+    fn check_copy(&mut self, watcher: usize, shown: Shown) {
+        let it = &mut self.watchers[watcher];
+        it.ever_shown.join(&shown.clock);
+        let is_last = self.phase == RunPhase::Converged;
+        // Until the end, some versions have expired whose removals are still to come.
+        let is_comparable = is_last || !self.plan.has(Feature::Expiry);
+        let states = shown
+            .states
+            .filter(|_| is_comparable && it.follower.is_caught_up());
+        it.is_done = is_last && states.is_some() && it.candidates.is_empty();
+        // One that has resumed from an older cursor may keep a write that has lost all its copies.
+        let mut states = states.filter(|_| it.ever_shown == shown.clock);
+        if let Some(states) = &mut states {
+            self.coverage.count("the copy of a watcher was checked");
+            states.retain(|key, _| !it.unreadable.contains(key));
+        }
+        self.ledger.check(&Observation::PageApplied {
+            before: &it.shown,
+            shown: &shown.clock,
+            copy: &it.copy,
+            expected: states.as_ref(),
+        });
+        it.shown = shown.clock;
+        if it.is_done && it.bucket == strong_clients::BUCKET {
+            let mut expected = self.strong.values.clone();
+            let bucket = BucketId::of_name(&it.bucket);
+            let partition_of =
+                |key: &Key| bits().partition(Token::of(CLUSTER, bucket, &key.partition));
+            expected.retain(|key, _| partition_of(key) == it.vnode.partition);
+            let (copy, expected) = (&it.strong_copy, &expected);
+            self.ledger
+                .check(&Observation::StrongKeysWatched { copy, expected });
+        }
+    }
+
+    /// Lets a watcher save its cursor, or lose sight of a node. Returns its pause.
     fn disturb(&mut self, watcher: usize) -> Instant {
-        let (it, random) = (&mut self.watchers.all[watcher], &mut self.random);
+        let has_faults = self.has_faults();
+        let (it, random) = (&mut self.watchers[watcher], &mut self.random);
         let mut longest = 2 * self.plan.think;
         match random.u32(..100) {
-            _ if self.is_healed => longest = MS,
-            0..30 if it.start != WatchStart::Snapshot => it.saved = it.start.clone(),
-            30..35 => {
-                self.coverage.count("a watcher crashed");
-                it.restart_at(it.saved.clone());
-            }
-            35..38 => longest = 10 * SECOND,
-            38..41 => {
+            _ if !has_faults => longest = MS,
+            0..30 if it.candidates.is_empty() => it.saved = it.follower.start().clone(),
+            30..33 => longest = 10 * SECOND,
+            33..37 => {
                 it.hidden = (
                     random.usize(..self.nodes.len()),
-                    self.queue.now() + 15 * SECOND,
+                    self.queue.now() + 25 * SECOND,
                 )
             }
             _ => {}
@@ -456,46 +307,26 @@ impl Simulation {
         self.up_to(longest)
     }
 
-    /// Lets every watcher catch up with the converged cluster.
-    pub(crate) fn check_watchers(&mut self) -> Result<(), InvariantViolation> {
-        self.watchers.is_ending = true;
-        for _ in 0..90 {
-            if self.watchers.all.iter().all(|it| it.is_checked) {
-                return Ok(());
-            }
-            self.run_until(self.queue.now() + SECOND)?;
+    /// Lets every watcher whose bucket exists catch up with the converged cluster.
+    pub(crate) fn finish_watchers(&mut self) -> Result<(), Violation> {
+        let late = |it: &Self| {
+            let is_late = |watcher: &Watcher| !watcher.is_done && it.has_bucket(&watcher.bucket);
+            it.watchers.iter().position(is_late)
+        };
+        if !self.run_until_done(90 * SECOND, |it| late(it).is_none())? {
+            let what = format!("watcher {:?} does not catch up", late(self));
+            self.ledger.violate("progress", what);
         }
-        let late = self.watchers.all.iter().position(|it| !it.is_checked);
-        Err((INVARIANT, format!("watcher {late:?} does not catch up")))
-    }
-
-    fn transmit_watch(&mut self, watcher: usize, step: WatchStep) {
-        if !self.loses_message() {
-            let delay = self.delay();
-            self.schedule_watch(watcher, delay, step);
-        }
-    }
-
-    fn schedule_watch(&mut self, watcher: usize, delay: Instant, step: WatchStep) {
-        self.queue.after(delay, SimEvent::Watch { watcher, step });
+        Ok(())
     }
 }
 
-/// Returns whether a read shows this for a key that does not exist.
-fn is_empty(state: &State) -> bool {
-    match state {
-        State::Value(all) | State::Set(all) => all.is_empty(),
-        State::List(items) => items.is_empty(),
-        State::Map(fields) => fields.is_empty(),
-        other => matches!(
-            other,
-            State::Counter(0)
-                | State::Register(None)
-                | State::Number(None)
-                | State::Flag(false)
-                | State::Estimate(0)
-        ),
+/// Returns what a failure means for a watch.
+fn classify(failure: &Failure) -> PollFailure {
+    match failure.kind {
+        FailureKind::QuorumNotReached => PollFailure::Unconfirmed,
+        FailureKind::Denied => PollFailure::Final,
+        _ if failure.code == Some(FailureCode::DROPPED_BUCKET) => PollFailure::Final,
+        _ => PollFailure::Transient,
     }
 }
-
-const INVARIANT: &str = "watchers";

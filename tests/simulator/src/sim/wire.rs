@@ -4,13 +4,13 @@
 //! A [`Wire`] has its own time, which the simulator advances from event to event: at most to the
 //! next event in the queue, or until a message arrives. The wire then injects the network faults
 //! that the plan's [`LinkFaults`] describe, and it alone reports which nodes are reachable.
-//! Messages of clients stay in the queue.
+//! Messages of clients and of control machines stay in the queue.
 
 use std::fmt;
 use std::time::Duration;
 
 use super::network::SimMessage;
-use super::queue::Instant;
+use super::queue::{Instant, SECOND};
 use super::simulation::{SimEvent, Simulation, Step};
 use protocol::messages::{PeerReply, PeerRequest};
 
@@ -120,6 +120,7 @@ impl Simulation {
                 request,
             } => SimEvent::MessageArrives(Box::new(SimMessage::Request {
                 from,
+                instance: self.stack(from).map_or(0, |stack| stack.instance),
                 to: node,
                 call,
                 request,
@@ -150,8 +151,7 @@ impl Simulation {
         }
     }
 
-    /// Sends a message between nodes over the wire. Returns the message if there is no wire, or if
-    /// it belongs to a client.
+    /// Sends a message between nodes over the wire. Returns the message if there is no wire.
     pub(crate) fn send_over_wire(&mut self, message: SimMessage) -> Option<SimMessage> {
         let Some(wire) = &mut self.wire else {
             return Some(message);
@@ -163,13 +163,11 @@ impl Simulation {
                 call,
                 request,
                 left,
+                ..
             } => wire.send_request(from, to, call, Duration::from_micros(left), request),
             SimMessage::Reply {
                 from, call, reply, ..
             } => wire.send_reply(from, call, reply),
-            SimMessage::ClientRequest { .. } | SimMessage::ClientAnswer { .. } => {
-                return Some(message);
-            }
         }
         None
     }
@@ -194,7 +192,29 @@ impl Simulation {
         }
     }
 
-    /// Tells a node's coordinator whether a peer is reachable. A notice that had to wait while the
+    /// Lets every node notice which of its links work both ways, to a node that is running.
+    pub(crate) fn notice_all_links(&mut self) {
+        for node in 0..self.nodes.len() {
+            for peer in (0..self.nodes.len()).filter(|&peer| peer != node) {
+                let (delay, works) = (self.up_to(SECOND), self.can_talk(node, peer));
+                let is_connected = self.stack(node).is_some_and(|it| it.is_connected(peer));
+                if works != is_connected {
+                    self.schedule_reachability(node, delay, peer, works);
+                }
+            }
+        }
+    }
+
+    /// Returns whether two nodes are running, and their link works both ways.
+    pub(crate) fn can_talk(&self, one: usize, other: usize) -> bool {
+        let works = |from: usize, to| {
+            let is_cut = self.cuts.get(&(from, to)).is_some_and(|&cuts| cuts > 0);
+            !is_cut && self.nodes[from].process.is_some()
+        };
+        works(one, other) && works(other, one)
+    }
+
+    /// Tells a node whether a peer is reachable. A notice that had to wait while the
     /// node was paused does not replace a later one.
     pub(crate) fn set_reachable(
         &mut self,
@@ -208,10 +228,6 @@ impl Simulation {
             return;
         }
         *last = due;
-        let id = self.nodes[peer].id;
-        if let Some(process) = &mut self.nodes[node].process {
-            process.coordinator.handle_reachable(id, reachable);
-        }
         self.set_connected(node, peer, reachable);
     }
 

@@ -160,7 +160,9 @@ impl BucketRecord {
         fixed.into_iter().chain(changeable).flatten().collect()
     }
 
-    pub(crate) fn properties(&self) -> BucketProperties {
+    /// Returns all its properties.
+    #[must_use]
+    pub fn properties(&self) -> BucketProperties {
         BucketProperties {
             kind: self.kind,
             n: self.n,

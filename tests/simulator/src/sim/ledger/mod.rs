@@ -1,13 +1,17 @@
 //! The ledger: every event that a vnode created, every operation of a client, and every promise of
 //! a node to keep an event. The invariants compare it with what the nodes store and answer.
 
+mod commands;
 mod ownership;
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use bytes::Bytes;
 
+use crate::history::History;
+use crate::invariants::{Observation, TABLE, Violation};
 use crate::sim::monotonic::MonotonicResult;
 use crate::sim::plan::Plan;
 use crate::sim::queue::Instant;
@@ -15,11 +19,14 @@ use crate::sim::regions::region_of;
 use crdt::kinds::cleared;
 use crdt::kinds::map::Path;
 use crdt::{Context, Dot, OpId};
+use protocol::cluster::BucketProperties;
 use protocol::event::Event;
 use protocol::keys::{KeyPrefix, RowKey};
 use protocol::vnode::{Action, FieldEdit};
-use ring::VnodeId;
+use ring::{BucketId, VnodeId};
 use wire::{Durability, Key, Kind, Scope};
+
+pub(crate) use commands::ChangedDefault;
 
 /// The record of a run.
 #[derive(Debug)]
@@ -28,12 +35,28 @@ pub(crate) struct Ledger {
     pub(crate) plan: Plan,
     /// The keys that clients use.
     pub(crate) subjects: Vec<TestKey>,
+    /// The generations of each bucket that a node has known.
+    pub(crate) generations: BTreeMap<String, BTreeSet<BucketId>>,
+    /// Those of them that a node has known to be dropped.
+    pub(crate) dropped: BTreeSet<BucketId>,
+    /// When the deletion of a generation was acknowledged, if it has waited for the owners.
+    pub(crate) deleted: BTreeMap<BucketId, Instant>,
+    /// The acknowledged creations of the operators' own buckets.
+    pub(crate) created: Vec<(String, BucketProperties)>,
+    /// The changes of their defaults.
+    pub(crate) defaults: Vec<ChangedDefault>,
+    /// What clients were told about strong keys and the lease.
+    pub(crate) history: History,
+    /// The first violation that has not ended the run yet.
+    violation: RefCell<Option<Violation>>,
     /// The operations of all clients, ordered by their start.
     pub(crate) operations: Vec<SimOperation>,
     /// Whether a node has lost acknowledged writes without knowing it, and still answers reads.
     pub(crate) has_unknown_loss: bool,
     /// Whether an event may be lost for good, because a crash took a batch or a disk was replaced.
     pub(crate) has_loss: bool,
+    /// Whether a node has lost its `cluster.state`, or was removed.
+    pub(crate) has_lost_state: bool,
     /// Whether an event log was cut at its cap.
     pub(crate) has_cuts: bool,
     /// The nodes whose disk was replaced by an empty one or an older copy.
@@ -69,7 +92,10 @@ pub(crate) struct TestKey {
     pub(crate) key: Key,
     pub(crate) prefix: KeyPrefix,
     pub(crate) vnode: VnodeId,
-    pub(crate) owners: Vec<usize>,
+    /// The id in the keys of its rows.
+    pub(crate) generation: BucketId,
+    /// Whether a node has known that its generation is dropped.
+    pub(crate) is_dropped: bool,
     /// Whether clients reset this counter.
     pub(crate) is_reset: bool,
 }
@@ -100,7 +126,7 @@ pub(crate) struct KeyChange {
     pub(crate) subject: usize,
     /// The context that the client passes.
     pub(crate) context: Context,
-    /// Its token, in runs with the API.
+    /// Its token.
     pub(crate) token: Vec<u8>,
     pub(crate) edits: Vec<FieldEdit>,
 }
@@ -211,13 +237,21 @@ struct Promise {
 }
 
 impl Ledger {
-    pub(crate) fn new(plan: Plan, subjects: Vec<TestKey>) -> Self {
+    pub(crate) fn new(plan: Plan) -> Self {
         Self {
             plan,
-            subjects,
+            subjects: Vec::new(),
+            generations: BTreeMap::new(),
+            dropped: BTreeSet::new(),
+            history: History::default(),
+            deleted: BTreeMap::new(),
+            created: Vec::new(),
+            defaults: Vec::new(),
+            violation: RefCell::default(),
             operations: Vec::new(),
             has_unknown_loss: false,
             has_loss: false,
+            has_lost_state: false,
             has_cuts: false,
             new_disks: BTreeSet::new(),
             removed: BTreeSet::new(),
@@ -235,6 +269,26 @@ impl Ledger {
             hints: BTreeMap::new(),
             dropped_hints: BTreeSet::new(),
         }
+    }
+
+    /// Checks all invariants with an observation.
+    pub(crate) fn check(&self, observation: &Observation<'_>) {
+        for (name, check) in TABLE {
+            if let Err(what) = check(observation, self) {
+                self.violate(name, what);
+            }
+        }
+    }
+
+    /// Records that an invariant is violated, which ends the run.
+    pub(crate) fn violate(&self, invariant: &'static str, what: String) {
+        if self.plan.focus.is_none_or(|focus| focus == invariant) {
+            self.violation.borrow_mut().get_or_insert((invariant, what));
+        }
+    }
+
+    pub(crate) fn take_violation(&mut self) -> Result<(), Violation> {
+        self.violation.get_mut().take().map_or(Ok(()), Err)
     }
 
     /// Records an event that a vnode has just created.
@@ -282,11 +336,24 @@ impl Ledger {
         own.map(|entry| entry.event.dot)
     }
 
-    /// Returns the key with this prefix.
+    /// Returns whether a row belongs to a key whose generation is dropped.
+    pub(crate) fn is_dropped(&self, row: &RowKey) -> bool {
+        let mut dropped = self.subjects.iter().filter(|subject| subject.is_dropped);
+        dropped.any(|subject| row.is_of(&subject.prefix))
+    }
+
+    /// Returns whether a version may be hidden or gone because of its expiry.
+    pub(crate) fn may_have_expired(&self, entry: &LedgerEntry) -> bool {
+        // A node with a wrong clock removes it at the wrong time, as the manual says.
+        let has_passed = |expiry| expiry <= self.wall_ms || self.plan.has_wrong_clocks();
+        entry.expires_ms.is_some_and(has_passed)
+    }
+
+    /// Returns the key with this prefix, unless it is dropped: owners discard its rows then.
     pub(crate) fn subject_of(&self, prefix: &KeyPrefix) -> Option<&TestKey> {
         self.subjects
             .iter()
-            .find(|subject| subject.prefix == *prefix)
+            .find(|subject| subject.prefix == *prefix && !subject.is_dropped)
     }
 
     /// Records a node's promise to keep an event at a durability level. A stand-in may acknowledge
@@ -348,21 +415,13 @@ impl Ledger {
             .count()
     }
 
-    /// Returns how many owners of a key in a region have held an event without interruption since
-    /// `since`.
-    pub(crate) fn owners_holding(
-        &self,
-        dot: Dot,
-        subject: usize,
-        region: usize,
-        since: Instant,
-    ) -> usize {
-        let owners = &self.subjects[subject].owners;
+    /// Returns how many owners in a region have held an event without interruption since `since`.
+    pub(crate) fn owners_holding(&self, dot: Dot, region: usize, since: Instant) -> usize {
         let holders = self.promises.get(&dot).into_iter().flatten();
-        let holders = holders.filter(|(node, promise)| {
+        let holders = holders.filter(|&(&node, promise)| {
             // An owner that lost the event and received it again may have answered in between.
-            owners.contains(node)
-                && region_of(&self.plan, **node) == region
+            !self.hints.contains_key(&(node, dot))
+                && region_of(&self.plan, node) == region
                 && promise.since <= since
         });
         holders.count()

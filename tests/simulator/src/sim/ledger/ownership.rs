@@ -2,6 +2,7 @@
 
 use super::{Crash, Ledger};
 use crate::sim::queue::Instant;
+use crate::sim::record::vnode_of;
 use crdt::Dot;
 use ring::VnodeId;
 use wire::Durability;
@@ -34,8 +35,7 @@ impl Ledger {
     }
 
     fn vnode_of(&self, dot: Dot) -> Option<VnodeId> {
-        let subject = self.subject_of(&self.entry(dot)?.event.row.prefix());
-        subject.map(|subject| subject.vnode)
+        vnode_of(&self.entry(dot)?.event.row)
     }
 
     /// Releases a node from its promises for a vnode that it does not own any more.

@@ -2,7 +2,7 @@
 
 mod requests;
 
-use crate::sim::attempts::{Answer, Order};
+use crate::sim::features::Feature;
 use crate::sim::queue::{Instant, MS};
 use crate::sim::simulation::{SimEvent, Simulation};
 use crate::sim::summaries::{ReplySummary, RequestSummary};
@@ -17,6 +17,8 @@ use ring::NodeId;
 pub(crate) enum SimMessage {
     Request {
         from: usize,
+        /// The process of the sender.
+        instance: u64,
         to: usize,
         call: u64,
         request: PeerRequest,
@@ -28,17 +30,6 @@ pub(crate) enum SimMessage {
         to: usize,
         call: u64,
         reply: PeerReply,
-    },
-    ClientRequest {
-        client: usize,
-        to: usize,
-        attempt: u64,
-        order: Box<Order>,
-    },
-    ClientAnswer {
-        client: usize,
-        attempt: u64,
-        outcome: Box<Answer>,
     },
 }
 
@@ -79,7 +70,7 @@ impl Simulation {
                         self.start_call(node, to, caller, request.clone(), until);
                     }
                 }
-                Effect::Finished { ticket, result } => self.finish_attempt(node, ticket, result),
+                Effect::Finished { ticket, result } => self.finish_request(node, ticket, result),
             }
         }
         self.schedule_timeout(node);
@@ -101,7 +92,7 @@ impl Simulation {
         {
             self.coverage.count("a stand-in coordinated a write");
         }
-        let inline = if self.plan.reads_inline {
+        let inline = if self.plan.has(Feature::InlineReads) {
             self.read_inline(node, &input)
         } else {
             None
@@ -154,6 +145,8 @@ impl Simulation {
         if let PeerRequest::Repair { .. } = request {
             self.coverage.count("a read started a repair");
         }
+        let stack = self.stack(from).filter(|it| it.confirmed.contains(&to));
+        let instance = stack.map(|stack| stack.instance);
         let (call, to) = (self.next_number(), self.index_of(to));
         let incarnation = self.nodes[from].incarnation;
         self.calls.insert(
@@ -165,6 +158,9 @@ impl Simulation {
                 caller,
             },
         );
+        let Some(instance) = instance else {
+            return self.queue.after(0, SimEvent::CallFails { call });
+        };
         let timeout = self.plan.call_timeout;
         self.queue.after(timeout, SimEvent::CallFails { call });
         self.send(
@@ -172,6 +168,7 @@ impl Simulation {
             to,
             SimMessage::Request {
                 from,
+                instance,
                 to,
                 call,
                 request,
@@ -227,10 +224,7 @@ impl Simulation {
             self.coverage.count("a message was lost");
             self.trace
                 .note(self.queue.now(), format_args!("n{from} to n{to}: lost"));
-            let call = match &message {
-                SimMessage::Request { call, .. } | SimMessage::Reply { call, .. } => *call,
-                SimMessage::ClientRequest { .. } | SimMessage::ClientAnswer { .. } => return,
-            };
+            let (SimMessage::Request { call, .. } | SimMessage::Reply { call, .. }) = message;
             // A broken connection ends its calls at once; lost packets let them time out.
             if self.chance(0.5) {
                 let delay = self.delay();
@@ -241,17 +235,8 @@ impl Simulation {
         self.dispatch(message, self.crossing(from, to));
     }
 
-    /// Sends a message between a client and a node.
-    pub(crate) fn send_client(&mut self, message: SimMessage) {
-        if self.loses_message() {
-            self.coverage.count("a message was lost");
-        } else {
-            self.dispatch(message, 0);
-        }
-    }
-
     fn dispatch(&mut self, message: SimMessage, crossing: Instant) {
-        let may_repeat = self.plan.duplicates > 0 && !self.is_healed;
+        let may_repeat = self.plan.duplicates > 0 && self.has_faults();
         if may_repeat && self.random.u64(0..1_000) < self.plan.duplicates {
             self.coverage.count("a message was delivered twice");
             // Some duplicates arrive much later.
@@ -264,38 +249,29 @@ impl Simulation {
             .after(delay, SimEvent::MessageArrives(Box::new(message)));
     }
 
-    pub(crate) fn deliver(&mut self, message: SimMessage) {
+    pub(crate) fn deliver(&mut self, message: Box<SimMessage>) {
         let now = self.queue.now();
-        match message {
+        let (SimMessage::Request { to, .. } | SimMessage::Reply { to, .. }) = *message;
+        let paused_until = self.nodes[to].paused_until;
+        if paused_until > now {
+            let later = SimEvent::MessageArrives(message);
+            return self.queue.at(paused_until, later);
+        }
+        match *message {
             SimMessage::Request {
                 from,
+                instance,
                 to,
                 call,
                 request,
                 left,
             } => {
-                let node = &self.nodes[to];
-                if node.process.is_none() {
-                    return;
-                }
-                if node.paused_until > now {
-                    let later = SimMessage::Request {
-                        from,
-                        to,
-                        call,
-                        request,
-                        left,
-                    };
-                    self.queue
-                        .at(node.paused_until, SimEvent::MessageArrives(Box::new(later)));
-                    return;
-                }
                 self.trace
                     .note(now, format_args!("n{from} to n{to} call {call}"));
                 self.trace
                     .say(now, format_args!("    {}", RequestSummary(&request)));
                 let request = self.through_codec(request);
-                self.handle_request(from, to, call, request, left);
+                self.handle_request((from, instance), to, call, request, left);
             }
             SimMessage::Reply {
                 from,
@@ -310,17 +286,6 @@ impl Simulation {
                 let reply = self.through_codec(reply);
                 self.end_call(call, Some(reply));
             }
-            SimMessage::ClientRequest {
-                client,
-                to,
-                attempt,
-                order,
-            } => self.accept_request(client, to, attempt, *order),
-            SimMessage::ClientAnswer {
-                client,
-                attempt,
-                outcome,
-            } => self.receive_outcome(client, attempt, *outcome),
         }
     }
 
@@ -328,7 +293,7 @@ impl Simulation {
     where
         T: serde::Serialize + serde::de::DeserializeOwned + PartialEq + std::fmt::Debug,
     {
-        if !self.plan.encodes {
+        if !self.plan.has(Feature::Encoding) {
             return value;
         }
         let decoded = codec::encode(&value)
@@ -337,22 +302,23 @@ impl Simulation {
         match decoded {
             Some(decoded) if decoded == value => decoded,
             _ => {
-                self.violation = Some(("naming", format!("{value:?} changes in the codec")));
+                let what = format!("{value:?} changes in the codec");
+                self.ledger.violate("naming", what);
                 value
             }
         }
     }
 
     pub(crate) fn loses_message(&mut self) -> bool {
-        !self.is_healed && self.plan.loss > 0 && self.random.u64(0..1_000) < self.plan.loss
+        self.has_faults() && self.plan.loss > 0 && self.random.u64(0..1_000) < self.plan.loss
     }
 
     /// Returns a random transit time, which is short for most messages.
     pub(crate) fn delay(&mut self) -> Instant {
-        let most = if self.is_healed {
-            2 * MS
-        } else {
+        let most = if self.has_faults() {
             self.plan.delay
+        } else {
+            2 * MS
         };
         let most = if self.chance(0.7) { most / 8 } else { most };
         MS / 5 + self.up_to(most)

@@ -1,5 +1,6 @@
 //! Requests that arrive at a simulated replica.
 
+use crate::sim::features::Feature;
 use crate::sim::queue::Instant;
 use crate::sim::simulation::Simulation;
 use protocol::messages::{PeerReply, PeerRequest, Refusal};
@@ -8,19 +9,18 @@ use protocol::replica::{Input, Output};
 impl Simulation {
     pub(super) fn handle_request(
         &mut self,
-        from: usize,
+        (from, instance): (usize, u64),
         to: usize,
         call: u64,
         request: PeerRequest,
         left: Instant,
     ) {
         let sender = self.nodes[from].id;
-        if self
-            .rings
-            .get(to)
-            .is_some_and(|here| here.ring.is_removed(sender))
-        {
-            self.coverage.count("a removed node was refused");
+        let Some(stack) = self.stack(to) else { return };
+        let is_removed = self.rings[to].ring.is_removed(sender);
+        if is_removed || !stack.admitted.contains(sender, instance) {
+            self.coverage
+                .add("a removed node was refused", is_removed.into());
             let reply = PeerReply::Refused(Refusal::NotOwner);
             let answer = Output::Answer {
                 to: sender,
@@ -34,7 +34,7 @@ impl Simulation {
         self.record_deadline(to, call, left);
         let from = self.nodes[from].id;
         let until = self.nodes[to].moment(now + left).time;
-        if self.plan.reads_inline
+        if self.plan.has(Feature::InlineReads)
             && let PeerRequest::Read(read) = &request
             && let Some(Output::RowsRead {
                 result: Ok(rows), ..

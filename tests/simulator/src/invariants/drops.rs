@@ -1,0 +1,17 @@
+//! After `empty` or `drop` has succeeded, no request that needs a majority of a key's owners reads
+//! or writes the old keys. That holds unless owners have lost their disks, and the deletion with it.
+
+use super::Observation;
+use crate::sim::ledger::Ledger;
+
+pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<(), String> {
+    let Observation::Served { generation, began } = observation else {
+        return Ok(());
+    };
+    match ledger.deleted.get(generation) {
+        Some(deleted) if deleted < began && !ledger.has_lost_state => Err(format!(
+            "a request from {began} us was served in a generation that was deleted at {deleted} us"
+        )),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,58 @@
+//! What a watcher is shown never steps back, and whenever it has caught up, its copy equals what
+//! reads show. With the default r it is not reset, unless something was lost, cut or deleted.
+
+use super::Observation;
+use crate::sim::Feature;
+use crate::sim::ledger::Ledger;
+use wire::State;
+
+pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<(), String> {
+    match *observation {
+        Observation::PageApplied { before, shown, .. } if !shown.covers(before) => {
+            Err(format!("a watcher steps back from {before:?} to {shown:?}"))
+        }
+        Observation::PageApplied {
+            copy,
+            expected: Some(expected),
+            ..
+        } => {
+            for (key, state) in expected {
+                let copied = copy.get(key);
+                if copied.map_or(!is_empty(state), |it| it != state) {
+                    return Err(format!("a watcher has {key} = {copied:?}, not {state:?}"));
+                }
+            }
+            Ok(())
+        }
+        Observation::StrongKeysWatched { copy, expected } if copy != expected => {
+            Err(format!("a watcher has {copy:?}, not {expected:?}"))
+        }
+        Observation::WatcherReset {
+            needs_majority: true,
+        } if !has_reason_for_reset(ledger) => Err("a watcher is reset without a loss".to_owned()),
+        _ => Ok(()),
+    }
+}
+
+fn has_reason_for_reset(ledger: &Ledger) -> bool {
+    let has = |feature| ledger.plan.has(feature);
+    let is_short = has(Feature::ShortJournals) || has(Feature::ShortLogs);
+    is_short || ledger.has_loss || !ledger.dropped.is_empty()
+}
+
+/// Returns whether a read shows this for a key that does not exist.
+fn is_empty(state: &State) -> bool {
+    match state {
+        State::Value(all) | State::Set(all) => all.is_empty(),
+        State::List(items) => items.is_empty(),
+        State::Map(fields) => fields.is_empty(),
+        other => matches!(
+            other,
+            State::Counter(0)
+                | State::Register(None)
+                | State::Number(None)
+                | State::Flag(false)
+                | State::Estimate(0)
+        ),
+    }
+}

@@ -1,0 +1,198 @@
+//! The buckets of the clients. Programs create them at every start, and operators empty and drop
+//! them while everything else goes on. Each generation of a bucket has keys of its own in the ledger.
+
+use std::ops::ControlFlow;
+
+use super::features::Feature;
+use super::ledger::TestKey;
+use super::operators::Command;
+use super::plan::Plan;
+use super::queue::SECOND;
+use super::simulation::{CLUSTER, SimEvent, Simulation};
+use super::{bits, leases, strong_clients};
+use protocol::cluster::{BucketProperties, BucketRecord, ClusterState};
+use protocol::keys::{KeyPrefix, data_range};
+use protocol::storage::{Source, Table};
+use ring::{BucketId, Token, VnodeId};
+use wire::{BucketChange, CreateBucket, Key, Kind, OperationId, Request};
+
+impl Simulation {
+    /// Records the generations that a node knows, and which of them are dropped.
+    pub(crate) fn observe_buckets(&mut self, state: &ClusterState) {
+        for record in state.buckets.iter() {
+            let known = self.ledger.generations.entry(record.name.clone());
+            if known.or_default().insert(record.storage_id()) {
+                self.add_subjects(record);
+            }
+        }
+        let (dropped, ledger) = (state.buckets.dropped(), &mut self.ledger);
+        let known = ledger.generations.values().flatten();
+        ledger
+            .dropped
+            .extend(known.filter(|&&generation| dropped.contains(generation)));
+        for subject in &mut ledger.subjects {
+            subject.is_dropped = ledger.dropped.contains(&subject.generation);
+        }
+    }
+
+    /// Adds the keys of a generation to the ledger. They are spread over the partitions.
+    fn add_subjects(&mut self, record: &BucketRecord) {
+        let (kind, n, generation) = (record.kind, record.n, record.storage_id());
+        let keys = (record.name == bucket_of(kind)).then(|| keys_of(&self.plan, kind));
+        for (index, key) in keys.into_iter().flatten().enumerate() {
+            let vnode = vnode_of(record, &key);
+            let token = Token::of(CLUSTER, record.id, &key.partition);
+            self.ledger.subjects.push(TestKey {
+                kind,
+                generation,
+                prefix: KeyPrefix::new(n.into(), token, generation, &key.partition, &key.sort),
+                key,
+                vnode,
+                is_reset: kind == Kind::Counter && index % 2 == 1,
+                is_dropped: false,
+            });
+        }
+    }
+
+    /// Returns the generation of a bucket that a node knows.
+    pub(crate) fn generation_at(&self, node: usize, bucket: &str) -> Option<BucketId> {
+        let record = self.state_of(node)?.buckets.of_name(bucket)?;
+        Some(record.storage_id())
+    }
+
+    /// Returns whether a node that stays in the cluster knows a bucket.
+    pub(crate) fn has_bucket(&self, name: &str) -> bool {
+        let mut nodes = (0..self.nodes.len()).filter(|&node| !self.is_removed(node));
+        nodes.any(|node| self.generation_at(node, name).is_some())
+    }
+
+    /// Returns a key in a generation that some node knows.
+    pub(crate) fn random_subject(&mut self) -> Option<usize> {
+        let node = self.random.usize(..self.nodes.len());
+        let buckets = &self.state_of(node)?.buckets;
+        let known: Vec<BucketId> = buckets.iter().map(BucketRecord::storage_id).collect();
+        let subjects = self.ledger.subjects.iter().enumerate();
+        let subjects = subjects.filter(|(_, subject)| known.contains(&subject.generation));
+        self.random
+            .choice(subjects.map(|(index, _)| index).collect::<Vec<_>>())
+    }
+
+    /// A program starts at a node, and creates the buckets that may be missing.
+    pub(crate) fn start_program(&mut self) {
+        if !self.is_exposed_to(Feature::Drops) {
+            return;
+        }
+        let (node, pause) = (
+            self.random.usize(..self.nodes.len()),
+            self.up_to(3 * SECOND),
+        );
+        self.queue.after(pause, SimEvent::ProgramStarts);
+        for (name, properties) in program_buckets(&self.plan) {
+            self.command(node, &creation(name, properties), |_| Command::Unchecked);
+        }
+    }
+
+    /// An operator empties or drops a bucket of the clients.
+    pub(crate) fn delete_bucket(&mut self, node: usize) {
+        let kinds = self.plan.buckets.iter().map(|(kind, _)| bucket_of(*kind));
+        let strong = self.plan.has(Feature::StrongKeys);
+        let names: Vec<_> = kinds
+            .chain(strong.then(|| strong_clients::BUCKET.to_owned()))
+            .collect();
+        let name = names[self.random.usize(..names.len())].clone();
+        let id = OperationId {
+            client: (1, 0),
+            sequence: self.next_number(),
+        };
+        let change = match self.random.u32(..10) {
+            0..5 => BucketChange::Empty(id),
+            5..8 => BucketChange::Drop(id),
+            _ => BucketChange::EmptyAcceptingMissingOwners(id),
+        };
+        let known = self.ledger.generations.get(&name);
+        let known = known.filter(|_| change.needs_owners()).into_iter();
+        let generations = known.flatten().copied().collect();
+        let request = Request::ChangeBucket { name, change };
+        self.command(node, &request, |_| Command::Delete { generations });
+    }
+
+    /// Returns an error while a node stores rows of a generation that it knows to be dropped.
+    pub(crate) fn are_dropped_rows_gone(&self) -> Result<(), String> {
+        for node in (0..self.nodes.len()).filter(|&node| !self.is_removed(node)) {
+            let here = &self.nodes[node];
+            let Some((state, process)) = self.state_of(node).zip(here.process.as_ref()) else {
+                continue;
+            };
+            let (dropped, mut rows) = (state.buckets.dropped(), 0);
+            for vnode in process.replica.vnodes().filter(|_| !dropped.is_empty()) {
+                let (from, to) = data_range(vnode.id(), bits());
+                let scanned = here.engine.scan(Table::Data, &from, &to, &mut |key, _| {
+                    rows += usize::from(dropped.has_key(key));
+                    ControlFlow::Continue(())
+                });
+                scanned.map_err(|error| error.to_string())?;
+            }
+            if rows > 0 {
+                return Err(format!("node {node} still stores {rows} dropped rows"));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the buckets that the programs of a run use.
+pub(crate) fn program_buckets(plan: &Plan) -> Vec<(String, BucketProperties)> {
+    let of_ledger = plan.buckets.iter();
+    let of_ledger = of_ledger.map(|&(kind, n)| (bucket_of(kind), BucketProperties::new(kind, n)));
+    let strong = [strong_clients::BUCKET, leases::BUCKET].into_iter();
+    let strong = strong.map(|name| (name.to_owned(), BucketProperties::strong(plan.n)));
+    of_ledger
+        .chain(strong.filter(|_| plan.has_votes()))
+        .collect()
+}
+
+/// Returns the request that creates a bucket.
+pub(crate) fn creation(name: String, properties: BucketProperties) -> Request {
+    let n = properties.n.into();
+    if properties.is_strong {
+        return Request::CreateStrongBucket { name, n };
+    }
+    Request::CreateBucket(CreateBucket {
+        name,
+        kind: properties.kind,
+        n,
+        siblings: properties.siblings,
+        sloppy: properties.sloppy,
+        settings: Vec::new(),
+    })
+}
+
+/// Returns the name of the bucket that holds the ledger's keys of a kind.
+pub(crate) fn bucket_of(kind: Kind) -> String {
+    format!("{kind:?}")
+}
+
+/// Returns the ledger's keys of a kind.
+pub(crate) fn keys_of(plan: &Plan, kind: Kind) -> Vec<Key> {
+    let count = match kind {
+        Kind::Value | Kind::Set => plan.keys,
+        Kind::Counter => plan.keys + 2,
+        Kind::Map => 2,
+        _ => 1,
+    };
+    // A batch takes only keys with one partition key.
+    let key = |index: usize| match plan.has(Feature::Batches) {
+        true => Key::new(format!("k{}", index / 2), format!("s{index}")),
+        false => Key::new(format!("k{index}"), ""),
+    };
+    (0..count).map(key).collect()
+}
+
+/// Returns the vnode of a key.
+pub(crate) fn vnode_of(bucket: &BucketRecord, key: &Key) -> VnodeId {
+    let token = Token::of(CLUSTER, bucket.id, &key.partition);
+    VnodeId {
+        n: bucket.n,
+        partition: bits().partition(token),
+    }
+}

@@ -1,0 +1,190 @@
+//! What a run can have, how likely that is, and which pairs cannot run together.
+//!
+//! Each seed draws every feature by itself (Groce et al., *Swarm Testing*, ISSTA'12), because one
+//! that is always present can hide the bugs that occur without it.
+
+use fastrand::Rng;
+
+/// Defines [`Feature`] from one line for each: how many runs in a hundred have it, and the path
+/// which shows that it has taken effect, unless it always does.
+macro_rules! features {
+    ($(#[doc = $doc:literal] $name:ident $percent:literal $($witness:literal)?,)*) => {
+        /// A shape of the cluster, something that clients or operators do, a limit, or a fault.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Feature {
+            $(#[doc = $doc] $name,)*
+        }
+
+        const TABLE: &[(Feature, u32, &[&str])] = &[$((Feature::$name, $percent, &[$($witness)?])),*];
+    };
+}
+
+features! {
+    /// Two or three regions, with long links between them.
+    Regions 20,
+    /// An n of 1, 2, 4 or 5 in place of 3.
+    OtherN 20,
+    /// Buckets differ in their n.
+    MixedN 10,
+    /// Nodes have one shard or two, and another number after each restart.
+    Shards 20,
+    /// Maps, with fields of most kinds.
+    Maps 40,
+    /// Registers, extremes, flags, other sets, sketches and lists.
+    OtherKinds 40,
+    /// Some writes change two keys atomically.
+    Batches 40,
+    /// Some writes have a time to live.
+    Expiry 20,
+    /// Some writes are sloppy.
+    SloppyWrites 50 "a stand-in acknowledged a write",
+    /// Clients use sessions.
+    Sessions 40 "a session read was checked",
+    /// Most reads are monotonic, and follow each other closely.
+    MonotonicReads 30 "a monotonic read was checked",
+    /// Clients read and write strong keys.
+    StrongKeys 25 "a strong write was applied",
+    /// Clients compete for a lease.
+    Leases 20 "a lease was acquired",
+    /// Each partition of each bucket has a watcher.
+    Watchers 25 "the copy of a watcher was checked",
+    /// Operators give nodes other roles, and remove them.
+    RingChanges 35 "a role was changed",
+    /// Operators create and change buckets, also at the same moment, and drain nodes.
+    Commands 40 "a bucket was acknowledged",
+    /// Operators empty, drop and create again the buckets of the clients.
+    Drops 20 "a bucket was dropped",
+    /// The cap of the event logs is so low that they are cut.
+    ShortLogs 25 "an event log was cut",
+    /// Two new actors are enough for an archive.
+    Archives 30 "an archive was used",
+    /// The retry window is so short that records expire and tombstones are purged.
+    ShortRetryWindow 10,
+    /// Watchers have changes kept for seconds only.
+    ShortJournals 35,
+    /// Messages hold only a few rows, so that pulls, syncs and snapshots take several.
+    SmallMessages 40,
+    /// A collection of more than one row is removed by a clear.
+    Clears 50 "a collection was removed by a clear",
+    /// Nodes refuse to keep hints.
+    NoHints 15,
+    /// A vnode that is catching up waits for every owner, even for unreachable ones.
+    LongPatience 35,
+    /// Reads bypass the committer while it is idle.
+    InlineReads 50,
+    /// Every message is encoded and decoded.
+    Encoding 15,
+    /// Owners scrub their rows. After convergence one disk silently loses a row.
+    Scrubs 20 "a lost version was restored",
+    /// Up to a quarter of the messages are lost.
+    Loss 50,
+    /// Some messages arrive twice.
+    Duplicates 50,
+    /// Messages take up to 300 ms.
+    SlowLinks 45,
+    /// Each step of a batch takes up to 40 ms.
+    SlowDisks 30,
+    /// Messages from one node to another are lost for some seconds.
+    Cuts 40,
+    /// One link is cut in both directions for up to a minute.
+    LongCuts 20,
+    /// A node or a region is disconnected from all others.
+    Isolation 40,
+    /// A process is killed and restarted.
+    ProcessCrashes 45 "a process crashed",
+    /// A machine loses power.
+    MachineCrashes 35 "a machine crashed",
+    /// A disk is replaced by an empty one.
+    Wipes 30 "a disk was wiped",
+    /// A disk is replaced by an older copy of itself.
+    OldDisks 30 "a disk was restored from a backup",
+    /// A node does not know that its disk is an older copy.
+    UnnoticedOldDisks 20,
+    /// A process is frozen for some time.
+    Pauses 35,
+    /// Wall clocks jump by minutes, and one at a time by up to a day.
+    ClockJumps 30,
+    /// Any wall clock can be wrong by hours, in either direction.
+    WrongClocks 15,
+    /// A few calls of the storage engine fail.
+    StoreFaults 35 "a store failed",
+    /// A bit of a stored row is flipped.
+    FlippedBits 25 "a row was damaged",
+}
+
+/// The pairs that cannot run together, and why.
+pub(crate) const EXCLUSIONS: &[(Feature, Feature, &str)] = &[
+    (
+        Feature::UnnoticedOldDisks,
+        Feature::StrongKeys,
+        "a voter that forgets its votes unnoticed can lose a write, as the manual says",
+    ),
+    (
+        Feature::UnnoticedOldDisks,
+        Feature::Leases,
+        "such a voter can also give a lease to two holders",
+    ),
+    (
+        Feature::FlippedBits,
+        Feature::ShortLogs,
+        "a damaged vnode stays out of use if it has cut events that no other owner has",
+    ),
+];
+
+/// A set of features.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Features(u64);
+
+impl Feature {
+    /// Returns all features.
+    pub fn all() -> impl Iterator<Item = Self> + Clone {
+        TABLE.iter().map(|(feature, ..)| *feature)
+    }
+
+    /// Returns the path which shows that it has taken effect, unless it always does.
+    pub(crate) fn witness(self) -> Option<&'static str> {
+        TABLE[self as usize].2.first().copied()
+    }
+}
+
+impl Features {
+    /// Draws the features of a seed. Of a pair that cannot run together, one is left out.
+    #[must_use]
+    pub fn of(seed: u64) -> Self {
+        let mut features = Self::default();
+        for &(feature, percent, _) in TABLE {
+            // Its name decides, so that a new feature leaves the others of each seed as they are.
+            let is_drawn = random_for(seed, &format!("{feature:?}")).u32(..100) < percent;
+            features.set(feature, is_drawn);
+        }
+        for &(one, other, reason) in EXCLUSIONS {
+            if features.has(one) && features.has(other) {
+                let is_first = random_for(seed, reason).bool();
+                features.set(if is_first { one } else { other }, false);
+            }
+        }
+        features
+    }
+
+    /// Returns whether it has a feature.
+    #[must_use]
+    pub fn has(self, feature: Feature) -> bool {
+        self.0 & (1 << feature as u32) != 0
+    }
+
+    /// Adds or removes a feature.
+    pub fn set(&mut self, feature: Feature, is_on: bool) {
+        self.0 = self.0 & !(1 << feature as u32) | u64::from(is_on) << feature as u32;
+    }
+
+    /// Returns its features.
+    pub fn iter(self) -> impl Iterator<Item = Feature> + Clone {
+        Feature::all().filter(move |&feature| self.has(feature))
+    }
+}
+
+/// Returns the random numbers of a seed for one purpose.
+pub(crate) fn random_for(seed: u64, purpose: &str) -> Rng {
+    let mixed = |hash: u64, byte| Rng::with_seed(hash ^ u64::from(byte)).u64(..);
+    Rng::with_seed(purpose.bytes().fold(Rng::with_seed(seed).u64(..), mixed))
+}

@@ -1,0 +1,158 @@
+//! Clients that compete for one lease. The machines of the client library decide when they ask, and
+//! until when they rely on an answer. Their clocks are as slow as the guarantee allows.
+
+use std::time::Duration;
+
+use super::features::Feature;
+use super::queue::{Instant, MS, SECOND};
+use super::requests::{Caller, milliseconds};
+use super::simulation::Simulation;
+use wire::{
+    Key, LeaseAction, LeaseTenure, LeaseTurn, LeaseWaiter, OperationId, Request, Response,
+    StrongAction, StrongRequest,
+};
+
+/// The name of the bucket.
+pub(super) const BUCKET: &str = "leases";
+pub(super) const TTL: Duration = Duration::from_secs(2);
+const CONTENDERS: usize = 3;
+
+/// A client of the lease.
+#[derive(Debug, Default)]
+pub(crate) struct Contender {
+    /// The number of its acquisition.
+    acquisition: u64,
+    state: ContenderState,
+}
+
+#[derive(Debug, Default)]
+enum ContenderState {
+    #[default]
+    Idle,
+    Waiting(LeaseWaiter),
+    Holding(LeaseTenure),
+    Releasing,
+}
+
+impl Simulation {
+    pub(crate) fn start_contenders(&mut self) {
+        let count = CONTENDERS * usize::from(self.plan.has(Feature::Leases));
+        self.contenders.resize_with(count, Contender::default);
+        (0..count).for_each(|client| self.wake_after(Caller::Lease(client), SECOND));
+    }
+
+    /// Sends the next request of a contender. When the faults end, all fall silent.
+    pub(crate) fn wake_contender(&mut self, client: usize) {
+        if !self.has_faults() {
+            return;
+        }
+        if let ContenderState::Idle = self.contenders[client].state {
+            let wait = Duration::from_secs(self.random.u64(..4));
+            self.contenders[client] = Contender {
+                acquisition: self.next_number(),
+                state: ContenderState::Waiting(LeaseWaiter::new(
+                    self.slow_time(),
+                    TTL,
+                    String::new(),
+                    wait,
+                )),
+            };
+        }
+        let (now, timeout) = (self.slow_time(), self.plan.call_timeout);
+        let (action, timeout) = match &mut self.contenders[client].state {
+            ContenderState::Waiting(waiter) => {
+                let acquire = waiter.request(now);
+                let wait = true_time(acquire.wait());
+                (acquire, timeout + wait)
+            }
+            ContenderState::Holding(tenure) => {
+                (LeaseAction::Renew, true_time(tenure.begin_renewal(now)))
+            }
+            ContenderState::Idle | ContenderState::Releasing => (LeaseAction::Release, timeout),
+        };
+        let request = lease_request(self.contenders[client].acquisition, action, timeout);
+        let node = self.random.usize(..self.nodes.len());
+        self.request(Caller::Lease(client), node, &request, timeout);
+    }
+
+    /// Handles the response to a contender, or the end of the wait for it.
+    pub(crate) fn end_lease_request(&mut self, client: usize, response: Option<Response>) {
+        let now = self.slow_time();
+        let answer = match response {
+            Some(Response::Strong(response)) => Some(response.own_token()),
+            _ => None,
+        };
+        let state = std::mem::take(&mut self.contenders[client].state);
+        let (state, pause) = match (state, answer) {
+            (ContenderState::Waiting(waiter), Some(token)) => {
+                match waiter.handle_answer(now, token) {
+                    LeaseTurn::Held(tenure) => {
+                        self.coverage.count("a lease was acquired");
+                        self.hold(client, tenure)
+                    }
+                    LeaseTurn::Waiting => (ContenderState::Waiting(waiter), 0),
+                    LeaseTurn::GivenUp => (ContenderState::Releasing, 0),
+                }
+            }
+            (ContenderState::Holding(mut tenure), answer) => {
+                match answer {
+                    Some(token) => tenure.handle_answer(now, token),
+                    None => tenure.handle_failure(true),
+                }
+                let is_renewed = answer.is_some() && tenure.time_left(now).is_some();
+                self.coverage.add("a lease was renewed", is_renewed.into());
+                self.hold(client, tenure)
+            }
+            (ContenderState::Waiting(waiter), None) => (ContenderState::Waiting(waiter), 50 * MS),
+            (ContenderState::Idle | ContenderState::Releasing, _) => {
+                (ContenderState::Idle, self.up_to(SECOND))
+            }
+        };
+        self.contenders[client].state = state;
+        self.wake_after(Caller::Lease(client), pause);
+    }
+
+    /// Records until when a holder relies on its lease. It renews it, releases it or falls silent.
+    fn hold(&mut self, client: usize, tenure: LeaseTenure) -> (ContenderState, Instant) {
+        let (now, acquisition) = (self.slow_time(), self.contenders[client].acquisition);
+        let releases = self.chance(0.25);
+        let left = tenure.time_left(now).filter(|_| !releases);
+        let (from, left) = (self.client_time(), left.map_or(0, true_time));
+        let time = from..from + Duration::from_micros(left);
+        let token = tenure.fencing_token();
+        self.ledger.history.hold(acquisition, token, time);
+        match tenure.next_renewal(now).filter(|_| !releases) {
+            Some(_) if self.chance(0.2) => {
+                self.coverage.count("the holder of a lease fell silent");
+                (ContenderState::Idle, self.up_to(4 * SECOND))
+            }
+            Some(pause) => (ContenderState::Holding(tenure), true_time(pause)),
+            None => (ContenderState::Releasing, 0),
+        }
+    }
+
+    /// Reads the steady clock of a contender.
+    fn slow_time(&self) -> Duration {
+        self.client_time() * 98 / 100
+    }
+}
+
+/// Returns how long a time on the clock of a contender really takes.
+fn true_time(time: Duration) -> Instant {
+    u64::try_from(time.as_micros() * 100 / 98).unwrap_or(u64::MAX)
+}
+
+/// Returns a request about the lease.
+pub(crate) fn lease_request(acquisition: u64, action: LeaseAction, timeout: Instant) -> Request {
+    Request::Strong(StrongRequest {
+        bucket: BUCKET.to_owned(),
+        key: Key::new("lock", ""),
+        action: StrongAction::Lease(action),
+        operation: OperationId {
+            client: (3, 0),
+            sequence: acquisition,
+        },
+        age_ms: 0,
+        timeout_ms: milliseconds(timeout),
+    })
+}

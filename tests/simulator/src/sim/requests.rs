@@ -1,0 +1,254 @@
+//! The path of every request of a client: as bytes through the network, the node's
+//! [`ClientApi`](protocol::api::ClientApi) and its coordinator, and back.
+
+use bytes::{Bytes, BytesMut};
+
+use super::features::Feature;
+use super::queue::{Instant, MS};
+use super::simulation::{SimEvent, Simulation};
+use super::snapshots::Shown;
+use crate::invariants::Observation;
+use protocol::access::Requester;
+use protocol::api::{Accepted, ResponseFormat, encode_response};
+use protocol::coordinator::OperationResult;
+use ring::BucketId;
+use wire::{Request, Response};
+
+/// Who sends a request. Most have a number among their kind.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Caller {
+    Client(usize),
+    Strong(usize),
+    Lease(usize),
+    Watcher(usize),
+}
+
+/// A request on its way to a node.
+#[derive(Debug, Clone)]
+pub(crate) struct Sent {
+    caller: Caller,
+    node: usize,
+    ticket: u64,
+    bytes: Bytes,
+    bucket: String,
+    /// The generation of that bucket, if the checks must know which one the request reaches.
+    generation: Option<BucketId>,
+}
+
+/// A request that a coordinator works on.
+#[derive(Debug)]
+pub(crate) struct Pending {
+    caller: Caller,
+    format: ResponseFormat,
+    generation: Option<BucketId>,
+    began: Instant,
+}
+
+/// The response of a node, with what only the checks know.
+#[derive(Debug)]
+pub(crate) struct Reply {
+    pub(crate) response: Response,
+    /// The result of the coordinator, unless the API has answered by itself.
+    pub(crate) result: Option<OperationResult>,
+    /// What a page of changes stands for.
+    pub(crate) shown: Option<Shown>,
+}
+
+impl Simulation {
+    /// Sends a request. The caller gets one reply, or none if that does not arrive within
+    /// `patience`. The request may still be carried out after that.
+    pub(crate) fn request(
+        &mut self,
+        caller: Caller,
+        node: usize,
+        request: &Request,
+        patience: Instant,
+    ) {
+        let (now, ticket) = (self.queue.now(), self.next_number());
+        self.trace
+            .note(now, format_args!("{caller:?} sends {ticket} to n{node}"));
+        self.trace.say(now, format_args!("    {request:?}"));
+        self.waiting.insert(ticket, caller);
+        let reply = None;
+        self.queue
+            .after(patience, SimEvent::RequestEnds { ticket, reply });
+        self.transmit(SimEvent::RequestArrives(Sent {
+            caller,
+            node,
+            ticket,
+            bytes: encode(request),
+            bucket: request.bucket().unwrap_or_default().to_owned(),
+            generation: self.generation_for(caller),
+        }));
+    }
+
+    /// Lets a caller take its next step after a pause.
+    pub(crate) fn wake_after(&mut self, caller: Caller, pause: Instant) {
+        self.queue.after(pause, SimEvent::CallerWakes(caller));
+    }
+
+    pub(crate) fn wake(&mut self, caller: Caller) {
+        match caller {
+            Caller::Client(client) => self.wake_client(client),
+            Caller::Strong(client) => self.wake_strong_client(client),
+            Caller::Lease(client) => self.wake_contender(client),
+            Caller::Watcher(watcher) => self.wake_watcher(watcher),
+        }
+    }
+
+    /// Hands a request to the API of its node, if that is running.
+    pub(crate) fn accept_request(&mut self, sent: Sent) {
+        let Sent {
+            caller,
+            node,
+            ticket,
+            ..
+        } = sent;
+        let (here, now) = (&self.nodes[node], self.queue.now());
+        if here.paused_until > now {
+            let until = here.paused_until;
+            return self.queue.at(until, SimEvent::RequestArrives(sent));
+        }
+        let (moment, requester) = (here.moment(now), Requester::anonymous());
+        let Some(stack) = self.stack(node).filter(|_| self.is_served(&sent)) else {
+            return;
+        };
+        match stack.api.accept(moment, &requester, &sent.bytes) {
+            Accepted::Operation { operation, format } => {
+                self.trace
+                    .note(now, format_args!("n{node} accepts {ticket}"));
+                if let Caller::Client(client) = caller {
+                    self.begin_attempt(client, node, ticket, &operation);
+                }
+                let pending = Pending {
+                    caller,
+                    format,
+                    generation: self.generation_at(node, &sent.bucket),
+                    began: now,
+                };
+                if let Some(process) = &mut self.nodes[node].process {
+                    process.stack.pending.insert(ticket, pending);
+                    process
+                        .coordinator
+                        .handle_operation(moment, ticket, operation);
+                }
+                self.handle_effects(node);
+            }
+            Accepted::Reply(response) => {
+                self.coverage.count("the API refused a request");
+                self.reply(ticket, response, None, None);
+            }
+            Accepted::Task(task) => panic!("the request of {caller:?} became {task:?}"),
+        }
+    }
+
+    fn generation_for(&self, caller: Caller) -> Option<BucketId> {
+        match caller {
+            Caller::Client(client) => {
+                let operation = &self.ledger.operations[self.clients[client].current?.operation];
+                Some(self.ledger.subjects[operation.subject].generation)
+            }
+            Caller::Strong(client) => self.strong.generation_for(client),
+            _ => None,
+        }
+    }
+
+    /// Returns whether a request is carried out. The others count as lost.
+    fn is_served(&self, sent: &Sent) -> bool {
+        let known = self.generation_at(sent.node, &sent.bucket);
+        let is_elsewhere = known.zip(sent.generation).is_some_and(|(a, b)| a != b);
+        // A client of the ledger closes the stream of an earlier attempt.
+        let is_closed =
+            matches!(sent.caller, Caller::Client(_)) && !self.waiting.contains_key(&sent.ticket);
+        !is_elsewhere && !is_closed
+    }
+
+    /// Checks the result that a coordinator returns, and sends the response to its caller.
+    pub(crate) fn finish_request(&mut self, node: usize, ticket: u64, result: OperationResult) {
+        let Some(stack) = self.stack_mut(node) else {
+            return;
+        };
+        let Some(pending) = stack.pending.remove(&ticket) else {
+            return;
+        };
+        let response = stack.api.respond(&pending.format, result.clone());
+        self.trace
+            .note(self.queue.now(), format_args!("n{node} finishes {ticket}"));
+        let (mut shown, mut needs_majority) = (None, true);
+        match pending.caller {
+            Caller::Client(_) => needs_majority = self.finish_attempt(ticket, &result),
+            Caller::Watcher(watcher) => {
+                let watched = pending.generation.zip(Some(self.watchers[watcher].vnode));
+                shown = watched.and_then(|it| self.shown_to_watcher(node, it, &result));
+                needs_majority = false;
+            }
+            Caller::Strong(_) | Caller::Lease(_) => {}
+        }
+        let has_succeeded = !matches!(response, Response::Failed(_));
+        if let Some(generation) = pending
+            .generation
+            .filter(|_| needs_majority && has_succeeded)
+        {
+            let began = pending.began;
+            self.ledger
+                .check(&Observation::Served { generation, began });
+        }
+        self.reply(ticket, response, Some(result), shown);
+    }
+
+    fn reply(
+        &mut self,
+        ticket: u64,
+        mut response: Response,
+        result: Option<OperationResult>,
+        shown: Option<Shown>,
+    ) {
+        if self.plan.has(Feature::Encoding) {
+            let decoded = wire::decode_response(&encode_response(&response));
+            response = decoded.expect("a node sends valid responses");
+        }
+        let reply = Some(Box::new(Reply {
+            response,
+            result,
+            shown,
+        }));
+        self.transmit(SimEvent::RequestEnds { ticket, reply });
+    }
+
+    /// Ends the wait of a caller, with a reply or without one.
+    pub(crate) fn end_request(&mut self, ticket: u64, reply: Option<Reply>) {
+        let Some(caller) = self.waiting.remove(&ticket) else {
+            return;
+        };
+        let (now, response) = (self.queue.now(), reply.as_ref().map(|it| &it.response));
+        self.trace
+            .note(now, format_args!("{caller:?} ends {ticket}"));
+        self.trace.say(now, format_args!("    {response:?}"));
+        match caller {
+            Caller::Client(client) => self.end_attempt(client, reply),
+            Caller::Strong(client) => self.end_strong_attempt(client, reply.map(|it| it.response)),
+            Caller::Lease(client) => self.end_lease_request(client, reply.map(|it| it.response)),
+            Caller::Watcher(watcher) => self.end_poll(watcher, reply),
+        }
+    }
+
+    /// Sends a message between a client and a node.
+    fn transmit(&mut self, event: SimEvent) {
+        if self.loses_message() {
+            return self.coverage.count("a message was lost");
+        }
+        let delay = self.delay();
+        self.queue.after(delay, event);
+    }
+}
+
+pub(crate) fn encode(request: &Request) -> Bytes {
+    let mut bytes = BytesMut::new();
+    wire::encode(request, &mut bytes).expect("simulated requests are small");
+    bytes.freeze()
+}
+
+/// Converts a time for a request.
+pub(crate) fn milliseconds(time: Instant) -> u32 {
+    u32::try_from(time.div_ceil(MS)).unwrap_or(u32::MAX)
+}

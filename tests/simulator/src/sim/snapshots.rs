@@ -1,0 +1,109 @@
+//! What a page of changes stands for: the keys as their owner would show them to a read, at the
+//! moment at which it has sent the page.
+
+use std::collections::BTreeMap;
+
+use super::buckets::bucket_of;
+use super::ledger::TestKey;
+use super::requests::encode;
+use super::simulation::Simulation;
+use crdt::Context;
+use crdt::dots::DotSet;
+use crdt::kinds::Leaf;
+use protocol::access::Requester;
+use protocol::api::Accepted;
+use protocol::coordinator::{ClientOperation, OperationResult, ReadDone};
+use protocol::messages::PollAnswer;
+use protocol::vnode::{Limits, read_rows};
+use ring::{BucketId, VnodeId};
+use wire::{Key, Part, ReadRequest, Request, Response, Scope, State};
+
+/// The state of an owner when it has sent a page.
+#[derive(Debug)]
+pub(crate) struct Shown {
+    /// The events that the page shows.
+    pub(crate) clock: DotSet,
+    /// The keys of the bucket, if the owner still had that clock.
+    pub(crate) states: Option<BTreeMap<Key, State>>,
+}
+
+impl Simulation {
+    /// Returns what the result of a poll stands for, if it is a page.
+    pub(crate) fn shown_to_watcher(
+        &self,
+        node: usize,
+        (generation, vnode): (BucketId, VnodeId),
+        result: &OperationResult,
+    ) -> Option<Shown> {
+        let OperationResult::Polled(Ok(PollAnswer::Page(page))) = result else {
+            return None;
+        };
+        let clock = page.position.shown.clone();
+        let subjects = self.ledger.subjects.iter();
+        let subjects = subjects.filter(|it| (it.generation, it.vnode) == (generation, vnode));
+        let states = subjects.map(|subject| {
+            let request = Request::Read(whole_read(&bucket_of(subject.kind), subject));
+            match self.read_locally(node, subject, &clock, &request)? {
+                Response::Read(read) => Some((subject.key.clone(), read.state)),
+                _ => None,
+            }
+        });
+        let states = page.position.is_caught_up().then(|| states.collect());
+        Some(Shown {
+            states: states.flatten(),
+            clock,
+        })
+    }
+
+    /// Answers a read from the rows of one node, if they are those of this clock.
+    fn read_locally(
+        &self,
+        node: usize,
+        subject: &TestKey,
+        clock: &DotSet,
+        request: &Request,
+    ) -> Option<Response> {
+        let (here, api) = (&self.nodes[node], &self.stack(node)?.api);
+        let vnode = here.process.as_ref()?.replica.vnode(subject.vnode);
+        let vnode = vnode.filter(|it| it.clock().dots() == clock && !subject.is_dropped)?;
+        let now = here.moment(self.queue.now());
+        let Accepted::Operation {
+            operation: ClientOperation::Read(read),
+            format,
+        } = api.accept(now, &Requester::anonymous(), &encode(request))
+        else {
+            return None;
+        };
+        let limits = Limits::default();
+        let read = read_rows(&here.engine, &read.selection, vnode.clears(), &limits);
+        let rows = read.ok()?.ok()?.rows.into_iter();
+        let rows = rows.filter(|it| it.key.leaf() != Leaf::Cleared);
+        let done = ReadDone {
+            rows: rows.map(|it| (it.key, it.row)).collect(),
+            until: None,
+            sampled: None,
+            bases: Context::default(),
+            context: Context::default(),
+            answered: 1,
+            seen: DotSet::default(),
+        };
+        Some(api.respond(&format, OperationResult::Read(Ok(done))))
+    }
+}
+
+/// Returns the request that reads a whole key with the defaults of its bucket.
+fn whole_read(bucket: &str, subject: &TestKey) -> ReadRequest {
+    ReadRequest {
+        bucket: bucket.to_owned(),
+        key: subject.key.clone(),
+        path: Vec::new(),
+        kind: subject.kind,
+        part: Part::Whole,
+        r: None,
+        local: false,
+        timeout_ms: 1_000,
+        pr: None,
+        monotonic: false,
+        scope: Scope::Local,
+    }
+}
