@@ -1,4 +1,5 @@
-//! A context covers only what its reader was shown, or what had been overwritten before the read.
+//! A context covers only what its reader was shown, or what had been overwritten or had expired
+//! before the read.
 //!
 //! "Overwritten" includes versions covered by an event in another row of the same key. A client
 //! that removes one element with a context that also covers another element has seen both, and its
@@ -32,6 +33,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
         let dot = entry.event.dot;
         let is_claimed = context.contains(dot) && !shown.contains(&dot);
         if is_claimed
+            && !ledger.may_have_expired(entry)
             && !ledger
                 .entries_of(prefix)
                 .any(|later| later.covers.contains(dot))

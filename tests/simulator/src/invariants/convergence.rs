@@ -9,8 +9,8 @@
 //! its own, when it has seen everything that the clear names, and the rows of clears are compared
 //! only if nothing was lost.
 //!
-//! If nothing was lost, stored rows have no context at all and dotlogs are empty: every owner holds
-//! everything durably and knows that all others do.
+//! Dotlogs are empty: every owner holds everything durably and knows that all others do. If nothing
+//! was lost, stored rows have no context at all.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -33,16 +33,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
     let Observation::Converged(nodes) = observation else {
         return Ok(());
     };
-    is_converged(nodes, ledger)?;
-    if ledger.has_loss {
-        return Ok(());
-    }
-    for resting in *nodes {
-        for vnode in resting.replica.vnodes() {
-            is_settled(resting, vnode.id())?;
-        }
-    }
-    Ok(())
+    is_converged(nodes, ledger)
 }
 
 /// Checks that the clocks and rows of all owners are equal.
@@ -162,8 +153,9 @@ pub(crate) fn no_tombstones(resting: &RestingNode<'_>) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks that the vnode has trimmed its dotlog and has no contexts left in its rows.
-pub(crate) fn is_settled(resting: &RestingNode<'_>, id: VnodeId) -> Result<(), String> {
+/// Checks that the vnode has trimmed its dotlog and forgotten its clears. If nothing was lost, it
+/// has no contexts left in its rows either.
+pub(crate) fn is_settled(resting: &RestingNode<'_>, id: VnodeId, ledger: &Ledger) -> Result<(), String> {
     let node = resting.node;
     let range = (vnode_prefix(id).to_vec(), vnode_end(id));
     let left = entries(resting, Table::Dotlog, &range)?.len();
@@ -172,6 +164,15 @@ pub(crate) fn is_settled(resting: &RestingNode<'_>, id: VnodeId) -> Result<(), S
             "node {node} did not trim {left} dotlog entries of {id:?}"
         ));
     }
+    let vnode = resting.replica.vnode(id).expect("a vnode of this node");
+    // A clear that covers lost events stays, in case they arrive after all.
+    let mut clears = vnode.clears().iter();
+    if let Some((key, _)) = clears.find(|(_, removed)| vnode.clock().dots().covers(removed)) {
+        return Err(format!("node {node} still has the clear {key}"));
+    }
+    if ledger.has_loss {
+        return Ok(());
+    }
     for (key, stored) in entries(resting, Table::Data, &data_range(id, bits()))? {
         let row = decode_row(&key, &stored).map_err(|error| error.to_string())?;
         if !row.context().is_empty() {
@@ -179,8 +180,9 @@ pub(crate) fn is_settled(resting: &RestingNode<'_>, id: VnodeId) -> Result<(), S
             return Err(format!("node {node} still stores {context:?} in {key}"));
         }
         let of = RowKey::decode(&key).map_err(|error| error.to_string())?;
-        let is_own = resting.replica.vnode(id).map(Vnode::actor) == of.actor();
-        if is_own && of.leaf() == Leaf::Share {
+        let is_own = Some(vnode.actor()) == of.actor();
+        // A cut takes the event at whose trimming the share would be removed.
+        if is_own && of.leaf() == Leaf::Share && !ledger.has_cuts {
             let share = Share::of(&row).map_err(|error| error.to_string())?;
             if share.is_reset() {
                 return Err(format!(

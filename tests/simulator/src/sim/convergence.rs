@@ -1,7 +1,7 @@
 //! Heals all faults, and waits until the cluster has converged.
 
 use super::features::Feature;
-use super::queue::{Instant, SECOND};
+use super::queue::{Instant, MS, SECOND};
 use super::simulation::{RunPhase, Simulation};
 use super::trace::Trace;
 use crate::invariants::convergence::{
@@ -45,6 +45,7 @@ impl Simulation {
         while self.queue.now() < healed_at + timeout {
             let next = self.queue.now() + SECOND;
             self.run_until(next)?;
+            self.finish_batches()?;
             let before = std::mem::replace(&mut state, self.state());
             // While a node is paused, an unchanged state does not mean that the cluster has
             // converged.
@@ -70,6 +71,18 @@ impl Simulation {
         let seconds = timeout / SECOND;
         let what = format!("{seconds} s after the last fault: {last}");
         self.ledger.violate("convergence", what);
+        Ok(())
+    }
+
+    /// Runs for a moment, until no batch is in progress.
+    fn finish_batches(&mut self) -> Result<(), Violation> {
+        for _ in 0..100 {
+            let mut processes = self.nodes.iter().filter_map(|node| node.process.as_ref());
+            if processes.all(|process| process.batch.is_none()) {
+                break;
+            }
+            self.run_until(self.queue.now() + MS)?;
+        }
         Ok(())
     }
 
@@ -132,12 +145,9 @@ impl Simulation {
         if self.plan.has(Feature::ShortRetryWindow) {
             resting.iter().try_for_each(no_tombstones)?;
         }
-        if self.ledger.has_loss {
-            return Ok(());
-        }
         for resting in &resting {
             for vnode in resting.replica.vnodes() {
-                is_settled(resting, vnode.id())?;
+                is_settled(resting, vnode.id(), &self.ledger)?;
             }
         }
         Ok(())

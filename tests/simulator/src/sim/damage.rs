@@ -104,8 +104,9 @@ impl Simulation {
         let node = self.random.usize(..self.nodes.len());
         let mut rows = Vec::new();
         for id in self.vnodes_of(node) {
-            let is_alone = self.rings[node].ring.all_owners(id.n, id.partition).len() == 1;
-            if is_alone || self.is_removed(node) || self.does_log(node, id) {
+            let owners = self.rings[node].ring.all_owners(id.n, id.partition);
+            // A scrub restores only what two other owners show.
+            if owners.len() < 3 || self.is_removed(node) || self.does_log(node, id) {
                 continue;
             }
             rows.extend(self.rows_of(node, id).into_iter().filter_map(|(key, row)| {

@@ -84,12 +84,13 @@ impl Simulation {
         (events, rows)
     }
 
-    /// Records an event that no client asked for, and that its vnode has no other owner to send to.
+    /// Records an event that no client of the ledger asked for, if its vnode has no
+    /// other owner to send to.
     fn record_lone_event(&mut self, node: usize, id: VnodeId, event: &Event, batch: &WriteBatch) {
         let process = self.nodes[node].process.as_ref();
         let vnode = process.and_then(|process| process.replica.vnode(id));
         let is_lone = |it: &&Vnode| it.actor() == event.dot.actor && it.peers().next().is_none();
-        let Some(vnode) = vnode.filter(is_lone).filter(|_| event.operation.is_none()) else {
+        let Some(vnode) = vnode.filter(is_lone) else {
             return;
         };
         let key = event.row.as_bytes();

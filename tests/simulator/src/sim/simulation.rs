@@ -140,6 +140,9 @@ pub(crate) enum Step {
         reachable: bool,
         due: Instant,
     },
+    NoticeLink {
+        peer: usize,
+    },
     ControlTimeout,
     ControlCallFails {
         call: u64,
@@ -242,6 +245,7 @@ impl Simulation {
                 trace,
             }),
             Err((invariant, what)) => {
+                self.log_nodes();
                 let (plan, lines) = (self.plan, self.trace.into_lines());
                 Err(Box::new(RunFailure {
                     plan,
@@ -251,6 +255,25 @@ impl Simulation {
                     trace,
                     lines,
                 }))
+            }
+        }
+    }
+
+    /// Adds the state of all nodes to the log.
+    fn log_nodes(&mut self) {
+        let now = self.queue.now();
+        for (node, here) in self.nodes.iter().enumerate() {
+            let Some(process) = &here.process else {
+                continue;
+            };
+            let (peers, waiting) = (&process.stack.confirmed, process.stack.control.waiting_for());
+            let what = format_args!("n{node} reaches {peers:?}, and waits for {waiting:?}");
+            self.trace.say(now, what);
+            for vnode in process.replica.vnodes() {
+                self.trace.say(now, format_args!("n{node} has {vnode:?}"));
+            }
+            for damaged in process.replica.quarantined() {
+                self.trace.say(now, format_args!("n{node} has {damaged:?}"));
             }
         }
     }
@@ -342,6 +365,7 @@ impl Simulation {
                 reachable,
                 due,
             } => self.set_reachable(node, peer, reachable, due),
+            Step::NoticeLink { peer } => self.notice_link(node, peer),
             Step::ControlTimeout => self.handle_control_timeout(node),
             Step::ControlCallFails { call } => self.end_control_call(node, call, None, None),
             Step::WriteState => self.write_state(node),

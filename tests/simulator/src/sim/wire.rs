@@ -196,12 +196,17 @@ impl Simulation {
     pub(crate) fn notice_all_links(&mut self) {
         for node in 0..self.nodes.len() {
             for peer in (0..self.nodes.len()).filter(|&peer| peer != node) {
-                let (delay, works) = (self.up_to(SECOND), self.can_talk(node, peer));
-                let is_connected = self.stack(node).is_some_and(|it| it.is_connected(peer));
-                if works != is_connected {
-                    self.schedule_reachability(node, delay, peer, works);
-                }
+                let delay = self.up_to(SECOND);
+                self.schedule_step(node, delay, Step::NoticeLink { peer });
             }
+        }
+    }
+
+    pub(crate) fn notice_link(&mut self, node: usize, peer: usize) {
+        let works = self.can_talk(node, peer);
+        let is_connected = self.stack(node).is_some_and(|it| it.is_connected(peer));
+        if works != is_connected && self.wire.is_none() {
+            self.set_reachable(node, peer, works, self.queue.now());
         }
     }
 
