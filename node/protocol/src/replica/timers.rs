@@ -80,8 +80,11 @@ impl Replica {
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Time> {
         let pulls = self.pulls.may_be_due() && self.config.takes_growth();
+        // Housekeeping goes along with the comparisons, which a node without peers does not make.
+        let is_in_use = self.vnodes.values().next().is_some();
+        let alone = is_in_use.then(|| self.last_tick.after(self.config.compare_every));
         let times = [
-            self.peers.poll_timeout(),
+            self.peers.poll_timeout().or(alone),
             pulls.then(|| self.last_tick.after(PULL_EVERY)),
             self.next_sync(),
             self.vnodes.next_restart(&self.config.limits),

@@ -32,19 +32,21 @@ fn housekeeping_trims_many_puts_without_deleting_each() {
     assert_eq!(batches.iter().sum::<usize>(), 0);
 }
 
+#[test]
+fn a_node_without_peers_trims_its_logs_while_nobody_writes() {
+    let mut node = SingleNode::new(ReplicaConfig::default());
+    node.put(0);
+    node.run_for(30_000);
+    assert_eq!(node.engine.statistics().rows_of(Table::Dotlog), 0);
+}
+
 /// Writes to all vnodes and lets their logs become empty. Returns how many single entries each
 /// batch deleted.
 fn write_and_trim(config: ReplicaConfig) -> Vec<usize> {
     let mut node = SingleNode::new(config);
     let all = usize::from(PARTITIONS) * WRITES;
     (0..all).for_each(|sequence| node.put(sequence as u64));
-    let mut batches = Vec::new();
-    for _ in 0..3_000 {
-        node.ms += 1;
-        if node.replica.poll_timeout() <= Some(node.now().time) {
-            batches.push(node.handle(Input::Tick));
-        }
-    }
+    let batches = node.run_for(3_000);
     assert_eq!(node.engine.statistics().rows_of(Table::Dotlog), 0);
     batches
 }
@@ -57,6 +59,19 @@ struct SingleNode {
 }
 
 impl SingleNode {
+    /// Hands in the ticks that the replica asks for. Returns how many entries each has deleted.
+    fn run_for(&mut self, ms: u64) -> Vec<usize> {
+        let mut batches = Vec::new();
+        for _ in 0..ms {
+            self.ms += 1;
+            let due = self.replica.poll_timeout();
+            if due.is_some_and(|due| due <= self.now().time) {
+                batches.push(self.handle(Input::Tick));
+            }
+        }
+        batches
+    }
+
     fn new(config: ReplicaConfig) -> Self {
         let replica = Replica::new(HERE, config, false, 1, Past::default());
         let mut node = Self {

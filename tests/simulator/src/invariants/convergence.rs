@@ -155,7 +155,11 @@ pub(crate) fn no_tombstones(resting: &RestingNode<'_>) -> Result<(), String> {
 
 /// Checks that the vnode has trimmed its dotlog and forgotten its clears. If nothing was lost, it
 /// has no contexts left in its rows either.
-pub(crate) fn is_settled(resting: &RestingNode<'_>, id: VnodeId, ledger: &Ledger) -> Result<(), String> {
+pub(crate) fn is_settled(
+    resting: &RestingNode<'_>,
+    id: VnodeId,
+    ledger: &Ledger,
+) -> Result<(), String> {
     let node = resting.node;
     let range = (vnode_prefix(id).to_vec(), vnode_end(id));
     let left = entries(resting, Table::Dotlog, &range)?.len();

@@ -266,7 +266,10 @@ impl Simulation {
             let Some(process) = &here.process else {
                 continue;
             };
-            let (peers, waiting) = (&process.stack.confirmed, process.stack.control.waiting_for());
+            let (peers, waiting) = (
+                &process.stack.confirmed,
+                process.stack.control.waiting_for(),
+            );
             let what = format_args!("n{node} reaches {peers:?}, and waits for {waiting:?}");
             self.trace.say(now, what);
             for vnode in process.replica.vnodes() {
