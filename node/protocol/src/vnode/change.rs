@@ -60,11 +60,12 @@ impl Vnode {
 
     /// Adds events to the clock that the rows reflect and that get no entry in the event log.
     pub(crate) fn add_unlogged(&mut self, dots: &DotSet, stage: &mut Stage<'_>) {
-        if !dots.is_empty() {
-            self.journals
-                .handle_unknown(&dots.difference(self.clock.dots()), stage);
-            self.clock.join(dots);
-            self.log.add_unlogged(dots, stage);
+        // An event that is here already may have an entry, which would never be trimmed otherwise.
+        let new = dots.difference(self.clock.dots());
+        if !new.is_empty() {
+            self.journals.handle_unknown(&new, stage);
+            self.clock.join(&new);
+            self.log.add_unlogged(&new, stage);
         }
     }
 

@@ -111,6 +111,15 @@ fn a_full_sync_that_no_owner_can_go_on_with_begins_again() {
 }
 
 #[test]
+fn an_event_that_a_sync_brings_again_still_leaves_the_log() {
+    let mut owners = NODES.map(Owner::new);
+    owners[0].write(1, &Context::default(), put("x")).unwrap();
+    let logged = owners[0].vnode.clock().dots().clone();
+    owners[0].commit(|vnode, stage, _| vnode.add_unlogged(&logged, stage));
+    assert_eq!(owners[0].vnode.logged_events(), 1);
+}
+
+#[test]
 fn a_full_sync_begins_again_if_an_event_has_come_by_another_way_since() {
     let (mut owners, _) = first_page();
     let old = Dot::new(owners[0].vnode.actor(), 2);
