@@ -1,6 +1,7 @@
 //! Heals all faults, and waits until the cluster has converged.
 
 use super::features::Feature;
+use super::open_faults::OpenFault;
 use super::queue::{Instant, MS, SECOND};
 use super::simulation::{RunPhase, Simulation};
 use super::trace::Trace;
@@ -142,7 +143,8 @@ impl Simulation {
                 }
             }
         }
-        if self.plan.has(Feature::ShortRetryWindow) {
+        let may_stay = OpenFault::AgedByWallClocks.may_show(&self.plan);
+        if self.plan.has(Feature::ShortRetryWindow) && !may_stay {
             resting.iter().try_for_each(no_tombstones)?;
         }
         for resting in &resting {

@@ -70,6 +70,7 @@ mod nemesis;
 mod network;
 mod node;
 mod observations;
+pub(crate) mod open_faults;
 mod operators;
 mod owners;
 mod plan;

@@ -158,8 +158,8 @@ impl Simulation {
         let known = self.generation_at(sent.node, &sent.bucket);
         let is_elsewhere = known.zip(sent.generation).is_some_and(|(a, b)| a != b);
         // A client of the ledger closes the stream of an earlier attempt.
-        let is_closed =
-            matches!(sent.caller, Caller::Client(_)) && !self.waiting.contains_key(&sent.ticket);
+        let is_awaited = self.has_faults() && self.waiting.contains_key(&sent.ticket);
+        let is_closed = matches!(sent.caller, Caller::Client(_)) && !is_awaited;
         !is_elsewhere && !is_closed
     }
 

@@ -75,6 +75,7 @@ impl Watcher {
             }
         };
         self.copy.remove(&key);
+        self.strong_copy.remove(&key);
         self.copy.extend(state.map(|state| (key, state)));
         path
     }
