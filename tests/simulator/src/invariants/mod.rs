@@ -36,6 +36,7 @@ mod counters;
 mod deadlines;
 mod drops;
 mod durability;
+mod expiry;
 mod hints;
 mod leases;
 mod marks;
@@ -49,13 +50,14 @@ mod retries;
 mod returned_states;
 mod sessions;
 mod spans;
+mod stock;
 mod strong_keys;
 mod trimming;
 mod watches;
 
 use std::collections::BTreeMap;
 
-use crate::sim::ledger::{Acked, Ledger};
+use crate::sim::ledger::{Acked, Ledger, SimOperation};
 use crate::sim::queue::Instant;
 use crate::sim::replicas::Replicas;
 use crate::sim::sessions::SeenKey;
@@ -107,6 +109,8 @@ pub(crate) enum Observation<'a> {
     Read(AnsweredRead<'a>),
     /// A coordinator acknowledged a write.
     Acknowledged(&'a Acked, &'a WriteDone),
+    /// A client heard this state as the answer to its read.
+    Heard(&'a SimOperation, &'a State),
     /// A client heard that its read or write has failed.
     Refused(&'a Failure),
     /// A client heard that its session is lost.
@@ -210,6 +214,8 @@ macro_rules! table {
 /// All invariants, by the names of their files.
 pub(crate) const TABLE: &[(&str, Check)] = table![
     naming,
+    expiry,
+    stock,
     contiguity,
     spans,
     causality,

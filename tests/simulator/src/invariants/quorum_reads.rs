@@ -84,6 +84,19 @@ pub(super) fn is_seen(dot: Dot, done: &ReadDone, ledger: &Ledger) -> Result<(), 
         return Ok(());
     };
     let key = &entry.event.row;
+    if key.leaf() == Leaf::Rights {
+        // The row of a node's rights shows only the latest event of each of its actors.
+        let mut shown = done
+            .rows
+            .get(key)
+            .into_iter()
+            .flat_map(|row| row.versions().keys());
+        let is_shown = shown.any(|it| it.actor == dot.actor && it.counter >= dot.counter);
+        let is_seen = is_shown || done.context.contains(dot) || !entry.covered_by.is_empty();
+        return is_seen
+            .then_some(())
+            .ok_or_else(|| format!("{key} lacks {dot}"));
+    }
     if let Some(Operation {
         effect: Effect::Increment(_),
         ..

@@ -10,8 +10,8 @@ use super::simulation::Simulation;
 use crdt::kinds::rules::Update;
 use protocol::vnode::{Action, FieldEdit};
 use wire::{
-    Edit, Failure, Kind, Mutation, OperationId, Part, ReadRequest, Request, Response,
-    SessionRequest, SessionWork, WriteItem, WriteRequest,
+    Edit, Failure, Kind, Mutation, OperationId, Part, ReadRequest, Request, Response, SessionDone,
+    SessionRequest, SessionWork, State, WriteItem, WriteRequest,
 };
 
 /// The tokens in a response.
@@ -120,6 +120,18 @@ impl Tokens {
         };
         let contexts = contexts.into_iter().map(|it| it.into_vec()).collect();
         Ok(Self { contexts, session })
+    }
+}
+
+/// Returns the state that a response shows of a key.
+pub(crate) fn state_in(response: &Response) -> Option<&State> {
+    match response {
+        Response::Read(read) => Some(&read.state),
+        Response::InSession(answer) => match &answer.done {
+            SessionDone::Read(read) => Some(&read.state),
+            _ => None,
+        },
+        _ => None,
     }
 }
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::iter;
 
-use super::api::Tokens;
+use super::api::{Tokens, state_in};
 use super::features::Feature;
 use super::ledger::{Acked, ClientOutcome};
 use super::node::SimProcess;
@@ -212,6 +212,8 @@ impl Simulation {
 
     fn record_ack(&mut self, attempt: &Attempt, done: &WriteDone) {
         let asked = &self.ledger.operations[attempt.operation];
+        let is_sale = asked.stock_change() < 0;
+        self.coverage.add("stock was sold", is_sale.into());
         let w = match asked.min_owners {
             // Later reads overlap with the owners that have the write, not with stand-ins.
             Some(_) => done.acks - done.stand_ins,
@@ -227,8 +229,8 @@ impl Simulation {
             revoked: (!done.repeated).then_some(attempt.revoked),
             at: self.queue.now(),
         };
+        self.ledger.ack(acked.clone());
         self.ledger.check(&Observation::Acknowledged(&acked, done));
-        self.ledger.ack(acked);
     }
 
     /// Handles the reply to an attempt, or the end of the wait for it.
@@ -236,6 +238,10 @@ impl Simulation {
         let Some(mut current) = self.clients[client].current else {
             return;
         };
+        if let Some(state) = reply.as_ref().and_then(|it| state_in(&it.response)) {
+            let operation = &self.ledger.operations[current.operation];
+            self.ledger.check(&Observation::Heard(operation, state));
+        }
         match reply.map(|reply| (reply.result, Tokens::of(reply.response))) {
             None => current.may_be_applied = true,
             Some((_, Err(failure))) => {

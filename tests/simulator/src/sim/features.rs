@@ -32,6 +32,8 @@ features! {
     Maps 40,
     /// Registers, extremes, flags, other sets, sketches and lists.
     OtherKinds 40,
+    /// Stock in bounded counters.
+    BoundedCounters 25 "stock was sold",
     /// Some writes change two keys atomically.
     Batches 40,
     /// Some writes have a time to live.

@@ -100,7 +100,7 @@ impl Simulation {
                 action,
             }]
         };
-        if kind == Kind::Counter {
+        if matches!(kind, Kind::Counter | Kind::BoundedCounter) {
             known = Default::default();
         }
         let (context, token) = known;
@@ -179,8 +179,9 @@ impl Simulation {
                 &Update::Remove,
             ),
             Kind::Map => removal(&[]).action,
-            // Bounded counters have their own model in `tests/bounded.rs`.
-            Kind::BoundedCounter => return None,
+            // Stock is scarce, so that it runs out.
+            Kind::BoundedCounter if self.chance(0.2) => Action::Bounded(self.random.i64(1..=12)),
+            Kind::BoundedCounter => Action::Bounded(-self.random.i64(1..=5)),
         })
     }
 

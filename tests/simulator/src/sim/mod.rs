@@ -96,6 +96,7 @@ use std::fmt;
 
 pub use coverage::{Coverage, SOMETIMES};
 pub use features::{Feature, Features};
+pub(crate) use node::wall_ms;
 pub use plan::Plan;
 use ring::QBits;
 pub use seed_runner::SeedRunner;

@@ -178,6 +178,11 @@ fn draw_buckets(seed: u64, features: Features) -> (ReplicaCount, Buckets) {
         random.shuffle(&mut others);
         kinds.extend(&others[..random.usize(1..=4)]);
     }
+    kinds.extend(
+        features
+            .has(Feature::BoundedCounters)
+            .then_some(Kind::BoundedCounter),
+    );
     let bucket = |kind| match features.has(Feature::MixedN) {
         true => (kind, count(random.u8(1..=4))),
         false => (kind, n),

@@ -143,6 +143,16 @@ impl fmt::Debug for KeyChange {
 }
 
 impl SimOperation {
+    /// Returns what it adds to a bounded counter, which is negative for a spend.
+    pub(crate) fn stock_change(&self) -> i64 {
+        let edits = self.changes.iter().flat_map(|change| &change.edits);
+        let amount = |edit: &FieldEdit| match edit.action {
+            Action::Bounded(amount) => amount,
+            _ => 0,
+        };
+        edits.map(amount).sum()
+    }
+
     /// Returns the paths and amounts of the operation's increments of one key.
     pub(crate) fn increments_of(&self, subject: usize) -> impl Iterator<Item = (&Path, i64)> {
         let of_key = self
