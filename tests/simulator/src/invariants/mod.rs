@@ -25,6 +25,7 @@
 //!
 //! Strong keys and leases are checked by [`history`](crate::history).
 
+mod access;
 mod agreed_state;
 mod aliases;
 mod buckets;
@@ -119,6 +120,14 @@ pub(crate) enum Observation<'a> {
     Served {
         generation: BucketId,
         began: Instant,
+    },
+    /// A node has let a request of the shop or the guest pass, or has denied it.
+    AccessDecided {
+        node: usize,
+        is_guest: bool,
+        is_allowed: bool,
+        /// When the disk of the node was last replaced.
+        disk_since: Instant,
     },
     /// A watcher has applied a page.
     PageApplied {
@@ -241,5 +250,6 @@ pub(crate) const TABLE: &[(&str, Check)] = table![
     drops,
     strong_keys,
     leases,
+    access,
     watches
 ];

@@ -4,10 +4,11 @@
 use super::Observation;
 use crate::sim::Feature;
 use crate::sim::ledger::{ClientOutcome, Ledger};
-use wire::FailureKind;
+use wire::{FailureCode, FailureKind};
 
 pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<(), String> {
     if let Observation::Refused(failure) = observation
+        && failure.code != Some(FailureCode::DENIED)
         && blames_the_client(failure.kind, ledger)
     {
         return Err(format!("a valid request was refused: {}", failure.message));

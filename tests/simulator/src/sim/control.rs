@@ -5,8 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fastrand::Rng;
 
+use super::access::rights_of_shop;
 use super::bits;
 use super::buckets::program_buckets;
+use super::features::Feature;
 use super::node::{SimNode, SimProcess};
 use super::operators::Command;
 use super::plan::Plan;
@@ -471,7 +473,7 @@ pub(crate) fn first_state(run: &Plan) -> ClusterState {
         members: founders.map(|id| member(run, id)).collect(),
         q_bits: bits(),
         n: run.n,
-        gate: Some(InitGate::newest(false)),
+        gate: Some(InitGate::newest(run.has(Feature::AccessRules))),
     };
     let mut state = ClusterState::from_plan(&plan).expect("a valid plan");
     let stamp = BucketStamp {
@@ -481,6 +483,10 @@ pub(crate) fn first_state(run: &Plan) -> ClusterState {
     for (name, properties) in program_buckets(run) {
         let created = state.buckets.create(&name, properties, stamp);
         created.expect("a valid bucket");
+    }
+    if let Some(grant) = rights_of_shop(run) {
+        let granted = state.access.apply(&grant, stamp.node, 0);
+        granted.expect("a valid grant");
     }
     state
 }

@@ -56,6 +56,8 @@ features! {
     Commands 40 "a bucket was acknowledged",
     /// Operators empty, drop and create again the buckets of the clients.
     Drops 20 "a bucket was dropped",
+    /// Access rules are enforced, and operators grant and revoke the rights of one client.
+    AccessRules 25 "a request was denied",
     /// The cap of the event logs is so low that they are cut.
     ShortLogs 25 "an event log was cut",
     /// Two new actors are enough for an archive.

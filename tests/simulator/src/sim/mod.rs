@@ -51,6 +51,7 @@
 //!
 //! Method: TigerBeetle's VOPR and FoundationDB's simulation (Zhou et al., SIGMOD'21).
 
+mod access;
 mod api;
 mod buckets;
 mod clients;

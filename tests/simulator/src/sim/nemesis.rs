@@ -49,6 +49,7 @@ impl Simulation {
             Feature::FlippedBits => self.flip_bit(node),
             Feature::RingChanges => self.change_role(),
             Feature::Commands => self.operate(node),
+            Feature::AccessRules => self.change_rule(node),
             Feature::Drops => self.delete_bucket(node),
             other => unreachable!("{other:?} does not recur"),
         }

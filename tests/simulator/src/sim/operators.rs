@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::access::operator;
 use super::buckets::{bucket_of, creation};
 use super::control::Asker;
 use super::queue::{Instant, SECOND};
@@ -12,13 +13,12 @@ use super::regions::{nodes_in, region_of};
 use super::requests::encode;
 use super::simulation::{SimEvent, Simulation, Step};
 use crate::invariants::Observation;
-use protocol::access::Requester;
 use protocol::api::Accepted;
 use protocol::cluster::{BucketProperties, ClusterState};
 use ring::{BucketId, NodeId, NodeRole, ReplicaCount, RingState};
 use wire::{
     AcceptedHarm, BucketChange, BucketSetting, Durability, Kind, Request, Response, RingRequest,
-    Role, RoleChange,
+    RoleChange,
 };
 
 /// A request of an operator that waits for its response.
@@ -42,6 +42,13 @@ pub(crate) enum Command {
     Stage(Box<ClusterState>, AcceptedHarm),
     Apply,
     Drain(bool),
+    /// A change of the access rules.
+    Access {
+        /// The state right after it.
+        state: Box<ClusterState>,
+        /// When it was asked for, if it revokes the rights of the guest.
+        revoked: Option<Instant>,
+    },
     /// Nothing follows from its answer.
     Unchecked,
 }
@@ -240,8 +247,7 @@ impl Simulation {
         }
         self.trace.note(now, format_args!("n{node}: {request:?}"));
         self.drive(node, |stack, now| {
-            let (role, key) = (Role::Admin("operator".to_owned()), None);
-            let admin = Requester { role, key };
+            let admin = operator();
             if let Accepted::Task(task) = stack.api.accept(now, &admin, &encode(request)) {
                 stack.control.handle_task(now, ticket, &admin, task);
                 let state = stack.control.state().expect("the API has checked that");
@@ -297,6 +303,11 @@ impl Simulation {
                 self.coverage.count("a node was drained");
                 let delay = self.up_to(3 * SECOND);
                 self.schedule_step(node, delay, Step::EndDrain);
+            }
+            Command::Access { state, revoked } => {
+                if let Some(Response::Confirmed(done)) = response {
+                    self.end_change_of_rules(node, &state, revoked, done);
+                }
             }
             Command::Drain(false) | Command::Unchecked => {}
         }

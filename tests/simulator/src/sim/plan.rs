@@ -246,6 +246,7 @@ const RECURRING: &[(Feature, RangeInclusive<u64>)] = &[
     (Feature::RingChanges, 20..=100),
     (Feature::Commands, 5..=40),
     (Feature::Drops, 30..=120),
+    (Feature::AccessRules, 10..=50),
     (Feature::Cuts, 10..=60),
     (Feature::LongCuts, 100..=300),
     (Feature::Isolation, 40..=150),

@@ -8,11 +8,10 @@ use super::queue::{Instant, MS};
 use super::simulation::{SimEvent, Simulation};
 use super::snapshots::Shown;
 use crate::invariants::Observation;
-use protocol::access::Requester;
 use protocol::api::{Accepted, ResponseFormat, encode_response};
 use protocol::coordinator::OperationResult;
 use ring::BucketId;
-use wire::{Request, Response};
+use wire::{FailureCode, Request, Response};
 
 /// Who sends a request. Most have a number among their kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -109,12 +108,13 @@ impl Simulation {
             let until = here.paused_until;
             return self.queue.at(until, SimEvent::RequestArrives(sent));
         }
-        let (moment, requester) = (here.moment(now), Requester::anonymous());
+        let (moment, requester) = (here.moment(now), self.requester_of(caller));
         let Some(stack) = self.stack(node).filter(|_| self.is_served(&sent)) else {
             return;
         };
         match stack.api.accept(moment, &requester, &sent.bytes) {
             Accepted::Operation { operation, format } => {
+                self.observe_access(caller, node, true);
                 self.trace
                     .note(now, format_args!("n{node} accepts {ticket}"));
                 if let Caller::Client(client) = caller {
@@ -135,7 +135,11 @@ impl Simulation {
                 self.handle_effects(node);
             }
             Accepted::Reply(response) => {
-                self.coverage.count("the API refused a request");
+                self.coverage.count("the API answered by itself");
+                if matches!(&response, Response::Failed(it) if it.code == Some(FailureCode::DENIED))
+                {
+                    self.observe_access(caller, node, false);
+                }
                 self.reply(ticket, response, None, None);
             }
             Accepted::Task(task) => panic!("the request of {caller:?} became {task:?}"),

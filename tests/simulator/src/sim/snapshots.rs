@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use super::access::operator;
 use super::buckets::bucket_of;
 use super::ledger::TestKey;
 use super::requests::encode;
@@ -10,7 +11,6 @@ use super::simulation::Simulation;
 use crdt::Context;
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
-use protocol::access::Requester;
 use protocol::api::Accepted;
 use protocol::coordinator::{ClientOperation, OperationResult, ReadDone};
 use protocol::messages::PollAnswer;
@@ -70,7 +70,7 @@ impl Simulation {
         let Accepted::Operation {
             operation: ClientOperation::Read(read),
             format,
-        } = api.accept(now, &Requester::anonymous(), &encode(request))
+        } = api.accept(now, &operator(), &encode(request))
         else {
             return None;
         };

@@ -326,7 +326,7 @@ impl Simulation {
 fn classify(failure: &Failure) -> PollFailure {
     match failure.kind {
         FailureKind::QuorumNotReached => PollFailure::Unconfirmed,
-        FailureKind::Denied => PollFailure::Final,
+        _ if failure.code == Some(FailureCode::DENIED) => PollFailure::Final,
         _ if failure.code == Some(FailureCode::DROPPED_BUCKET) => PollFailure::Final,
         _ => PollFailure::Transient,
     }

@@ -13,6 +13,14 @@ pub(crate) struct ChangedDefault {
     pub(crate) acknowledged: Option<Instant>,
 }
 
+/// An acknowledged revocation of all rights of the guest.
+#[derive(Debug)]
+pub(crate) struct Revocation {
+    pub(crate) asked: Instant,
+    /// The nodes that have confirmed it.
+    pub(crate) nodes: Vec<usize>,
+}
+
 impl Ledger {
     /// Records that an operator asks for another default. Returns the number of that change.
     pub(crate) fn ask_for_default(

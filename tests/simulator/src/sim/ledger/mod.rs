@@ -26,7 +26,7 @@ use protocol::vnode::{Action, FieldEdit};
 use ring::{BucketId, VnodeId};
 use wire::{Durability, Key, Kind, Scope};
 
-pub(crate) use commands::ChangedDefault;
+pub(crate) use commands::{ChangedDefault, Revocation};
 
 /// The record of a run.
 #[derive(Debug)]
@@ -45,6 +45,9 @@ pub(crate) struct Ledger {
     pub(crate) created: Vec<(String, BucketProperties)>,
     /// The changes of their defaults.
     pub(crate) defaults: Vec<ChangedDefault>,
+    /// When an operator last asked to grant the guest a right.
+    pub(crate) granted: Option<Instant>,
+    pub(crate) revocations: Vec<Revocation>,
     /// What clients were told about strong keys and the lease.
     pub(crate) history: History,
     /// The first violation that has not ended the run yet.
@@ -253,6 +256,8 @@ impl Ledger {
             subjects: Vec::new(),
             generations: BTreeMap::new(),
             dropped: BTreeSet::new(),
+            granted: None,
+            revocations: Vec::new(),
             history: History::default(),
             deleted: BTreeMap::new(),
             created: Vec::new(),

@@ -1,0 +1,113 @@
+//! Access rules. Most clients are the *shop*, which may do everything with the keys. One client and
+//! one watcher are the *guest*, whose rights operators grant and revoke at any node.
+
+use super::buckets::bucket_of;
+use super::features::Feature;
+use super::ledger::Revocation;
+use super::operators::Command;
+use super::plan::Plan;
+use super::queue::Instant;
+use super::requests::Caller;
+use super::simulation::Simulation;
+use crate::invariants::Observation;
+use protocol::access::Requester;
+use protocol::cluster::ClusterState;
+use ring::RingState;
+use wire::{AccessChange, AccessRequest, Confirmation, Grant, Request, Right, Role};
+
+impl Simulation {
+    /// Returns who a caller is.
+    pub(crate) fn requester_of(&self, caller: Caller) -> Requester {
+        let name = if self.is_guest(caller) { GUEST } else { SHOP };
+        Requester {
+            role: Role::Client(name.to_owned()),
+            key: None,
+        }
+    }
+
+    /// After the faults all callers are the shop, so that each can finish its work.
+    fn is_guest(&self, caller: Caller) -> bool {
+        let is_first = matches!(caller, Caller::Client(0) | Caller::Watcher(0));
+        is_first && self.plan.has(Feature::AccessRules) && self.has_faults()
+    }
+
+    /// Checks what a node has decided about a request.
+    pub(crate) fn observe_access(&mut self, caller: Caller, node: usize, is_allowed: bool) {
+        self.coverage
+            .add("a request was denied", (!is_allowed).into());
+        self.ledger.check(&Observation::AccessDecided {
+            node,
+            is_guest: self.is_guest(caller),
+            is_allowed,
+            disk_since: self.nodes[node].disk_since,
+        });
+    }
+
+    /// An operator grants the guest some rights, or revokes them all.
+    pub(crate) fn change_rule(&mut self, node: usize) {
+        let (asked, revokes) = (self.queue.now(), self.chance(0.4));
+        let one = bucket_of(self.plan.buckets[0].0);
+        let pattern = if revokes || self.chance(0.7) {
+            "*"
+        } else {
+            &one
+        };
+        let grant = grant(GUEST, &[Right::Read, Right::Write], pattern);
+        let change = if revokes {
+            AccessChange::Revoke(grant)
+        } else {
+            self.ledger.granted = Some(asked);
+            AccessChange::Grant(grant)
+        };
+        let request = Request::Access(AccessRequest::Change(change));
+        self.command(node, &request, |state| Command::Access {
+            state: Box::new(state.clone()),
+            revoked: revokes.then_some(asked),
+        });
+    }
+
+    /// Checks the answer to a change of the rules, and records which nodes have confirmed it if it
+    /// is a revocation.
+    pub(crate) fn end_change_of_rules(
+        &mut self,
+        node: usize,
+        state: &ClusterState,
+        revoked: Option<Instant>,
+        done: &Confirmation,
+    ) {
+        self.coverage.count("an access rule was changed");
+        if !done.unconfirmed.contains(&self.nodes[node].id.0) {
+            self.observe_acknowledged(node, state);
+        }
+        let members = state.ring.iter().flat_map(RingState::participants);
+        let confirmed = members.filter(|id| !done.unconfirmed.contains(&id.0));
+        let nodes = confirmed.map(|id| self.index_of(id)).collect();
+        let revocation = revoked.map(|asked| Revocation { asked, nodes });
+        self.ledger.revocations.extend(revocation);
+    }
+}
+
+/// Returns the grant that the shop needs.
+pub(crate) fn rights_of_shop(plan: &Plan) -> Option<AccessChange> {
+    let rights = [Right::Read, Right::Write, Right::Backup];
+    let is_needed = plan.has(Feature::AccessRules);
+    is_needed.then(|| AccessChange::Grant(grant(SHOP, &rights, "*")))
+}
+
+fn grant(client: &str, rights: &[Right], pattern: &str) -> Grant {
+    Grant {
+        client: client.to_owned(),
+        rights: rights.to_vec(),
+        buckets: vec![pattern.parse().expect("a valid pattern")],
+    }
+}
+
+pub(crate) fn operator() -> Requester {
+    Requester {
+        role: Role::Admin("operator".to_owned()),
+        key: None,
+    }
+}
+
+const SHOP: &str = "shop";
+const GUEST: &str = "guest";
