@@ -24,6 +24,7 @@ mod verify;
 
 pub use create::{CreateOptions, Feed, FeedError, FeedMap, FeedStep, Progress, Silent, create};
 pub use error::Error;
+pub use layers::Overlay;
 pub use prune::{Pruned, Retention, prune};
 pub use repository::{BackupId, Credentials, EncryptionKey, Location, Manifest, Repository};
 pub use restore::{

@@ -232,6 +232,7 @@ const CRATES: &[(&str, Names, Names)] = &[
             "protocol",
             "store",
             "runtime",
+            "backup",
         ],
         &["rocksdb"],
     ),

@@ -20,14 +20,15 @@ use starling::wire::{BackupChange, BackupEntry};
 pub(crate) use writer::LayerWriter;
 
 /// Changes that arrive in any order, until they become a layer.
-#[derive(Debug, Default)]
-pub(crate) struct Overlay {
+#[derive(Debug, Clone, Default)]
+pub struct Overlay {
     entries: BTreeMap<ByteBuf, BackupEntry>,
     bytes: usize,
 }
 
 impl Overlay {
-    pub(crate) fn add(&mut self, entry: BackupEntry) {
+    /// Adds a change, which overrides the earlier ones.
+    pub fn add(&mut self, entry: BackupEntry) {
         if entry.change == BackupChange::Cleared {
             let later = self
                 .entries
@@ -43,6 +44,11 @@ impl Overlay {
         }
         self.bytes += size_of::<BackupEntry>() + bytes_of(&entry);
         self.entries.insert(entry.position.clone(), entry);
+    }
+
+    /// Returns the changes in the order of their positions.
+    pub fn entries(&self) -> impl Iterator<Item = &BackupEntry> {
+        self.entries.values()
     }
 
     pub(crate) fn is_full(&self) -> bool {

@@ -28,6 +28,7 @@
 mod access;
 mod agreed_state;
 mod aliases;
+mod backups;
 mod buckets;
 mod causality;
 mod contexts;
@@ -58,10 +59,12 @@ mod watches;
 
 use std::collections::BTreeMap;
 
-use crate::sim::ledger::{Acked, Ledger, SimOperation};
+use crate::sim::backups::Backup;
+use crate::sim::ledger::{Acked, Ledger, SimOperation, TestKey};
 use crate::sim::queue::Instant;
 use crate::sim::replicas::Replicas;
 use crate::sim::sessions::SeenKey;
+use crate::sim::snapshots::Shown;
 use crate::sim::strong_clients::StrongValues;
 use crdt::Dot;
 use crdt::dots::DotSet;
@@ -72,9 +75,9 @@ use protocol::event::Event;
 use protocol::keys::RowKey;
 use protocol::storage::Source;
 use protocol::vnode::Vnode;
-use ring::BucketId;
 use ring::change::Mark;
-use wire::{Failure, Key, State};
+use ring::{BucketId, ReplicaCount, VnodeId};
+use wire::{Content, Failure, Key, State};
 
 /// An event of a run, which the invariants compare with the ledger.
 pub(crate) enum Observation<'a> {
@@ -145,6 +148,27 @@ pub(crate) enum Observation<'a> {
         copy: &'a StrongValues,
         expected: &'a StrongValues,
     },
+    /// A backup has read the last page of a partition.
+    PartitionBackedUp {
+        vnode: VnodeId,
+        began: Instant,
+        is_at_rest: bool,
+        backup: &'a Backup,
+        shown: &'a Shown,
+    },
+    /// A backup of the converged cluster has ended with these strong keys.
+    StrongKeysBackedUp {
+        copy: &'a StrongValues,
+        expected: &'a StrongValues,
+    },
+    /// A key was restored into the converged cluster, and read afterwards.
+    KeyRestored {
+        subject: &'a TestKey,
+        saved: &'a [Content],
+        restored: &'a [Content],
+    },
+    /// The converged cluster has refused a request of a restore.
+    RestoreFailed(&'a str),
     /// The clients of strong keys and leases have ended their work.
     FaultsEnded,
     /// A node told a peer or an operator that it has this state.
@@ -189,15 +213,21 @@ pub(crate) struct Committed<'a> {
 /// An answered read.
 pub(crate) struct AnsweredRead<'a> {
     pub(crate) subject: usize,
-    pub(crate) r: u8,
-    /// The region in which it has its quorum; `None` for each.
-    pub(crate) region: Option<usize>,
-    /// When the coordinator began the read.
-    pub(crate) began: Instant,
+    pub(crate) quorum: ReadQuorum,
     pub(crate) done: &'a ReadDone,
     pub(crate) is_monotonic: bool,
     /// What the session has seen of the key, if the client uses a session.
     pub(crate) known: Option<&'a SeenKey>,
+}
+
+/// Which owners a read has heard, and when.
+#[derive(Clone, Copy)]
+pub(crate) struct ReadQuorum {
+    pub(crate) r: u8,
+    pub(crate) n: ReplicaCount,
+    /// The region in which it has its quorum; `None` for each.
+    pub(crate) region: Option<usize>,
+    pub(crate) began: Instant,
 }
 
 /// A node after the cluster has converged.
@@ -251,5 +281,6 @@ pub(crate) const TABLE: &[(&str, Check)] = table![
     strong_keys,
     leases,
     access,
+    backups,
     watches
 ];

@@ -5,7 +5,7 @@
 //! This is guaranteed as long as no node has lost acknowledged data since the earlier read began.
 
 use super::quorum_reads::is_seen;
-use super::{AnsweredRead, Observation};
+use super::{AnsweredRead, Observation, ReadQuorum};
 use crate::sim::ledger::Ledger;
 use crate::sim::monotonic::MonotonicResult;
 use crate::sim::queue::Instant;
@@ -14,8 +14,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
     let Observation::Read(AnsweredRead {
         done,
         subject,
-        began,
-        region,
+        quorum: ReadQuorum { began, region, .. },
         is_monotonic: true,
         ..
     }) = observation

@@ -13,7 +13,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{AnsweredRead, Observation};
+use super::{Observation, ReadQuorum};
 use crate::sim::Feature;
 use crate::sim::ledger::{Acked, Ledger};
 use crdt::Dot;
@@ -29,7 +29,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
         return Ok(());
     };
     for acked in ledger.acked(answered.subject) {
-        if must_see(answered, acked, ledger) {
+        if must_see(answered.quorum, acked, ledger) {
             let prefix = &ledger.subjects[answered.subject].prefix;
             let of_key = |dot: &&Dot| {
                 ledger
@@ -38,7 +38,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
             };
             for &dot in acked.dots.iter().filter(of_key) {
                 is_seen(dot, answered.done, ledger).map_err(|what| {
-                    let (w, r) = (acked.w, answered.r);
+                    let (w, r) = (acked.w, answered.quorum.r);
                     format!("a read with r = {r} missed a write with w = {w}: {what}")
                 })?;
             }
@@ -48,21 +48,21 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
 }
 
 /// Returns whether this read must see this write.
-pub(crate) fn must_see(answered: &AnsweredRead<'_>, acked: &Acked, ledger: &Ledger) -> bool {
-    let overlaps = answered.r + acked.w > ledger.subjects[answered.subject].vnode.n.into();
+pub(crate) fn must_see(read: ReadQuorum, acked: &Acked, ledger: &Ledger) -> bool {
+    let overlaps = read.r + acked.w > read.n.into();
     let is_logged = ledger.operations[acked.operation].durability >= Durability::Wal;
     let is_strict = is_logged && ledger.plan.has(Feature::LongPatience) && !ledger.has_unknown_loss;
     let needed = if is_strict { 1 } else { usize::from(acked.w) };
     let regions = 0..ledger.plan.regions;
     let is_in = |scope: Option<usize>, region| scope.is_none_or(|it| it == region);
-    let mut shared = regions.filter(|&it| is_in(answered.region, it) && is_in(acked.region, it));
+    let mut shared = regions.filter(|&it| is_in(read.region, it) && is_in(acked.region, it));
     // Counting the holders alone would excuse a write that never had its quorum in the region.
     let is_intact = ledger.plan.regions > 1 && acked.revoked == Some(ledger.revoked());
     let is_held = shared.any(|region| {
-        let holding = |dot| ledger.owners_holding(dot, region, answered.began);
+        let holding = |dot| ledger.owners_holding(dot, region, read.began);
         is_intact || acked.dots.iter().all(|&dot| holding(dot) >= needed)
     });
-    acked.at <= answered.began && overlaps && is_held
+    acked.at <= read.began && overlaps && is_held
 }
 
 /// Returns whether the actor of an increment later removed its share because all of it was reset.

@@ -28,7 +28,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
         let change = changes.find(|change| change.subject == read.subject);
         if let Some(change) = change
             && operation.min_owners.is_none()
-            && must_see(read, removal, ledger)
+            && must_see(read.quorum, removal, ledger)
             && let Some((row, dot)) = survivor(read, removal, change, ledger)
         {
             return Err(format!(

@@ -8,12 +8,13 @@ use super::ledger::TestKey;
 use super::operators::Command;
 use super::plan::Plan;
 use super::queue::SECOND;
+use super::restores::copy_of;
 use super::simulation::{CLUSTER, SimEvent, Simulation};
 use super::{bits, leases, strong_clients};
 use protocol::cluster::{BucketProperties, BucketRecord, ClusterState};
 use protocol::keys::{KeyPrefix, data_range};
 use protocol::storage::{Source, Table};
-use ring::{BucketId, Token, VnodeId};
+use ring::{BucketId, ReplicaCount, Token, VnodeId};
 use wire::{BucketChange, CreateBucket, Key, Kind, OperationId, Request};
 
 impl Simulation {
@@ -40,7 +41,7 @@ impl Simulation {
         let (kind, n, generation) = (record.kind, record.n, record.storage_id());
         let keys = (record.name == bucket_of(kind)).then(|| keys_of(&self.plan, kind));
         for (index, key) in keys.into_iter().flatten().enumerate() {
-            let vnode = vnode_of(record, &key);
+            let vnode = vnode_of(&record.name, n, &key);
             let token = Token::of(CLUSTER, record.id, &key.partition);
             self.ledger.subjects.push(TestKey {
                 kind,
@@ -146,7 +147,10 @@ pub(crate) fn program_buckets(plan: &Plan) -> Vec<(String, BucketProperties)> {
     let of_ledger = of_ledger.map(|&(kind, n)| (bucket_of(kind), BucketProperties::new(kind, n)));
     let strong = [strong_clients::BUCKET, leases::BUCKET].into_iter();
     let strong = strong.map(|name| (name.to_owned(), BucketProperties::strong(plan.n)));
+    let copies = plan.buckets.iter().filter(|_| plan.has(Feature::Restores));
+    let copies = copies.map(|&(kind, n)| (copy_of(kind), BucketProperties::new(kind, n)));
     of_ledger
+        .chain(copies)
         .chain(strong.filter(|_| plan.has_votes()))
         .collect()
 }
@@ -189,10 +193,8 @@ pub(crate) fn keys_of(plan: &Plan, kind: Kind) -> Vec<Key> {
 }
 
 /// Returns the vnode of a key.
-pub(crate) fn vnode_of(bucket: &BucketRecord, key: &Key) -> VnodeId {
-    let token = Token::of(CLUSTER, bucket.id, &key.partition);
-    VnodeId {
-        n: bucket.n,
-        partition: bits().partition(token),
-    }
+pub(crate) fn vnode_of(bucket: &str, n: ReplicaCount, key: &Key) -> VnodeId {
+    let token = Token::of(CLUSTER, BucketId::of_name(bucket), &key.partition);
+    let partition = bits().partition(token);
+    VnodeId { n, partition }
 }

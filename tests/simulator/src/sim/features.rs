@@ -50,6 +50,10 @@ features! {
     Leases 20 "a lease was acquired",
     /// Each partition of each bucket has a watcher.
     Watchers 25 "the copy of a watcher was checked",
+    /// One backup after the other is taken.
+    Backups 25 "a backup was checked",
+    /// Backups are taken, and restored into other buckets.
+    Restores 15 "a restored key was checked",
     /// Operators give nodes other roles, and remove them.
     RingChanges 35 "a role was changed",
     /// Operators create and change buckets, also at the same moment, and drain nodes.

@@ -53,6 +53,7 @@
 
 mod access;
 mod api;
+pub(crate) mod backups;
 mod buckets;
 mod clients;
 mod committer;
@@ -80,10 +81,11 @@ mod record;
 pub(crate) mod regions;
 pub(crate) mod replicas;
 mod requests;
+pub(crate) mod restores;
 mod seed_runner;
 pub(crate) mod sessions;
 mod simulation;
-mod snapshots;
+pub(crate) mod snapshots;
 mod state_file;
 pub(crate) mod strong_clients;
 mod summaries;

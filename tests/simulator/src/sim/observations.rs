@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::clients::Attempt;
 use super::simulation::Simulation;
-use crate::invariants::{AnsweredRead, Committed, Observation, quorum_reads};
+use crate::invariants::{AnsweredRead, Committed, Observation, ReadQuorum, quorum_reads};
 use protocol::coordinator::ReadDone;
 use protocol::event::Event;
 use protocol::keys::RowKey;
@@ -101,9 +101,12 @@ impl Simulation {
         let is_monotonic = operation.is_monotonic;
         let answered = AnsweredRead {
             subject,
-            r,
-            region: self.region_of_attempt(attempt),
-            began: attempt.began,
+            quorum: ReadQuorum {
+                r,
+                n: self.ledger.subjects[subject].vnode.n,
+                region: self.region_of_attempt(attempt),
+                began: attempt.began,
+            },
             done,
             is_monotonic,
             known: self.clients[attempt.client].session.known(subject),
@@ -112,7 +115,7 @@ impl Simulation {
         let sessions = u64::try_from(known).unwrap_or(0);
         let binding = self.ledger.acked(subject).iter();
         let binding =
-            binding.filter(|acked| quorum_reads::must_see(&answered, acked, &self.ledger));
+            binding.filter(|acked| quorum_reads::must_see(answered.quorum, acked, &self.ledger));
         let binding = u64::try_from(binding.count()).unwrap_or(0);
         self.coverage.add("a quorum read was checked", binding);
         self.coverage.add("a session read was checked", sessions);

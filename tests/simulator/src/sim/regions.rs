@@ -7,7 +7,7 @@ use super::clients::Attempt;
 use super::plan::Plan;
 use super::queue::{Instant, SECOND};
 use super::simulation::Simulation;
-use ring::{NodeId, NodeRole, Region, Roles, Zone};
+use ring::{NodeId, NodeRole, Region, Roles, VnodeId, Zone};
 use wire::{RoleChange, Scope};
 
 /// Returns the number of a node's region.
@@ -47,6 +47,18 @@ impl Simulation {
                 self.cut(there, here, duration);
             }
         }
+    }
+
+    /// Returns the owners that serve the clients of a region, in a random order. A region without
+    /// owners is served by another one.
+    pub(crate) fn nearest_owners(&mut self, vnode: VnodeId, region: usize) -> Vec<usize> {
+        let mut owners = self.readable_owners(vnode);
+        let mut regions = owners.iter().map(|&owner| region_of(&self.plan, owner));
+        let region = regions.find(|&it| it == region);
+        let region = region.unwrap_or_else(|| region_of(&self.plan, owners[0]));
+        owners.retain(|&owner| region_of(&self.plan, owner) == region);
+        self.random.shuffle(&mut owners);
+        owners
     }
 
     /// Chooses the scope of an operation.

@@ -3,6 +3,7 @@
 
 use bytes::{Bytes, BytesMut};
 
+use super::backups::Asked;
 use super::features::Feature;
 use super::queue::{Instant, MS};
 use super::simulation::{SimEvent, Simulation};
@@ -20,6 +21,9 @@ pub(crate) enum Caller {
     Strong(usize),
     Lease(usize),
     Watcher(usize),
+    /// Without a request of its feed, it reads a strong key.
+    Backup(Option<Asked>),
+    Restore,
 }
 
 /// A request on its way to a node.
@@ -92,6 +96,8 @@ impl Simulation {
             Caller::Strong(client) => self.wake_strong_client(client),
             Caller::Lease(client) => self.wake_contender(client),
             Caller::Watcher(watcher) => self.wake_watcher(watcher),
+            Caller::Backup(_) => self.wake_backup(),
+            Caller::Restore => self.wake_restore(),
         }
     }
 
@@ -186,7 +192,8 @@ impl Simulation {
                 shown = watched.and_then(|it| self.shown_to_watcher(node, it, &result));
                 needs_majority = false;
             }
-            Caller::Strong(_) | Caller::Lease(_) => {}
+            Caller::Backup(Some((.., vnode))) => shown = self.shown_to_backup(node, vnode, &result),
+            Caller::Strong(_) | Caller::Lease(_) | Caller::Backup(None) | Caller::Restore => {}
         }
         let has_succeeded = !matches!(response, Response::Failed(_));
         if let Some(generation) = pending
@@ -233,6 +240,8 @@ impl Simulation {
             Caller::Strong(client) => self.end_strong_attempt(client, reply.map(|it| it.response)),
             Caller::Lease(client) => self.end_lease_request(client, reply.map(|it| it.response)),
             Caller::Watcher(watcher) => self.end_poll(watcher, reply),
+            Caller::Backup(asked) => self.end_backup_request(asked, reply),
+            Caller::Restore => self.end_restore_request(reply.map(|it| it.response)),
         }
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
+use super::backups::Backups;
 use super::clients::{Attempt, Client};
 use super::control::{ControlMessage, first_state};
 use super::coverage::{Coverage, FullSyncs};
@@ -18,6 +19,7 @@ use super::plan::Plan;
 use super::queue::{Instant, MS, Queue, SECOND};
 use super::regions::zone_of;
 use super::requests::{Caller, Reply, Sent};
+use super::restores::Restores;
 use super::strong_clients::StrongClients;
 use super::trace::Trace;
 use super::watchers::Watcher;
@@ -51,6 +53,8 @@ pub(crate) struct Simulation {
     pub(crate) strong: StrongClients,
     pub(crate) contenders: Vec<Contender>,
     pub(crate) watchers: Vec<Watcher>,
+    pub(crate) backups: Backups,
+    pub(crate) restores: Restores,
     /// The number of active cuts of each link.
     pub(crate) cuts: BTreeMap<(usize, usize), u32>,
     /// When each node was last told whether it reaches a peer.
@@ -172,6 +176,8 @@ impl Simulation {
             strong: StrongClients::default(),
             contenders: Vec::new(),
             watchers: Vec::new(),
+            backups: Backups::default(),
+            restores: Restores::default(),
             nodes: ids.map(SimNode::new).collect(),
             clients: (0..plan.clients).map(Client::new).collect(),
             cuts: BTreeMap::new(),
@@ -204,6 +210,7 @@ impl Simulation {
             self.wake_after(Caller::Client(client), soon);
         }
         self.start_watchers();
+        self.start_backups();
         self.start_strong_clients();
         self.start_contenders();
         self.queue.at(SECOND, SimEvent::ProgramStarts);
@@ -290,6 +297,7 @@ impl Simulation {
         self.phase = RunPhase::Converged;
         self.read_strong_keys()?;
         self.finish_watchers()?;
+        self.finish_backups()?;
         self.ledger.take_violation()
     }
 
@@ -384,6 +392,11 @@ impl Simulation {
     /// Returns whether faults still come and go.
     pub(crate) fn has_faults(&self) -> bool {
         self.phase == RunPhase::Faults
+    }
+
+    /// Returns whether watchers and backups are at work.
+    pub(crate) fn is_reading_changes(&self) -> bool {
+        self.has_faults() || self.phase == RunPhase::Converged
     }
 
     /// Returns the configuration of the coordinators of this run.

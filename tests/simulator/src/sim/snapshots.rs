@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use serde_bytes::ByteBuf;
+
 use super::access::operator;
 use super::buckets::bucket_of;
 use super::ledger::TestKey;
@@ -16,15 +18,17 @@ use protocol::coordinator::{ClientOperation, OperationResult, ReadDone};
 use protocol::messages::PollAnswer;
 use protocol::vnode::{Limits, read_rows};
 use ring::{BucketId, VnodeId};
-use wire::{Key, Part, ReadRequest, Request, Response, Scope, State};
+use wire::{Content, ContentsRequest, Key, Part, ReadRequest, Request, Response, Scope, State};
 
 /// The state of an owner when it has sent a page.
 #[derive(Debug)]
 pub(crate) struct Shown {
     /// The events that the page shows.
     pub(crate) clock: DotSet,
-    /// The keys of the bucket, if the owner still had that clock.
+    /// For a watcher: the keys of its bucket, if the owner still had that clock.
     pub(crate) states: Option<BTreeMap<Key, State>>,
+    /// For a backup: the contents of the ledger's keys that could be read at that clock.
+    pub(crate) contents: Vec<(usize, Vec<Content>)>,
 }
 
 impl Simulation {
@@ -51,6 +55,37 @@ impl Simulation {
         let states = page.position.is_caught_up().then(|| states.collect());
         Some(Shown {
             states: states.flatten(),
+            contents: Vec::new(),
+            clock,
+        })
+    }
+
+    /// Returns what the result of a backup's request stands for, if it is the last page.
+    pub(crate) fn shown_to_backup(
+        &self,
+        node: usize,
+        vnode: VnodeId,
+        result: &OperationResult,
+    ) -> Option<Shown> {
+        let OperationResult::Polled(Ok(PollAnswer::Page(page))) = result else {
+            return None;
+        };
+        let clock = page
+            .position
+            .is_caught_up()
+            .then(|| page.position.shown.clone())?;
+        let subjects = self.ledger.subjects.iter().enumerate();
+        let subjects = subjects.filter(|(_, subject)| subject.vnode == vnode);
+        let contents = subjects.filter_map(|(index, subject)| {
+            let request = contents_read(&bucket_of(subject.kind), subject, None);
+            match self.read_locally(node, subject, &clock, &request)? {
+                Response::Contents(page) if page.next.is_none() => Some((index, page.contents)),
+                _ => None,
+            }
+        });
+        Some(Shown {
+            states: None,
+            contents: contents.collect(),
             clock,
         })
     }
@@ -65,7 +100,10 @@ impl Simulation {
     ) -> Option<Response> {
         let (here, api) = (&self.nodes[node], &self.stack(node)?.api);
         let vnode = here.process.as_ref()?.replica.vnode(subject.vnode);
-        let vnode = vnode.filter(|it| it.clock().dots() == clock && !subject.is_dropped)?;
+        let is_known =
+            self.generation_at(node, &bucket_of(subject.kind)) == Some(subject.generation);
+        let vnode =
+            vnode.filter(|it| it.clock().dots() == clock && is_known && !subject.is_dropped)?;
         let now = here.moment(self.queue.now());
         let Accepted::Operation {
             operation: ClientOperation::Read(read),
@@ -92,7 +130,7 @@ impl Simulation {
 }
 
 /// Returns the request that reads a whole key with the defaults of its bucket.
-fn whole_read(bucket: &str, subject: &TestKey) -> ReadRequest {
+pub(crate) fn whole_read(bucket: &str, subject: &TestKey) -> ReadRequest {
     ReadRequest {
         bucket: bucket.to_owned(),
         key: subject.key.clone(),
@@ -106,4 +144,17 @@ fn whole_read(bucket: &str, subject: &TestKey) -> ReadRequest {
         monotonic: false,
         scope: Scope::Local,
     }
+}
+
+/// Returns the request that reads a page of the contents of a key.
+pub(crate) fn contents_read(bucket: &str, subject: &TestKey, cursor: Option<ByteBuf>) -> Request {
+    Request::Contents(ContentsRequest {
+        bucket: bucket.to_owned(),
+        kind: subject.kind,
+        key: subject.key.clone(),
+        cursor,
+        r: None,
+        timeout_ms: 1_000,
+        scope: Scope::Local,
+    })
 }

@@ -6,18 +6,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::bits;
-use super::buckets::bucket_of;
+use super::buckets::{bucket_of, vnode_of};
 use super::features::Feature;
 use super::queue::{Instant, MS, SECOND};
-use super::regions::region_of;
 use super::requests::{Caller, Reply, milliseconds};
-use super::simulation::{CLUSTER, RunPhase, Simulation};
+use super::simulation::{RunPhase, Simulation};
 use super::snapshots::Shown;
 use super::strong_clients::{self, StrongValues, note_value};
 use crate::invariants::{Observation, Violation};
 use crdt::dots::DotSet;
 use protocol::quorum::majority;
-use ring::{BucketId, PartitionId, Token, VnodeId};
+use ring::{PartitionId, VnodeId};
 use wire::{
     Failure, FailureCode, FailureKind, FollowerStep, Key, PollFailure, Request, Response, State,
     WatchEvent, WatchFollower, WatchRequest, WatchScope, WatchStart,
@@ -127,7 +126,7 @@ impl Simulation {
     pub(crate) fn wake_watcher(&mut self, watcher: usize) {
         let (it, caller) = (&self.watchers[watcher], Caller::Watcher(watcher));
         // Renewed subscriptions would keep the cluster from coming to rest.
-        if it.is_done || !(self.has_faults() || self.phase == RunPhase::Converged) {
+        if it.is_done || !self.is_reading_changes() {
             return self.wake_after(caller, SECOND);
         }
         if let Some(key) = it.candidates.last() {
@@ -135,14 +134,7 @@ impl Simulation {
             let node = self.random.usize(..self.nodes.len());
             return self.request(caller, node, &request, self.plan.call_timeout);
         }
-        let (vnode, region) = (it.vnode, it.region);
-        let mut owners = self.readable_owners(vnode);
-        // A region without owners is served by another one.
-        let mut regions = owners.iter().map(|&owner| region_of(&self.plan, owner));
-        let region = regions.find(|&it| it == region);
-        let region = region.unwrap_or_else(|| region_of(&self.plan, owners[0]));
-        owners.retain(|&owner| region_of(&self.plan, owner) == region);
-        self.random.shuffle(&mut owners);
+        let owners = self.nearest_owners(it.vnode, it.region);
         let owners = owners.into_iter().map(|it| self.nodes[it].id).collect();
         let now = self.client_time();
         let step = self.watchers[watcher].follower.begin_round(now, owners);
@@ -278,10 +270,7 @@ impl Simulation {
         it.shown = shown.clock;
         if it.is_done && it.bucket == strong_clients::BUCKET {
             let mut expected = self.strong.values.clone();
-            let bucket = BucketId::of_name(&it.bucket);
-            let partition_of =
-                |key: &Key| bits().partition(Token::of(CLUSTER, bucket, &key.partition));
-            expected.retain(|key, _| partition_of(key) == it.vnode.partition);
+            expected.retain(|key, _| vnode_of(&it.bucket, it.vnode.n, key) == it.vnode);
             let (copy, expected) = (&it.strong_copy, &expected);
             self.ledger
                 .check(&Observation::StrongKeysWatched { copy, expected });

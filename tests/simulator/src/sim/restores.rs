@@ -1,0 +1,265 @@
+//! Restores backups into other buckets, as `restore --replace --into` does. The [`KeyRestore`] of
+//! the real restore decides what is read and written. In the converged cluster, each key is read
+//! once more afterwards.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use serde_bytes::ByteBuf;
+
+use super::backups::Backup;
+use super::buckets::{bucket_of, vnode_of};
+use super::ledger::TestKey;
+use super::queue::{Instant, MS};
+use super::regions::region_of;
+use super::requests::{Caller, milliseconds};
+use super::simulation::Simulation;
+use super::snapshots::{contents_read, whole_read};
+use super::wall_ms;
+use crate::invariants::Observation;
+use backup::{KeyRestore, KeyRules, Outcome, RestoreStep, RestoreWrite};
+use wire::{
+    BackupBucket, Content, FailureKind, Kind, Mutation, NO_TTL, OperationId, Request, Response,
+    Scope, State, WriteItem, WriteRequest,
+};
+
+/// The keys that are still to be restored, one after the other.
+#[derive(Debug, Default)]
+pub(crate) struct Restores(VecDeque<Job>);
+
+/// The restore of one key.
+#[derive(Debug)]
+pub(crate) struct Job {
+    subject: TestKey,
+    saved: Vec<Content>,
+    machine: KeyRestore,
+    is_checked: bool,
+    step: RestoreStep,
+    /// The operation id of the step, and when it began.
+    began: (u64, Instant),
+    /// The contents that the step has read so far, and where it goes on.
+    read: (Vec<Content>, Option<ByteBuf>),
+    context: ByteBuf,
+}
+
+impl Restores {
+    pub(crate) fn is_idle(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn current(&self) -> Option<&Job> {
+        self.0.front()
+    }
+}
+
+impl Job {
+    /// Returns the request of its step.
+    fn request(&self, now: Instant, timeout: Instant) -> Request {
+        let bucket = copy_of(self.subject.kind);
+        match &self.step {
+            RestoreStep::ReadContext => Request::Read(whole_read(&bucket, &self.subject)),
+            RestoreStep::Write(write) if write.continues_list => {
+                let mut read = whole_read(&bucket, &self.subject);
+                (read.path, read.kind) = (write.edits[0].path.clone(), Kind::List);
+                Request::Read(read)
+            }
+            RestoreStep::Write(write) => Request::Write(self.write(write, now, timeout)),
+            RestoreStep::ReadContents | RestoreStep::Begin | RestoreStep::Done(_) => {
+                contents_read(&bucket, &self.subject, self.read.1.clone())
+            }
+        }
+    }
+
+    fn write(&self, write: &RestoreWrite, now: Instant, timeout: Instant) -> WriteRequest {
+        let (key, (sequence, began)) = (&self.subject.key, self.began);
+        let context = write.has_context.then(|| self.context.clone());
+        let ttl_ms = write
+            .expires_ms
+            .map(|it| it.saturating_sub(wall_ms(began)).max(1));
+        WriteRequest {
+            bucket: copy_of(self.subject.kind),
+            partition: key.partition.clone(),
+            items: vec![WriteItem {
+                sort: key.sort.clone(),
+                edits: write.edits.clone(),
+                context: context.unwrap_or_default(),
+                only_if_current: false,
+            }],
+            operation: OperationId {
+                client: (4, 0),
+                sequence,
+            },
+            age_ms: (now - began).div_ceil(MS),
+            ttl_ms: ttl_ms.or(Some(NO_TTL)),
+            w: None,
+            durability: None,
+            return_value: false,
+            timeout_ms: milliseconds(timeout),
+            sloppy: Some(false),
+            pw: None,
+            scope: Scope::Local,
+        }
+    }
+
+    /// Handles a successful response. Returns whether the step is done.
+    fn handle_response(&mut self, response: Response, now: Instant) -> bool {
+        match (response, &mut self.step) {
+            (Response::Contents(page), step) => {
+                self.read.0.extend(page.contents);
+                self.read.1 = page.next;
+                if self.read.1.is_none() && !matches!(step, RestoreStep::Done(_)) {
+                    let contents = std::mem::take(&mut self.read.0);
+                    self.machine.handle_contents(contents, wall_ms(now));
+                }
+                self.read.1.is_none()
+            }
+            (Response::Read(read), RestoreStep::Write(write)) => {
+                if let (State::List(items), Mutation::Insert { after, .. }) =
+                    (read.state, &mut write.edits[0].mutation)
+                {
+                    *after = items.last().map(|item| item.position.clone());
+                }
+                write.continues_list = false;
+                false
+            }
+            (Response::Read(read), _) => {
+                self.context = read.context;
+                true
+            }
+            _ => true,
+        }
+    }
+}
+
+impl Simulation {
+    /// Restores the keys of the generations that are not dropped.
+    pub(crate) fn restore(&mut self, backup: &Backup, is_checked: bool) {
+        let (was_idle, now) = (self.restores.is_idle(), self.queue.now());
+        for subject in self.ledger.subjects.clone() {
+            let is_wanted = !subject.is_dropped && self.has_bucket(&copy_of(subject.kind));
+            let Some(saved) = backup.contents_of(&subject).filter(|_| is_wanted) else {
+                continue;
+            };
+            let rules = KeyRules {
+                allows_oversell: true,
+                ..KeyRules::default()
+            };
+            let contents = [saved.clone(), Vec::new()];
+            let mut machine = KeyRestore::new(&described(&subject), contents, rules, wall_ms(now));
+            let began = (self.next_number(), now);
+            self.restores.0.push_back(Job {
+                step: machine.next_step(),
+                subject,
+                saved,
+                machine,
+                is_checked,
+                began,
+                read: (Vec::new(), None),
+                context: ByteBuf::new(),
+            });
+        }
+        if was_idle {
+            self.wake_restore();
+        }
+    }
+
+    /// Sends the request of the current step to an owner in the region of the backups.
+    pub(crate) fn wake_restore(&mut self) {
+        if !self.is_reading_changes() {
+            self.restores.0.clear();
+        }
+        let Some(job) = self.restores.0.front() else {
+            return;
+        };
+        let timeout = self.plan.call_timeout;
+        let request = job.request(self.queue.now(), timeout);
+        let vnode = vnode_of(
+            &copy_of(job.subject.kind),
+            job.subject.vnode.n,
+            &job.subject.key,
+        );
+        let owners = self.nearest_owners(vnode, region_of(&self.plan, self.backups.seed));
+        self.request(Caller::Restore, owners[0], &request, timeout + 100 * MS);
+    }
+
+    /// Handles the response to the current step, or the end of the wait for it.
+    pub(crate) fn end_restore_request(&mut self, response: Option<Response>) {
+        let (now, sequence) = (self.queue.now(), self.next_number());
+        let Some(mut job) = self.restores.0.pop_front() else {
+            return;
+        };
+        let mut pause = 0;
+        let is_step_done = match response {
+            // A key that does not fit into a message has no context.
+            Some(Response::Failed(failure)) if failure.kind == FailureKind::TooLarge => {
+                if !matches!(job.step, RestoreStep::ReadContext) {
+                    return self.give_up_restore(&job, &failure.message);
+                }
+                true
+            }
+            Some(Response::Failed(failure)) if !may_pass(failure.kind, job.is_checked) => {
+                return self.give_up_restore(&job, &failure.message);
+            }
+            None | Some(Response::Failed(_)) => {
+                (job.read, pause) = ((Vec::new(), None), 100 * MS);
+                false
+            }
+            Some(response) => job.handle_response(response, now),
+        };
+        if is_step_done && matches!(job.step, RestoreStep::Done(_)) {
+            self.check_restored(&job);
+        } else {
+            if is_step_done {
+                (job.step, job.began) = (job.machine.next_step(), (sequence, now));
+            }
+            self.restores.0.push_front(job);
+        }
+        self.wake_after(Caller::Restore, pause);
+    }
+
+    fn give_up_restore(&mut self, job: &Job, why: &str) {
+        self.coverage.count("a key could not be restored");
+        if job.is_checked {
+            self.ledger.check(&Observation::RestoreFailed(why));
+        }
+        self.wake_after(Caller::Restore, 0);
+    }
+
+    fn check_restored(&mut self, job: &Job) {
+        // A grow-only set cannot lose elements, and the restore says so.
+        if job.is_checked && !matches!(job.step, RestoreStep::Done(Outcome::Failed(_))) {
+            self.coverage.count("a restored key was checked");
+            self.ledger.check(&Observation::KeyRestored {
+                subject: &job.subject,
+                saved: &job.saved,
+                restored: &job.read.0,
+            });
+        }
+    }
+}
+
+/// Returns whether a later attempt may succeed. Rights to stock are sure to come only at rest.
+fn may_pass(kind: FailureKind, is_at_rest: bool) -> bool {
+    match kind {
+        FailureKind::Insufficient => is_at_rest,
+        FailureKind::BadRequest | FailureKind::BadContext | FailureKind::BadOperation => false,
+        _ => true,
+    }
+}
+
+/// Returns the name of the bucket into which the keys of a kind are restored.
+pub(crate) fn copy_of(kind: Kind) -> String {
+    format!("copy-{}", bucket_of(kind))
+}
+
+/// Returns the bucket of a key as a manifest describes it.
+pub(crate) fn described(subject: &TestKey) -> Arc<BackupBucket> {
+    Arc::new(BackupBucket {
+        id: subject.generation.0,
+        name: bucket_of(subject.kind),
+        kind: subject.kind,
+        n: subject.vnode.n.into(),
+        is_strong: false,
+        settings: Vec::new(),
+    })
+}
