@@ -2,6 +2,7 @@
 //! has confirmed the revocation, whichever nodes were away or restored, until it is granted again.
 
 use super::Observation;
+use crate::sim::Feature;
 use crate::sim::ledger::Ledger;
 
 pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<(), String> {
@@ -22,7 +23,10 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
         (true, true) if ledger.granted.is_none_or(is_revoked) => {
             Err(format!("node {node} serves a client without rights"))
         }
-        (false, false) => Err(format!("node {node} denies a client with all rights")),
+        // In a cluster that forms itself, the shop has to get its rights first.
+        (false, false) if !ledger.plan.has(Feature::SelfForming) => {
+            Err(format!("node {node} denies a client with all rights"))
+        }
         _ => Ok(()),
     }
 }

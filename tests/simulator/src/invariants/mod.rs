@@ -39,6 +39,7 @@ mod deadlines;
 mod drops;
 mod durability;
 mod expiry;
+mod formings;
 mod hints;
 mod leases;
 mod marks;
@@ -131,6 +132,12 @@ pub(crate) enum Observation<'a> {
         is_allowed: bool,
         /// When the disk of the node was last replaced.
         disk_since: Instant,
+    },
+    /// A node serves the process of a peer from now on.
+    Admitted {
+        node: usize,
+        peer: usize,
+        is_foreign: bool,
     },
     /// A watcher has applied a page.
     PageApplied {
@@ -282,5 +289,6 @@ pub(crate) const TABLE: &[(&str, Check)] = table![
     leases,
     access,
     backups,
+    formings,
     watches
 ];

@@ -39,7 +39,9 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
 fn blames_the_client(kind: FailureKind, ledger: &Ledger) -> bool {
     match kind {
         FailureKind::BadRequest | FailureKind::BadContext | FailureKind::WrongKind => true,
-        FailureKind::UnknownBucket => !ledger.plan.has(Feature::Drops),
+        FailureKind::UnknownBucket => {
+            !ledger.plan.has(Feature::Drops) && !ledger.plan.has(Feature::SelfForming)
+        }
         _ => false,
     }
 }

@@ -18,6 +18,10 @@ use wire::{AccessChange, AccessRequest, Confirmation, Grant, Request, Right, Rol
 impl Simulation {
     /// Returns who a caller is.
     pub(crate) fn requester_of(&self, caller: Caller) -> Requester {
+        if !self.has_faults() {
+            // Each caller has to finish its work then, whatever became of the grants.
+            return operator();
+        }
         let name = if self.is_guest(caller) { GUEST } else { SHOP };
         Requester {
             role: Role::Client(name.to_owned()),
@@ -25,7 +29,6 @@ impl Simulation {
         }
     }
 
-    /// After the faults all callers are the shop, so that each can finish its work.
     fn is_guest(&self, caller: Caller) -> bool {
         let is_first = matches!(caller, Caller::Client(0) | Caller::Watcher(0));
         is_first && self.plan.has(Feature::AccessRules) && self.has_faults()

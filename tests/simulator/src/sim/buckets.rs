@@ -3,6 +3,7 @@
 
 use std::ops::ControlFlow;
 
+use super::access::rights_of_shop;
 use super::features::Feature;
 use super::ledger::TestKey;
 use super::operators::Command;
@@ -15,7 +16,7 @@ use protocol::cluster::{BucketProperties, BucketRecord, ClusterState};
 use protocol::keys::{KeyPrefix, data_range};
 use protocol::storage::{Source, Table};
 use ring::{BucketId, ReplicaCount, Token, VnodeId};
-use wire::{BucketChange, CreateBucket, Key, Kind, OperationId, Request};
+use wire::{AccessRequest, BucketChange, CreateBucket, Key, Kind, OperationId, Request};
 
 impl Simulation {
     /// Records the generations that a node knows, and which of them are dropped.
@@ -78,9 +79,9 @@ impl Simulation {
             .choice(subjects.map(|(index, _)| index).collect::<Vec<_>>())
     }
 
-    /// A program starts at a node, and creates the buckets that may be missing.
+    /// A program starts at a node, and creates the buckets and rights that may be missing.
     pub(crate) fn start_program(&mut self) {
-        if !self.is_exposed_to(Feature::Drops) {
+        if !self.is_exposed_to(Feature::Drops) && !self.is_exposed_to(Feature::SelfForming) {
             return;
         }
         let (node, pause) = (
@@ -90,6 +91,10 @@ impl Simulation {
         self.queue.after(pause, SimEvent::ProgramStarts);
         for (name, properties) in program_buckets(&self.plan) {
             self.command(node, &creation(name, properties), |_| Command::Unchecked);
+        }
+        if let Some(grant) = rights_of_shop(&self.plan) {
+            let request = Request::Access(AccessRequest::Change(grant));
+            self.command(node, &request, |_| Command::Unchecked);
         }
     }
 

@@ -5,10 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fastrand::Rng;
 
-use super::access::rights_of_shop;
-use super::bits;
-use super::buckets::program_buckets;
-use super::features::Feature;
 use super::node::{SimNode, SimProcess};
 use super::operators::Command;
 use super::plan::Plan;
@@ -19,8 +15,7 @@ use super::simulation::{CLUSTER, SimEvent, Simulation, Step};
 use super::state_file::StateWriter;
 use protocol::api::{ClientApi, NodeReport};
 use protocol::cluster::{
-    Admitted, BucketStamp, ClusterReply, ClusterRequest, ClusterState, Gate, Hello, InitGate,
-    InitMember, InitPlan, Secret,
+    Admitted, ClusterReply, ClusterRequest, ClusterState, Gate, Hello, InitMember, InitPlan,
 };
 use protocol::control::{Call, Control, ControlSetup, Effect, LayoutJob, Notice, Update};
 use protocol::health::{Condition, Impairment};
@@ -78,6 +73,8 @@ enum Purpose {
 #[derive(Debug)]
 pub(crate) struct ControlMessage {
     from: usize,
+    /// Whether the sender belongs to another forming.
+    is_foreign: bool,
     to: usize,
     body: Body,
 }
@@ -140,9 +137,10 @@ impl Simulation {
         Some(&mut self.nodes[node].process.as_mut()?.stack)
     }
 
-    /// Returns the agreed state as a node knows it, if that is running and has one.
+    /// Returns the agreed state as a node knows it, if that is running and has the cluster's.
     pub(crate) fn state_of(&self, node: usize) -> Option<&ClusterState> {
-        self.stack(node)?.control.state()
+        let stack = self.stack(node).filter(|_| !self.nodes[node].is_foreign);
+        stack?.control.state()
     }
 
     /// Hands an input to the control machine of a node, if it is running, and carries out the effects.
@@ -224,6 +222,7 @@ impl Simulation {
     }
 
     fn apply_update(&mut self, node: usize, update: &Update) {
+        let is_foreign = self.nodes[node].is_foreign;
         let Some(SimProcess {
             coordinator, stack, ..
         }) = &mut self.nodes[node].process
@@ -238,12 +237,16 @@ impl Simulation {
                 stack.removed = removed.map(|member| member.id).collect();
                 self.observe_mark(node, members);
             }
+            Update::Ring { .. } | Update::Cluster(_) if is_foreign => {}
             Update::Ring { ring, .. } => self.observe_ring(node, ring),
             Update::Health(..) | Update::Serving(_) => {
                 self.trace.note(now, format_args!("n{node}: {update:?}"));
             }
             Update::Cluster(state) => self.observe_buckets(state),
-            Update::Admitted { peer, instance } => _ = stack.admitted.insert(*peer, *instance),
+            Update::Admitted { peer, instance } => {
+                stack.admitted.insert(*peer, *instance);
+                self.observe_admission(node, *peer, *instance);
+            }
             Update::Confirmed(peer, is_confirmed) => {
                 coordinator.handle_reachable(*peer, *is_confirmed);
                 stack.confirmed.remove(peer);
@@ -321,6 +324,12 @@ impl Simulation {
         }
     }
 
+    /// Sends the plan of a new cluster from the first founder to a node. Nobody waits for its reply.
+    pub(crate) fn send_plan(&mut self, to: usize, plan: InitPlan) {
+        let body = Body::Request(self.next_number(), ClusterRequest::Init(plan));
+        self.send_control(0, to, body, Delivery::Stream);
+    }
+
     fn send_control(&mut self, from: usize, to: usize, body: Body, delivery: Delivery) {
         let mut delay = self.delay() + self.crossing(from, to);
         if self.loses_message() {
@@ -331,7 +340,13 @@ impl Simulation {
             delay += self.up_to(300 * MS);
         }
         if self.cuts.get(&(from, to)).is_none_or(|&cuts| cuts == 0) {
-            let message = Box::new(ControlMessage { from, to, body });
+            let is_foreign = self.nodes[from].is_foreign;
+            let message = Box::new(ControlMessage {
+                from,
+                is_foreign,
+                to,
+                body,
+            });
             self.queue.after(delay, SimEvent::ControlArrives(message));
         }
     }
@@ -342,7 +357,16 @@ impl Simulation {
             let later = SimEvent::ControlArrives(message);
             return self.queue.at(paused_until, later);
         }
-        let ControlMessage { from, to, body } = *message;
+        let ControlMessage {
+            from,
+            is_foreign,
+            to,
+            body,
+        } = *message;
+        // An empty node would join the first forming that it meets.
+        if is_foreign && self.state_of(to).is_none() {
+            return;
+        }
         let sender = self.nodes[from].id;
         match body {
             // The number of a call is unique in the run, so it can serve as the ticket.
@@ -464,34 +488,7 @@ impl Simulation {
     }
 }
 
-/// Returns the state of a cluster that the founders have formed, with the buckets of the programs.
-pub(crate) fn first_state(run: &Plan) -> ClusterState {
-    let founders = (1..).map(NodeId).take(run.founders);
-    let plan = InitPlan {
-        cluster: CLUSTER,
-        secret: Secret::new([7; 16]),
-        members: founders.map(|id| member(run, id)).collect(),
-        q_bits: bits(),
-        n: run.n,
-        gate: Some(InitGate::newest(run.has(Feature::AccessRules))),
-    };
-    let mut state = ClusterState::from_plan(&plan).expect("a valid plan");
-    let stamp = BucketStamp {
-        wall_ms: 0,
-        node: NodeId(1),
-    };
-    for (name, properties) in program_buckets(run) {
-        let created = state.buckets.create(&name, properties, stamp);
-        created.expect("a valid bucket");
-    }
-    if let Some(grant) = rights_of_shop(run) {
-        let granted = state.access.apply(&grant, stamp.node, 0);
-        granted.expect("a valid grant");
-    }
-    state
-}
-
-fn member(plan: &Plan, node: NodeId) -> InitMember {
+pub(crate) fn member(plan: &Plan, node: NodeId) -> InitMember {
     InitMember {
         node,
         name: MemberName::new(format!("n{}", node.0 - 1)).expect("a valid name"),

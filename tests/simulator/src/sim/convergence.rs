@@ -20,6 +20,7 @@ impl Simulation {
         self.trace
             .note(self.queue.now(), format_args!("all faults are healed"));
         self.end_all_operations();
+        self.wipe_foreign_node();
         self.cuts.clear();
         self.notice_all_links();
         if let Some(wire) = &mut self.wire {

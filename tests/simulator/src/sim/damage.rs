@@ -22,7 +22,11 @@ impl Simulation {
     /// repaired.
     pub(crate) fn flip_bit(&mut self, node: usize) {
         let vnodes = self.vnodes_of(node);
-        if vnodes.is_empty() || self.removing.is_some() || self.is_any_row_damaged() {
+        if vnodes.is_empty()
+            || self.nodes[node].is_foreign
+            || self.removing.is_some()
+            || self.is_any_row_damaged()
+        {
             return;
         }
         let id = vnodes[self.random.usize(..vnodes.len())];

@@ -28,6 +28,8 @@ features! {
     MixedN 10,
     /// Nodes have one shard or two, and another number after each restart.
     Shards 20,
+    /// The nodes start empty and form the cluster by themselves.
+    SelfForming 15 "the nodes formed a cluster",
     /// Maps, with fields of most kinds.
     Maps 40,
     /// Registers, extremes, flags, other sets, sketches and lists.
@@ -108,6 +110,8 @@ features! {
     OldDisks 30 "a disk was restored from a backup",
     /// A node does not know that its disk is an older copy.
     UnnoticedOldDisks 20,
+    /// A node loses its disk and forms a cluster of its own, until it is wiped again.
+    ForeignNodes 15 "a node of another forming was met",
     /// A process is frozen for some time.
     Pauses 35,
     /// Wall clocks jump by minutes, and one at a time by up to a day.

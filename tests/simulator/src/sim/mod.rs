@@ -64,6 +64,7 @@ mod damage;
 mod deadlines;
 pub mod disk;
 mod features;
+mod formings;
 mod generator;
 mod leases;
 pub(crate) mod ledger;

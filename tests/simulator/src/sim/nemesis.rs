@@ -39,6 +39,7 @@ impl Simulation {
                 }
             }
             Feature::Wipes | Feature::OldDisks => {}
+            Feature::ForeignNodes => self.form_alone(node),
             Feature::Pauses => self.pause(node),
             Feature::ClockJumps => self.jump_clock(node),
             Feature::WrongClocks => {
@@ -181,14 +182,14 @@ impl Simulation {
     /// Returns whether the cluster survives the loss of a disk now.
     pub(super) fn may_lose_disk(&mut self, node: usize) -> bool {
         let mut others = (0..self.nodes.len()).filter(|&it| it != node && !self.is_removed(it));
-        let has_other_state = others.any(|other| self.nodes[other].state_file.is_some());
+        let has_other_state = others.any(|other| self.nodes[other].own_state_file().is_some());
         // The only intact copy of data that is damaged elsewhere may be on this disk.
         has_other_state && !self.is_any_row_damaged() && self.may_lose_votes(node)
     }
 
     /// Crashes the machine and replaces its disk by an empty one or an older copy.
-    fn replace_disk(&mut self, node: usize, copy: Option<&DiskCopy>) {
-        if self.nodes[node].process.is_none() {
+    pub(super) fn replace_disk(&mut self, node: usize, copy: Option<&DiskCopy>) {
+        if self.nodes[node].process.is_none() && !self.nodes[node].is_foreign {
             return;
         }
         let has_lost_data = copy.is_none() || !self.plan.has(Feature::UnnoticedOldDisks);
@@ -224,7 +225,7 @@ impl Simulation {
         if let Some(stored) = &mut self.nodes[node].state_file {
             stored.forget_votes().expect("the state was stored before");
         }
-        self.nodes[node].engine = engine;
+        (self.nodes[node].engine, self.nodes[node].is_foreign) = (engine, false);
         self.nodes[node].past = copy.map_or_else(Past::default, |copy| copy.past);
         self.nodes[node].disk_since = self.queue.now();
         self.schedule_start(node, has_lost_data);
@@ -315,6 +316,7 @@ impl Simulation {
             return;
         }
         if !self.is_any_row_damaged()
+            && !self.nodes[node].is_foreign
             && let Ok(image) = Image::of(&self.nodes[node].engine)
         {
             let past = self.nodes[node].known_past();

@@ -27,6 +27,8 @@ pub(crate) struct SimNode {
     pub(crate) engine: MemoryEngine,
     /// What the node has stored of its cluster.
     pub(crate) state_file: Option<StoredState>,
+    /// Whether that is the state of another forming.
+    pub(crate) is_foreign: bool,
     /// When the disk was last replaced or lost data to damage.
     pub(crate) disk_since: Instant,
     pub(crate) process: Option<SimProcess>,
@@ -107,6 +109,7 @@ impl SimNode {
             id,
             engine: MemoryEngine::new(),
             state_file: None,
+            is_foreign: false,
             disk_since: 0,
             process: None,
             incarnation: 0,
@@ -149,6 +152,11 @@ impl SimNode {
             durable_reads: BTreeMap::new(),
             deadlines: BTreeMap::new(),
         });
+    }
+
+    /// Returns what it has stored of the simulated cluster, not of another forming.
+    pub(crate) fn own_state_file(&self) -> Option<&StoredState> {
+        self.state_file.as_ref().filter(|_| !self.is_foreign)
     }
 
     /// Ends the process at any point of its work.

@@ -242,7 +242,7 @@ impl Simulation {
         command: impl FnOnce(&ClusterState) -> Command,
     ) {
         let (now, ticket) = (self.queue.now(), self.next_number());
-        if self.nodes[node].paused_until > now {
+        if self.nodes[node].paused_until > now || self.nodes[node].is_foreign {
             return;
         }
         self.trace.note(now, format_args!("n{node}: {request:?}"));

@@ -254,6 +254,7 @@ const RECURRING: &[(Feature, RangeInclusive<u64>)] = &[
     (Feature::MachineCrashes, 30..=150),
     (Feature::Wipes, 80..=300),
     (Feature::OldDisks, 80..=300),
+    (Feature::ForeignNodes, 80..=200),
     (Feature::Pauses, 30..=120),
     (Feature::ClockJumps, 30..=120),
     (Feature::WrongClocks, 30..=120),

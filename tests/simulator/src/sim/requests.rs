@@ -170,7 +170,8 @@ impl Simulation {
         // A client of the ledger closes the stream of an earlier attempt.
         let is_awaited = self.has_faults() && self.waiting.contains_key(&sent.ticket);
         let is_closed = matches!(sent.caller, Caller::Client(_)) && !is_awaited;
-        !is_elsewhere && !is_closed
+        // A client asks for the forming on each new connection.
+        !is_elsewhere && !is_closed && !self.nodes[sent.node].is_foreign
     }
 
     /// Checks the result that a coordinator returns, and sends the response to its caller.

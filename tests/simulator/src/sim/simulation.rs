@@ -7,7 +7,7 @@ use fastrand::Rng;
 
 use super::backups::Backups;
 use super::clients::{Attempt, Client};
-use super::control::{ControlMessage, first_state};
+use super::control::ControlMessage;
 use super::coverage::{Coverage, FullSyncs};
 use super::features::{Feature, random_for};
 use super::leases::Contender;
@@ -27,11 +27,9 @@ use super::wire::Wire;
 use super::{Report, RunFailure, RunResult, bits};
 use crate::invariants::{Observation, Violation};
 use crate::rings::of_zones;
-use protocol::control::StoredState;
 use protocol::coordinator::CoordinatorConfig;
 use protocol::replica::ReplicaConfig;
 use protocol::retries::RetryWindow;
-use ring::change::Progress;
 use ring::{ClusterId, NodeId};
 use wire::AcceptedHarm;
 
@@ -108,6 +106,10 @@ pub(crate) enum SimEvent {
     CallerWakes(Caller),
     /// An operator checks whether a node has been removed.
     RemovalIsChecked,
+    /// The founders try to form the cluster.
+    SeedsAreAsked,
+    /// An operator wipes the node that has formed another cluster.
+    ForeignNodeIsWiped,
     /// A program starts, and creates its buckets.
     ProgramStarts,
     /// A call fails without a reply.
@@ -217,19 +219,6 @@ impl Simulation {
         for (feature, mean) in self.ledger.plan.recurring() {
             let first = SECOND + self.random.u64(0..=mean);
             self.queue.at(first, SimEvent::Recurs { feature, mean });
-        }
-    }
-
-    /// Puts the first state on the disks of the founders. The other nodes join later.
-    fn create_cluster(&mut self) {
-        let stored = StoredState {
-            state: first_state(&self.plan),
-            progress: Progress::done(self.rings[0].ring.layout().id()),
-            voter: None,
-        };
-        self.observe_buckets(&stored.state);
-        for node in &mut self.nodes[..self.plan.founders] {
-            node.state_file = Some(stored.clone());
         }
     }
 
@@ -346,6 +335,8 @@ impl Simulation {
             }
             SimEvent::CallerWakes(caller) => self.wake(caller),
             SimEvent::RemovalIsChecked => self.check_removal(),
+            SimEvent::SeedsAreAsked => self.ask_seeds(),
+            SimEvent::ForeignNodeIsWiped => self.wipe_foreign_node(),
             SimEvent::ProgramStarts => self.start_program(),
             SimEvent::CallFails { call } => self.end_call(call, None),
             SimEvent::LinkHeals { from, to } => self.heal_link(from, to),

@@ -3,6 +3,7 @@
 
 use super::features::Feature;
 use super::ledger::Crash;
+use super::node::SimNode;
 use super::queue::MS;
 use super::simulation::{Simulation, Step};
 use crate::invariants::Observation;
@@ -120,11 +121,7 @@ impl Simulation {
 
     /// Checks the decisions that a node stores against those on every disk.
     fn observe_decisions(&mut self, node: usize, state: &ClusterState) {
-        let files = self
-            .nodes
-            .iter()
-            .filter_map(|other| other.state_file.as_ref());
-        for other in files {
+        for other in self.nodes.iter().filter_map(SimNode::own_state_file) {
             self.ledger.check(&Observation::DecisionsStored {
                 node,
                 stored: &state.decisions,

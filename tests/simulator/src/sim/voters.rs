@@ -32,7 +32,7 @@ impl Simulation {
         let Some(process) = here
             .process
             .as_ref()
-            .filter(|it| it.has_topology && it.batch.is_none())
+            .filter(|it| it.has_topology && !here.is_foreign && it.batch.is_none())
         else {
             return false;
         };
