@@ -46,6 +46,7 @@ mod marks;
 pub(crate) mod monotonic_reads;
 mod naming;
 mod outcomes;
+mod progress;
 pub(crate) mod quorum_reads;
 mod quorums;
 mod removals;
@@ -53,6 +54,7 @@ mod retries;
 mod returned_states;
 mod sessions;
 mod spans;
+mod status;
 mod stock;
 mod strong_keys;
 mod trimming;
@@ -62,6 +64,7 @@ use std::collections::BTreeMap;
 
 use crate::sim::backups::Backup;
 use crate::sim::ledger::{Acked, Ledger, SimOperation, TestKey};
+use crate::sim::probes::Probe;
 use crate::sim::queue::Instant;
 use crate::sim::replicas::Replicas;
 use crate::sim::sessions::SeenKey;
@@ -176,6 +179,15 @@ pub(crate) enum Observation<'a> {
     },
     /// The converged cluster has refused a request of a restore.
     RestoreFailed(&'a str),
+    /// A request was tried beside lasting faults.
+    Probed { probe: &'a Probe, is_promised: bool },
+    /// `status` has said whether the requests for a partition succeed, and they were tried.
+    Judged {
+        vnode: VnodeId,
+        is_strong: bool,
+        is_said: bool,
+        succeeds: bool,
+    },
     /// The clients of strong keys and leases have ended their work.
     FaultsEnded,
     /// A node told a peer or an operator that it has this state.
@@ -290,5 +302,7 @@ pub(crate) const TABLE: &[(&str, Check)] = table![
     access,
     backups,
     formings,
+    progress,
+    status,
     watches
 ];

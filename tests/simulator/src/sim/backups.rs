@@ -216,7 +216,7 @@ impl Simulation {
         let layout = run.map.layout();
         let map = FeedMap {
             layout,
-            home: Some(&layout.serving_region(zone.region())),
+            home: Some(layout.serving_region(zone.region())),
             without: &BTreeSet::new(),
         };
         let now = self.client_time();

@@ -11,7 +11,7 @@ use super::plan::Plan;
 use super::queue::SECOND;
 use super::restores::copy_of;
 use super::simulation::{CLUSTER, SimEvent, Simulation};
-use super::{bits, leases, strong_clients};
+use super::{bits, leases, probes, strong_clients};
 use protocol::cluster::{BucketProperties, BucketRecord, ClusterState};
 use protocol::keys::{KeyPrefix, data_range};
 use protocol::storage::{Source, Table};
@@ -152,10 +152,15 @@ pub(crate) fn program_buckets(plan: &Plan) -> Vec<(String, BucketProperties)> {
     let of_ledger = of_ledger.map(|&(kind, n)| (bucket_of(kind), BucketProperties::new(kind, n)));
     let strong = [strong_clients::BUCKET, leases::BUCKET].into_iter();
     let strong = strong.map(|name| (name.to_owned(), BucketProperties::strong(plan.n)));
+    let probes = (
+        probes::BUCKET.to_owned(),
+        BucketProperties::new(probes::KIND, plan.n),
+    );
     let copies = plan.buckets.iter().filter(|_| plan.has(Feature::Restores));
     let copies = copies.map(|&(kind, n)| (copy_of(kind), BucketProperties::new(kind, n)));
     of_ledger
         .chain(copies)
+        .chain(plan.has(Feature::LastingFaults).then_some(probes))
         .chain(strong.filter(|_| plan.has_votes()))
         .collect()
 }

@@ -13,13 +13,12 @@ use protocol::repair::hints::Hints;
 use store::Engine;
 
 impl Simulation {
-    /// Heals all links, disks and clocks, and ends the clients. A paused node still continues only
+    /// Heals all links, disks and clocks. A paused node still continues only
     /// at the end of its pause.
     pub(crate) fn heal(&mut self) {
         self.phase = RunPhase::Healed;
         self.trace
             .note(self.queue.now(), format_args!("all faults are healed"));
-        self.end_all_operations();
         self.wipe_foreign_node();
         self.cuts.clear();
         self.notice_all_links();
@@ -28,7 +27,7 @@ impl Simulation {
         }
         for node in &mut self.nodes {
             node.engine.heal();
-            node.wall_ahead = 0;
+            (node.wall_ahead, node.is_held_down) = (0, false);
         }
     }
 
@@ -144,7 +143,7 @@ impl Simulation {
                 }
             }
         }
-        let may_stay = OpenFault::AgedByWallClocks.may_show(&self.plan);
+        let may_stay = OpenFault::AgedByWallClocks.may_show(self);
         if self.plan.has(Feature::ShortRetryWindow) && !may_stay {
             resting.iter().try_for_each(no_tombstones)?;
         }

@@ -120,6 +120,8 @@ features! {
     WrongClocks 15,
     /// A few calls of the storage engine fail.
     StoreFaults 35 "a store failed",
+    /// The last faults stay for a while, and requests must succeed in spite of them.
+    LastingFaults 35 "a request succeeded beside a lasting fault",
     /// A bit of a stored row is flipped.
     FlippedBits 25 "a row was damaged",
 }

@@ -146,7 +146,7 @@ fn true_time(time: Duration) -> Instant {
 pub(crate) fn lease_request(acquisition: u64, action: LeaseAction, timeout: Instant) -> Request {
     Request::Strong(StrongRequest {
         bucket: BUCKET.to_owned(),
-        key: Key::new("lock", ""),
+        key: key(),
         action: StrongAction::Lease(action),
         operation: OperationId {
             client: (3, 0),
@@ -155,4 +155,9 @@ pub(crate) fn lease_request(acquisition: u64, action: LeaseAction, timeout: Inst
         age_ms: 0,
         timeout_ms: milliseconds(timeout),
     })
+}
+
+/// Returns the name of the lease.
+pub(super) fn key() -> Key {
+    Key::new("lock", "")
 }

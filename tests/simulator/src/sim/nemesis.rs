@@ -86,7 +86,7 @@ impl Simulation {
         (node + self.random.usize(1..self.nodes.len())) % self.nodes.len()
     }
 
-    fn cut_for_long(&mut self, one: usize) {
+    pub(super) fn cut_for_long(&mut self, one: usize) {
         let (other, duration) = (
             self.another_node(one),
             10 * SECOND + self.up_to(50 * SECOND),

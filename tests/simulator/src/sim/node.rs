@@ -39,6 +39,8 @@ pub(crate) struct SimNode {
     /// How far the wall clock is ahead, in milliseconds.
     pub(crate) wall_ahead: i64,
     pub(crate) paused_until: Instant,
+    /// It does not start before all faults are healed.
+    pub(crate) is_held_down: bool,
     /// The last known state of the clock, which a real node stores on its disk.
     pub(crate) past: Past,
     /// Copies of the disk, oldest first.
@@ -116,6 +118,7 @@ impl SimNode {
             started_at: 0,
             wall_ahead: 0,
             paused_until: 0,
+            is_held_down: false,
             past: Past::default(),
             copies: Vec::new(),
             flipped: None,

@@ -2,7 +2,7 @@
 //! it would fail, in the situations that it needs. A fix removes its line here.
 
 use super::features::Feature;
-use super::plan::Plan;
+use super::simulation::Simulation;
 
 /// A fault that is not fixed yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -10,16 +10,28 @@ pub(crate) enum OpenFault {
     /// Records of operations and tombstones age by the wall clocks. If most of those are wrong by
     /// more than the retry window, a retry can count twice, and a tombstone stays too long.
     AgedByWallClocks,
+    /// Two owners that cannot talk to each other depose each other as proposers, and each takeover
+    /// starts the time of every lease again.
+    ProposersDuel,
+    /// Strong keys wait while a step of a ring change replaces half of their owners.
+    VotesWaitForTransfers,
 }
 
 impl OpenFault {
-    /// Returns whether it may show in a run.
-    pub(crate) fn may_show(self, plan: &Plan) -> bool {
+    /// Returns whether it may show now.
+    pub(crate) fn may_show(self, run: &Simulation) -> bool {
+        let (plan, nodes) = (&run.plan, 0..run.nodes.len());
         match self {
             Self::AgedByWallClocks => {
                 let has_short_window = plan.has(Feature::ShortRetryWindow);
                 plan.has(Feature::WrongClocks) || (has_short_window && plan.has_wrong_clocks())
             }
+            Self::ProposersDuel => nodes.clone().any(|between| {
+                let sides = nodes.clone().filter(|&it| run.can_talk(between, it));
+                let is_cut = |one| sides.clone().any(|other| !run.can_talk(one, other));
+                sides.clone().any(is_cut)
+            }),
+            Self::VotesWaitForTransfers => run.rings.iter().any(|it| it.ring.layouts().count() > 1),
         }
     }
 }

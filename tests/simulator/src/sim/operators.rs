@@ -49,6 +49,8 @@ pub(crate) enum Command {
         /// When it was asked for, if it revokes the rights of the guest.
         revoked: Option<Instant>,
     },
+    /// The probe with this number.
+    Probe(usize),
     /// Nothing follows from its answer.
     Unchecked,
 }
@@ -264,6 +266,9 @@ impl Simulation {
         let Some(Asker::Operator(command)) = asker else {
             return;
         };
+        if let Command::Probe(index) = command {
+            return self.end_probe(index, response);
+        }
         if let Some(Response::Failed(failure)) = response {
             let (now, message) = (self.queue.now(), &failure.message);
             self.trace.say(now, format_args!("n{node}: {message}"));
@@ -309,7 +314,7 @@ impl Simulation {
                     self.end_change_of_rules(node, &state, revoked, done);
                 }
             }
-            Command::Drain(false) | Command::Unchecked => {}
+            Command::Drain(false) | Command::Probe(_) | Command::Unchecked => {}
         }
     }
 

@@ -72,6 +72,8 @@ impl Plan {
             features.set(feature, true);
         }
         features.set(Feature::Regions, false);
+        // The probes take the links for what the simulator has made them, without any packet loss.
+        features.set(Feature::LastingFaults, false);
         Self {
             over_wire: true,
             ..Self::with(seed, features)

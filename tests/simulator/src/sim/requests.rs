@@ -24,6 +24,7 @@ pub(crate) enum Caller {
     /// Without a request of its feed, it reads a strong key.
     Backup(Option<Asked>),
     Restore,
+    Probe(usize),
 }
 
 /// A request on its way to a node.
@@ -98,6 +99,7 @@ impl Simulation {
             Caller::Watcher(watcher) => self.wake_watcher(watcher),
             Caller::Backup(_) => self.wake_backup(),
             Caller::Restore => self.wake_restore(),
+            Caller::Probe(_) => {}
         }
     }
 
@@ -194,7 +196,7 @@ impl Simulation {
                 needs_majority = false;
             }
             Caller::Backup(Some((.., vnode))) => shown = self.shown_to_backup(node, vnode, &result),
-            Caller::Strong(_) | Caller::Lease(_) | Caller::Backup(None) | Caller::Restore => {}
+            _ => {}
         }
         let has_succeeded = !matches!(response, Response::Failed(_));
         if let Some(generation) = pending
@@ -242,6 +244,7 @@ impl Simulation {
             Caller::Lease(client) => self.end_lease_request(client, reply.map(|it| it.response)),
             Caller::Watcher(watcher) => self.end_poll(watcher, reply),
             Caller::Backup(asked) => self.end_backup_request(asked, reply),
+            Caller::Probe(index) => self.end_probe(index, response),
             Caller::Restore => self.end_restore_request(reply.map(|it| it.response)),
         }
     }

@@ -16,6 +16,7 @@ use super::network::{Call, SimMessage};
 use super::node::{SimNode, wall_ms};
 use super::owners::NodeRing;
 use super::plan::Plan;
+use super::probes::Probe;
 use super::queue::{Instant, MS, Queue, SECOND};
 use super::regions::zone_of;
 use super::requests::{Caller, Reply, Sent};
@@ -53,6 +54,7 @@ pub(crate) struct Simulation {
     pub(crate) watchers: Vec<Watcher>,
     pub(crate) backups: Backups,
     pub(crate) restores: Restores,
+    pub(crate) probes: Vec<Probe>,
     /// The number of active cuts of each link.
     pub(crate) cuts: BTreeMap<(usize, usize), u32>,
     /// When each node was last told whether it reaches a peer.
@@ -76,6 +78,8 @@ pub(crate) struct Simulation {
 pub(crate) enum RunPhase {
     /// Clients and operators work, and faults come and go.
     Faults,
+    /// The faults stay as they are.
+    Standstill,
     /// All faults are healed, and the cluster comes to rest.
     Healed,
     /// The cluster has converged, and the readers of changes catch up once more.
@@ -182,6 +186,7 @@ impl Simulation {
             restores: Restores::default(),
             nodes: ids.map(SimNode::new).collect(),
             clients: (0..plan.clients).map(Client::new).collect(),
+            probes: Vec::new(),
             cuts: BTreeMap::new(),
             noticed: BTreeMap::new(),
             calls: BTreeMap::new(),
@@ -279,6 +284,10 @@ impl Simulation {
 
     fn run_phases(&mut self) -> Result<(), Violation> {
         self.run_until(self.plan.fault_phase)?;
+        self.end_all_operations();
+        if self.plan.has(Feature::LastingFaults) {
+            self.stand_still()?;
+        }
         self.heal();
         self.read_strong_keys()?;
         self.ledger.check(&Observation::FaultsEnded);
@@ -339,6 +348,10 @@ impl Simulation {
             SimEvent::ForeignNodeIsWiped => self.wipe_foreign_node(),
             SimEvent::ProgramStarts => self.start_program(),
             SimEvent::CallFails { call } => self.end_call(call, None),
+            SimEvent::LinkHeals { .. } if self.phase == RunPhase::Standstill => {}
+            SimEvent::NodeStarts { node, .. } if self.nodes[node].is_held_down => {
+                self.queue.after(SECOND, event);
+            }
             SimEvent::LinkHeals { from, to } => self.heal_link(from, to),
             SimEvent::NodeStarts {
                 node,

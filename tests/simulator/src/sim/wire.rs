@@ -233,6 +233,8 @@ impl Simulation {
             return;
         }
         *last = due;
+        // The end of a cut may have been announced before it turned out to last.
+        let reachable = reachable && (self.has_faults() || self.can_talk(node, peer));
         self.set_connected(node, peer, reachable);
     }
 

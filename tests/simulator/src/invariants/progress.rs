@@ -1,0 +1,22 @@
+//! When the faults stop changing, and without any healing:
+//!
+//! - A read or a write succeeds at an owner that can talk both ways with a majority of the owners.
+//!   Those that catch up, are damaged or recover their votes do not count, as the manual says.
+//! - The holder of a lease that has fallen silent loses it.
+//! - A bucket is created with any majority of the nodes, and serves at once. Creating one that
+//!   exists needs no other node.
+//!
+//! After healing, every strong key answers, and every watcher, backup and restore comes to its end.
+
+use super::Observation;
+use crate::sim::ledger::Ledger;
+
+pub(super) fn check(observation: &Observation<'_>, _ledger: &Ledger) -> Result<(), String> {
+    match observation {
+        Observation::Probed {
+            probe,
+            is_promised: true,
+        } if !probe.has_succeeded => Err(format!("{probe:?} has failed")),
+        _ => Ok(()),
+    }
+}

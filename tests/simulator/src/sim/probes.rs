@@ -1,0 +1,222 @@
+//! Requests that find out what still works beside lasting faults. Each one is bound to a node, has
+//! the defaults of its bucket, and is tried a few times.
+
+use super::buckets::{creation, vnode_of};
+use super::features::Feature;
+use super::leases::{self, lease_request};
+use super::operators::Command;
+use super::queue::SECOND;
+use super::requests::{Caller, milliseconds};
+use super::simulation::Simulation;
+use crate::invariants::Violation;
+use protocol::cluster::BucketProperties;
+use ring::{PartitionId, ReplicaCount, VnodeId};
+use wire::{
+    Edit, Key, Kind, LeaseAction, Mutation, OperationId, Part, Precondition, ReadRequest, Request,
+    Response, Scope, StrongAction, StrongRequest, WriteItem, WriteRequest,
+};
+
+/// The bucket of the reads and writes.
+pub(super) const BUCKET: &str = "probes";
+/// A bucket that is created beside the faults.
+pub(super) const NEW_BUCKET: &str = "new";
+
+/// One request to one node.
+#[derive(Debug, Clone)]
+pub(crate) struct Probe {
+    pub(super) node: usize,
+    pub(super) wish: Wish,
+    pub(super) bucket: &'static str,
+    key: Key,
+    pub(super) vnode: VnodeId,
+    tries_left: u32,
+    pub(crate) has_succeeded: bool,
+    /// Why its last try has failed, for the report of a violation.
+    last_failure: String,
+}
+
+/// What a probe asks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Wish {
+    Read,
+    Write,
+    /// Writes a strong key.
+    Strong,
+    /// Takes the lease, whose holder and waiters have fallen silent.
+    Lease,
+    /// Creates a bucket, which may exist.
+    Create,
+}
+
+impl Probe {
+    fn new(node: usize, wish: Wish, bucket: &'static str, n: ReplicaCount, key: Key) -> Self {
+        Self {
+            node,
+            wish,
+            bucket,
+            vnode: vnode_of(bucket, n, &key),
+            key,
+            tries_left: match wish {
+                _ if bucket == NEW_BUCKET && wish != Wish::Create => 1,
+                // Each takeover may start the time of the lease again.
+                Wish::Lease => 8,
+                Wish::Read | Wish::Write | Wish::Strong | Wish::Create => 3,
+            },
+            has_succeeded: false,
+            last_failure: String::new(),
+        }
+    }
+
+    pub(super) fn creation(node: usize, bucket: &'static str, n: ReplicaCount) -> Self {
+        Self::new(node, Wish::Create, bucket, n, Key::new("", ""))
+    }
+
+    fn request(&self, sequence: u64) -> Request {
+        let (bucket, timeout_ms) = (self.bucket.to_owned(), milliseconds(TIMEOUT));
+        let operation = OperationId {
+            client: (5, 0),
+            sequence,
+        };
+        match self.wish {
+            Wish::Read => Request::Read(ReadRequest {
+                bucket,
+                key: self.key.clone(),
+                path: Vec::new(),
+                kind: KIND,
+                part: Part::Whole,
+                r: None,
+                local: false,
+                timeout_ms,
+                pr: None,
+                monotonic: false,
+                scope: Scope::Local,
+            }),
+            Wish::Write => Request::Write(self.write(operation)),
+            Wish::Strong => Request::Strong(StrongRequest {
+                bucket,
+                key: self.key.clone(),
+                action: StrongAction::Write {
+                    value: Some(Vec::new().into()),
+                    condition: Precondition::None,
+                },
+                operation,
+                age_ms: 0,
+                timeout_ms,
+            }),
+            Wish::Lease => {
+                let acquire = LeaseAction::Acquire {
+                    ttl_ms: u32::try_from(leases::TTL.as_millis()).unwrap_or(u32::MAX),
+                    note: String::new(),
+                    wait_ms: None,
+                };
+                // All probes of the lease are one acquisition.
+                lease_request(u64::MAX, acquire, TIMEOUT)
+            }
+            Wish::Create => creation(bucket, BucketProperties::new(KIND, self.vnode.n)),
+        }
+    }
+
+    fn write(&self, operation: OperationId) -> WriteRequest {
+        WriteRequest {
+            bucket: self.bucket.to_owned(),
+            partition: self.key.partition.clone(),
+            items: vec![WriteItem {
+                sort: Vec::new().into(),
+                edits: vec![Edit::of_key(KIND, Mutation::Put(vec![1].into()))],
+                context: Vec::new().into(),
+                only_if_current: false,
+            }],
+            operation,
+            age_ms: 0,
+            ttl_ms: None,
+            w: None,
+            durability: None,
+            return_value: false,
+            timeout_ms: milliseconds(TIMEOUT),
+            sloppy: None,
+            pw: None,
+            scope: Scope::Local,
+        }
+    }
+}
+
+impl Simulation {
+    /// Returns the probes of the buckets that exist.
+    pub(super) fn usual_probes(&self) -> Vec<Probe> {
+        let n = self.plan.n;
+        let mut probes = self.probes_of(BUCKET, n, &[Wish::Read, Wish::Write]);
+        if self.plan.has_votes() {
+            probes.extend(self.probes_of(leases::BUCKET, n, &[Wish::Strong]));
+        }
+        for node in (0..self.nodes.len()).filter(|&node| self.state_of(node).is_some()) {
+            probes.push(Probe::creation(node, BUCKET, n));
+            let lease = Probe::new(node, Wish::Lease, leases::BUCKET, n, leases::key());
+            probes.extend(self.plan.has(Feature::Leases).then_some(lease));
+        }
+        probes
+    }
+
+    /// Returns a probe with each wish for each partition at each running node.
+    pub(super) fn probes_of(
+        &self,
+        bucket: &'static str,
+        n: ReplicaCount,
+        wishes: &[Wish],
+    ) -> Vec<Probe> {
+        let mut probes = Vec::new();
+        for node in (0..self.nodes.len()).filter(|&node| self.state_of(node).is_some()) {
+            for partition in (0..super::bits().partition_count()).map(PartitionId) {
+                let mut keys = (0..).map(|number| Key::new(format!("{node}.{number}"), ""));
+                let key = keys.find(|key| vnode_of(bucket, n, key).partition == partition);
+                let key = key.expect("each partition has keys");
+                let probe = |&wish| Probe::new(node, wish, bucket, n, key.clone());
+                probes.extend(wishes.iter().map(probe));
+            }
+        }
+        probes
+    }
+
+    /// Runs probes at the same time, until each has succeeded or has no try left.
+    pub(super) fn run_probes(&mut self, probes: Vec<Probe>) -> Result<Vec<Probe>, Violation> {
+        self.probes = probes;
+        let is_open = |probe: &Probe| !probe.has_succeeded && probe.tries_left > 0;
+        while self.probes.iter().any(is_open) {
+            for index in 0..self.probes.len() {
+                if is_open(&self.probes[index]) {
+                    self.send_probe(index);
+                }
+            }
+            self.run_until(self.queue.now() + TIMEOUT + SECOND / 2)?;
+        }
+        Ok(std::mem::take(&mut self.probes))
+    }
+
+    fn send_probe(&mut self, index: usize) {
+        let sequence = self.next_number();
+        let probe = &mut self.probes[index];
+        probe.tries_left -= 1;
+        let (node, request) = (probe.node, probe.request(sequence));
+        if probe.wish == Wish::Create {
+            self.command(node, &request, |_| Command::Probe(index));
+        } else {
+            self.request(Caller::Probe(index), node, &request, TIMEOUT + SECOND / 4);
+        }
+    }
+
+    /// Handles the response to a probe, or the end of the wait for it.
+    pub(crate) fn end_probe(&mut self, index: usize, response: Option<&Response>) {
+        let Some(probe) = self.probes.get_mut(index) else {
+            return;
+        };
+        match response {
+            Some(Response::Failed(failure)) => probe.last_failure.clone_from(&failure.message),
+            Some(Response::Strong(lease)) if probe.wish == Wish::Lease => {
+                probe.has_succeeded = lease.own_token().is_some();
+            }
+            response => probe.has_succeeded = response.is_some(),
+        }
+    }
+}
+
+pub(super) const KIND: Kind = Kind::Register;
+const TIMEOUT: u64 = 2 * SECOND;

@@ -1,0 +1,281 @@
+//! The faults stop changing, and are not healed. When the nodes have had time to notice them, probes
+//! find out which requests succeed. That is compared with what the manual promises, and with what
+//! `status` says.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::features::Feature;
+use super::ledger::Crash;
+use super::open_faults::OpenFault;
+use super::probes::{NEW_BUCKET, Probe, Wish};
+use super::queue::SECOND;
+use super::regions::{region_of, zone_of};
+use super::simulation::{RunPhase, Simulation};
+use crate::invariants::{Observation, Violation};
+use protocol::health::{
+    Assessment, BucketGroup, MemberReport, MemberReports, PartitionState, codes,
+};
+use protocol::quorum::majority;
+use ring::{NodeId, ReplicaCount, RingState, VnodeId};
+use wire::{MemberStatus, Reason, Status};
+
+/// Whether `status` says that requests succeed: by vnode, and by whether they are for strong keys.
+type Verdicts = BTreeMap<(VnodeId, bool), bool>;
+
+impl Simulation {
+    pub(crate) fn stand_still(&mut self) -> Result<(), Violation> {
+        self.phase = RunPhase::Standstill;
+        self.trace
+            .note(self.queue.now(), format_args!("the faults stop changing"));
+        self.nodes.iter().for_each(|node| node.engine.heal());
+        (0..self.random.usize(1..=2)).for_each(|_| self.add_lasting_fault());
+        for seconds in [9, 11] {
+            self.notice_all_links();
+            self.run_until(self.queue.now() + seconds * SECOND)?;
+        }
+        self.probe(self.usual_probes())?;
+        self.probe_new_bucket()
+    }
+
+    fn add_lasting_fault(&mut self) {
+        let node = self.random.usize(..self.nodes.len());
+        let other = self.another_node(node);
+        match self.random.u32(..10) {
+            0..3 => self.hold_down(node),
+            3..5 if self.may_lose_disk(node) => {
+                self.replace_disk(node, None);
+                self.hold_down(other);
+            }
+            5 => self.isolate(node),
+            6 if self.plan.regions > 1 => self.cut_region(node),
+            _ => self.cut_for_long(node),
+        }
+    }
+
+    fn hold_down(&mut self, node: usize) {
+        self.nodes[node].is_held_down = true;
+        self.crash(node, Crash::Process);
+    }
+
+    /// Runs probes, and checks their results. What was not true both before and after them binds
+    /// nobody: a change of the ring may still go on.
+    fn probe(&mut self, probes: Vec<Probe>) -> Result<(), Violation> {
+        let promised: Vec<bool> = probes.iter().map(|it| self.is_promised(it)).collect();
+        let verdicts = self.verdicts();
+        let probes = self.run_probes(probes)?;
+        for (probe, was_promised) in probes.iter().zip(promised) {
+            let is_promised = was_promised && self.is_promised(probe);
+            let path = "a request succeeded beside a lasting fault";
+            self.coverage.add(path, probe.has_succeeded.into());
+            self.ledger
+                .check(&Observation::Probed { probe, is_promised });
+        }
+        if verdicts == self.verdicts() && probes.iter().all(|it| it.bucket != NEW_BUCKET) {
+            for ((vnode, is_strong), is_said) in verdicts {
+                self.check_verdict(&probes, (vnode, is_strong), is_said);
+            }
+        }
+        Ok(())
+    }
+
+    /// Creates a bucket with an n that no other has, and uses it at once.
+    fn probe_new_bucket(&mut self) -> Result<(), Violation> {
+        let node = self.random.usize(..self.nodes.len());
+        let counts = self.state_of(node).map(|state| state.buckets.counts());
+        let is_new = |n: &ReplicaCount| counts.as_ref().is_some_and(|it| !it.contains(n));
+        let all = [4, 5, 2]
+            .into_iter()
+            .filter_map(|n| ReplicaCount::new(n).ok());
+        let mut fitting = all.filter(|&n| usize::from(n) <= self.plan.nodes / self.plan.regions);
+        let Some(n) = fitting.find(|n| is_new(n) && *n != ReplicaCount::DEFAULT) else {
+            return Ok(());
+        };
+        self.probe(vec![Probe::creation(node, NEW_BUCKET, n)])?;
+        self.run_until(self.queue.now() + SECOND / 2)?;
+        self.probe(self.probes_of(NEW_BUCKET, n, &[Wish::Read, Wish::Write]))
+    }
+
+    /// Returns whether the manual promises that a probe succeeds.
+    fn is_promised(&self, probe: &Probe) -> bool {
+        let (node, vnode) = (probe.node, probe.vnode);
+        let (Some(state), false) = (self.state_of(node), self.is_removed(node)) else {
+            return false;
+        };
+        let (ring, record) = (&self.rings[node].ring, state.buckets.of_name(probe.bucket));
+        if probe.wish == Wish::Create {
+            let voters = ring.newest().owning_nodes().map(|id| self.index_of(id));
+            let voters: Vec<bool> = voters.map(|it| self.reaches(node, it)).collect();
+            let has_majority = voters.iter().filter(|it| **it).count() >= majority(voters.len());
+            let has_votes = !self.ledger.has_lost_state && !self.plan.has(Feature::RingChanges);
+            return record.map_or(has_majority && has_votes, |it| it.is_decided);
+        }
+        let is_strong = matches!(probe.wish, Wish::Strong | Wish::Lease);
+        let serves = self
+            .stack(node)
+            .is_some_and(|it| it.control.condition().coordinates);
+        let owners = ring.owners(vnode.n, vnode.partition);
+        let is_owner = owners.is_some_and(|it| it.contains(self.nodes[node].id));
+        let region = region_of(&self.plan, node);
+        let has_quorums = ring.layouts().all(|layout| {
+            let owners = layout.owners(vnode.n, vnode.partition);
+            let owners = owners
+                .iter()
+                .flat_map(|list| list.iter())
+                .map(|it| self.index_of(it));
+            let owners: Vec<_> = owners
+                .filter(|&owner| is_strong || region_of(&self.plan, owner) == region)
+                .collect();
+            let counting = owners
+                .iter()
+                .filter(|&&owner| self.counts_for(probe, owner));
+            counting.count() >= majority(owners.len().max(vnode.n.into()))
+        });
+        let is_excused = is_strong && self.are_strong_keys_excused();
+        serves && is_owner && self.counts_for(probe, node) && has_quorums && !is_excused
+    }
+
+    /// Returns whether an owner takes part in a probe.
+    fn counts_for(&self, probe: &Probe, owner: usize) -> bool {
+        let knows_bucket = self.generation_at(owner, probe.bucket).is_some();
+        let process = self.nodes[owner].process.as_ref();
+        let Some(replica) = process.map(|it| &it.replica).filter(|_| knows_bucket) else {
+            return false;
+        };
+        // The vnodes of a new n have nothing to catch up on, unless their node has lost its disk.
+        let is_new = probe.bucket == NEW_BUCKET && !self.ledger.new_disks.contains(&owner);
+        let vnode = replica.vnode(probe.vnode);
+        let is_strong = matches!(probe.wish, Wish::Strong | Wish::Lease);
+        self.reaches(probe.node, owner)
+            && vnode.is_some_and(|vnode| is_new || !vnode.is_catching_up())
+            && !(is_strong && replica.recovering_votes().any(|it| it == probe.vnode))
+    }
+
+    fn reaches(&self, node: usize, other: usize) -> bool {
+        self.can_talk(node, other) && self.state_of(other).is_some() && !self.is_removed(other)
+    }
+
+    fn are_strong_keys_excused(&self) -> bool {
+        OpenFault::ProposersDuel.may_show(self) || OpenFault::VotesWaitForTransfers.may_show(self)
+    }
+
+    /// Returns what `status` says, if all running nodes agree on the ring.
+    fn verdicts(&self) -> Verdicts {
+        let nodes = (0..self.nodes.len()).filter(|&node| self.reaches(node, node));
+        let rings = nodes
+            .clone()
+            .filter_map(|node| self.state_of(node)?.ring.as_ref());
+        let rings: Vec<&RingState> = rings.collect();
+        let Some(ring) = rings
+            .first()
+            .filter(|first| rings.iter().all(|it| it == *first))
+        else {
+            return Verdicts::new();
+        };
+        let reports = nodes.filter_map(|node| Some((self.nodes[node].id.0, self.status_of(node)?)));
+        let reports: MemberReports = reports.collect();
+        let mut verdicts = Verdicts::new();
+        for is_strong in [false, true] {
+            let group = BucketGroup {
+                is_strong,
+                ..BucketGroup::empty(self.plan.n)
+            };
+            let states = Assessment::of(ring, &[group], &reports).states;
+            for (partition, state) in ring.newest().q_bits().partitions().zip(states) {
+                let vnode = VnodeId {
+                    n: self.plan.n,
+                    partition,
+                };
+                verdicts.insert((vnode, is_strong), state >= PartitionState::BelowN);
+            }
+        }
+        verdicts
+    }
+
+    /// Returns what a node reports to `status`.
+    fn status_of(&self, node: usize) -> Option<MemberReport> {
+        let (here, control) = (&self.nodes[node], &self.stack(node)?.control);
+        let (condition, time) = (
+            self.report(node)?.condition?,
+            here.moment(self.queue.now()).time,
+        );
+        let member = |id: NodeId| MemberStatus {
+            node: id.0,
+            reachable: id == here.id || control.is_reachable(id),
+            view: control.view_of(time, id),
+            ..MemberStatus::default()
+        };
+        let refusal = (!condition.coordinates).then(|| Reason {
+            code: codes::STOPPING.to_owned(),
+            what: String::new(),
+            next: String::new(),
+            refuses_writes: false,
+        });
+        Some(MemberReport {
+            status: Status {
+                cluster: Vec::new().into(),
+                node: here.id.0,
+                layout: self.rings[node].ring.layout().id().to_string(),
+                partitions: 0,
+                members: self.nodes.iter().map(|it| member(it.id)).collect(),
+            },
+            ready: None,
+            formats: None,
+            enforces_access: false,
+            vitals: None,
+            reasons: refusal.into_iter().collect(),
+            overdue: None,
+            impaired: condition.impaired,
+        })
+    }
+
+    /// Compares a verdict with the probes: in each region that serves clients, some node must have
+    /// read and some node written.
+    fn check_verdict(
+        &mut self,
+        probes: &[Probe],
+        (vnode, is_strong): (VnodeId, bool),
+        is_said: bool,
+    ) {
+        let wishes: &[Wish] = if is_strong {
+            &[Wish::Strong]
+        } else {
+            &[Wish::Read, Wish::Write]
+        };
+        let probes = probes
+            .iter()
+            .filter(|it| it.vnode == vnode && wishes.contains(&it.wish));
+        let serves = |node: usize| {
+            let zone = zone_of(&self.plan, self.nodes[node].id);
+            let mut layouts = self.rings[node].ring.layouts();
+            layouts.all(|it| it.serving_region(zone.region()) == zone.region())
+        };
+        let nodes = probes
+            .clone()
+            .map(|it| it.node)
+            .filter(|&node| serves(node));
+        let regions: BTreeSet<usize> = nodes.map(|node| region_of(&self.plan, node)).collect();
+        let has_bucket = probes
+            .clone()
+            .all(|it| self.generation_at(it.node, it.bucket).is_some());
+        if regions.is_empty() || !has_bucket || (is_strong && self.are_strong_keys_excused()) {
+            return;
+        }
+        let succeeds = regions.into_iter().all(|region| {
+            let near = probes
+                .clone()
+                .filter(|it| region_of(&self.plan, it.node) == region);
+            let has = |wish: &Wish| near.clone().any(|it| it.wish == *wish && it.has_succeeded);
+            wishes.iter().all(has)
+        });
+        self.coverage.count(match succeeds {
+            true => "a verdict was compared with requests that succeed",
+            false => "a verdict was compared with requests that fail",
+        });
+        self.ledger.check(&Observation::Judged {
+            vnode,
+            is_strong,
+            is_said,
+            succeeds,
+        });
+    }
+}
