@@ -3,7 +3,6 @@
 
 use super::quorum_reads::must_see;
 use super::{Observation, ReadQuorum};
-use crate::sim::Feature;
 use crate::sim::ledger::{Ledger, TestKey};
 use crate::sim::queue::Instant;
 use crate::sim::restores::described;
@@ -42,9 +41,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
             saved,
             restored,
         } => compare(subject, saved, restored, ledger),
-        Observation::RestoreFailed(why) if !ledger.plan.has(Feature::SmallMessages) => {
-            Err(format!("a restore has failed: {why}"))
-        }
+        Observation::RestoreFailed(why) => Err(format!("a restore has failed: {why}")),
         _ => Ok(()),
     }
 }

@@ -20,9 +20,9 @@
 //! A version with an expiry may be missing after that time. The expiry is the same at every
 //! replica.
 //!
-//! Counter shares are joined by number when they are read, and not by dots alone. For their rows
-//! this file checks only that versions are in the clock and have the written value;
-//! [`counters`](super::counters) checks the sums.
+//! Shares and rights of counters are joined by number, and not by dots alone. For their rows this
+//! file checks only that versions are in the clock and have the written value;
+//! [`counters`](super::counters) and [`stock`](super::stock) check the sums.
 
 use std::collections::BTreeSet;
 
@@ -95,7 +95,7 @@ fn check_row(
                 "{key} shows {dot} with another expiry than was written"
             ));
         }
-        let is_share = key.leaf() == Leaf::Share;
+        let is_share = matches!(key.leaf(), Leaf::Share | Leaf::Rights);
         if let Some(by) = entry
             .covered_by
             .iter()
@@ -105,7 +105,7 @@ fn check_row(
         }
     }
     // A clear is dropped once every row that it removed is gone.
-    if matches!(key.leaf(), Leaf::Share | Leaf::Cleared) {
+    if matches!(key.leaf(), Leaf::Share | Leaf::Rights | Leaf::Cleared) {
         return Ok(());
     }
     let is_missing = |entry: &&LedgerEntry| {

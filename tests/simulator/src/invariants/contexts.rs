@@ -26,10 +26,9 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
         .collect();
     let context = &answered.done.context;
     let prefix = &ledger.subjects[answered.subject].prefix;
-    for entry in ledger
-        .entries_of(prefix)
-        .filter(|entry| entry.body.is_some() && entry.event.row.leaf() != Leaf::Cleared)
-    {
+    for entry in ledger.entries_of(prefix).filter(|entry| {
+        entry.body.is_some() && !matches!(entry.event.row.leaf(), Leaf::Cleared | Leaf::Rights)
+    }) {
         let dot = entry.event.dot;
         let is_claimed = context.contains(dot) && !shown.contains(&dot);
         if is_claimed

@@ -62,7 +62,9 @@ pub(crate) fn must_see(read: ReadQuorum, acked: &Acked, ledger: &Ledger) -> bool
         let holding = |dot| ledger.owners_holding(dot, region, read.began);
         is_intact || acked.dots.iter().all(|&dot| holding(dot) >= needed)
     });
-    acked.at <= read.began && overlaps && is_held
+    // While a key moves, its only owner may lose it, and answer before it has heard of its successor.
+    let is_only_copy_lost = u8::from(read.n) == 1 && ledger.has_lost_state;
+    acked.at <= read.began && overlaps && is_held && !is_only_copy_lost
 }
 
 /// Returns whether the actor of an increment later removed its share because all of it was reset.

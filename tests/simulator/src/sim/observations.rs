@@ -120,7 +120,8 @@ impl Simulation {
         self.coverage.add("a quorum read was checked", binding);
         self.coverage.add("a session read was checked", sessions);
         self.ledger.check(&Observation::Read(answered));
-        if is_monotonic {
+        // A removed node may not know that, and what only it has is lost.
+        if is_monotonic && !self.is_removed(attempt.node) {
             self.record_monotonic_read(attempt, subject, done);
         }
     }

@@ -15,6 +15,9 @@ pub(crate) enum OpenFault {
     ProposersDuel,
     /// Strong keys wait while a step of a ring change replaces half of their owners.
     VotesWaitForTransfers,
+    /// A key that does not fit into a message is restored without a context, so its values stay
+    /// beside the saved ones, and some of its writes are refused.
+    LargeKeysNotRestored,
 }
 
 impl OpenFault {
@@ -31,6 +34,7 @@ impl OpenFault {
                 let is_cut = |one| sides.clone().any(|other| !run.can_talk(one, other));
                 sides.clone().any(is_cut)
             }),
+            Self::LargeKeysNotRestored => plan.has(Feature::SmallMessages),
             Self::VotesWaitForTransfers => run.rings.iter().any(|it| it.ring.layouts().count() > 1),
         }
     }

@@ -248,14 +248,21 @@ impl Simulation {
             return;
         }
         self.trace.note(now, format_args!("n{node}: {request:?}"));
+        let mut refusal = None;
         self.drive(node, |stack, now| {
             let admin = operator();
-            if let Accepted::Task(task) = stack.api.accept(now, &admin, &encode(request)) {
-                stack.control.handle_task(now, ticket, &admin, task);
-                let state = stack.control.state().expect("the API has checked that");
-                stack.askers.insert(ticket, Asker::Operator(command(state)));
+            match stack.api.accept(now, &admin, &encode(request)) {
+                Accepted::Task(task) => {
+                    stack.control.handle_task(now, ticket, &admin, task);
+                    let state = stack.control.state().expect("the API has checked that");
+                    stack.askers.insert(ticket, Asker::Operator(command(state)));
+                }
+                other => refusal = Some(other),
             }
         });
+        if let Some(refusal) = refusal {
+            self.trace.say(now, format_args!("n{node}: {refusal:?}"));
+        }
     }
 
     /// Handles the answer to an operator. `None` if it describes the node.

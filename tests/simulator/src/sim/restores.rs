@@ -10,6 +10,7 @@ use serde_bytes::ByteBuf;
 use super::backups::Backup;
 use super::buckets::{bucket_of, vnode_of};
 use super::ledger::TestKey;
+use super::open_faults::OpenFault;
 use super::queue::{Instant, MS};
 use super::regions::region_of;
 use super::requests::{Caller, milliseconds};
@@ -192,6 +193,7 @@ impl Simulation {
         let is_step_done = match response {
             // A key that does not fit into a message has no context.
             Some(Response::Failed(failure)) if failure.kind == FailureKind::TooLarge => {
+                job.is_checked &= !OpenFault::LargeKeysNotRestored.may_show(self);
                 if !matches!(job.step, RestoreStep::ReadContext) {
                     return self.give_up_restore(&job, &failure.message);
                 }

@@ -292,8 +292,8 @@ impl Simulation {
         self.read_strong_keys()?;
         self.ledger.check(&Observation::FaultsEnded);
         self.wait_for_convergence()?;
-        self.phase = RunPhase::Converged;
         self.read_strong_keys()?;
+        self.phase = RunPhase::Converged;
         self.finish_watchers()?;
         self.finish_backups()?;
         self.ledger.take_violation()

@@ -102,6 +102,12 @@ impl Simulation {
             return false;
         };
         let (ring, record) = (&self.rings[node].ring, state.buckets.of_name(probe.bucket));
+        if self
+            .stack(node)
+            .is_none_or(|it| !it.control.condition().coordinates)
+        {
+            return false;
+        }
         if probe.wish == Wish::Create {
             let voters = ring.newest().owning_nodes().map(|id| self.index_of(id));
             let voters: Vec<bool> = voters.map(|it| self.reaches(node, it)).collect();
@@ -110,9 +116,6 @@ impl Simulation {
             return record.map_or(has_majority && has_votes, |it| it.is_decided);
         }
         let is_strong = matches!(probe.wish, Wish::Strong | Wish::Lease);
-        let serves = self
-            .stack(node)
-            .is_some_and(|it| it.control.condition().coordinates);
         let owners = ring.owners(vnode.n, vnode.partition);
         let is_owner = owners.is_some_and(|it| it.contains(self.nodes[node].id));
         let region = region_of(&self.plan, node);
@@ -131,7 +134,7 @@ impl Simulation {
             counting.count() >= majority(owners.len().max(vnode.n.into()))
         });
         let is_excused = is_strong && self.are_strong_keys_excused();
-        serves && is_owner && self.counts_for(probe, node) && has_quorums && !is_excused
+        is_owner && self.counts_for(probe, node) && has_quorums && !is_excused
     }
 
     /// Returns whether an owner takes part in a probe.
