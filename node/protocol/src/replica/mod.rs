@@ -330,9 +330,10 @@ impl Replica {
                 ticket,
                 command,
                 durability,
+                until,
             };
             let mut rights = self.rights();
-            return rights.handle_refused_spend(id, spend, refusal, until, batch);
+            return rights.handle_refused_spend(id, spend, refusal, batch);
         }
         batch.outputs.push(Output::Written { ticket, result });
         Ok(())

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use crate::batch::{Batch, Output, Pending, WriteError};
 use crate::lifecycle::Vnodes;
-use crate::messages::{Grant, PeerReply};
+use crate::messages::{Grant, PeerReply, Refusal};
 use crate::replication::{Peers, ReplicaConfig, Replication, Stamps, log_rights};
 use crate::storage::SourceError;
 use crate::time::Time;
@@ -61,6 +61,8 @@ pub(crate) struct Spend {
     pub(crate) ticket: u64,
     pub(crate) command: Command,
     pub(crate) durability: Durability,
+    /// Nobody waits for the answer after this time.
+    pub(crate) until: Time,
 }
 
 /// A request that waits.
@@ -161,17 +163,15 @@ pub(crate) struct RightsHandler<'a> {
 }
 
 impl RightsHandler<'_> {
-    /// Handles a spend that its vnode has refused: it waits if more rights may come. Nobody waits
-    /// for the answer after `until`.
+    /// Handles a spend that its vnode has refused: it waits if more rights may come.
     pub(crate) fn handle_refused_spend(
         &mut self,
         id: VnodeId,
         spend: Spend,
         refusal: Rejected,
-        until: Time,
         batch: &mut Batch<'_>,
     ) -> Result<(), SourceError> {
-        let deadline = deadline(batch.now.time, until);
+        let deadline = deadline(batch.now.time, spend.until);
         let refused = Err(WriteError::Rejected(refusal));
         let shortage = self.answer_spend(id, &spend, refused, deadline, batch)?;
         let request = RightsRequest {
@@ -257,6 +257,11 @@ impl RightsHandler<'_> {
     ) -> Result<Option<Waiting>, SourceError> {
         let (id, deadline) = (request.vnode, request.deadline);
         let shortage = match &request.work {
+            // After a pause of the process, stock would go to a client that has given up.
+            Work::Spend(spend) if spend.until <= batch.now.time => {
+                let refused = Err(WriteError::Refused(Refusal::Overloaded));
+                self.answer_spend(id, spend, refused, deadline, batch)?
+            }
             Work::Spend(spend) => {
                 let result =
                     self.replication()

@@ -13,7 +13,7 @@ use crate::bounded_counters::replica_on_disk::{DiskFault, ReplicaOnDisk, command
 use crdt::Clock;
 use crdt::dots::DotSet;
 use protocol::event::Effect;
-use protocol::messages::{Again, PeerRequest, Replicate};
+use protocol::messages::{Again, PeerRequest, Refusal, Replicate};
 use protocol::replica::{Input, Output, WriteError};
 use protocol::time::{Moment, Time};
 use protocol::vnode::{Rejected, Sending, Written};
@@ -168,6 +168,8 @@ impl CounterRun {
                 return;
             }
             Err(WriteError::Rejected(rejected)) => rejected,
+            // Its deadline has passed while it waited for rights.
+            Err(WriteError::Refused(Refusal::Overloaded)) if amount < 0 => return,
             Err(other) => panic!("a write was refused: {other:?}"),
         };
         let count = match rejected {

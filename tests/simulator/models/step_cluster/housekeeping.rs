@@ -40,6 +40,24 @@ fn a_node_without_peers_trims_its_logs_while_nobody_writes() {
     assert_eq!(node.engine.statistics().rows_of(Table::Dotlog), 0);
 }
 
+#[test]
+fn a_spend_that_waits_for_rights_is_not_made_after_its_deadline() {
+    let events_after_pause = |pause_ms| {
+        let mut node = SingleNode::new(ReplicaConfig::default());
+        node.write(0, 1, Action::Bounded(5), Time::NEVER);
+        let until = Time::at(Duration::from_secs(1));
+        node.write(0, 2, Action::Bounded(-1), until);
+        node.ms += pause_ms;
+        node.run_for(5_000);
+        let clocks = node
+            .replica
+            .vnodes()
+            .map(|vnode| vnode.clock().dots().len());
+        clocks.sum::<u64>()
+    };
+    assert_eq!((events_after_pause(0), events_after_pause(2_000)), (2, 1));
+}
+
 /// Writes to all vnodes and lets their logs become empty. Returns how many single entries each
 /// batch deleted.
 fn write_and_trim(config: ReplicaConfig) -> Vec<usize> {
@@ -90,15 +108,19 @@ impl SingleNode {
 
     /// Writes a new key. Consecutive writes go to different partitions.
     fn put(&mut self, sequence: u64) {
-        let partition = sequence % u64::from(PARTITIONS);
+        let value = Action::Put(Bytes::from_static(b"value"));
+        self.write(sequence, sequence, value, Time::NEVER);
+    }
+
+    fn write(&mut self, key: u64, sequence: u64, action: Action, until: Time) {
+        let partition = key % u64::from(PARTITIONS);
         let token = Token(partition << (64 - PARTITION_BITS));
-        let name = sequence.to_be_bytes();
+        let name = key.to_be_bytes();
         let prefix = KeyPrefix::new(1, token, BucketId(1), &name, b"");
         let id = OpId {
             client: 1,
             sequence,
         };
-        let value = Action::Put(Bytes::from_static(b"value"));
         let bits = QBits::new(PARTITION_BITS).expect("a valid number of partitions");
         self.handle(Input::Write {
             ticket: sequence,
@@ -106,10 +128,10 @@ impl SingleNode {
                 n: ALONE,
                 partition: bits.partition(token),
             },
-            command: Command::single(prefix, value, Context::default(), id),
+            command: Command::single(prefix, action, Context::default(), id),
             durability: Durability::Wal,
             stands_in: false,
-            until: Time::NEVER,
+            until,
         });
     }
 
