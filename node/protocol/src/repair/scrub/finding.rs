@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::keys::RowKey;
 use crate::messages::{Examined, KeyedRow};
 use crate::mutants::mutant;
-use crdt::kinds::Leaf;
 use crdt::{Context, Dot, Row};
 
 /// What the rows of all owners at equal clocks show.
@@ -55,8 +54,7 @@ impl Finding {
         let lacking: Vec<usize> = owners.filter(|&at| versions[at].is_none()).collect();
         match lacking[..] {
             [] if are_equal => {}
-            // Rights belong to one node, which gets back in another way what it has lost of them.
-            [0] if are_equal && rows.len() >= FEWEST_OWNERS && key.leaf() != Leaf::Rights => {
+            [0] if are_equal && rows.len() >= FEWEST_OWNERS => {
                 let restored = Row::write(dot, first.clone(), Context::default());
                 self.restored.push((key.clone(), restored));
             }
@@ -142,11 +140,11 @@ mod tests {
     }
 
     #[test]
-    fn rights_are_not_restored() {
+    fn rights_are_restored_like_any_row() {
         let mut right = row("a", 1, "x");
         right.key = prefix("a").row(Leaf::Rights, &[0; 8]);
         let finding = Finding::of(&[], &[vec![right.clone()], vec![right]]);
-        assert_eq!((finding.restored.len(), finding.alarms), (0, 1));
+        assert_eq!((finding.restored.len(), finding.alarms), (1, 0));
     }
 
     #[test]
