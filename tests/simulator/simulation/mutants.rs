@@ -1,1 +1,190 @@
-//! Mutants.
+//! Mutation tests: random runs must catch deliberate bugs, and every invariant must catch one.
+//!
+//! For each bug, the seeds whose plans have some features run until one violates its invariant. The
+//! same seed must pass without the bug. The search begins with the seed that caught the bug last
+//! time: if it has become long, enter the seed that is printed. The other bugs are caught by the
+//! models, and by the tests next to their code.
+
+use std::sync::Mutex;
+use std::thread;
+
+use simulator::exactly_once::{self, RetryOptions};
+use simulator::invariants;
+use simulator::sim::{self, Feature, Plan};
+
+/// Defines [`SEARCHES`] from one line for each: the bug, the invariant that must catch it, the first
+/// seed, and the features that it needs.
+macro_rules! searches {
+    ($($krate:ident($bug:ident) $invariant:ident $first:literal [$($feature:ident)*],)*) => {
+        const SEARCHES: &[Search] = &[$(Search {
+            bug: Bug::$krate($krate::$bug),
+            invariant: stringify!($invariant),
+            first: $first,
+            features: &[$(Feature::$feature),*],
+        }),*];
+    };
+}
+
+searches! {
+    Node(ActorReused) naming 0 [ProcessCrashes],
+    Node(ActorReused) contiguity 0 [ProcessCrashes],
+    Node(BatchPulledInParts) spans 0 [Batches SmallMessages Loss],
+    Node(JoinChooses) causality 0 [OtherKinds],
+    Node(ClearForgotten) causality 0 [Clears],
+    Node(RepairOverwrites) causality 0 [Loss],
+    Node(OwnDotAsVector) causality 0 [],
+    Node(ClockNewerThanRow) contexts 0 [],
+    Node(DistantAckCountsLocally) quorums 0 [Regions],
+    Node(RelayAcksForOthers) quorums 0 [Regions],
+    Node(EachSkipsUnreachableRegion) quorums 0 [Regions Isolation],
+    Node(CatchingUpCounts) quorum_reads 0 [Wipes LongPatience],
+    Node(QuorumOfUnion) quorum_reads 0 [RingChanges Loss],
+    Node(RemovalIgnoresOwners) removals 0 [Loss],
+    Node(DeleteCoversOnlyRowsHere) removals 0 [Loss],
+    Node(StateAfterBatch) returned_states 0 [SlowDisks],
+    Node(AnsweredUnconfirmed) monotonic_reads 0 [MonotonicReads Loss],
+    Node(SessionUnchecked) sessions 0 [Sessions],
+    Node(SessionLostAfterLocalOwners) sessions 0 [Sessions Regions Isolation],
+    Node(AckBeforeWrite) durability 0 [MachineCrashes],
+    Node(TrimmedBeforeDurable) trimming 0 [MachineCrashes],
+    Node(TrimIgnoresDistantOwners) trimming 0 [Regions],
+    Node(HintDroppedEarly) hints 0 [SloppyWrites],
+    Node(HintForOneOwner) hints 0 [SloppyWrites],
+    Node(HintUnderNewDot) naming 0 [SloppyWrites],
+    Node(DeadlineIgnored) deadlines 0 [SlowDisks],
+    Node(BareContainer) any 0 [Loss],
+    Node(LeftOutTakenForEmpty) any 0 [SmallMessages],
+    Node(QuarantineSkipped) any 0 [FlippedBits],
+    Node(RestoredUnchecked) any 0 [Scrubs],
+    Node(GapsAwaitedForEver) convergence 0 [Wipes],
+    Node(MarkKept) marks 0 [Maps],
+    Node(AliasForgotten) aliases 0 [Loss],
+    Node(NoRecord) retries 0 [Loss],
+    Node(RecordOutsideBatch) any 0 [Loss],
+    Node(BelowQuorumCalledNotApplied) outcomes 0 [Loss],
+    Node(DuplicateKept) counters 0 [Loss],
+    Node(CancelledTwice) counters 0 [Loss],
+    Node(AddedSpendableAtOnce) stock 0 [BoundedCounters Loss],
+    Node(ExpiredShown) expiry 0 [Expiry],
+    Node(ReplyBeforePersist) agreed_state 0 [Commands],
+    Node(CreatedWithoutBallot) buckets 0 [Commands],
+    Node(ChangedWithoutBallot) buckets 0 [Commands],
+    Node(DeletionCountsNodes) drops 0 [Drops],
+    Node(RevokedGrantReturns) access 0 [AccessRules],
+    Node(ForeignNodeAdmitted) formings 0 [ForeignNodes],
+    Node(ReadWithoutVotes) strong_keys 0 [StrongKeys],
+    Client(LeaseCountedFromAnswer) leases 0 [Leases SlowLinks],
+    Client(ResetBeforeSave) watches 0 [Watchers ShortJournals],
+    Node(ClocksNotDemanded) backups 0 [Backups Loss],
+    Node(CounterAddedNotSet) backups 0 [Restores],
+    Node(LeaseNeverExpires) progress 0 [Leases LastingFaults],
+    Node(ExistingBucketNeedsMajority) progress 0 [LastingFaults],
+    Node(NewBucketCatchesUp) progress 0 [LastingFaults],
+    Node(StatusIgnoresVotes) status 0 [StrongKeys LastingFaults],
+    Ring(NewestOwnersOnly) any 0 [RingChanges],
+    Ring(ForgottenWhileRead) any 0 [RingChanges],
+    Ring(UninvolvedIgnored) any 0 [RingChanges],
+}
+
+type Node = protocol::mutants::Mutant;
+type Ring = ring::mutants::Mutant;
+type Client = wire::mutants::Mutant;
+
+/// A deliberate bug in one of three crates.
+#[derive(Debug, Clone, Copy)]
+enum Bug {
+    Node(Node),
+    Ring(Ring),
+    Client(Client),
+}
+
+#[derive(Debug)]
+struct Search {
+    bug: Bug,
+    invariant: &'static str,
+    first: u64,
+    features: &'static [Feature],
+}
+
+#[test]
+fn every_mutant_is_caught_by_its_invariant() {
+    let only = std::env::var("STARLING_MUTANTS").unwrap_or_default();
+    let is_asked = |it: &&Search| only.split(',').any(|name| format!("{it:?}").contains(name));
+    let (searches, escaped) = (Mutex::new(SEARCHES.iter().filter(is_asked)), Mutex::new(Vec::new()));
+    let next = || searches.lock().expect("no search panics with the lock").next();
+    let work = || {
+        let missed = std::iter::from_fn(next).filter(|search| !search.run());
+        let missed: Vec<_> = missed.map(|search| search.bug).collect();
+        escaped.lock().expect("no search panics with the lock").extend(missed);
+    };
+    thread::scope(|scope| {
+        scope.spawn(work);
+        work();
+    });
+    let escaped = escaped.into_inner().expect("no search has panicked");
+    assert!(escaped.is_empty(), "these bugs were not caught: {escaped:?}");
+}
+
+#[test]
+fn every_invariant_has_a_mutant() {
+    for name in invariants::names() {
+        assert!(SEARCHES.iter().any(|it| it.invariant == name), "{name}");
+    }
+}
+
+/// These need a long partition, a wrong sum, or a write with several aliases.
+#[test]
+fn the_model_of_retries_catches_its_mutants() {
+    let options = RetryOptions {
+        owners: 3,
+        loss: 40,
+    };
+    for mutant in [
+        Node::ExpiryDropsContext,
+        Node::ShareCollectedEarly,
+        Node::AliasForgotten,
+        Node::AliasElsewhere,
+        Node::AliasTakesAll,
+        Node::RetryCovers,
+    ] {
+        let fails = |seed: &u64| exactly_once::run(*seed, options).is_err();
+        let caught = Bug::Node(mutant).during(|| (0..300).find(fails));
+        assert!(caught.is_some_and(|seed| !fails(&seed)), "{mutant:?}: {caught:?}");
+    }
+}
+
+impl Search {
+    /// Returns whether the bug is caught.
+    fn run(&self) -> bool {
+        let plans = (self.first..).map(Plan::of);
+        let plans = plans.filter(|plan| self.features.iter().all(|&it| plan.has(it)));
+        let focus = Some(self.invariant).filter(|it| *it != "any");
+        let within = simulator::environment::number("WITHIN").unwrap_or(1000) as usize;
+        let mut runs = plans.take(within).map(|plan| sim::run(plan.focused_on(focus), false)).enumerate();
+        let caught = self.bug.during(|| runs.find_map(|(at, run)| Some((at + 1, run.err()?))));
+        let Some((runs, failure)) = caught else {
+            return false;
+        };
+        let (bug, seed, invariant) = (self.bug, failure.plan.seed, failure.invariant);
+        println!("{bug:?}: seed {seed} after {runs} runs: {invariant}: {:.80}", failure.what);
+        let without = sim::run(failure.plan, false);
+        assert!(without.is_ok(), "seed {seed} fails without {bug:?}");
+        true
+    }
+}
+
+impl Bug {
+    /// Runs something with this bug active in the current thread.
+    fn during<T>(self, work: impl FnOnce() -> T) -> T {
+        match self {
+            Self::Node(mutant) => protocol::mutants::activate(Some(mutant)),
+            Self::Ring(mutant) => ring::mutants::activate(Some(mutant)),
+            Self::Client(mutant) => wire::mutants::activate(Some(mutant)),
+        }
+        let done = work();
+        protocol::mutants::activate(None);
+        ring::mutants::activate(None);
+        wire::mutants::activate(None);
+        done
+    }
+}

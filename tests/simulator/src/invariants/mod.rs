@@ -306,3 +306,8 @@ pub(crate) const TABLE: &[(&str, Check)] = table![
     status,
     watches
 ];
+
+/// Returns the names of all invariants.
+pub fn names() -> impl Iterator<Item = &'static str> {
+    TABLE.iter().map(|(name, _)| *name)
+}

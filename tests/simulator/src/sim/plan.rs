@@ -18,7 +18,7 @@ pub struct Plan {
     /// What the run has.
     pub features: Features,
     /// The only invariant whose violation ends the run. `None` for all.
-    pub focus: Option<&'static str>,
+    pub(crate) focus: Option<&'static str>,
     /// The number of nodes.
     pub(crate) nodes: usize,
     /// The number of regions. Each has the same number of nodes.
@@ -110,6 +110,12 @@ impl Plan {
             loss: either(Feature::Loss, number("loss", 10..=250), 0),
             duplicates: either(Feature::Duplicates, number("duplicates", 5..=150), 0),
         }
+    }
+
+    /// Lets only a violation of this invariant end the run.
+    #[must_use]
+    pub fn focused_on(self, focus: Option<&'static str>) -> Self {
+        Self { focus, ..self }
     }
 
     /// Returns whether the run has a feature.
