@@ -13,14 +13,15 @@ use simulator::invariants;
 use simulator::sim::{self, Feature, Plan};
 
 /// Defines [`SEARCHES`] from one line for each: the bug, the invariant that must catch it, the first
-/// seed, and the features that it needs.
+/// seed, the features that it needs, and after `-` those that would hide it.
 macro_rules! searches {
-    ($($krate:ident($bug:ident) $invariant:ident $first:literal [$($feature:ident)*],)*) => {
+    ($($krate:ident($bug:ident) $invariant:ident $first:literal [$($with:ident)* $(-$without:ident)*],)*) => {
         const SEARCHES: &[Search] = &[$(Search {
             bug: Bug::$krate($krate::$bug),
             invariant: stringify!($invariant),
             first: $first,
-            features: &[$(Feature::$feature),*],
+            with: &[$(Feature::$with),*],
+            without: &[$(Feature::$without),*],
         }),*];
     };
 }
@@ -29,20 +30,20 @@ searches! {
     Node(ActorReused) naming 0 [ProcessCrashes],
     Node(ActorReused) contiguity 0 [ProcessCrashes],
     Node(BatchPulledInParts) spans 0 [Batches SmallMessages Loss],
-    Node(JoinChooses) causality 0 [OtherKinds],
-    Node(ClearForgotten) causality 0 [Clears],
+    Node(JoinChooses) causality 0 [OtherKinds Maps HotKeys],
+    Node(ClearForgotten) causality 0 [Clears Loss HotKeys],
     Node(RepairOverwrites) causality 0 [Loss],
     Node(OwnDotAsVector) causality 0 [],
-    Node(ClockNewerThanRow) contexts 0 [],
+    Node(ClockNewerThanRow) contexts 0 [HotKeys Loss],
     Node(DistantAckCountsLocally) quorums 0 [Regions],
     Node(RelayAcksForOthers) quorums 0 [Regions],
     Node(EachSkipsUnreachableRegion) quorums 0 [Regions Isolation],
-    Node(CatchingUpCounts) quorum_reads 0 [Wipes LongPatience],
-    Node(QuorumOfUnion) quorum_reads 0 [RingChanges Loss],
-    Node(RemovalIgnoresOwners) removals 0 [Loss],
-    Node(DeleteCoversOnlyRowsHere) removals 0 [Loss],
-    Node(StateAfterBatch) returned_states 0 [SlowDisks],
-    Node(AnsweredUnconfirmed) monotonic_reads 0 [MonotonicReads Loss],
+    Node(CatchingUpCounts) quorum_reads 0 [Wipes LongPatience LongCuts],
+    Node(QuorumOfUnion) quorum_reads 0 [RingChanges Loss HotKeys],
+    Node(RemovalIgnoresOwners) removals 0 [Loss HotKeys BlindWrites -Wipes -OldDisks -MachineCrashes],
+    Node(DeleteCoversOnlyRowsHere) removals 0 [Loss HotKeys -BlindWrites -Wipes -OldDisks -MachineCrashes],
+    Node(StateAfterBatch) returned_states 0 [SlowDisks HotKeys -Loss -SlowLinks],
+    Node(AnsweredUnconfirmed) monotonic_reads 0 [MonotonicReads HotKeys Loss],
     Node(SessionUnchecked) sessions 0 [Sessions],
     Node(SessionLostAfterLocalOwners) sessions 0 [Sessions Regions Isolation],
     Node(AckBeforeWrite) durability 0 [MachineCrashes],
@@ -52,38 +53,38 @@ searches! {
     Node(HintForOneOwner) hints 0 [SloppyWrites],
     Node(HintUnderNewDot) naming 0 [SloppyWrites],
     Node(DeadlineIgnored) deadlines 0 [SlowDisks],
-    Node(BareContainer) any 0 [Loss],
-    Node(LeftOutTakenForEmpty) any 0 [SmallMessages],
-    Node(QuarantineSkipped) any 0 [FlippedBits],
-    Node(RestoredUnchecked) any 0 [Scrubs],
-    Node(GapsAwaitedForEver) convergence 0 [Wipes],
+    Node(BareContainer) causality 0 [Loss],
+    Node(LeftOutTakenForEmpty) quorum_reads 0 [SmallMessages],
+    Node(QuarantineSkipped) convergence 0 [FlippedBits],
+    Node(RestoredUnchecked) convergence 0 [Scrubs],
+    Node(GapsAwaitedForEver) convergence 0 [Wipes Loss HotKeys],
     Node(MarkKept) marks 0 [Maps],
-    Node(AliasForgotten) aliases 0 [Loss],
+    Node(AliasForgotten) aliases 0 [Loss HotKeys -Wipes -OldDisks -MachineCrashes],
     Node(NoRecord) retries 0 [Loss],
-    Node(RecordOutsideBatch) any 0 [Loss],
+    Node(RecordOutsideBatch) retries 0 [Loss ProcessCrashes],
     Node(BelowQuorumCalledNotApplied) outcomes 0 [Loss],
     Node(DuplicateKept) counters 0 [Loss],
     Node(CancelledTwice) counters 0 [Loss],
-    Node(AddedSpendableAtOnce) stock 0 [BoundedCounters Loss],
+    Node(AddedSpendableAtOnce) stock 0 [BoundedCounters Loss HotKeys],
     Node(ExpiredShown) expiry 0 [Expiry],
     Node(ReplyBeforePersist) agreed_state 0 [Commands],
-    Node(CreatedWithoutBallot) buckets 0 [Commands],
+    Node(CreatedWithoutBallot) buckets 0 [Commands Isolation -Wipes -OldDisks -ForeignNodes],
     Node(ChangedWithoutBallot) buckets 0 [Commands],
-    Node(DeletionCountsNodes) drops 0 [Drops],
+    Node(DeletionCountsNodes) drops 0 [Drops Isolation SloppyWrites -Wipes -OldDisks -ForeignNodes],
     Node(RevokedGrantReturns) access 0 [AccessRules],
     Node(ForeignNodeAdmitted) formings 0 [ForeignNodes],
-    Node(ReadWithoutVotes) strong_keys 0 [StrongKeys],
+    Node(StrongRetryApplied) strong_keys 0 [StrongKeys Loss],
     Client(LeaseCountedFromAnswer) leases 0 [Leases SlowLinks],
-    Client(ResetBeforeSave) watches 0 [Watchers ShortJournals],
-    Node(ClocksNotDemanded) backups 0 [Backups Loss],
+    Client(ResetBeforeSave) watches 0 [Watchers LongCuts],
+    Node(ClocksNotDemanded) backups 0 [Backups Isolation],
     Node(CounterAddedNotSet) backups 0 [Restores],
     Node(LeaseNeverExpires) progress 0 [Leases LastingFaults],
     Node(ExistingBucketNeedsMajority) progress 0 [LastingFaults],
     Node(NewBucketCatchesUp) progress 0 [LastingFaults],
     Node(StatusIgnoresVotes) status 0 [StrongKeys LastingFaults],
-    Ring(NewestOwnersOnly) any 0 [RingChanges],
-    Ring(ForgottenWhileRead) any 0 [RingChanges],
-    Ring(UninvolvedIgnored) any 0 [RingChanges],
+    Ring(NewestOwnersOnly) convergence 0 [RingChanges],
+    Ring(ForgottenWhileRead) convergence 0 [RingChanges],
+    Ring(UninvolvedIgnored) convergence 0 [RingChanges],
 }
 
 type Node = protocol::mutants::Mutant;
@@ -103,26 +104,41 @@ struct Search {
     bug: Bug,
     invariant: &'static str,
     first: u64,
-    features: &'static [Feature],
+    with: &'static [Feature],
+    without: &'static [Feature],
 }
 
 #[test]
 fn every_mutant_is_caught_by_its_invariant() {
     let only = std::env::var("STARLING_MUTANTS").unwrap_or_default();
     let is_asked = |it: &&Search| only.split(',').any(|name| format!("{it:?}").contains(name));
-    let (searches, escaped) = (Mutex::new(SEARCHES.iter().filter(is_asked)), Mutex::new(Vec::new()));
-    let next = || searches.lock().expect("no search panics with the lock").next();
+    let (searches, escaped) = (
+        Mutex::new(SEARCHES.iter().filter(is_asked)),
+        Mutex::new(Vec::new()),
+    );
+    let next = || {
+        searches
+            .lock()
+            .expect("no search panics with the lock")
+            .next()
+    };
     let work = || {
         let missed = std::iter::from_fn(next).filter(|search| !search.run());
         let missed: Vec<_> = missed.map(|search| search.bug).collect();
-        escaped.lock().expect("no search panics with the lock").extend(missed);
+        escaped
+            .lock()
+            .expect("no search panics with the lock")
+            .extend(missed);
     };
     thread::scope(|scope| {
         scope.spawn(work);
         work();
     });
     let escaped = escaped.into_inner().expect("no search has panicked");
-    assert!(escaped.is_empty(), "these bugs were not caught: {escaped:?}");
+    assert!(
+        escaped.is_empty(),
+        "these bugs were not caught: {escaped:?}"
+    );
 }
 
 #[test]
@@ -149,7 +165,10 @@ fn the_model_of_retries_catches_its_mutants() {
     ] {
         let fails = |seed: &u64| exactly_once::run(*seed, options).is_err();
         let caught = Bug::Node(mutant).during(|| (0..300).find(fails));
-        assert!(caught.is_some_and(|seed| !fails(&seed)), "{mutant:?}: {caught:?}");
+        assert!(
+            caught.is_some_and(|seed| !fails(&seed)),
+            "{mutant:?}: {caught:?}"
+        );
     }
 }
 
@@ -157,16 +176,24 @@ impl Search {
     /// Returns whether the bug is caught.
     fn run(&self) -> bool {
         let plans = (self.first..).map(Plan::of);
-        let plans = plans.filter(|plan| self.features.iter().all(|&it| plan.has(it)));
-        let focus = Some(self.invariant).filter(|it| *it != "any");
+        let plans = plans.filter(|plan| self.with.iter().all(|&it| plan.has(it)));
+        let plans = plans.filter(|plan| !self.without.iter().any(|&it| plan.has(it)));
         let within = simulator::environment::number("WITHIN").unwrap_or(1000) as usize;
-        let mut runs = plans.take(within).map(|plan| sim::run(plan.focused_on(focus), false)).enumerate();
-        let caught = self.bug.during(|| runs.find_map(|(at, run)| Some((at + 1, run.err()?))));
+        let mut runs = plans
+            .take(within)
+            .map(|plan| sim::run(plan.focused_on(self.invariant), false))
+            .enumerate();
+        let caught = self
+            .bug
+            .during(|| runs.find_map(|(at, run)| Some((at + 1, run.err()?))));
         let Some((runs, failure)) = caught else {
             return false;
         };
         let (bug, seed, invariant) = (self.bug, failure.plan.seed, failure.invariant);
-        println!("{bug:?}: seed {seed} after {runs} runs: {invariant}: {:.80}", failure.what);
+        println!(
+            "{bug:?}: seed {seed} after {runs} runs: {invariant}: {:.80}",
+            failure.what
+        );
         let without = sim::run(failure.plan, false);
         assert!(without.is_ok(), "seed {seed} fails without {bug:?}");
         true

@@ -4,7 +4,7 @@
 //! That is what its context covers. Without a context, it is every write that was acknowledged
 //! before the removal began, if their quorums overlap too. This is judged by what clients sent and
 //! heard, not by the events that the removal made: it may have made none. It is checked until a
-//! node loses something.
+//! node loses something after those writes.
 
 use super::quorum_reads::must_see;
 use super::{AnsweredRead, Observation};
@@ -19,10 +19,8 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
     let Observation::Read(read) = observation else {
         return Ok(());
     };
-    if ledger.has_loss || ledger.revoked() > 0 {
-        return Ok(());
-    }
-    for removal in ledger.acked(read.subject) {
+    let removals = ledger.acked(read.subject).iter();
+    for removal in removals.filter(|removal| is_intact(removal, ledger)) {
         let operation = &ledger.operations[removal.operation];
         let mut changes = operation.changes.iter();
         let change = changes.find(|change| change.subject == read.subject);
@@ -40,6 +38,11 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
     Ok(())
 }
 
+/// Returns whether no node has lost anything since a write began.
+fn is_intact(write: &Acked, ledger: &Ledger) -> bool {
+    write.revoked.unwrap_or(0) == ledger.revoked() && !ledger.has_unknown_loss
+}
+
 /// Returns a version that a read shows although this change was to remove it.
 fn survivor<'a>(
     read: &AnsweredRead<'a>,
@@ -53,7 +56,7 @@ fn survivor<'a>(
             let regions = write.region.zip(removal.region);
             let overlaps = write.w + removal.w > ledger.subjects[change.subject].vnode.n.into()
                 && regions.is_none_or(|(written, removed)| written == removed);
-            overlaps && write.at < began && write.dots.contains(&dot)
+            overlaps && is_intact(write, ledger) && write.at < began && write.dots.contains(&dot)
         })
     };
     // A token with an empty context says that the client has seen nothing, and removes nothing.

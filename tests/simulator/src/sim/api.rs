@@ -31,7 +31,7 @@ impl Simulation {
         operation: usize,
         timeout: Instant,
     ) -> Request {
-        let return_value = self.chance(0.4);
+        let return_value = self.chance(0.6);
         let asked = &self.ledger.operations[operation];
         let subject = &self.ledger.subjects[asked.subject];
         let (bucket, quorum) = (bucket_of(subject.kind), Some(asked.quorum));

@@ -105,7 +105,10 @@ impl Simulation {
         let names: Vec<_> = kinds
             .chain(strong.then(|| strong_clients::BUCKET.to_owned()))
             .collect();
-        let name = names[self.random.usize(..names.len())].clone();
+        let last = self.ledger.operations.last();
+        let busy = last.map(|last| bucket_of(self.ledger.subjects[last.subject].kind));
+        let busy = busy.filter(|_| self.random.bool());
+        let name = busy.unwrap_or_else(|| names[self.random.usize(..names.len())].clone());
         let id = OperationId {
             client: (1, 0),
             sequence: self.next_number(),

@@ -117,8 +117,9 @@ impl Simulation {
                 .max_by_key(|&&owner| self.nodes[owner].started_at);
             return last.copied().unwrap_or(owners[0]);
         }
-        // Monotonic reads are compared with each other, so they should use different quorums.
-        if !self.plan.has(Feature::MonotonicReads) && self.chance(0.5) {
+        // Operations that follow each other closely should meet replicas that are behind.
+        let are_spread = self.plan.has(Feature::MonotonicReads) || self.plan.has(Feature::HotKeys);
+        if !are_spread && self.chance(0.5) {
             owners[0]
         } else {
             owners[self.random.usize(..owners.len())]
@@ -339,7 +340,8 @@ impl Simulation {
             .note(now, format_args!("c{client} ends {operation}: {ending:?}"));
         self.ledger.operations[operation].ended = Some((now, ending));
         self.clients[client].current = None;
-        let think = self.plan.think;
+        let is_hurried = self.plan.has(Feature::HotKeys) && self.chance(0.5);
+        let think = if is_hurried { MS } else { self.plan.think };
         let pause = self.up_to(2 * think);
         self.wake_after(Caller::Client(client), pause);
     }

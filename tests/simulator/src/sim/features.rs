@@ -38,13 +38,17 @@ features! {
     BoundedCounters 25 "stock was sold",
     /// Some writes change two keys atomically.
     Batches 40,
+    /// Most operations use the key of the one before, and follow it closely.
+    HotKeys 45,
+    /// Most writes pass no context.
+    BlindWrites 25,
     /// Some writes have a time to live.
     Expiry 20,
     /// Some writes are sloppy.
     SloppyWrites 50 "a stand-in acknowledged a write",
     /// Clients use sessions.
     Sessions 40 "a session read was checked",
-    /// Most reads are monotonic, and follow each other closely.
+    /// Most reads are monotonic.
     MonotonicReads 30 "a monotonic read was checked",
     /// Clients read and write strong keys.
     StrongKeys 25 "a strong write was applied",
@@ -96,9 +100,9 @@ features! {
     SlowDisks 30,
     /// Messages from one node to another are lost for some seconds.
     Cuts 40,
-    /// One link is cut in both directions for up to a minute.
+    /// One link, or all of a node, are cut in both directions for up to a minute.
     LongCuts 20,
-    /// A node or a region is disconnected from all others.
+    /// A node, a region or any group of nodes is disconnected from all others.
     Isolation 40,
     /// A process is killed and restarted.
     ProcessCrashes 45 "a process crashed",

@@ -66,6 +66,20 @@ impl Simulation {
         })
     }
 
+    /// Chooses a key, and the probability of reading it.
+    fn choose_subject(&mut self) -> Option<(usize, f64)> {
+        let any = self.random_subject()?;
+        let last = self.ledger.operations.last().map(|last| last.subject);
+        let last = last.filter(|&it| !self.ledger.subjects[it].is_dropped);
+        let same = last.filter(|_| self.plan.has(Feature::HotKeys) && self.chance(0.9));
+        let reads = if self.plan.has(Feature::MonotonicReads) {
+            0.6
+        } else {
+            0.4
+        };
+        Some((same.unwrap_or(any), reads))
+    }
+
     /// Returns whether all changes accept a time to live.
     fn can_expire(&self, changes: &[KeyChange]) -> bool {
         let mut edits = changes.iter().flat_map(|change| self.edits(change));
@@ -89,7 +103,9 @@ impl Simulation {
     /// Returns a change to a key, with the context that the client passes.
     fn change(&mut self, client: usize, subject: usize, id: OpId) -> Option<KeyChange> {
         let known = self.clients[client].contexts.get(&subject).cloned();
-        let mut known = known.filter(|_| self.chance(0.75)).unwrap_or_default();
+        let is_blind = self.plan.has(Feature::BlindWrites);
+        let passes_it = self.chance(if is_blind { 0.2 } else { 0.8 });
+        let mut known = known.filter(|_| passes_it).unwrap_or_default();
         let kind = self.ledger.subjects[subject].kind;
         let edits = if kind == Kind::Map {
             self.change_fields(subject, id)
@@ -150,7 +166,7 @@ impl Simulation {
             Kind::Counter => return self.change_counter(subject, at),
             Kind::Set => match self.random.u32(..20) {
                 0..11 => Action::each(Leaf::Element, elements(self), &Update::Add),
-                11..18 => Action::each(Leaf::Element, elements(self), &Update::Remove),
+                11..16 => Action::each(Leaf::Element, elements(self), &Update::Remove),
                 _ => Action::Clear(Some(Leaf::Element)),
             },
             Kind::RemoveSet => match self.random.u32(..20) {

@@ -61,18 +61,6 @@ impl DurableRead {
 }
 
 impl Simulation {
-    /// Chooses a key, and the probability of reading it. Monotonic reads mostly use the key of the
-    /// last operation, so that they follow each other and the writes of that key closely.
-    pub(crate) fn choose_subject(&mut self) -> Option<(usize, f64)> {
-        let any = self.random_subject()?;
-        if !self.plan.has(Feature::MonotonicReads) {
-            return Some((any, 0.35));
-        }
-        let last = self.ledger.operations.last().map(|last| last.subject);
-        let same = last.filter(|_| self.chance(0.7));
-        Some((same.unwrap_or(any), 0.6))
-    }
-
     /// Returns whether an operation is a monotonic read.
     pub(crate) fn is_monotonic(&self, is_read: bool, sequence: u64) -> bool {
         self.plan.has(Feature::MonotonicReads) && is_read && !sequence.is_multiple_of(4)

@@ -6,9 +6,11 @@ use super::features::Feature;
 use super::ledger::Crash;
 use super::node::DiskCopy;
 use super::queue::{Instant, MS, SECOND};
+use super::regions::{nodes_in, region_of};
 use super::simulation::{SimEvent, Simulation};
+use crdt::Clock;
 use protocol::replica::Past;
-use protocol::vnode::{forget_votes, mark_all_catching_up};
+use protocol::vnode::{Vnode, forget_votes, mark_all_catching_up};
 use store::{Engine, Fault, MemoryEngine};
 use wire::Durability;
 
@@ -26,12 +28,10 @@ impl Simulation {
         match feature {
             Feature::Cuts => self.cut_one_way(node),
             Feature::LongCuts => self.cut_for_long(node),
-            Feature::Isolation if self.plan.regions > 1 && self.random.bool() => {
-                self.cut_region(node);
-            }
-            Feature::Isolation => self.isolate(node),
+            Feature::Isolation => self.split_network(node),
             Feature::ProcessCrashes => self.crash(node, Crash::Process),
             Feature::MachineCrashes => self.crash(node, Crash::Machine),
+            Feature::Wipes if self.random.bool() => self.wipe_last_copy(100),
             Feature::Wipes if self.may_lose_disk(node) => self.replace_disk(node, None),
             Feature::OldDisks if self.may_lose_disk(node) => {
                 if let Some(copy) = self.random.choice(&self.nodes[node].copies).cloned() {
@@ -91,6 +91,9 @@ impl Simulation {
             self.another_node(one),
             10 * SECOND + self.up_to(50 * SECOND),
         );
+        if self.chance(0.3) {
+            return self.isolate(&[one], duration);
+        }
         self.coverage.count("a link was cut for long");
         self.cut(one, other, duration);
         self.cut(other, one, duration);
@@ -102,17 +105,68 @@ impl Simulation {
         self.cut(from, to, duration);
     }
 
-    pub(crate) fn isolate(&mut self, node: usize) {
-        let duration = SECOND / 2 + self.up_to(8 * SECOND);
-        for other in (0..self.nodes.len()).filter(|&other| other != node) {
-            self.cut(node, other, duration);
-            self.cut(other, node, duration);
-            if self.plan.has(Feature::SloppyWrites) {
-                // A node acts as a stand-in only while it considers the owners unreachable.
-                let (peer, end) = (other, duration + 2 * MS);
-                self.schedule_reachability(node, MS, peer, false);
-                self.schedule_reachability(node, end, peer, true);
+    /// Cuts off a node, its region, or the node with some others. Operators often act just then.
+    pub(super) fn split_network(&mut self, node: usize) {
+        let all = 0..self.nodes.len();
+        let side: Vec<usize> = match self.random.u32(..3) {
+            0 if self.plan.regions > 1 => {
+                self.coverage.count("a region was cut off");
+                nodes_in(&self.plan, region_of(&self.plan, node)).collect()
             }
+            1 => all.filter(|&it| it == node || self.chance(0.3)).collect(),
+            _ => vec![node],
+        };
+        let duration = SECOND / 2 + self.up_to(10 * SECOND);
+        self.isolate(&side, duration);
+        if self.is_exposed_to(Feature::Commands) && self.chance(0.7) {
+            self.operate(node);
+        }
+        if self.is_exposed_to(Feature::Drops) && self.chance(0.7) {
+            let node = self.another_node(node);
+            self.delete_bucket(node);
+        }
+    }
+
+    pub(crate) fn isolate(&mut self, side: &[usize], duration: Instant) {
+        for &node in side {
+            for other in (0..self.nodes.len()).filter(|other| !side.contains(other)) {
+                self.cut(node, other, duration);
+                self.cut(other, node, duration);
+                if self.plan.has(Feature::SloppyWrites) {
+                    // A node acts as a stand-in only while it considers the owners unreachable.
+                    self.schedule_reachability(node, MS, other, false);
+                    self.schedule_reachability(node, duration + 2 * MS, other, true);
+                }
+            }
+        }
+    }
+
+    /// Waits for a node to have the last copy of an event while another has a later one of the same
+    /// actor, and wipes it. That leaves a gap for ever, which random wipes would hardly do.
+    pub(crate) fn wipe_last_copy(&mut self, tries: u32) {
+        let vnodes = self.nodes.iter().enumerate().flat_map(|(node, here)| {
+            let vnodes = here.process.iter().flat_map(|it| it.replica.vnodes());
+            vnodes.map(move |vnode| (node, vnode))
+        });
+        let vnodes: Vec<(usize, &Vnode)> = vnodes.collect();
+        let leaves_gap = |(node, vnode): &&(usize, &Vnode)| {
+            let mut others = Clock::default();
+            let owners = vnodes
+                .iter()
+                .filter(|it| it.0 != *node && it.1.id() == vnode.id());
+            owners.for_each(|(_, owner)| others.join(owner.clock().dots()));
+            others.base(vnode.actor()) < others.dots().last(vnode.actor())
+        };
+        match vnodes.iter().find(leaves_gap).map(|(node, _)| *node) {
+            _ if !self.has_faults() => {}
+            Some(node) if self.may_lose_disk(node) => {
+                self.coverage.count("a wipe has left a gap");
+                self.replace_disk(node, None);
+            }
+            _ if tries > 0 => self
+                .queue
+                .after(50 * MS, SimEvent::WipeIsDue { tries: tries - 1 }),
+            _ => {}
         }
     }
 

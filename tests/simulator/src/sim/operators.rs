@@ -58,11 +58,14 @@ pub(crate) enum Command {
 impl Simulation {
     /// An operator sends a command to a node, and sometimes another one does so at the same moment.
     pub(crate) fn operate(&mut self, node: usize) {
-        // There are few names, so that commands are repeated and meet each other.
-        let name = format!("extra{}", self.random.u32(..4));
+        // Few names are in use at a time, so that commands are repeated and meet each other.
+        let name = format!(
+            "extra{}",
+            self.queue.now() / (4 * SECOND) + self.random.u64(..3)
+        );
         let (choice, other) = (self.random.u32(..10), self.another_node(node));
         let nodes = [node, other];
-        for &node in &nodes[..self.random.usize(1..=2)] {
+        for &node in &nodes[..1 + usize::from(self.chance(0.7))] {
             match choice {
                 0 => self.set_drained(node, true),
                 1 => self.make_mistake(node),
@@ -182,7 +185,7 @@ impl Simulation {
                     self.schedule_reachability(other, delay, node, false);
                 }
             }
-            2 | 3 => self.isolate(node),
+            2 | 3 => self.isolate(&[node], 8 * SECOND),
             _ => {}
         }
         let delay = self.up_to(5 * SECOND);

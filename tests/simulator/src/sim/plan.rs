@@ -114,7 +114,8 @@ impl Plan {
 
     /// Lets only a violation of this invariant end the run.
     #[must_use]
-    pub fn focused_on(self, focus: Option<&'static str>) -> Self {
+    pub fn focused_on(self, invariant: &'static str) -> Self {
+        let focus = Some(invariant);
         Self { focus, ..self }
     }
 

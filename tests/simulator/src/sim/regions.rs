@@ -1,11 +1,11 @@
-//! Regions, in runs whose plan has several: long links, cuts, scopes, and regions that join or
+//! Regions, in runs whose plan has several: long links, scopes, and regions that join or
 //! leave.
 
 use std::ops::Range;
 
 use super::clients::Attempt;
 use super::plan::Plan;
-use super::queue::{Instant, SECOND};
+use super::queue::Instant;
 use super::simulation::Simulation;
 use ring::{NodeId, NodeRole, Region, Roles, VnodeId, Zone};
 use wire::{RoleChange, Scope};
@@ -34,19 +34,6 @@ impl Simulation {
     pub(crate) fn crossing(&self, from: usize, to: usize) -> Instant {
         let is_far = region_of(&self.plan, from) != region_of(&self.plan, to);
         Instant::from(is_far) * self.plan.crossing
-    }
-
-    /// Cuts the region of a node off from all others.
-    pub(crate) fn cut_region(&mut self, node: usize) {
-        self.coverage.count("a region was cut off");
-        let inside = nodes_in(&self.plan, region_of(&self.plan, node));
-        let duration = SECOND + self.up_to(10 * SECOND);
-        for here in inside.clone() {
-            for there in (0..self.nodes.len()).filter(|it| !inside.contains(it)) {
-                self.cut(here, there, duration);
-                self.cut(there, here, duration);
-            }
-        }
     }
 
     /// Returns the owners that serve the clients of a region, in a random order. A region without

@@ -249,9 +249,10 @@ impl Simulation {
         }
     }
 
-    /// Sends a message between a client and a node.
+    /// Sends a message between a client and a node. Fewer of them are lost than between nodes, or
+    /// clients would do little but wait.
     fn transmit(&mut self, event: SimEvent) {
-        if self.loses_message() {
+        if self.loses_message() && self.chance(0.3) {
             return self.coverage.count("a message was lost");
         }
         let delay = self.delay();

@@ -128,6 +128,8 @@ pub(crate) enum SimEvent {
     },
     /// A fault or an operator's command recurs.
     Recurs { feature: Feature, mean: Instant },
+    /// The nemesis looks for a disk whose loss leaves a gap.
+    WipeIsDue { tries: u32 },
     /// A node's disk is copied.
     DiskIsCopied { node: usize },
 }
@@ -363,6 +365,7 @@ impl Simulation {
                 }
             }
             SimEvent::Recurs { feature, mean } => self.recur(feature, mean),
+            SimEvent::WipeIsDue { tries } => self.wipe_last_copy(tries),
             SimEvent::DiskIsCopied { node } => self.copy_disk(node),
         }
     }

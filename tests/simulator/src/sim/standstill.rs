@@ -46,8 +46,7 @@ impl Simulation {
                 self.replace_disk(node, None);
                 self.hold_down(other);
             }
-            5 => self.isolate(node),
-            6 if self.plan.regions > 1 => self.cut_region(node),
+            5..7 => self.split_network(node),
             _ => self.cut_for_long(node),
         }
     }

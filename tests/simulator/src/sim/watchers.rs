@@ -38,6 +38,8 @@ pub(crate) struct Watcher {
     candidates: Vec<Key>,
     /// The keys that have once been too large for the small messages of a run.
     unreadable: BTreeSet<Key>,
+    /// The node that it has polled last.
+    polled: usize,
     /// A node that it cannot reach, and until when.
     hidden: (usize, Instant),
     /// The events that it was shown since its last crash, and since its last reset.
@@ -113,6 +115,7 @@ impl Simulation {
                     strong_copy: StrongValues::new(),
                     candidates: Vec::new(),
                     unreadable: BTreeSet::new(),
+                    polled: 0,
                     hidden: (0, 0),
                     shown: DotSet::default(),
                     ever_shown: DotSet::default(),
@@ -193,6 +196,7 @@ impl Simulation {
     }
 
     fn send_poll(&mut self, watcher: usize, node: usize) {
+        self.watchers[watcher].polled = node;
         let it = &self.watchers[watcher];
         if it.hidden.0 == node && self.queue.now() < it.hidden.1 && self.has_faults() {
             return self.end_poll(watcher, None);
@@ -277,7 +281,7 @@ impl Simulation {
         }
     }
 
-    /// Lets a watcher save its cursor, or lose sight of a node. Returns its pause.
+    /// Lets a watcher save its cursor, or lose sight of the owner that has answered. Returns its pause.
     fn disturb(&mut self, watcher: usize) -> Instant {
         let has_faults = self.has_faults();
         let (it, random) = (&mut self.watchers[watcher], &mut self.random);
@@ -286,12 +290,7 @@ impl Simulation {
             _ if !has_faults => longest = MS,
             0..30 if it.candidates.is_empty() => it.saved = it.follower.start().clone(),
             30..33 => longest = 10 * SECOND,
-            33..37 => {
-                it.hidden = (
-                    random.usize(..self.nodes.len()),
-                    self.queue.now() + 25 * SECOND,
-                )
-            }
+            33..40 => it.hidden = (it.polled, self.queue.now() + random.u64(11..20) * SECOND),
             _ => {}
         }
         self.up_to(longest)
