@@ -3,7 +3,7 @@
 
 use super::Observation;
 use crate::sim::Feature;
-use crate::sim::ledger::{ClientOutcome, Ledger};
+use crate::sim::ledger::{ClientOutcome, Ledger, TestKey};
 use wire::{FailureCode, FailureKind};
 
 pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<(), String> {
@@ -20,8 +20,11 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
         if !matches!(operation.ended, Some((_, ClientOutcome::NotApplied))) {
             continue;
         }
-        let vnode = ledger.subjects[operation.subject].vnode;
-        for dot in ledger.dots_of(index) {
+        let TestKey {
+            vnode, is_dropped, ..
+        } = ledger.subjects[operation.subject];
+        // A write that was deleted with its bucket is reported as not applied too.
+        for dot in ledger.dots_of(index).into_iter().filter(|_| !is_dropped) {
             let mut vnodes = nodes
                 .iter()
                 .filter_map(|resting| resting.replica.vnode(vnode));

@@ -8,6 +8,7 @@ use std::time::Duration;
 use super::access::operator;
 use super::buckets::{bucket_of, creation};
 use super::control::Asker;
+use super::features::Feature;
 use super::queue::{Instant, SECOND};
 use super::regions::{nodes_in, region_of};
 use super::requests::encode;
@@ -176,8 +177,10 @@ impl Simulation {
             return;
         }
         self.removing = Some(node);
+        // Owners that wait for it for ever could not hand over, and no loss of votes is accepted.
+        let is_needed = self.plan.has(Feature::LongPatience) && self.plan.has_votes();
         match self.random.u32(..5) {
-            0 | 1 => {
+            0 | 1 if !is_needed => {
                 self.note_removed(node);
                 self.stop(node);
                 for other in (0..self.nodes.len()).filter(|other| *other != node) {

@@ -233,8 +233,11 @@ impl Simulation {
             return;
         }
         *last = due;
-        // The end of a cut may have been announced before it turned out to last.
-        let reachable = reachable && (self.has_faults() || self.can_talk(node, peer));
+        // The notice may be older than the end of the faults, when cuts were made lasting or healed.
+        let reachable = match self.has_faults() {
+            true => reachable,
+            false => self.can_talk(node, peer),
+        };
         self.set_connected(node, peer, reachable);
     }
 
