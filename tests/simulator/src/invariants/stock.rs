@@ -34,11 +34,12 @@ fn most_left(subject: usize, ledger: &Ledger) -> i64 {
     let operations = ledger.operations.iter().enumerate();
     let counted = operations.filter(|(index, operation)| {
         let mut acked = ledger.acked(subject).iter();
-        match operation.stock_change() {
-            _ if operation.subject != subject => false,
+        match operation.stock_change(subject) {
             ..0 => acked.any(|it| it.operation == *index && is_kept(&it.dots)),
             _ => !matches!(operation.ended, Some((_, ClientOutcome::NotApplied))),
         }
     });
-    counted.map(|(_, operation)| operation.stock_change()).sum()
+    counted
+        .map(|(_, operation)| operation.stock_change(subject))
+        .sum()
 }

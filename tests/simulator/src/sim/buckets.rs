@@ -1,5 +1,6 @@
 //! The buckets of the clients. Programs create them at every start, and operators empty and drop
-//! them while everything else goes on. Each generation of a bucket has keys of its own in the ledger.
+//! them while everything else goes on. Each generation of a bucket has keys of its own in the
+//! ledger.
 
 use std::ops::ControlFlow;
 
@@ -195,6 +196,7 @@ pub(crate) fn keys_of(plan: &Plan, kind: Kind) -> Vec<Key> {
         Kind::Value | Kind::Set => plan.keys,
         Kind::Counter => plan.keys + 2,
         Kind::Map => 2,
+        Kind::BoundedCounter => 3,
         _ => 1,
     };
     // A batch takes only keys with one partition key.

@@ -213,7 +213,7 @@ impl Simulation {
 
     fn record_ack(&mut self, attempt: &Attempt, done: &WriteDone) {
         let asked = &self.ledger.operations[attempt.operation];
-        let is_sale = asked.stock_change() < 0;
+        let is_sale = asked.stock_change(asked.subject) < 0;
         self.coverage.add("stock was sold", is_sale.into());
         let w = match asked.min_owners {
             // Later reads overlap with the owners that have the write, not with stand-ins.

@@ -196,7 +196,7 @@ impl Simulation {
             ),
             Kind::Map => removal(&[]).action,
             // Stock is scarce, so that it runs out.
-            Kind::BoundedCounter if self.chance(0.2) => Action::Bounded(self.random.i64(1..=12)),
+            Kind::BoundedCounter if self.chance(0.35) => Action::Bounded(self.random.i64(1..=8)),
             Kind::BoundedCounter => Action::Bounded(-self.random.i64(1..=5)),
         })
     }

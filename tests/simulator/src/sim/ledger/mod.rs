@@ -147,8 +147,9 @@ impl fmt::Debug for KeyChange {
 
 impl SimOperation {
     /// Returns what it adds to a bounded counter, which is negative for a spend.
-    pub(crate) fn stock_change(&self) -> i64 {
-        let edits = self.changes.iter().flat_map(|change| &change.edits);
+    pub(crate) fn stock_change(&self, subject: usize) -> i64 {
+        let changes = self.changes.iter().filter(|it| it.subject == subject);
+        let edits = changes.flat_map(|change| &change.edits);
         let amount = |edit: &FieldEdit| match edit.action {
             Action::Bounded(amount) => amount,
             _ => 0,
