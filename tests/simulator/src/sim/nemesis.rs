@@ -9,6 +9,7 @@ use super::queue::{Instant, MS, SECOND};
 use super::regions::{nodes_in, region_of};
 use super::simulation::{SimEvent, Simulation};
 use crdt::Clock;
+use protocol::quorum::majority;
 use protocol::replica::Past;
 use protocol::vnode::{Vnode, forget_votes, mark_all_catching_up};
 use store::{Engine, Fault, MemoryEngine};
@@ -91,7 +92,7 @@ impl Simulation {
             self.another_node(one),
             10 * SECOND + self.up_to(50 * SECOND),
         );
-        if self.chance(0.3) {
+        if self.chance(0.4) {
             return self.isolate(&[one], duration);
         }
         self.coverage.count("a link was cut for long");
@@ -105,15 +106,22 @@ impl Simulation {
         self.cut(from, to, duration);
     }
 
-    /// Cuts off a node, its region, or the node with some others. Operators often act just then.
+    /// Cuts off a node, its region, the node with some others, or most owners of a busy key.
+    /// Operators often act just then.
     pub(super) fn split_network(&mut self, node: usize) {
         let all = 0..self.nodes.len();
-        let side: Vec<usize> = match self.random.u32(..3) {
-            0 if self.plan.regions > 1 => {
+        let busy = self.ledger.operations.last().map(|last| last.subject);
+        let side: Vec<usize> = match (self.random.u32(..4), busy) {
+            (0, _) if self.plan.regions > 1 => {
                 self.coverage.count("a region was cut off");
                 nodes_in(&self.plan, region_of(&self.plan, node)).collect()
             }
-            1 => all.filter(|&it| it == node || self.chance(0.3)).collect(),
+            (1, _) => all.filter(|&it| it == node || self.chance(0.3)).collect(),
+            (2, Some(subject)) => {
+                let mut owners = self.readable_owners(self.ledger.subjects[subject].vnode);
+                owners.truncate(majority(owners.len()));
+                owners
+            }
             _ => vec![node],
         };
         let duration = SECOND / 2 + self.up_to(10 * SECOND);

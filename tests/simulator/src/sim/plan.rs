@@ -88,7 +88,8 @@ impl Plan {
         let (n, buckets) = draw_buckets(seed, features);
         let widest = buckets.iter().map(|it| it.1).fold(n, Ord::max);
         let (regions, size, founders) = draw_nodes(seed, features, widest.into());
-        let seconds = number("duration", 15..=35) + either(Feature::RingChanges, 10, 0);
+        let longer = either(Feature::RingChanges, 10, 0).max(either(Feature::LongCuts, 20, 0));
+        let seconds = number("duration", 15..=35) + longer;
         Self {
             seed,
             features,

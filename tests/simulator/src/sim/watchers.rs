@@ -1,6 +1,6 @@
 //! Consumers of changes: one for each partition of each bucket. The [`WatchFollower`] of the client
-//! library decides for them. They pause, lose sight of nodes, and crash back to the cursor that they
-//! saved last.
+//! library decides for them. They pause, lose sight of nodes, and crash back to the cursor that
+//! they saved last.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -97,7 +97,7 @@ impl Simulation {
         };
         for (bucket, n) in buckets.chain(strong).collect::<Vec<_>>() {
             for partition in (0..bits().partition_count()).map(PartitionId) {
-                let r = match bucket != strong_clients::BUCKET && self.chance(0.3) {
+                let r = match bucket != strong_clients::BUCKET && self.chance(0.4) {
                     true => 1,
                     false => u8::try_from(majority(n.into())).unwrap_or(u8::MAX),
                 };
@@ -224,7 +224,7 @@ impl Simulation {
         is_first: bool,
         shown: Option<Shown>,
     ) -> Instant {
-        let crashes = self.has_faults() && self.chance(if is_first { 0.3 } else { 0.05 });
+        let crashes = self.has_faults() && self.chance(if is_first { 0.6 } else { 0.05 });
         let it = &mut self.watchers[watcher];
         if is_first {
             (it.copy, it.strong_copy, it.shown, it.ever_shown) = Default::default();
@@ -242,11 +242,12 @@ impl Simulation {
             it.saved = it.follower.start().clone();
             return 0;
         };
+        let has_changes = shown.clock != it.shown;
         for event in events {
             self.coverage.count(it.apply(event));
         }
         self.check_copy(watcher, shown);
-        self.disturb(watcher)
+        self.disturb(watcher, has_changes)
     }
 
     fn check_copy(&mut self, watcher: usize, shown: Shown) {
@@ -281,16 +282,23 @@ impl Simulation {
         }
     }
 
-    /// Lets a watcher save its cursor, or lose sight of the owner that has answered. Returns its pause.
-    fn disturb(&mut self, watcher: usize) -> Instant {
+    /// Lets a watcher save its cursor, or lose sight of the owner that has answered. Returns its
+    /// pause.
+    fn disturb(&mut self, watcher: usize, has_changes: bool) -> Instant {
         let has_faults = self.has_faults();
+        // What an owner has shown alone, the others cannot continue from.
+        let polled = self.watchers[watcher].polled;
+        let is_alone = (0..self.nodes.len()).all(|it| it == polled || !self.can_talk(polled, it));
+        let hides = self.chance(if is_alone && has_changes { 0.7 } else { 0.03 });
         let (it, random) = (&mut self.watchers[watcher], &mut self.random);
         let mut longest = 2 * self.plan.think;
         match random.u32(..100) {
             _ if !has_faults => longest = MS,
-            0..30 if it.candidates.is_empty() => it.saved = it.follower.start().clone(),
+            _ if hides => it.hidden = (polled, self.queue.now() + random.u64(11..20) * SECOND),
+            0..30 if it.candidates.is_empty() && !is_alone => {
+                it.saved = it.follower.start().clone()
+            }
             30..33 => longest = 10 * SECOND,
-            33..40 => it.hidden = (it.polled, self.queue.now() + random.u64(11..20) * SECOND),
             _ => {}
         }
         self.up_to(longest)
