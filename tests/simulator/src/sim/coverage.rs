@@ -48,8 +48,7 @@ impl Coverage {
     }
 
     /// Returns the pairs of features that may run together, and never have.
-    #[must_use]
-    pub fn unmet_pairs(&self) -> Vec<(Feature, Feature)> {
+    pub(crate) fn unmet_pairs(&self) -> Vec<(Feature, Feature)> {
         let earlier = |one| Feature::all().take_while(move |&it| it < one);
         let pairs = Feature::all().flat_map(|one| earlier(one).map(move |other| (one, other)));
         pairs
@@ -65,8 +64,7 @@ impl Coverage {
     }
 
     /// Returns the table of how often each pair of features has met, in blocks of some columns.
-    #[must_use]
-    pub fn table_of_pairs(&self) -> String {
+    pub(crate) fn table_of_pairs(&self) -> String {
         let all: Vec<_> = Feature::all().enumerate().collect();
         let mut lines = Vec::new();
         for columns in all.chunks(14) {
@@ -130,52 +128,99 @@ impl fmt::Display for Coverage {
     }
 }
 
-/// The paths that every large range of seeds must take at least once.
+/// The paths that a large range of seeds should take at least once.
 pub const SOMETIMES: &[&str] = &[
+    "a backup has failed",
+    "a backup started again with a scan",
+    "a backup was checked",
     "a batch was lost in a crash",
-    "a replica answered while catching up",
+    "a bucket was dropped",
+    "a change of owners ended",
     "a collection was removed by a clear",
-    "a large value was fetched separately",
-    "a large value was left out of an answer",
-    "a write was applied below its quorum",
-    "the outcome of a write was unknown",
     "a counter was reset",
+    "a default was changed",
     "a disk was restored from a backup",
     "a disk was wiped",
     "a dotlog entry was trimmed",
     "a dotlog entry was trimmed unread",
+    "a duplicate increment was cancelled",
     "a full sync was finished",
     "a full sync went on after a restart",
     "a hint was dropped",
     "a hint was kept",
+    "a key could not be restored",
+    "a key was too large for a watcher",
+    "a large value was fetched separately",
+    "a large value was left out of an answer",
+    "a lease was acquired",
+    "a lease was renewed",
     "a link was cut",
+    "a link was cut for long",
     "a lost version was restored",
     "a machine crashed",
     "a message was delivered twice",
     "a message was lost",
     "a monotonic read was checked",
     "a monotonic read was not confirmed",
+    "a node crashed before it stored the state",
+    "a node crashed between storing and replying",
+    "a node of another forming was met",
+    "a node was drained",
     "a node was paused",
+    "a node was removed",
     "a peer was reported as far behind",
     "a process crashed",
     "a pull transferred rows",
     "a quorum read was checked",
-    "a read started a repair",
     "a read showed siblings",
+    "a read started a repair",
+    "a region was cut off",
+    "a region was told to join",
+    "a region was told to leave",
+    "a removed node was refused",
+    "a replica answered while catching up",
+    "a request lacked another region",
+    "a request succeeded beside a lasting fault",
+    "a request was denied",
     "a reset counter share was removed",
-    "a vnode recognised a retry",
+    "a restored key was checked",
     "a row was damaged",
     "a row was lost silently",
-    "a session read was checked",
+    "a running node was removed",
     "a session read timed out",
-    "a stand-in coordinated a write",
+    "a session read was checked",
+    "a session was lost",
     "a stand-in acknowledged a write",
+    "a stand-in coordinated a write",
     "a store failed",
+    "a strong retry learnt the first outcome",
+    "a suspicion was refuted",
+    "a tombstone was purged",
+    "a verdict was compared with requests that fail",
+    "a verdict was compared with requests that succeed",
     "a vnode could not be read",
+    "a vnode recognised a retry",
     "a vnode restarted after damage",
     "a vnode went into quarantine",
     "a wall clock jumped",
+    "a wall clock was wrong by hours",
+    "a watcher crashed",
+    "a watcher got a clear",
+    "a watcher got a strong key",
+    "a watcher was reset",
+    "a wipe has left a gap",
+    "a write was applied below its quorum",
+    "a write was relayed",
     "an acknowledged write was lost as its level allows",
-    "a duplicate increment was cancelled",
+    "an alias was removed",
+    "an archive was used",
+    "an event log was cut",
     "an expired request was refused",
+    "stock was sold",
+    "the condition of a strong write failed",
+    "the copy of a watcher was checked",
+    "the holder of a lease fell silent",
+    "the nodes formed a cluster",
+    "the outcome of a write was unknown",
+    "the state could not be stored",
 ];
