@@ -114,7 +114,7 @@ impl KeyRestore {
     pub fn handle_contents(&mut self, contents: Vec<Content>, now_ms: u64) {
         let live = Fields::of(contents, &self.bucket, now_ms);
         if self.needs_context(&live) {
-            // The context must not cover more than the contents that decide, so they are read again.
+            // The context must not cover more than the contents that decide, so read those again.
             self.has_context = true;
             self.steps.push_back(RestoreStep::ReadContext);
         } else {

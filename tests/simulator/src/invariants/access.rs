@@ -1,5 +1,6 @@
-//! A client gets what it was granted and nothing else. A revoked right does not return at a node that
-//! has confirmed the revocation, whichever nodes were away or restored, until it is granted again.
+//! A client gets what it was granted and nothing else. A revoked right does not return at a node
+//! that has confirmed the revocation, whichever nodes were away or restored, until it is granted
+//! again.
 
 use super::Observation;
 use crate::sim::Feature;

@@ -32,7 +32,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
         {
             let (holders, owners) = holders[0];
             Err(format!(
-                "bucket {name} was acknowledged, and is on the disks of {holders} of {owners} owners"
+                "bucket {name} was acknowledged, and {holders} of {owners} owners have stored it"
             ))
         }
         Observation::DecisionsStored {

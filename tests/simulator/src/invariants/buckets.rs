@@ -1,6 +1,6 @@
 //! A change of a bucket is decided once: an acknowledged creation is never displaced, and an
-//! acknowledged default stays until a later change of the same default, whatever else was changed at
-//! the same moment. That holds unless nodes have lost their votes.
+//! acknowledged default stays until a later change of the same default, whatever else was changed
+//! at the same moment. That holds unless nodes have lost their votes.
 
 use std::mem::discriminant;
 

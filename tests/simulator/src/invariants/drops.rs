@@ -1,5 +1,6 @@
 //! After `empty` or `drop` has succeeded, no request that needs a majority of a key's owners reads
-//! or writes the old keys. That holds unless owners have lost their disks, and the deletion with it.
+//! or writes the old keys. That holds unless owners have lost their disks, and the deletion with
+//! it.
 
 use super::Observation;
 use crate::sim::ledger::Ledger;

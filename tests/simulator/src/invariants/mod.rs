@@ -2,28 +2,42 @@
 //!
 //! | invariant | guarantee | checked at |
 //! |---|---|---|
+//! | `access` | a client gets what it was granted, and no revoked right | every request |
 //! | `agreed_state` | buckets, roles, marks are stored first; decisions agree | replies, writes |
 //! | `aliases` | a removal of one copy of a retried write removes all copies | the end |
+//! | `backups` | a backup holds what was acknowledged, a restore returns it | each of them |
+//! | `buckets` | a change of a bucket is decided once | the end |
 //! | `causality` | no sibling vanishes unread, nothing overwritten reappears | commits, the end |
 //! | `contexts` | a context covers only what its reader saw, or what was overwritten | every read |
 //! | `contiguity` | an actor's own events have no gaps | every commit |
 //! | `convergence` | replicas become byte-identical | the end |
 //! | `counters` | an increment counts once, however often it is retried | the end |
 //! | `deadlines` | a request is not executed after its caller has given up | every batch |
+//! | `drops` | no majority serves the keys of an emptied bucket | every request |
 //! | `durability` | an acknowledged write survives as its level says | every start, the end |
+//! | `expiry` | an expired value is not shown | every answer |
+//! | `formings` | nodes of two formings never work together | every connection |
 //! | `hints` | a stand-in drops only hints that every owner holds | every dropped hint, the end |
+//! | `leases` | no two clients rely on a lease at once | the end of the faults |
 //! | `marks` | the marks for length estimates and clears match the stored rows | the end |
 //! | `monotonic_reads` | a monotonic read returns no older state than an earlier one | every read |
 //! | `naming` | a dot names one row and one operation, for ever | every commit |
 //! | `outcomes` | a write reported as *not applied* is not applied | the end |
+//! | `progress` | requests succeed beside faults that last | the standstill |
 //! | `quorum_reads` | a read sees each write whose quorum overlaps its own | every read |
+//! | `quorums` | an acknowledged write has reached w nodes | every write |
 //! | `removals` | an acknowledged removal has removed what its client meant | every read |
 //! | `retries` | a vnode that holds an operation's events recognises its retries | every write |
+//! | `returned_states` | a write returns the state right after itself | every write |
 //! | `sessions` | a session reads its own writes and never an older state | every read |
 //! | `spans` | an atomic batch arrives as a whole | every commit |
+//! | `status` | `status` agrees with what requests do | the standstill |
+//! | `stock` | a bounded counter is not oversold | every answer |
+//! | `strong_keys` | the history of a strong key is linearizable | the end of the faults |
 //! | `trimming` | every owner still has what was trimmed, after any crash | every start |
+//! | `watches` | a watcher's copy equals what reads show | every page |
 //!
-//! Strong keys and leases are checked by [`history`](crate::history).
+//! Each one catches a deliberate bug: `simulation/mutants.rs` has the pairs.
 
 mod access;
 mod agreed_state;

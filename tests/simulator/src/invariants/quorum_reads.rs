@@ -62,7 +62,7 @@ pub(crate) fn must_see(read: ReadQuorum, acked: &Acked, ledger: &Ledger) -> bool
         let holding = |dot| ledger.owners_holding(dot, region, read.began);
         is_intact || acked.dots.iter().all(|&dot| holding(dot) >= needed)
     });
-    // While a key moves, its only owner may lose it, and answer before it has heard of its successor.
+    // While a key moves, its only owner may lose it, and answer before it hears of its successor.
     let is_only_copy_lost = u8::from(read.n) == 1 && ledger.has_lost_state;
     acked.at <= read.began && overlaps && is_held && !is_only_copy_lost
 }

@@ -143,7 +143,7 @@ impl Simulation {
         stack?.control.state()
     }
 
-    /// Hands an input to the control machine of a node, if it is running, and carries out the effects.
+    /// Hands an input to the control machine of a running node, and carries out the effects.
     pub(crate) fn drive(&mut self, node: usize, input: impl FnOnce(&mut Stack, Moment)) {
         let now = self.nodes[node].moment(self.queue.now());
         if let Some(stack) = self.stack_mut(node) {
@@ -324,7 +324,7 @@ impl Simulation {
         }
     }
 
-    /// Sends the plan of a new cluster from the first founder to a node. Nobody waits for its reply.
+    /// Sends the plan of a new cluster from the first founder to a node. Nobody awaits its reply.
     pub(crate) fn send_plan(&mut self, to: usize, plan: InitPlan) {
         let body = Body::Request(self.next_number(), ClusterRequest::Init(plan));
         self.send_control(0, to, body, Delivery::Stream);

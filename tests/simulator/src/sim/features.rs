@@ -15,7 +15,8 @@ macro_rules! features {
             $(#[doc = $doc] $name,)*
         }
 
-        const TABLE: &[(Feature, u32, &[&str])] = &[$((Feature::$name, $percent, &[$($witness)?])),*];
+        const TABLE: &[(Feature, u32, &[&str])] =
+            &[$((Feature::$name, $percent, &[$($witness)?])),*];
     };
 }
 

@@ -1,50 +1,42 @@
 //! The simulator: runs whole clusters in virtual time, driven by one seed.
 //!
-//! It drives the node's own [`Replica`](protocol::replica::Replica) and
-//! [`Coordinator`](protocol::coordinator::Coordinator) over the memory engine, which
-//! separates what is in memory from what is synced. Everything that the shell of a node does is an
-//! event in one queue: a message arrives, a batch is taken, written, synced, its outputs are
-//! released, a timer expires. A crash can happen between any two events. All randomness comes from
-//! the seed, so a seed repeats its run exactly; the hash of `trace` verifies that.
-//!
-//! Runs with the **full stack** also drive [`Control`](protocol::control::Control), with exchange
-//! and gossip, and send all requests through the [`ClientApi`](protocol::api::ClientApi). The ring
-//! changes only in such runs. The others are given their ring and hand operations straight to the
-//! coordinators: that is cheaper, and reaches options that the API does not offer.
+//! It drives the node's own four machines over the memory engine, which separates what is in memory
+//! from what is synced, and the machines of lease holders, watchers, backups and restores.
+//! Everything that the shell of a node does is an event in one queue: a message arrives, a batch is
+//! taken, written, synced, its outputs are released, a timer expires. A crash can happen between
+//! any two events. All randomness comes from the seed, so a seed repeats its run exactly; the hash
+//! of `trace` verifies that.
 //!
 //! ```text
-//!   seed ─> Plan (which faults, how often)
-//!             │            faults                       healing     convergence
-//!             ├──────────────────────────────────────────┼───────────┤
-//!   clients   read, write, retry                          stop        then: all invariants
-//!   nemesis   cuts, crashes, lost disks, pauses, ...      heals all
+//!   seed ─> Plan (which features, how often)
+//!             │         faults            standstill     healing     convergence
+//!             ├─────────────────────────┼──────────────┼───────────┤
+//!   clients   read, write, retry         probes          stop        then: all invariants
+//!   nemesis   cuts, crashes, pauses, ... faults stay     heals all
 //!   always    invariants at each commit, start and read
 //! ```
 //!
 //! | module | contents |
 //! |---|---|
-//! | `plan` | everything that a seed decides before the first event |
-//! | `queue` | virtual time |
-//! | `simulation` | the event loop |
-//! | `node` | a node: disk, clocks, process |
-//! | `replicas` | the replicas of a node, one for each of its shards |
-//! | `committer` | the committer: from inputs to outputs, step by step |
-//! | `network` | messages, with loss, delay, duplication and cuts |
-//! | `wire` | the same over real connections, in runs that have them |
-//! | `clients`, `generator`, `attempts` | clients: their operations, retries and contexts |
-//! | `sessions` | what the sessions of clients have seen |
-//! | `monotonic` | the results of monotonic reads |
-//! | `nemesis` | fault injection |
-//! | `observations`, `deadlines` | what the invariants are checked with |
-//! | `damage` | damaged and lost rows |
-//! | `control`, `state_file` | full stack: the control machine, its messages and its file |
-//! | `api`, `operators` | full stack: the requests of clients and of operators |
-//! | `drops` | full stack: a bucket that is filled, emptied and dropped |
-//! | `strong_clients`, `voters` | full stack: strong keys and leases, and their faults |
-//! | `watchers` | full stack: consumers of changes, and their copies |
+//! | `features`, `plan` | everything that a seed decides before the first event |
+//! | `open_faults` | the known faults of the product, and the checks that they switch off |
+//! | `queue`, `simulation` | virtual time, and the event loop |
+//! | `node`, `disk` | a node: clocks, process, disk |
+//! | `replicas`, `committer` | a replica for each shard, and its way from inputs to outputs |
+//! | `control`, `state_file`, `formings` | the control machine, its file, and how clusters form |
+//! | `network`, `wire` | messages, with loss, delay and cuts; the same over real connections |
+//! | `requests` | the way of every request through the API |
+//! | `clients`, `generator`, `api` | clients: their operations, retries and contexts |
+//! | `sessions`, `monotonic` | what sessions have seen, and the results of monotonic reads |
+//! | `strong_clients`, `leases`, `voters` | strong keys and leases, and their faults |
+//! | `watchers`, `backups`, `restores`, `snapshots` | copies of buckets, and what they must hold |
+//! | `operators`, `buckets`, `access` | commands, generations of buckets, access rules |
+//! | `nemesis`, `damage` | fault injection; damaged and lost rows |
 //! | `regions` | long links, cuts and scopes; regions that join and leave |
 //! | `owners` | who is bound by which promises while the ring changes |
 //! | `ledger`, `record` | the record of everything that happened |
+//! | `observations`, `deadlines`, `trims` | what the invariants are checked with |
+//! | `standstill`, `probes` | requests and verdicts beside faults that last |
 //! | `convergence` | heals all faults and waits until nothing changes |
 //! | `coverage`, `trace`, `summaries` | which paths a run took, its hash, and its log |
 //! | `seed_runner` | runs with many seeds, as the tests and the environment ask for them |

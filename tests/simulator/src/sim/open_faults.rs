@@ -1,5 +1,5 @@
-//! The faults of the product that are known and not fixed yet. Each one switches off the checks that
-//! it would fail, in the situations that it needs. A fix removes its line here.
+//! The faults of the product that are known and not fixed yet. Each one switches off the checks
+//! that it would fail, in the situations that it needs. A fix removes its line here.
 
 use super::features::Feature;
 use super::simulation::Simulation;

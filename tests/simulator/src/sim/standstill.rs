@@ -1,6 +1,6 @@
-//! The faults stop changing, and are not healed. When the nodes have had time to notice them, probes
-//! find out which requests succeed. That is compared with what the manual promises, and with what
-//! `status` says.
+//! The faults stop changing, and are not healed. When the nodes have had time to notice them,
+//! probes find out which requests succeed. That is compared with what the manual promises, and with
+//! what `status` says.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -233,7 +233,7 @@ impl Simulation {
             return;
         }
         *last = due;
-        // The notice may be older than the end of the faults, when cuts were made lasting or healed.
+        // The notice may be from before the cuts were made lasting, or healed.
         let reachable = match self.has_faults() {
             true => reachable,
             false => self.can_talk(node, peer),
