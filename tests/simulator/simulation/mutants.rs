@@ -3,7 +3,7 @@
 //! For each bug, the seeds whose plans have some features run until one violates its invariant. The
 //! same seed must pass without the bug. The search begins with the seed that caught the bug last
 //! time: if it has become long, enter the seed that is printed. The other bugs are caught by the
-//! models, and by the tests next to their code.
+//! models, and by the tests next to their code. `STARLING_MUTANTS=a,b` chooses some by name.
 
 use std::sync::Mutex;
 use std::thread;
@@ -12,10 +12,13 @@ use simulator::exactly_once::{self, RetryOptions};
 use simulator::invariants;
 use simulator::sim::{self, Feature, Plan};
 
-/// Defines [`SEARCHES`] from one line for each: the bug, the invariant that must catch it, the first
-/// seed, the features that it needs, and after `-` those that would hide it.
+/// Defines [`SEARCHES`] from one line for each: the bug, the invariant that must catch it, the
+/// first seed, the features that it needs, and after `-` those that would hide it.
 macro_rules! searches {
-    ($($krate:ident($bug:ident) $invariant:ident $first:literal [$($with:ident)* $(-$without:ident)*],)*) => {
+    ($(
+        $krate:ident($bug:ident) $invariant:ident $first:literal
+        [$($with:ident)* $(-$without:ident)*],
+    )*) => {
         const SEARCHES: &[Search] = &[$(Search {
             bug: Bug::$krate($krate::$bug),
             invariant: stringify!($invariant),
@@ -29,61 +32,61 @@ macro_rules! searches {
 searches! {
     Node(ActorReused) naming 0 [ProcessCrashes],
     Node(ActorReused) contiguity 0 [ProcessCrashes],
-    Node(BatchPulledInParts) spans 0 [Batches SmallMessages Loss],
-    Node(JoinChooses) causality 0 [OtherKinds Maps HotKeys],
-    Node(ClearForgotten) causality 0 [Clears Loss HotKeys],
-    Node(RepairOverwrites) causality 0 [Loss],
-    Node(OwnDotAsVector) causality 0 [],
-    Node(ClockNewerThanRow) contexts 0 [HotKeys Loss],
-    Node(DistantAckCountsLocally) quorums 0 [Regions],
-    Node(RelayAcksForOthers) quorums 0 [Regions],
-    Node(EachSkipsUnreachableRegion) quorums 0 [Regions Isolation],
-    Node(CatchingUpCounts) quorum_reads 0 [Wipes LongPatience LongCuts],
-    Node(QuorumOfUnion) quorum_reads 0 [RingChanges Loss HotKeys],
-    Node(RemovalIgnoresOwners) removals 0 [Loss HotKeys BlindWrites -Wipes -OldDisks -MachineCrashes],
-    Node(DeleteCoversOnlyRowsHere) removals 0 [Loss HotKeys -BlindWrites -Wipes -OldDisks -MachineCrashes],
-    Node(StateAfterBatch) returned_states 0 [SlowDisks HotKeys -Loss -SlowLinks],
-    Node(AnsweredUnconfirmed) monotonic_reads 0 [MonotonicReads HotKeys Loss],
-    Node(SessionUnchecked) sessions 0 [Sessions],
-    Node(SessionLostAfterLocalOwners) sessions 0 [Sessions Regions Isolation],
-    Node(AckBeforeWrite) durability 0 [MachineCrashes],
-    Node(TrimmedBeforeDurable) trimming 0 [MachineCrashes],
-    Node(TrimIgnoresDistantOwners) trimming 0 [Regions],
-    Node(HintDroppedEarly) hints 0 [SloppyWrites],
-    Node(HintForOneOwner) hints 0 [SloppyWrites],
-    Node(HintUnderNewDot) naming 0 [SloppyWrites],
-    Node(DeadlineIgnored) deadlines 0 [SlowDisks],
+    Node(BatchPulledInParts) spans 37 [Batches SmallMessages Loss],
+    Node(JoinChooses) causality 214 [OtherKinds Maps HotKeys],
+    Node(ClearForgotten) causality 195 [Clears Loss HotKeys],
+    Node(RepairOverwrites) causality 5 [Loss],
+    Node(OwnDotAsVector) causality 2 [],
+    Node(ClockNewerThanRow) contexts 161 [HotKeys Loss],
+    Node(DistantAckCountsLocally) quorums 1 [Regions],
+    Node(RelayAcksForOthers) quorums 1 [Regions],
+    Node(EachSkipsUnreachableRegion) quorums 1 [Regions Isolation],
+    Node(CatchingUpCounts) quorum_reads 2615 [Wipes LongPatience LongCuts],
+    Node(QuorumOfUnion) quorum_reads 509 [RingChanges Loss HotKeys],
+    Node(RemovalIgnoresOwners) removals 2483 [Loss HotKeys BlindWrites -Wipes -OldDisks],
+    Node(DeleteCoversOnlyRowsHere) removals 765 [Loss HotKeys -BlindWrites -Wipes -OldDisks],
+    Node(StateAfterBatch) returned_states 549 [SlowDisks HotKeys -Loss -SlowLinks],
+    Node(AnsweredUnconfirmed) monotonic_reads 727 [MonotonicReads HotKeys Loss],
+    Node(SessionUnchecked) sessions 47 [Sessions],
+    Node(SessionLostAfterLocalOwners) sessions 1038 [Sessions Regions Isolation],
+    Node(AckBeforeWrite) durability 8 [MachineCrashes],
+    Node(TrimmedBeforeDurable) trimming 90 [MachineCrashes],
+    Node(TrimIgnoresDistantOwners) trimming 11 [Regions],
+    Node(HintDroppedEarly) hints 9 [SloppyWrites],
+    Node(HintForOneOwner) hints 9 [SloppyWrites],
+    Node(HintUnderNewDot) naming 9 [SloppyWrites],
+    Node(DeadlineIgnored) deadlines 8 [SlowDisks],
     Node(BareContainer) causality 0 [Loss],
-    Node(LeftOutTakenForEmpty) quorum_reads 0 [SmallMessages],
-    Node(QuarantineSkipped) convergence 0 [FlippedBits],
-    Node(RestoredUnchecked) convergence 0 [Scrubs],
-    Node(GapsAwaitedForEver) convergence 0 [Wipes Loss HotKeys],
-    Node(MarkKept) marks 0 [Maps],
-    Node(AliasForgotten) aliases 0 [Loss HotKeys -Wipes -OldDisks -MachineCrashes],
+    Node(LeftOutTakenForEmpty) quorum_reads 16 [SmallMessages],
+    Node(QuarantineSkipped) convergence 22 [FlippedBits],
+    Node(RestoredUnchecked) convergence 1 [Scrubs],
+    Node(GapsAwaitedForEver) convergence 161 [Wipes Loss HotKeys],
+    Node(MarkKept) marks 4 [Maps],
+    Node(AliasForgotten) aliases 222 [Loss HotKeys -Wipes -OldDisks -MachineCrashes],
     Node(NoRecord) retries 0 [Loss],
-    Node(RecordOutsideBatch) retries 0 [Loss ProcessCrashes],
-    Node(BelowQuorumCalledNotApplied) outcomes 0 [Loss],
-    Node(DuplicateKept) counters 0 [Loss],
-    Node(CancelledTwice) counters 0 [Loss],
-    Node(AddedSpendableAtOnce) stock 0 [BoundedCounters Loss HotKeys],
-    Node(ExpiredShown) expiry 0 [Expiry],
-    Node(ReplyBeforePersist) agreed_state 0 [Commands],
-    Node(CreatedWithoutBallot) buckets 0 [Commands Isolation -Wipes -OldDisks -ForeignNodes],
-    Node(ChangedWithoutBallot) buckets 0 [Commands],
-    Node(DeletionCountsNodes) drops 0 [Drops Isolation SloppyWrites -Wipes -OldDisks -ForeignNodes],
+    Node(RecordOutsideBatch) retries 6 [Loss ProcessCrashes],
+    Node(BelowQuorumCalledNotApplied) outcomes 1 [Loss],
+    Node(DuplicateKept) counters 2 [Loss],
+    Node(CancelledTwice) counters 2 [Loss],
+    Node(AddedSpendableAtOnce) stock 1924 [BoundedCounters Loss HotKeys],
+    Node(ExpiredShown) expiry 128 [Expiry],
+    Node(ReplyBeforePersist) agreed_state 1 [Commands],
+    Node(CreatedWithoutBallot) buckets 86 [Commands Isolation -Wipes -OldDisks -ForeignNodes],
+    Node(ChangedWithoutBallot) buckets 26 [Commands],
+    Node(DeletionCountsNodes) drops 242 [Drops Isolation HotKeys SloppyWrites -Wipes],
     Node(RevokedGrantReturns) access 0 [AccessRules],
-    Node(ForeignNodeAdmitted) formings 0 [ForeignNodes],
-    Node(StrongRetryApplied) strong_keys 0 [StrongKeys Loss],
-    Client(LeaseCountedFromAnswer) leases 0 [Leases SlowLinks],
-    Client(ResetBeforeSave) watches 0 [Watchers LongCuts],
-    Node(ClocksNotDemanded) backups 0 [Backups Isolation],
-    Node(CounterAddedNotSet) backups 0 [Restores],
-    Node(LeaseNeverExpires) progress 0 [Leases LastingFaults],
-    Node(ExistingBucketNeedsMajority) progress 0 [LastingFaults],
-    Node(NewBucketCatchesUp) progress 0 [LastingFaults],
-    Node(StatusIgnoresVotes) status 0 [StrongKeys LastingFaults],
-    Ring(NewestOwnersOnly) convergence 0 [RingChanges],
-    Ring(ForgottenWhileRead) convergence 0 [RingChanges],
+    Node(ForeignNodeAdmitted) formings 30 [ForeignNodes],
+    Node(StrongRetryApplied) strong_keys 3 [StrongKeys Loss],
+    Client(LeaseCountedFromAnswer) leases 14 [Leases SlowLinks],
+    Client(ResetBeforeSave) watches 2885 [Watchers LongCuts -ShortJournals -Regions -Expiry],
+    Node(ClocksNotDemanded) backups 78 [Backups Isolation],
+    Node(CounterAddedNotSet) backups 6 [Restores],
+    Node(LeaseNeverExpires) progress 47 [Leases LastingFaults],
+    Node(ExistingBucketNeedsMajority) progress 7 [LastingFaults],
+    Node(NewBucketCatchesUp) progress 22 [LastingFaults],
+    Node(StatusIgnoresVotes) status 110 [StrongKeys LastingFaults],
+    Ring(NewestOwnersOnly) convergence 44 [RingChanges],
+    Ring(ForgottenWhileRead) durability 327 [RingChanges],
     Ring(UninvolvedIgnored) convergence 0 [RingChanges],
 }
 
@@ -178,9 +181,8 @@ impl Search {
         let plans = (self.first..).map(Plan::of);
         let plans = plans.filter(|plan| self.with.iter().all(|&it| plan.has(it)));
         let plans = plans.filter(|plan| !self.without.iter().any(|&it| plan.has(it)));
-        let within = simulator::environment::number("WITHIN").unwrap_or(1000) as usize;
         let mut runs = plans
-            .take(within)
+            .take(MOST_RUNS)
             .map(|plan| sim::run(plan.focused_on(self.invariant), false))
             .enumerate();
         let caught = self
@@ -215,3 +217,6 @@ impl Bug {
         done
     }
 }
+
+/// A bug that so many runs miss counts as not caught.
+const MOST_RUNS: usize = 600;
