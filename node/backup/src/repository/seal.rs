@@ -107,12 +107,15 @@ pub(super) fn open(
             ));
         }
     };
-    let (&size, compressed) = body.split_first_chunk().ok_or_else(damaged)?;
-    let size = usize::try_from(u32::from_le_bytes(size))
-        .ok()
-        .filter(|&it| it <= MAX_BYTES);
-    let plain = lz4_flex::block::decompress(compressed, size.ok_or_else(damaged)?);
-    plain.ok().ok_or_else(damaged)
+    decompress(body).ok_or_else(damaged)
+}
+
+pub(crate) fn decompress(body: &[u8]) -> Option<Vec<u8>> {
+    let (&size, compressed) = body.split_first_chunk()?;
+    let size = usize::try_from(u32::from_le_bytes(size)).ok()?;
+    // That much is allocated at once, and a byte of LZ4 stands for at most 255.
+    let is_possible = size <= MAX_BYTES.min(compressed.len().saturating_mul(255));
+    is_possible.then(|| lz4_flex::block::decompress(compressed, size).ok())?
 }
 
 fn decrypt(name: &str, salted: &[u8], key: &EncryptionKey) -> Option<Vec<u8>> {
