@@ -16,6 +16,8 @@
 mod clock;
 mod create;
 mod error;
+#[cfg(any(test, feature = "fuzz"))]
+pub mod fuzz;
 mod layers;
 mod prune;
 mod repository;

@@ -22,6 +22,8 @@ pub use location::{Credentials, Location};
 pub use manifest::{BackupId, Manifest};
 pub(crate) use manifest::{Chunk, Layer, Partition};
 pub use seal::EncryptionKey;
+#[cfg(any(test, feature = "fuzz"))]
+pub(crate) use seal::decompress;
 
 /// An open repository.
 #[derive(Debug)]
@@ -90,7 +92,7 @@ impl Repository {
         })
     }
 
-    #[cfg(test)]
+    #[cfg(any(test, feature = "fuzz"))]
     pub(crate) fn in_memory() -> Self {
         let objects = Box::new(object_store::memory::InMemory::new());
         Self {
@@ -226,7 +228,7 @@ impl Repository {
         }
     }
 
-    async fn put(&self, name: &str, plain: &[u8]) -> Result<u64, Error> {
+    pub(crate) async fn put(&self, name: &str, plain: &[u8]) -> Result<u64, Error> {
         let object = seal::seal(name, plain, self.key.as_ref())?;
         let bytes = object.len() as u64;
         let put = self
