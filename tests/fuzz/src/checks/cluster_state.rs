@@ -21,7 +21,7 @@ use protocol::time::{Moment, Time};
 use ring::change::Progress;
 use ring::{Address, ClusterId, MemberName, NodeId, NodeRole, QBits, ReplicaCount, Zone};
 use wire::{
-    AccessChange, BucketPattern, CertifiedKey, Grant, KeyId, Kind, Quota, Request, Right,
+    AccessChange, BucketPattern, CertifiedKey, Grant, KeyId, Kind, Quota, Request, Response, Right,
     RingRequest, Role, RoleChange,
 };
 
@@ -172,11 +172,7 @@ pub(super) fn first_state(q_bits: u8) -> ClusterState {
     let mut state = ClusterState::from_plan(&plan(q_bits)).expect("the plan is valid");
     for (kind, name) in Kind::ALL {
         let properties = BucketProperties::new(kind, ReplicaCount::DEFAULT);
-        let stamp = BucketStamp {
-            wall_ms: 1,
-            node: HERE,
-        };
-        let created = state.buckets.create(name, properties, stamp);
+        let created = state.buckets.create(name, properties, STAMP);
         created.expect("the bucket is valid");
     }
     state
@@ -213,10 +209,10 @@ pub(super) fn access_changes() -> [AccessChange; 5] {
     ]
 }
 
-/// Gives a task of an operator to a node of a new cluster.
-pub(super) fn run_task(task: NodeTask) {
+/// Gives a task of an operator to a node of a new cluster. Returns the response, if there is one.
+pub(super) fn run_task(task: NodeTask) -> Option<Response> {
     let start = |node: &mut Control| node.handle_task(at(0), 1, &admin(), task);
-    run_node(CLUSTER, Some(stored_state()), start);
+    run_node(CLUSTER, Some(stored_state()), start)
 }
 
 pub(super) fn admin() -> Requester {
@@ -240,8 +236,13 @@ fn check_joins(state: &ClusterState) {
     }
 }
 
-/// Lets a node run and answer an operator. It must be able to read all that it stores.
-fn run_node(cluster: ClusterId, stored: Option<StoredState>, act: impl FnOnce(&mut Control)) {
+/// Lets a node run and answer an operator. It must be able to read all that it stores. Returns
+/// the response for ticket 1.
+fn run_node(
+    cluster: ClusterId,
+    stored: Option<StoredState>,
+    act: impl FnOnce(&mut Control),
+) -> Option<Response> {
     let setup = ControlSetup {
         here: hello(cluster, HERE),
         member: member(HERE.0),
@@ -250,9 +251,7 @@ fn run_node(cluster: ClusterId, stored: Option<StoredState>, act: impl FnOnce(&m
         last_stamp: Hlc::at(1),
         seed: 1,
     };
-    let Ok(mut node) = Control::new(at(0), setup) else {
-        return;
-    };
+    let (mut node, mut answer) = (Control::new(at(0), setup).ok()?, None);
     act(&mut node);
     let weight = RoleChange::Weight {
         node: 2,
@@ -278,6 +277,10 @@ fn run_node(cluster: ClusterId, stored: Option<StoredState>, act: impl FnOnce(&m
                     StoredState::decode(&bytes).expect("a node can read what it has stored");
                     node.handle_written(now, number, true);
                 }
+                Effect::Respond {
+                    ticket: 1,
+                    response,
+                } => answer = Some(response),
                 _ => {}
             }
         }
@@ -286,6 +289,7 @@ fn run_node(cluster: ClusterId, stored: Option<StoredState>, act: impl FnOnce(&m
     wire::encode(&Request::Topology, &mut request).expect("a request can be encoded");
     let topology = api.accept(at(3), &admin(), &request);
     assert!(matches!(topology, Accepted::Reply(_)));
+    answer
 }
 
 fn stored_state() -> StoredState {
@@ -334,6 +338,10 @@ fn at(seconds: u64) -> Moment {
 
 pub(super) const SECRET: [u8; 16] = [9; 16];
 pub(super) const HERE: NodeId = NodeId(1);
+pub(super) const STAMP: BucketStamp = BucketStamp {
+    wall_ms: 1,
+    node: HERE,
+};
 const PEER: NodeId = NodeId(2);
 const CLUSTER: ClusterId = ClusterId(7);
 const SOME_BITS: u8 = 2;

@@ -214,7 +214,7 @@ impl StepCluster {
             match effect {
                 Effect::Repairs { .. } => {}
                 Effect::Submit(input) => {
-                    for output in self.handle(at, input) {
+                    for output in self.submit(at, input) {
                         self.node_mut(at).coordinator.handle_output(now, output);
                     }
                 }
@@ -236,6 +236,27 @@ impl StepCluster {
             }
         }
         panic!("the coordinator never answers the operation")
+    }
+
+    /// Returns the outputs for an input. Time passes while a poll or a strong command waits.
+    fn submit(&mut self, at: NodeId, input: Input) -> Vec<Output> {
+        let (Input::Poll { ticket, .. } | Input::Strong { ticket, .. }) = input else {
+            return self.handle(at, input);
+        };
+        let mut outputs = self.handle(at, input);
+        for doubled in 0..20 {
+            let polled = self
+                .polled(ticket)
+                .map(|result| Output::Polled { ticket, result });
+            let decided = self.strong.answers.remove(&ticket);
+            let decided = decided.map(|result| Output::Decided { ticket, result });
+            if let Some(answer) = polled.or(decided) {
+                outputs.push(answer);
+                break;
+            }
+            self.advance_in_steps(1, 10 << doubled);
+        }
+        outputs
     }
 
     /// Returns the prefix of a key in a bucket of values.

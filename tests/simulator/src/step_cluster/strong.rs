@@ -21,7 +21,7 @@ type Decided = Result<StrongResponse, StrongFailure>;
 #[derive(Debug, Default)]
 pub(super) struct Strong {
     pub(super) scope: StrongScope,
-    answers: BTreeMap<u64, Decided>,
+    pub(super) answers: BTreeMap<u64, Decided>,
     /// The node whose requests for votes stay on their way, and those requests.
     delayed: Option<(NodeId, Vec<Output>)>,
 }

@@ -1,19 +1,23 @@
 //! Messages between clients and nodes. The input is one message. A request goes through the API to
 //! a small cluster with some data, and its response comes back.
 
+mod seeds;
+
 use bytes::BytesMut;
 use serde::Serialize;
 
-use super::cluster_state::{HERE, access_changes, admin, first_state, run_task};
+use super::cluster_state::{HERE, STAMP, admin, first_state, run_task};
 use protocol::access::Requester;
 use protocol::api::{Accepted, ClientApi, ServingState, encode_response};
+use protocol::cluster::BucketProperties;
+use protocol::replica::ReplicaConfig;
 use ring::ReplicaCount;
+pub use seeds::seeds;
 use simulator::step_cluster::StepCluster;
 use wire::{
-    AcceptedHarm, AccessRequest, BucketChange, BucketSetting, ContentsRequest, CreateBucket, Edit,
-    InspectRequest, Key, KeysRequest, Kind, Mutation, OperationId, Page, Part, ReadRequest,
-    Request, Response, Right, RingRequest, RoleChange, ScanRequest, SessionRequest, SessionWork,
-    Siblings, WriteItem, WriteRequest, decode, decode_response,
+    ContentsRequest, Edit, Key, KeysRequest, Kind, Mutation, OperationId, Page, Part, ReadRequest,
+    Request, Response, ScanRequest, SessionRequest, SessionWork, WriteItem, WriteRequest, decode,
+    decode_response,
 };
 
 /// A message survives its encoding. A request gets a response that a client can read, also when it
@@ -34,7 +38,7 @@ pub fn check(input: &[u8]) {
     match server.accept(input) {
         Accepted::Operation { .. } => {}
         Accepted::Reply(response) => return assert_readable(&response),
-        Accepted::Task(task) => return run_task(task),
+        Accepted::Task(task) => return run_task(task).iter().for_each(assert_readable),
     }
     // Filling every bucket would take most of the time.
     let is_named = |name: &str| input.windows(name.len()).any(|at| at == name.as_bytes());
@@ -56,50 +60,6 @@ pub fn check(input: &[u8]) {
     );
 }
 
-/// Returns requests of every sort, and the responses to them.
-pub fn seeds() -> Vec<Vec<u8>> {
-    let mut requests = requests_about_the_cluster();
-    for (kind, _) in Kind::ALL {
-        requests.extend([
-            Request::Write(write(kind, 2)),
-            Request::Read(read(kind, Part::Whole)),
-        ]);
-    }
-    for kind in [Kind::Set, Kind::List, Kind::Map] {
-        let parts = [
-            Part::Element(b"v".to_vec().into()),
-            Part::Page(page()),
-            Part::Count(page()),
-            Part::Estimate,
-        ];
-        requests.extend(parts.map(|part| Request::Read(read(kind, part))));
-        let (bucket, key) = (kind.name().to_owned(), Key::from(KEY));
-        requests.extend([
-            Request::Contents(contents(kind)),
-            Request::Keys(keys(kind)),
-            Request::Scan(scan(kind)),
-            Request::Inspect(InspectRequest {
-                bucket,
-                key,
-                timeout_ms: TIMEOUT_MS,
-            }),
-            in_session(Vec::new(), SessionWork::Write(write(kind, 3))),
-        ]);
-    }
-    for mutation in [
-        Mutation::Delete,
-        Mutation::Remove(vec![b"v".to_vec().into()]),
-    ] {
-        let mut removal = write(Kind::Set, 4);
-        removal.items[0].edits = vec![Edit::of_key(Kind::Set, mutation)];
-        requests.push(Request::Write(removal));
-    }
-    let mut server = Server::new();
-    let responses = requests.iter().filter_map(|request| server.ask(request));
-    let responses = responses.map(|response| encoded(&response));
-    requests.iter().map(encoded).chain(responses).collect()
-}
-
 /// The API of one node, and the cluster behind it.
 pub(super) struct Server {
     api: ClientApi,
@@ -108,14 +68,16 @@ pub(super) struct Server {
 
 impl Server {
     pub(super) fn new() -> Self {
-        let state = first_state(0);
+        let mut state = first_state(0);
+        let strong = BucketProperties::strong(ReplicaCount::DEFAULT);
+        let created = state.buckets.create(STRONG, strong, STAMP);
+        created.expect("the bucket is valid");
         let mut api = ClientApi::new(HERE);
         api.set_cluster(&state);
         api.set_state(ServingState::Serving);
         let ring = state.ring.expect("the cluster has a ring");
         let ring = ring.ring(state.cluster, ring.newest().id());
-        let mut cluster = StepCluster::on_ring(3, ring, vec![ReplicaCount::DEFAULT]);
-        cluster.advance(1);
+        let cluster = StepCluster::with_strong_keys(3, ring, ReplicaConfig::default());
         Self { api, cluster }
     }
 
@@ -127,14 +89,14 @@ impl Server {
         self.answer(&encoded(request))
     }
 
-    /// Returns the response, or `None` if the request is for the control machine.
+    /// Returns the response, unless it needs other nodes' control machines or the runtime.
     fn answer(&mut self, request: &[u8]) -> Option<Response> {
         let response = match self.accept(request) {
             Accepted::Operation { operation, format } => self
                 .api
                 .respond(&format, self.cluster.operate(HERE, 1, operation)),
             Accepted::Reply(response) => response,
-            Accepted::Task(_) => return None,
+            Accepted::Task(task) => run_task(task)?,
         };
         assert_readable(&response);
         Some(response)
@@ -278,52 +240,6 @@ pub(super) fn in_session(seen: Vec<Vec<u8>>, work: SessionWork) -> Request {
     Request::InSession(Box::new(SessionRequest { seen, work }))
 }
 
-fn requests_about_the_cluster() -> Vec<Request> {
-    let join = RoleChange::Join {
-        node: 4,
-        weight: Some(100),
-        zone: Some("z".to_owned()),
-    };
-    let harm = AcceptedHarm {
-        data_loss: false,
-        fewer_copies: true,
-    };
-    let check = AccessRequest::Check {
-        client: "app".to_owned(),
-        right: Right::Read,
-        bucket: "set".to_owned(),
-    };
-    let mut requests = vec![
-        Request::Access(AccessRequest::List),
-        Request::Access(check),
-        Request::FinishUpgrade,
-        Request::Topology,
-        Request::Status,
-        Request::MemberInfo { node: 2 },
-        Request::Vnodes { scrub: true },
-        Request::Drain(true),
-        Request::Ring(RingRequest::Stage(vec![join])),
-        Request::Ring(RingRequest::ApplyAccepting(harm)),
-        Request::CreateBucket(CreateBucket {
-            name: "new".to_owned(),
-            kind: Kind::Value,
-            n: 3,
-            siblings: Siblings::default(),
-            sloppy: false,
-            settings: vec![BucketSetting::W(Some(1))],
-        }),
-        Request::ChangeBucket {
-            name: "new".to_owned(),
-            change: BucketChange::Set(vec![BucketSetting::Ttl(None)]),
-        },
-    ];
-    requests.extend(
-        access_changes()
-            .map(AccessRequest::Change)
-            .map(Request::Access),
-    );
-    requests
-}
-
 pub(super) const KEY: &str = "k";
+const STRONG: &str = "strong";
 const TIMEOUT_MS: u32 = 1_000;
