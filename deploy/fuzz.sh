@@ -14,6 +14,8 @@ work=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}/fuzz")
 binaries=$work/$(rustc --print host-tuple)/release
 # An input that exceeds one of these is a finding.
 limits=(-timeout=10 -rss_limit_mb=2048 -malloc_limit_mb=256)
+# The main function of a Rust program does that, and a target has the one of libFuzzer.
+trap '' PIPE
 
 main() {
     local minutes=${1:?Usage: deploy/fuzz.sh MINUTES [TARGET...]} target summary status=0
@@ -41,13 +43,16 @@ main() {
 
 run() {
     local folder=$work/$1
-    mkdir -p "$folder/corpus" "$folder/failing"
+    mkdir -p "$folder/corpus" "$folder/failing" "$folder/temporary"
+    # libFuzzer ends a process without its destructors.
+    local -x TMPDIR=$folder/temporary
     # The seeds alone first: the long run would skip one that fails.
     STARLING_CORPUS=$folder/corpus "$binaries/$1" -runs=0 "${limits[@]}" \
         -artifact_prefix="$folder/failing/" "$folder/corpus" >"$folder/log" 2>&1 || true
     "$binaries/$1" -fork=1 -ignore_crashes=1 -ignore_timeouts=1 -ignore_ooms=1 \
         -max_total_time=$(($2 * 60)) -max_len=4096 "${limits[@]}" \
         -artifact_prefix="$folder/failing/" "$folder/corpus" >>"$folder/log" 2>&1 || true
+    rm -r "$TMPDIR"
 }
 
 # Prints each place of a failure once, with the shortest input that fails there.

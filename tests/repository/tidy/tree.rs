@@ -233,6 +233,7 @@ const CRATES: &[(&str, Names, Names)] = &[
             "store",
             "runtime",
             "backup",
+            "gateway",
         ],
         &["rocksdb"],
     ),

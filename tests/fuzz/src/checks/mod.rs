@@ -22,7 +22,9 @@ macro_rules! assert_every_variant {
 
 pub mod client_messages;
 pub mod cluster_state;
+pub mod disks;
 pub mod gossip;
+pub mod http;
 pub mod peer_messages;
 pub mod rows;
 pub mod tokens;

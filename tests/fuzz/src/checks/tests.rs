@@ -1,6 +1,6 @@
 //! Runs each check on its seeds, so that a target works whenever it is needed.
 
-use super::{client_messages, cluster_state, gossip, peer_messages, rows, tokens};
+use super::{client_messages, cluster_state, disks, gossip, http, peer_messages, rows, tokens};
 
 fn check_all(seeds: &[Vec<u8>], check: fn(&[u8])) {
     assert!(!seeds.is_empty());
@@ -35,4 +35,14 @@ fn the_seeds_of_client_messages_pass() {
 #[test]
 fn the_seeds_of_cluster_state_pass() {
     check_all(&cluster_state::seeds(), cluster_state::check);
+}
+
+#[test]
+fn the_seeds_of_disks_pass() {
+    check_all(&disks::seeds(), disks::check);
+}
+
+#[test]
+fn the_seeds_of_http_pass() {
+    check_all(&http::seeds(), http::check);
 }
