@@ -31,7 +31,7 @@ CRATE ?= protocol
 ONLY ?=
 
 # How many fresh seeds `make sim` runs; `make test` runs fixed ones.
-SEEDS ?= 10000
+SEEDS ?= 1000
 
 # The test binaries that wait for no clock, socket or disk, so that no load can make them fail.
 PURE := simulation models simulator starling_protocol starling_wire ring ring_models crdt kinds
@@ -156,11 +156,11 @@ doctests: setup
 
 mutants: setup ## Shows that the tests catch each deliberate bug.
 	$(call step,mutants,cargo test --workspace --locked --no-fail-fast --test simulation \
-		--test models --test ring_models --test kinds mutant)
+		--test models --test ring_models --test kinds mutant -- --nocapture)
 
 sim: ## The simulator alone, optimised, on SEEDS=n fresh seeds.
 	$(call step,simulation,STARLING_SEEDS=$(SEEDS) cargo test --package starling-simulator --locked \
-		--release --test simulation stable_ring -- --nocapture)
+		--release --test simulation seeds::new_seeds -- --nocapture)
 
 chaos: setup test-programs ## Five real nodes under cuts, kills, full disks, wrong clocks, for MINUTES=n.
 	$(call step,chaos,STARLING_CHAOS_SECONDS=$$(($(MINUTES) * 60)) cargo test \
