@@ -18,6 +18,9 @@ use ring::{BucketId, NodeId};
 use simulator::step_cluster::{StepCluster, increment};
 use wire::{LeaseAction, Precondition, StrongAction};
 
+/// A table, a key and its value.
+type Entry = (Table, Vec<u8>, Vec<u8>);
+
 /// A node starts with that entry and is used. No node panics or hangs because of it.
 pub fn check(input: &[u8]) {
     let Some((&which, value)) = input.split_first() else {
@@ -47,7 +50,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     assert!(has_key(&summary_key(cluster.vnode())) && has_key(b"journal"));
     let vnode = cluster.replica(node).vnode(cluster.vnode());
     assert!(vnode.is_some_and(|it| it.clock().dots().archive().is_some()));
-    let seed = |(which, (_, key, stored)): (u8, &(Table, Vec<u8>, Vec<u8>))| {
+    let seed = |(which, (_, key, stored)): (u8, &Entry)| {
         let row = decode_row(key, stored).unwrap_or_default();
         let body = row.versions().values().next().map(|it| &it.body[..]);
         [&[which], body.unwrap_or(stored)].concat()
@@ -104,7 +107,7 @@ fn use_everything(cluster: &mut StepCluster, node: NodeId, sequence: u64) {
     cluster.send_strong(node, "lock", sequence + 2, acquire);
 }
 
-fn entries(cluster: &StepCluster, node: NodeId) -> Vec<(Table, Vec<u8>, Vec<u8>)> {
+fn entries(cluster: &StepCluster, node: NodeId) -> Vec<Entry> {
     let mut entries = Vec::new();
     for table in Table::ALL {
         let mut add = |key: &[u8], stored: &[u8]| {

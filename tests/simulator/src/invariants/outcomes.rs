@@ -24,7 +24,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
             vnode, is_dropped, ..
         } = ledger.subjects[operation.subject];
         // A write that was deleted with its bucket is reported as not applied too.
-        for dot in ledger.dots_of(index).into_iter().filter(|_| !is_dropped) {
+        for dot in ledger.dots_of(index).filter(|_| !is_dropped) {
             let mut vnodes = nodes
                 .iter()
                 .filter_map(|resting| resting.replica.vnode(vnode));

@@ -291,7 +291,7 @@ impl Simulation {
         if let Some(generation) = generation.filter(|_| run.is_last) {
             let partitions = self.backups.saved.partitions.values();
             let copy = partitions.filter_map(|it| it.strong.get(&generation));
-            let (copy, expected) = (&copy.cloned().flatten().collect(), &self.strong.values);
+            let (copy, expected) = (&copy.flat_map(Clone::clone).collect(), &self.strong.values);
             self.ledger
                 .check(&Observation::StrongKeysBackedUp { copy, expected });
         }

@@ -1,6 +1,7 @@
 //! Heals all faults, and waits until the cluster has converged.
 
 use super::features::Feature;
+use super::node::wall_ms;
 use super::open_faults::OpenFault;
 use super::queue::{Instant, MS, SECOND};
 use super::simulation::{RunPhase, Simulation};
@@ -25,10 +26,22 @@ impl Simulation {
         if let Some(wire) = &mut self.wire {
             wire.heal();
         }
+        let ahead = self.time_to_skip();
         for node in &mut self.nodes {
             node.engine.heal();
-            (node.wall_ahead, node.is_held_down) = (0, false);
+            (node.wall_ahead, node.is_held_down) = (ahead, false);
         }
+    }
+
+    /// Returns how many milliseconds all wall clocks must skip for every value to expire soon. What
+    /// was written while most of them were hours ahead lives that much longer.
+    fn time_to_skip(&self) -> i64 {
+        let expiries = self.ledger.entries().iter().filter_map(|it| it.expires_ms);
+        let last = expiries
+            .max()
+            .filter(|_| self.plan.has(Feature::WrongClocks));
+        let soon = wall_ms(self.queue.now() + LAST_EXPIRY / 2);
+        last.map_or(0, |it| it.saturating_sub(soon).cast_signed())
     }
 
     /// Waits until replicas are equal and dotlogs are trimmed, and then checks all invariants.
