@@ -116,7 +116,11 @@ impl Simulation {
 
     /// Returns the nodes that reads of a key ask, as some node sees it.
     pub(crate) fn readable_owners(&mut self, vnode: VnodeId) -> Vec<usize> {
-        let node = self.random.usize(..self.rings.len());
+        let mut node = self.random.usize(..self.rings.len());
+        // A client does not keep the map of a removed node for ever.
+        if !self.has_faults() && self.is_removed(node) {
+            node = (node + 1) % self.rings.len();
+        }
         let owners = self.rings[node].ring.owners(vnode.n, vnode.partition);
         let owners = owners.iter().flat_map(|list| list.iter());
         owners.map(|owner| self.index_of(owner)).collect()
