@@ -55,6 +55,10 @@ impl Simulation {
         } else {
             TIMEOUT
         };
+        // A new region copies its journals two events at a time, over long links.
+        if has(Feature::SmallMessages) && has(Feature::Regions) && has(Feature::RingChanges) {
+            timeout += 4 * TIMEOUT;
+        }
         let (mut to_lose, mut lost) = (has(Feature::Scrubs), 0);
         while self.queue.now() < healed_at + timeout {
             let next = self.queue.now() + SECOND;

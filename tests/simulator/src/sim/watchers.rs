@@ -254,12 +254,12 @@ impl Simulation {
         let it = &mut self.watchers[watcher];
         it.ever_shown.join(&shown.clock);
         let is_last = self.phase == RunPhase::Converged;
-        // Until the end, some versions have expired whose removals are still to come.
-        let is_comparable = is_last || !self.plan.has(Feature::Expiry);
-        let states = shown
-            .states
-            .filter(|_| is_comparable && it.follower.is_caught_up());
+        let states = shown.states.filter(|_| it.follower.is_caught_up());
         it.is_done = is_last && states.is_some() && it.candidates.is_empty();
+        // Until the end, some versions have expired whose removals are still to come. And while
+        // most clocks were ahead, a version may have been hidden that has yet to expire.
+        let has_all_expiries = is_last && !self.plan.has_wrong_clocks();
+        let states = states.filter(|_| has_all_expiries || !self.plan.has(Feature::Expiry));
         // One that has resumed from an older cursor may keep a write that has lost all its copies.
         let mut states = states.filter(|_| it.ever_shown == shown.clock);
         if let Some(states) = &mut states {
