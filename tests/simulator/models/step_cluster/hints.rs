@@ -12,6 +12,16 @@ use protocol::vnode::Action;
 use simulator::step_cluster::{StepCluster, command, dots_of, increment, put};
 
 #[test]
+fn a_write_for_a_vnode_without_owners_is_refused_so_that_it_is_retried() {
+    let mut cluster = five(HintConfig::default());
+    let [first, .., stand_in] = cluster.nodes::<5>();
+    let mut changes = cluster.write(first, 1, Action::Put(Bytes::from_static(b"v")));
+    changes.vnode.partition = ring::PartitionId(9_999);
+    let reply = cluster.ask(first, stand_in, PeerRequest::Keep(Kept::Changes(changes)));
+    assert_eq!(reply, Some(PeerReply::Refused(Refusal::NotOwner)));
+}
+
+#[test]
 fn a_hint_is_delivered_with_its_dot_and_dropped_when_all_owners_hold_it_durably() {
     let mut cluster = five(HintConfig::default());
     let [first, second, third, stand_in, _] = cluster.nodes();

@@ -247,7 +247,8 @@ impl StandIn<'_> {
             return Err(refusal);
         }
         if self.vnodes.other_owners(id).is_empty() {
-            return Err(Refusal::Malformed);
+            // All of them were removed, and the next layout has yet to name new ones.
+            return Err(Refusal::NotOwner);
         }
         if !self.config.takes_growth() {
             return Err(Refusal::DiskFull);
