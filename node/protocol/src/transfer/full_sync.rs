@@ -117,14 +117,21 @@ impl FullSync {
             && let Some(view) = owners.peer(heard)
         {
             progress.resume(heard, view);
-            progress.give_up_if_stuck(owners.peers().map(|(owner, _)| owner));
         }
+        self.give_up_if_stuck(owners);
     }
 
     /// Does not wait any longer for an unreachable owner to continue with an interrupted full sync.
     pub(crate) fn resume_without(&mut self, unreachable: NodeId, owners: &Owners) {
         if let Some(progress) = &mut self.progress {
             progress.rule_out(unreachable);
+        }
+        self.give_up_if_stuck(owners);
+    }
+
+    /// Gives an interrupted full sync up if no owner is left that could continue with it.
+    pub(crate) fn give_up_if_stuck(&mut self, owners: &Owners) {
+        if let Some(progress) = self.progress.as_mut().filter(|_| owners.are_known()) {
             progress.give_up_if_stuck(owners.peers().map(|(owner, _)| owner));
         }
     }

@@ -34,6 +34,7 @@ impl Vnode {
             self.counters.first_clocks.cover(node);
         }
         self.owners.set_peers(&others);
+        self.full_sync.give_up_if_stuck(&self.owners);
     }
 
     /// Sets which nodes are in other regions, after the owners.

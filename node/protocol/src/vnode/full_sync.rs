@@ -37,6 +37,7 @@ impl Vnode {
     /// Interrupts a full sync: its source does not answer, or has sent a page that does not fit.
     pub fn interrupt_sync(&mut self) {
         self.full_sync.interrupt();
+        self.full_sync.give_up_if_stuck(&self.owners);
     }
 
     /// Will the full sync under way bring an event that is not here? Then the event must not come

@@ -120,6 +120,22 @@ fn an_event_that_a_sync_brings_again_still_leaves_the_log() {
 }
 
 #[test]
+fn a_full_sync_is_given_up_when_no_other_owner_is_left() {
+    for is_interrupted_first in [true, false] {
+        let ([_, mut owner, _], _) = first_page();
+        if is_interrupted_first {
+            owner.vnode.interrupt_sync();
+        }
+        owner.vnode.set_owners([]);
+        if !is_interrupted_first {
+            owner.vnode.interrupt_sync();
+        }
+        owner.add_contexts();
+        assert!(!owner.vnode.full_sync.is_under_way());
+    }
+}
+
+#[test]
 fn a_full_sync_begins_again_if_an_event_has_come_by_another_way_since() {
     let (mut owners, _) = first_page();
     let old = Dot::new(owners[0].vnode.actor(), 2);
