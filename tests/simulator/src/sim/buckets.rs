@@ -14,7 +14,7 @@ use super::restores::copy_of;
 use super::simulation::{CLUSTER, SimEvent, Simulation};
 use super::{bits, leases, probes, strong_clients};
 use protocol::cluster::{BucketProperties, BucketRecord, ClusterState};
-use protocol::keys::{KeyPrefix, data_range};
+use protocol::keys::{KeyPrefix, RowKey, data_range};
 use protocol::storage::{Source, Table};
 use ring::{BucketId, ReplicaCount, Token, VnodeId};
 use wire::{AccessRequest, BucketChange, CreateBucket, Key, Kind, OperationId, Request};
@@ -137,7 +137,9 @@ impl Simulation {
             for vnode in process.replica.vnodes().filter(|_| !dropped.is_empty()) {
                 let (from, to) = data_range(vnode.id(), bits());
                 let scanned = here.engine.scan(Table::Data, &from, &to, &mut |key, _| {
-                    rows += usize::from(dropped.has_key(key));
+                    // A clear goes by its own rules, and stays if it waits for lost events.
+                    let is_clear = RowKey::decode(key).is_ok_and(|it| it.cleared().is_some());
+                    rows += usize::from(dropped.has_key(key) && !is_clear);
                     ControlFlow::Continue(())
                 });
                 scanned.map_err(|error| error.to_string())?;
