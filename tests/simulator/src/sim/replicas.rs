@@ -70,11 +70,13 @@ impl Replicas {
             read_ahead: Vec::new(),
         };
         self.asking.clear();
-        for (shard, inputs) in parts.into_iter().enumerate() {
-            if inputs.is_empty() {
-                continue;
-            }
-            let commit = self.shards[shard].handle_batch(now, inputs, source)?;
+        // Each shard has a committer of its own, and gets its inputs even if another one fails.
+        let parts = parts.into_iter().enumerate().filter(|it| !it.1.is_empty());
+        let commits: Vec<_> = parts
+            .map(|(shard, inputs)| (shard, self.shards[shard].handle_batch(now, inputs, source)))
+            .collect();
+        for (shard, commit) in commits {
+            let commit = commit?;
             for (table, keys) in commit.changes.removed() {
                 all.changes.delete_range(table, keys.clone());
             }
