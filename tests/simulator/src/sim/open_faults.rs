@@ -3,6 +3,7 @@
 
 use super::features::Feature;
 use super::simulation::Simulation;
+use protocol::quorum::majority;
 
 /// A fault that is not fixed yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -11,7 +12,8 @@ pub(crate) enum OpenFault {
     /// more than the retry window, a retry can count twice, and a tombstone stays too long.
     AgedByWallClocks,
     /// Two owners that cannot talk to each other depose each other as proposers, and each takeover
-    /// starts the time of every lease again.
+    /// starts the time of every lease again. So do owners in two regions, when only a bare
+    /// majority can be reached.
     ProposersDuel,
     /// Strong keys wait while a step of a ring change replaces half of their owners.
     VotesWaitForTransfers,
@@ -32,7 +34,8 @@ impl OpenFault {
             Self::ProposersDuel => nodes.clone().any(|between| {
                 let sides = nodes.clone().filter(|&it| run.can_talk(between, it));
                 let is_cut = |one| sides.clone().any(|other| !run.can_talk(one, other));
-                sides.clone().any(is_cut)
+                let is_bare = sides.clone().count() <= majority(nodes.len());
+                sides.clone().any(is_cut) || (plan.regions > 1 && is_bare)
             }),
             Self::LargeKeysNotRestored => plan.has(Feature::SmallMessages),
             Self::VotesWaitForTransfers => run.rings.iter().any(|it| it.ring.layouts().count() > 1),
