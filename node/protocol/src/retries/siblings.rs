@@ -9,7 +9,7 @@ use crate::keys::RowKey;
 use crate::mutants::mutant;
 use crdt::dots::DotSet;
 use crdt::kinds::rules::Duplicates;
-use crdt::{OpId, Row};
+use crdt::{Context, OpId, Row};
 
 /// A retry of an operation, as far as it decides what the retry overwrites.
 #[derive(Debug, Clone, Copy)]
@@ -40,13 +40,14 @@ impl Retry {
         })
     }
 
-    /// Returns what the retry must leave standing in a row.
+    /// Returns what the retry must leave standing in a row. That is nothing that its client has
+    /// `seen`, whatever the timestamps say.
     ///
     /// A version that expires leaves only what is newer than its first try: what is older must not
     /// reappear when it expires. The same holds where an older version may veto the new one, which
     /// would have no effect beside it; and there only if the row was changed over something that is
     /// not here.
-    pub(crate) fn siblings(&self, key: &RowKey, row: &Row) -> RetrySiblings {
+    pub(crate) fn siblings(&self, key: &RowKey, row: &Row, seen: &Context) -> RetrySiblings {
         mutant!(RetryCovers => return RetrySiblings::default());
         let rules = key.leaf().rules();
         let may_leave = !rules.vetoes || !row.context().is_empty();
@@ -58,7 +59,7 @@ impl Retry {
         for (&dot, version) in row.versions() {
             let is_newer = version.hlc.milliseconds() >= self.first_tried_ms;
             let is_other = dot != PENDING && version.op != Some(self.operation);
-            if is_other && (is_newer || !(rules.vetoes || self.expires)) {
+            if is_other && !seen.contains(dot) && (is_newer || !(rules.vetoes || self.expires)) {
                 bytes += version.body.len();
                 siblings.all.insert(dot);
                 if !is_newer {
@@ -123,16 +124,16 @@ mod tests {
     #[test]
     fn a_retry_leaves_what_others_wrote_and_not_its_first_try() {
         let row = row(&[FIRST_TRY_MS, FIRST_TRY_MS + 1, 1]);
-        let siblings = retry(false).siblings(&register(), &row);
+        let siblings = retry(false).siblings(&register(), &row, &Context::default());
         assert_eq!((siblings.all.len(), siblings.older.len()), (2, 1));
-        let siblings = retry(true).siblings(&register(), &row);
+        let siblings = retry(true).siblings(&register(), &row, &Context::default());
         assert_eq!((siblings.all.len(), siblings.older.len()), (1, 0));
     }
 
     #[test]
     fn a_retry_overwrites_all_where_too_much_would_stay() {
         let stamps = vec![FIRST_TRY_MS; 2 + usize::try_from(MAX_SIBLINGS).unwrap()];
-        let siblings = retry(false).siblings(&register(), &row(&stamps));
+        let siblings = retry(false).siblings(&register(), &row(&stamps), &Context::default());
         assert!(siblings.all.is_empty());
     }
 }

@@ -210,7 +210,7 @@ impl<'a> Planner<'a> {
             }
             Siblings::Latest => {
                 let all = versions_of(&current);
-                siblings = self.retry_siblings(key, &current);
+                siblings = self.retry_siblings(target, key, &current);
                 context.join(&Context::of(all.dots().difference(&siblings.all)));
             }
         }
@@ -270,7 +270,7 @@ impl<'a> Planner<'a> {
         let mut siblings = RetrySiblings::default();
         let mut context = self.widened(target, action, &row, context);
         if body.is_some() {
-            siblings = self.retry_siblings(key, &row);
+            siblings = self.retry_siblings(target, key, &row);
             context = Context::of(context.dots().difference(&siblings.all));
         } else if *update == Update::Remove && !target.is_blind() {
             context = target.context.clone();
@@ -294,9 +294,11 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns what the command must leave standing in a row because it is a retry.
-    fn retry_siblings(&self, key: &RowKey, row: &Row) -> RetrySiblings {
+    fn retry_siblings(&self, target: &Target, key: &RowKey, row: &Row) -> RetrySiblings {
         let retry = self.retry.as_ref();
-        retry.map_or_else(RetrySiblings::default, |retry| retry.siblings(key, row))
+        retry.map_or_else(RetrySiblings::default, |retry| {
+            retry.siblings(key, row, &target.context)
+        })
     }
 
     /// Notes in the plan of a row what a retry leaves standing there.

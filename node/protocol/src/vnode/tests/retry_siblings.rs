@@ -164,6 +164,19 @@ fn a_removal_after_a_retry_also_removes_its_siblings() {
     }
 }
 
+/// The older version could have the timestamp of a fast clock, and would then win.
+#[test]
+fn a_retry_overwrites_what_its_client_has_seen() {
+    for (put, _, row) in cases() {
+        let mut owner = Owner::new(NODES[0]);
+        let seen = write(&mut owner, 1, 0, put.clone());
+        let mut command = command(2, vec![edit(&[], put)]);
+        (command.age_ms, command.targets[0].context) = (100, seen.contexts[0].clone());
+        owner.run(&command).unwrap();
+        assert_eq!(count(&owner, &row), 1, "{row}");
+    }
+}
+
 /// An offer includes what it overwrites: a retry has nothing to leave standing.
 #[test]
 fn a_retried_offer_leaves_no_siblings() {
