@@ -100,6 +100,12 @@ impl Simulation {
     fn hand_over(&mut self, node: usize, vnode: VnodeId, ring: &Ring) {
         let now = self.queue.now();
         self.ledger.leave_vnode(node, vnode);
+        // An answer that is still due speaks of this copy, even if the node has a new one by then.
+        if let Some(process) = &mut self.nodes[node].process {
+            for (dots, _) in process.peer_writes.values_mut() {
+                dots.retain(|&dot| self.ledger.vnode_of(dot) != Some(vnode));
+            }
+        }
         let held = self.rings[node].leaving.remove(&vnode).unwrap_or_default();
         // The next change may have begun: its new owners hold nothing yet.
         let owners = ring.owners(vnode.n, vnode.partition);

@@ -34,7 +34,7 @@ impl Ledger {
         got.is_some_and(|&got| got > time)
     }
 
-    fn vnode_of(&self, dot: Dot) -> Option<VnodeId> {
+    pub(crate) fn vnode_of(&self, dot: Dot) -> Option<VnodeId> {
         vnode_of(&self.entry(dot)?.event.row)
     }
 
