@@ -63,10 +63,12 @@ impl Simulation {
         Some(record.storage_id())
     }
 
-    /// Returns whether a node that stays in the cluster knows a bucket.
+    /// Returns whether a node that stays in the cluster knows a bucket. Lost disks may bring a
+    /// dropped generation back, which does not count: nothing is promised about its keys.
     pub(crate) fn has_bucket(&self, name: &str) -> bool {
         let mut nodes = (0..self.nodes.len()).filter(|&node| !self.is_removed(node));
-        nodes.any(|node| self.generation_at(node, name).is_some())
+        let is_live = |generation| !self.ledger.dropped.contains(&generation);
+        nodes.any(|node| self.generation_at(node, name).is_some_and(is_live))
     }
 
     /// Returns a key in a generation that some node knows.
