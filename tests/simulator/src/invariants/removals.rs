@@ -9,6 +9,7 @@
 use super::quorum_reads::must_see;
 use super::{AnsweredRead, Observation};
 use crate::sim::ledger::{Acked, KeyChange, Ledger};
+use crate::sim::open_faults::OpenFault;
 use crdt::Dot;
 use crdt::kinds::Leaf;
 use crdt::kinds::rules::Update;
@@ -64,10 +65,13 @@ fn survivor<'a>(
         true => was_acknowledged(dot),
         false => change.context.contains(dot),
     };
+    let may_be_swept = OpenFault::SweepLeavesNoEvent.is_possible(&ledger.plan);
     let rows = read.done.rows.iter();
     let removed = rows.filter(|(key, _)| change.edits.iter().any(|edit| removes(edit, key)));
     removed
-        .flat_map(|(key, row)| row.versions().keys().map(move |&dot| (key, dot)))
+        .flat_map(|(key, row)| row.versions().iter().map(move |it| (key, it)))
+        .filter(|(_, (_, version))| !(may_be_swept && version.expires_ms.is_some()))
+        .map(|(key, (&dot, _))| (key, dot))
         .find(|&(_, dot)| is_meant(dot))
 }
 

@@ -2,6 +2,7 @@
 //! that it would fail, in the situations that it needs. A fix removes its line here.
 
 use super::features::Feature;
+use super::plan::Plan;
 use super::simulation::Simulation;
 use protocol::quorum::majority;
 
@@ -20,25 +21,37 @@ pub(crate) enum OpenFault {
     /// A key that does not fit into a message is restored without a context, so its values stay
     /// beside the saved ones, and some of its writes are refused.
     LargeKeysNotRestored,
+    /// The sweep removes an expired version without an event. A delete there does not find it, and
+    /// owners whose clocks are minutes behind still show it.
+    SweepLeavesNoEvent,
 }
 
 impl OpenFault {
-    /// Returns whether it may show now.
-    pub(crate) fn may_show(self, run: &Simulation) -> bool {
-        let (plan, nodes) = (&run.plan, 0..run.nodes.len());
+    /// Returns whether it may show at some time of a run.
+    pub(crate) fn is_possible(self, plan: &Plan) -> bool {
         match self {
             Self::AgedByWallClocks => {
                 let has_short_window = plan.has(Feature::ShortRetryWindow);
                 plan.has(Feature::WrongClocks) || (has_short_window && plan.has_wrong_clocks())
             }
+            Self::LargeKeysNotRestored => plan.has(Feature::SmallMessages),
+            Self::SweepLeavesNoEvent => plan.has_wrong_clocks(),
+            Self::ProposersDuel | Self::VotesWaitForTransfers => true,
+        }
+    }
+
+    /// Returns whether it may show now.
+    pub(crate) fn may_show(self, run: &Simulation) -> bool {
+        let (plan, nodes) = (&run.plan, 0..run.nodes.len());
+        match self {
             Self::ProposersDuel => nodes.clone().any(|between| {
                 let sides = nodes.clone().filter(|&it| run.can_talk(between, it));
                 let is_cut = |one| sides.clone().any(|other| !run.can_talk(one, other));
                 let is_bare = sides.clone().count() <= majority(nodes.len());
                 sides.clone().any(is_cut) || (plan.regions > 1 && is_bare)
             }),
-            Self::LargeKeysNotRestored => plan.has(Feature::SmallMessages),
             Self::VotesWaitForTransfers => run.rings.iter().any(|it| it.ring.layouts().count() > 1),
+            _ => self.is_possible(plan),
         }
     }
 }
