@@ -203,7 +203,9 @@ impl SubjectVerdict {
         let known = self.reports.get(&suspicion.observer);
         let is_old = known.is_some_and(|report| report.sequence >= suspicion.sequence);
         let is_full = known.is_none() && self.reports.len() >= MAX_OBSERVERS;
-        if is_old || is_full {
+        // Only a refutation ends `down`, and the member must be shown a suspicion to make one.
+        let is_late = self.state == MemberState::Down && suspicion.level == Level::NONE;
+        if is_old || is_full || is_late {
             return false;
         }
         if suspicion.level > Level::NONE {

@@ -111,6 +111,21 @@ fn a_verdict_stands_until_a_higher_incarnation_refutes_it() {
 }
 
 #[test]
+fn a_member_that_is_down_has_something_to_refute_after_all_have_withdrawn() {
+    let all: Vec<_> = (0..8).map(|observer| (0, suspicion(observer, 1))).collect();
+    let (mut verdicts, _) = verdict(&all, 60);
+    for observer in 0..8 {
+        let withdrawal = Suspicion {
+            level: Level::NONE,
+            ..suspicion(observer, 2)
+        };
+        verdicts.handle_suspicion(at(61), &withdrawal);
+    }
+    assert_eq!(verdicts.state(SUBJECT), MemberState::Down);
+    assert!(!verdicts.evidence(at(61), SUBJECT).is_empty());
+}
+
+#[test]
 fn a_higher_incarnation_ends_earlier_suspicions() {
     let mut verdicts = Verdicts::default();
     let later = Suspicion {
