@@ -52,7 +52,14 @@ pub(crate) fn must_see(read: ReadQuorum, acked: &Acked, ledger: &Ledger) -> bool
     let overlaps = read.r + acked.w > read.n.into();
     let is_logged = ledger.operations[acked.operation].durability >= Durability::Wal;
     let is_strict = is_logged && ledger.plan.has(Feature::LongPatience) && !ledger.has_unknown_loss;
-    let needed = if is_strict { 1 } else { usize::from(acked.w) };
+    // While the ring changes, one of the holders that remain may be outside of the read's layout.
+    let has_lost = acked.revoked.unwrap_or(0) != ledger.revoked();
+    let spare = usize::from(has_lost && ledger.plan.has(Feature::RingChanges));
+    let needed = if is_strict {
+        1
+    } else {
+        usize::from(acked.w) + spare
+    };
     let regions = 0..ledger.plan.regions;
     let is_in = |scope: Option<usize>, region| scope.is_none_or(|it| it == region);
     let mut shared = regions.filter(|&it| is_in(read.region, it) && is_in(acked.region, it));
