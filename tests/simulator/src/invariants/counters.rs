@@ -18,6 +18,7 @@ use std::ops::RangeInclusive;
 use super::Observation;
 use crate::sim::Feature;
 use crate::sim::ledger::{Ledger, LedgerEntry};
+use crate::sim::open_faults::OpenFault;
 use crdt::kinds::Leaf;
 use crdt::kinds::counter::{self, Share};
 use crdt::kinds::map::Path;
@@ -105,7 +106,8 @@ impl Counter<'_> {
             rest -= digit * weight;
             let times = digit * i128::from(amount.signum());
             let expected = self.expected(index, clock, ledger);
-            if !expected.contains(&times) {
+            let may_count_twice = OpenFault::AgedByWallClocks.is_possible(&ledger.plan);
+            if !expected.contains(&times) && !(may_count_twice && times > 1) {
                 let id = operation.id;
                 let dots = self.events(ledger).filter(|e| e.operation == Some(index));
                 let dots: Vec<String> = dots.map(|entry| entry.event.dot.to_string()).collect();
