@@ -121,7 +121,9 @@ impl Simulation {
                 let mut versions = row.versions().values();
                 let is_permanent = versions.all(|version| version.expires_ms.is_none());
                 let count = u64::try_from(row.versions().len()).unwrap_or(u64::MAX);
-                (is_permanent && !is_clear && count > 0).then_some((key, count))
+                // A scrub restores versions, and not what a row knows of events that were lost.
+                let is_plain = !is_clear && row.context().is_empty();
+                (is_permanent && is_plain && count > 0).then_some((key, count))
             }));
         }
         if rows.is_empty() {
