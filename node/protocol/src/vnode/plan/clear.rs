@@ -72,7 +72,7 @@ impl Planner<'_> {
         }
         let mut unshared = self.unshared(target, &range)?;
         let needs_clear = !lacking.is_empty() || unshared.has_removals;
-        let prefers_clear = step.next.is_some() && target.is_blind();
+        let prefers_clear = step.next.is_some();
         let has_room = || self.vnode.has_room_for_clear(self.limits);
         if !((needs_clear || prefers_clear) && has_room()) {
             return match needs_clear {

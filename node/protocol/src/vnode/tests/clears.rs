@@ -351,13 +351,13 @@ fn a_clear_of_more_counters_than_one_write_may_change_is_refused() {
 }
 
 #[test]
-fn a_clear_with_a_context_removes_row_by_row() {
+fn a_clear_with_a_context_takes_one_event_and_spares_later_writes() {
     let [mut one, ..] = owners();
     let written = one.write(1, &Context::default(), add(&["a", "b", "c"]));
     let seen = written.unwrap().contexts.remove(0);
     write(&mut one, 2, add(&["c"]));
     let cleared = one.write(3, &seen, Action::Clear(Some(Leaf::Element)));
-    assert_eq!(changes(&cleared.unwrap()).len(), 3);
+    assert_eq!(changes(&cleared.unwrap()).len(), 1);
     assert_eq!(elements(&one), ["c"]);
 }
 
