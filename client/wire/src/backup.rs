@@ -104,7 +104,8 @@ pub enum BackupChange {
 }
 
 /// A write together with blind changes of more keys, which lie in the same partition of the ring.
-/// All of it is one operation with the options of that write, and no stand-in takes it.
+/// All of it is one operation with the options and the condition of that write. No stand-in takes
+/// it, and it may leave more siblings than its bucket allows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoadRequest {
     /// The write.

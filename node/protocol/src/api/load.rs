@@ -1,6 +1,7 @@
 //! Loads: one write of many keys in a vnode, which shares the cost of an operation among them.
 
 use std::collections::BTreeSet;
+use std::num::NonZeroU8;
 
 use serde_bytes::ByteBuf;
 
@@ -12,7 +13,7 @@ use crate::coordinator::ClientOperation;
 use crate::time::Moment;
 use crate::vnode::Target;
 use crdt::Context;
-use wire::{Failure, LimitError, LoadRequest, WriteItem};
+use wire::{Failure, LimitError, LoadRequest, Siblings, WriteItem};
 
 impl ClientApi {
     pub(super) fn accept_load(&self, now: Moment, load: LoadRequest) -> Result<Accepted, Failure> {
@@ -21,6 +22,7 @@ impl ClientApi {
         first.sloppy = Some(false);
         let (bucket, id) = (first.bucket.clone(), op_id(first.operation));
         let ttl_ms = first.ttl_ms.filter(|&ttl| ttl != wire::NO_TTL);
+        let only_if_current = first.items.iter().any(|it| it.only_if_current);
         let mut accepted = self.accept_write(now, first)?;
         let Accepted::Operation {
             operation: ClientOperation::Write(write),
@@ -51,9 +53,15 @@ impl ClientApi {
                 prefix: location.prefix,
                 context: Context::default(),
                 has_context: false,
-                only_if_current: false,
+                only_if_current,
                 siblings: location.bucket.siblings,
             });
+        }
+        // A backup may have more siblings than its bucket allows by now.
+        for target in &mut command.targets {
+            if let Siblings::Keep(at_most) = &mut target.siblings {
+                *at_most = NonZeroU8::MAX;
+            }
         }
         let keys: BTreeSet<_> = command.targets.iter().map(|it| &it.prefix).collect();
         if keys.len() < command.targets.len() {
