@@ -113,12 +113,15 @@ impl ClientApi {
         vnode: VnodeId,
         watched: Watched,
     ) -> Result<Result<Position, WatchResponse>, Failure> {
-        let opened = self.cluster()?.tokens.open_cursor(watched.name, cursor);
-        let cursor = opened.and_then(|bytes| Cursor::decode(&bytes).ok());
+        // It may be from before the cluster formed again, or was restored from another one.
+        let Some(opened) = self.cluster()?.tokens.open_cursor(watched.name, cursor) else {
+            return Ok(Err(WatchResponse::Gap));
+        };
+        let cursor = Cursor::decode(&opened).ok();
         let Some(cursor) = cursor.filter(|cursor| cursor.scope == watched.scope) else {
             return Err(failure::bad_request(
-                &"the cursor of a partition is damaged, or is from before the cluster formed \
-                  again; the watch has ended: start without it",
+                &"the cursor belongs to another watch or partition; the watch has ended: start \
+                  without it",
             ));
         };
         let generation = |id: BucketId| id.0.wrapping_sub(watched.name.0);
