@@ -19,14 +19,18 @@ pub(super) fn encode(binding: u64, position: impl IntoIterator<Item = u8>) -> St
 
 /// Returns the position in a cursor. Fails if the cursor is damaged or has another binding.
 pub(super) fn decode(cursor: &str, binding: u64) -> Result<Vec<u8>, Error> {
-    let bytes = hex::decode(cursor).ok_or_else(damaged)?;
-    let Some((&[VERSION, found @ ..], position)) = bytes.split_first_chunk::<9>() else {
-        return Err(damaged());
-    };
-    if u64::from_be_bytes(found) != binding {
+    let (found, position) = split(cursor).ok_or_else(damaged)?;
+    if found != binding {
         return Err(Error::local(ErrorKind::BadRequest, FOREIGN));
     }
-    Ok(position.to_vec())
+    Ok(position)
+}
+
+/// Returns the binding and the position of a cursor, if it is one.
+pub(super) fn split(cursor: &str) -> Option<(u64, Vec<u8>)> {
+    let bytes = hex::decode(cursor)?;
+    let (&[version, binding @ ..], position) = bytes.split_first_chunk::<9>()?;
+    (version == VERSION).then(|| (u64::from_be_bytes(binding), position.to_vec()))
 }
 
 /// Returns the error for a text that is not a cursor.

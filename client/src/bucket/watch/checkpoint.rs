@@ -26,11 +26,7 @@ impl Checkpoint {
         let Some(target) = &plan.options.checkpoints else {
             return Ok(None);
         };
-        let key = target.sibling(&ByteBuf::from(partition.to_string()));
-        let register = Register::new(KeyTarget {
-            key,
-            ..target.clone()
-        });
+        let register = register_of(target, &partition.to_string());
         let found = plan.persist(partition, || register.read()).await?;
         if let Some(text) = found.value() {
             let text = str::from_utf8(text).ok().ok_or_else(cursor::damaged)?;
@@ -49,4 +45,12 @@ impl Checkpoint {
         self.context = plan.persist(self.partition, write).await?.context().clone();
         Ok(())
     }
+}
+
+/// Returns one of the registers of a watch.
+pub(super) fn register_of(target: &KeyTarget, sort: &str) -> Register {
+    Register::new(KeyTarget {
+        key: target.sibling(&ByteBuf::from(sort)),
+        ..target.clone()
+    })
 }

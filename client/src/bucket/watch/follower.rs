@@ -26,7 +26,7 @@ pub(super) struct Delivery {
 /// Held while the cursor of an acknowledged batch is saved.
 pub(super) type Saving = OwnedRwLockReadGuard<()>;
 
-type Sender = mpsc::UnboundedSender<Result<Delivery, Error>>;
+pub(super) type Sender = mpsc::UnboundedSender<Result<Delivery, Error>>;
 
 pub(super) struct Follower {
     plan: Arc<Plan>,
@@ -83,7 +83,7 @@ impl Follower {
             plan.handle_success(self.partition);
             let changes = self.batch(&machine, events);
             let cursor = changes.cursor.clone();
-            let Some(saving) = self.deliver(changes).await else {
+            let Some(saving) = deliver(&self.sender, changes).await else {
                 return Ok(());
             };
             drop(permit);
@@ -181,18 +181,17 @@ impl Follower {
             is_caught_up: machine.is_caught_up(),
         }
     }
+}
 
-    /// Hands a batch to the watch, and waits until the program is done with it.
-    async fn deliver(&self, changes: Changes<Raw>) -> Option<Saving> {
-        let (acknowledge, acknowledged) = oneshot::channel();
-        self.sender
-            .send(Ok(Delivery {
-                changes,
-                acknowledge,
-            }))
-            .ok()?;
-        acknowledged.await.ok()
-    }
+/// Hands a batch to the watch, and waits until the program is done with it.
+pub(super) async fn deliver(sender: &Sender, changes: Changes<Raw>) -> Option<Saving> {
+    let (acknowledge, acknowledged) = oneshot::channel();
+    let delivery = Delivery {
+        changes,
+        acknowledge,
+    };
+    sender.send(Ok(delivery)).ok()?;
+    acknowledged.await.ok()
 }
 
 fn classify(error: &Error) -> PollFailure {

@@ -9,6 +9,7 @@ mod changes;
 mod checkpoint;
 mod follower;
 mod mirror;
+mod moved;
 mod plan;
 mod strong_reads;
 
@@ -114,6 +115,7 @@ impl<T> Watch<T> {
 
     /// Keeps the cursors in a bucket of registers, under the partition key `name`, and continues
     /// from those that are there. A batch counts as done when the program asks for the next one.
+    /// Checkpoints that were restored from another cluster give a reset of all their partitions.
     pub fn checkpoints(mut self, bucket: &Bucket, name: impl AsRef<[u8]>) -> Self {
         self.options.checkpoints = Some(bucket.target(Key::new(name, "")));
         self
@@ -226,14 +228,22 @@ impl Running {
         let (plan, starts) = options.plan(outages).await?;
         // Each follower has one batch in it at most.
         let (sender, batches) = mpsc::unbounded_channel();
-        let (mut followers, behind) = (JoinSet::new(), starts.keys().copied().collect());
+        let behind: BTreeSet<u32> = starts.keys().copied().collect();
+        let (own, mut followers) = (behind.clone(), Vec::new());
         for (partition, start) in starts {
             let follower = Follower::new(Arc::clone(&plan), partition, sender.clone())?;
-            followers.spawn(follower.run(start));
+            followers.push(follower.run(start));
         }
+        let mut tasks = JoinSet::new();
+        tasks.spawn(async move {
+            match moved::reset_checkpoints(&plan, &own, &sender).await {
+                Ok(()) => drop(JoinSet::from_iter(followers).join_all().await),
+                Err(error) => drop(sender.send(Err(error))),
+            }
+        });
         Ok(Self {
             batches,
-            _followers: followers,
+            _followers: tasks,
             acknowledge: None,
             behind,
             saving: Arc::default(),

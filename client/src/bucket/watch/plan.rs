@@ -183,6 +183,12 @@ impl Options {
         Ok((partition, start))
     }
 
+    /// Returns whether a text is the cursor of another watch or cluster.
+    pub(super) fn is_of_another(&self, text: &str) -> bool {
+        let bound = text.split_once(':').map_or("", |(_, bound)| bound);
+        cursor::split(bound).is_some_and(|(binding, _)| binding != self.binding())
+    }
+
     /// Lets the client refuse the cursor of another watch before any partition is read.
     fn binding(&self) -> u64 {
         let (key, end) = match &self.scope {

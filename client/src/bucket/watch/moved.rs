@@ -1,0 +1,91 @@
+//! Starts a watch whose checkpoints were restored from another cluster.
+//!
+//! Its keys lie in other partitions now, and their number may differ. So the program first forgets
+//! every partition that it had. A later reset could make it forget what a snapshot has brought.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::changes::{Changes, Event};
+use super::checkpoint::register_of;
+use super::follower::{Sender, deliver};
+use super::plan::Plan;
+use crate::bucket::{Bucket, KeyTarget};
+use crate::error::Error;
+
+/// Resets the checkpoints of another cluster. `own` are the partitions that the watch follows.
+pub(super) async fn reset_checkpoints(
+    plan: &Plan,
+    own: &BTreeSet<u32>,
+    sender: &Sender,
+) -> Result<(), Error> {
+    let (Some(target), Some(&first)) = (&plan.options.checkpoints, own.first()) else {
+        return Ok(());
+    };
+    let set = async |sort: &str, text: &str| {
+        let write = || register_of(target, sort).set(text.to_owned());
+        plan.persist(first, write).await.map(drop)
+    };
+    let texts = plan.persist(first, || read_all(target)).await?;
+    let (map, (worker, workers)) = (target.client.map(), plan.options.share);
+    let saved: BTreeMap<u32, &String> = texts
+        .iter()
+        .filter_map(|(sort, text)| Some((sort.parse().ok()?, text)))
+        .filter(|(partition, _)| partition % workers == worker)
+        .collect();
+    let (here, noted) = (map.forming().map(|it| it.to_string()), texts.get(FORMING));
+    // Other workers may have yet to find that they have moved.
+    let after_move = here.as_ref().map(|it| format!("{it} moved"));
+    let is_here = here.is_some() && noted == here.as_ref();
+    let has_other_forming =
+        here.is_some() && noted.is_some() && !is_here && noted != after_move.as_ref();
+    let is_foreign = |(partition, text): (&u32, &&String)| {
+        *partition >= map.partitions() || plan.options.is_of_another(text)
+    };
+    if is_here || !(has_other_forming || saved.iter().any(is_foreign)) {
+        return match here.filter(|_| noted.is_none()) {
+            Some(here) => set(FORMING, &here).await,
+            None => Ok(()),
+        };
+    }
+    // Without a checkpoint, `from_now` would skip their snapshots.
+    for partition in own.iter().filter(|it| !saved.contains_key(it)) {
+        set(&partition.to_string(), &format!("{partition}:")).await?;
+    }
+    for &partition in saved.keys() {
+        let (sort, cursor) = (partition.to_string(), format!("{partition}:"));
+        let is_left = !own.contains(&partition);
+        let changes = Changes {
+            partition,
+            events: vec![Event::Reset],
+            cursor: cursor.clone(),
+            is_caught_up: is_left,
+        };
+        // A key or a range has one partition, so the first batch of its snapshot is enough.
+        if plan.options.scope.is_none() && deliver(sender, changes).await.is_none() {
+            return Ok(());
+        } else if is_left {
+            let delete = || register_of(target, &sort).delete();
+            plan.persist(first, delete).await?;
+        } else {
+            set(&sort, &cursor).await?;
+        }
+    }
+    match after_move {
+        Some(text) => set(FORMING, &text).await,
+        None => Ok(()),
+    }
+}
+
+/// Returns the texts of all registers of a watch, by their sort keys.
+async fn read_all(target: &KeyTarget) -> Result<BTreeMap<String, String>, Error> {
+    let bucket = Bucket::new(target.client.clone(), target.bucket.clone());
+    let entries = bucket.scan_registers(&target.key.partition).collect();
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    let entries = entries.await?.into_iter();
+    Ok(entries
+        .filter_map(|it| Some((text(&it.key.sort), text(it.read.value().as_ref()?))))
+        .collect())
+}
+
+/// The sort key of the register that names the forming whose cursors the others hold.
+const FORMING: &str = "forming";
