@@ -198,6 +198,8 @@ fn name(request: &Request) -> &'static str {
         Request::Contents(_) => "contents",
         Request::Unreachable => "unreachable",
         Request::Forming => "forming",
+        Request::Time => "time",
+        Request::Restore(_) => "restore",
         Request::NodeStatus => "node_status",
         Request::Ring(_) => "ring",
         Request::Drain(_) | Request::DrainAcceptingOutage => "drain",

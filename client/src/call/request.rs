@@ -36,6 +36,9 @@ pub(super) fn location(request: &Request) -> Option<(&str, Location<'_>)> {
         Request::Keys(keys) | Request::Leases(keys) => {
             return Some((&keys.bucket, Location::RingPartition(keys.ring_partition)));
         }
+        Request::Restore(it) => {
+            return Some((&it.bucket, Location::PartitionKey(it.partition_key())));
+        }
         Request::Sample(it) => {
             return Some((&it.bucket, Location::RingPartition(it.ring_partition)));
         }
@@ -51,6 +54,7 @@ pub(super) fn location(request: &Request) -> Option<(&str, Location<'_>)> {
         | Request::Backup(_)
         | Request::Topology
         | Request::Forming
+        | Request::Time
         | Request::CreateBucket(_)
         | Request::CreateStrongBucket { .. }
         | Request::ShowBucket { .. }
@@ -160,8 +164,10 @@ pub(super) fn set_times(request: &mut Request, timeout: Duration, age: Option<Du
         },
         Request::Inspect(inspect) => inspect.timeout_ms = allowed_ms,
         Request::Contents(contents) => contents.timeout_ms = allowed_ms,
+        Request::Restore(restore) => restore.timeout_ms = allowed_ms,
         Request::Topology
         | Request::Forming
+        | Request::Time
         | Request::Backup(BackupRequest::Buckets)
         | Request::CreateBucket(_)
         | Request::CreateStrongBucket { .. }

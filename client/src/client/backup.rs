@@ -1,12 +1,16 @@
 //! The requests from which `starling backup` and `starling restore` are built.
 
+use std::time::Duration;
+
+use serde_bytes::ByteBuf;
+
 use super::{AdminRequest, Client};
 use crate::call::{CallOptions, Route};
 use crate::error::Error;
 use crate::retry::Access;
 use wire::{
-    BackupRequest, BackupResponse, BucketChange, Confirmation, LoadRequest, Outcome, Request,
-    Response,
+    BackupRequest, BackupResponse, BucketChange, Confirmation, LoadRequest, Outcome, ReadRequest,
+    Request, Response, RestoreAction, RestoreRequest, RestoreResponse,
 };
 
 impl Client {
@@ -19,7 +23,42 @@ impl Client {
         })
     }
 
-    /// Writes keys that lie in one partition of the ring, as one operation.
+    /// Asks for the cluster's time, which is the median of the nodes' wall clocks, since the Unix
+    /// epoch.
+    pub fn cluster_time(&self) -> AdminRequest<Duration> {
+        AdminRequest::new(self, Request::Time, Route::Any, |it| match it {
+            Response::Time(ms) => Some(Duration::from_millis(ms)),
+            _ => None,
+        })
+    }
+
+    /// Surveys a key, or reads or changes the notes of a bucket.
+    pub fn ask_for_restore(
+        &self,
+        bucket: &str,
+        action: RestoreAction,
+    ) -> AdminRequest<RestoreResponse> {
+        let request = Request::Restore(RestoreRequest {
+            bucket: bucket.to_owned(),
+            action,
+            timeout_ms: 0,
+        });
+        AdminRequest::new(self, request, Route::Owners, |it| match it {
+            Response::Restore(response) => Some(response),
+            _ => None,
+        })
+    }
+
+    /// Returns the context of a read, in the form that a [load](Self::load) takes.
+    pub fn context_for_load(&self, read: ReadRequest) -> AdminRequest<ByteBuf> {
+        AdminRequest::new(self, Request::Read(read), Route::Owners, |it| match it {
+            Response::Read(read) => Some(read.context),
+            _ => None,
+        })
+    }
+
+    /// Writes keys that lie in one partition of the ring, as one operation. The timeout of its first
+    /// write holds for the whole call; 0 stands for the default.
     ///
     /// # Errors
     /// As for a write.
@@ -27,7 +66,8 @@ impl Client {
         let options = CallOptions {
             route: Route::Owners,
             access: Access::Write,
-            timeout: None,
+            timeout: Some(Duration::from_millis(load.first.timeout_ms.into()))
+                .filter(|it| !it.is_zero()),
             operation: Some(load.first.operation),
         };
         let reply = self.core.call(options, Request::Load(load)).await?;

@@ -36,6 +36,7 @@ mod node_status;
 mod operation_id;
 mod requests;
 mod responses;
+mod restore;
 mod ring;
 mod session;
 mod siblings;
@@ -80,6 +81,7 @@ pub use responses::{
     MemberStatus, ReadResponse, ReplicaState, Response, RowState, ScanResponse, ScannedKey,
     ScrubStatus, State, Status, Topology, VersionState, VnodeStatus, WriteResponse,
 };
+pub use restore::{KeySurvey, NotesChange, RestoreAction, RestoreRequest, RestoreResponse};
 pub use ring::{AcceptedHarm, AppliedChange, RingNode, RingReport, RingRequest, RoleChange};
 pub use session::{MAX_SEEN, SessionDone, SessionRequest, SessionResponse, SessionWork};
 pub use siblings::{Siblings, UnknownSiblings};

@@ -8,6 +8,7 @@ use super::backup::{BackupRequest, LoadRequest};
 use super::buckets::{BucketChange, BucketSetting, SampleRequest};
 use super::contents::ContentsRequest;
 use super::kinds::{Edit, Kind};
+use super::restore::RestoreRequest;
 use super::ring::RingRequest;
 use super::session::SessionRequest;
 use super::siblings::Siblings;
@@ -151,6 +152,10 @@ pub enum Request {
     Load(LoadRequest),
     /// Returns the forming that this node belongs to. Older nodes do not know this request.
     Forming,
+    /// Returns the cluster's time. Older nodes do not know this request.
+    Time,
+    /// Works for a restore. Older nodes do not know this request.
+    Restore(RestoreRequest),
 }
 
 impl Request {
@@ -166,6 +171,7 @@ impl Request {
             Self::Sample(sample) => &sample.bucket,
             Self::Write(write) => &write.bucket,
             Self::Load(load) => &load.first.bucket,
+            Self::Restore(restore) => &restore.bucket,
             Self::Inspect(inspect) => &inspect.bucket,
             Self::Contents(contents) => &contents.bucket,
             Self::InSession(session) => session.work.bucket_and_partition_key().0,
@@ -185,6 +191,7 @@ impl Request {
             | Self::DrainAcceptingOutage
             | Self::Access(_)
             | Self::Forming
+            | Self::Time
             | Self::FinishUpgrade => return None,
         })
     }

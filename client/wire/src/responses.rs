@@ -7,8 +7,8 @@ use super::backup::BackupResponse;
 use super::buckets::{BucketDetails, Sample};
 use super::{
     AccessAudit, AccessCheck, AccessList, Confirmation, ContentsResponse, Durability, Failure,
-    Forming, Key, Kind, MemberInfo, MemberView, NodeStatus, RingReport, SessionResponse, Siblings,
-    StrongResponse, WatchResponse,
+    Forming, Key, Kind, MemberInfo, MemberView, NodeStatus, RestoreResponse, RingReport,
+    SessionResponse, Siblings, StrongResponse, WatchResponse,
 };
 
 /// The answer to a [`Request`](super::Request).
@@ -66,6 +66,10 @@ pub enum Response {
     Backup(BackupResponse),
     /// The forming that the node belongs to.
     Forming(Forming),
+    /// The median of the nodes' wall clocks, in milliseconds since the Unix epoch.
+    Time(u64),
+    /// The answer to a request of a restore.
+    Restore(RestoreResponse),
 }
 
 /// The state of a key.

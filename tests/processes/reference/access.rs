@@ -12,9 +12,9 @@ use starling::transport::{Alpn, Pem, certified_key};
 use starling::wire::{
     AcceptedHarm, AccessChange, AccessRequest, BackupRequest, BucketChange, ContentsRequest,
     CreateBucket, Edit, FailureKind, InspectRequest, KeysRequest, LeaseAction, LoadRequest,
-    Mutation, Page, Part, Precondition, ReadRequest, Request, Response, RingRequest, SampleRequest,
-    ScanRequest, SessionRequest, SessionWork, StrongAction, StrongRequest, WatchRequest,
-    WatchScope, WatchStart, WriteItem, WriteRequest,
+    Mutation, NotesChange, Page, Part, Precondition, ReadRequest, Request, Response, RestoreAction,
+    RestoreRequest, RingRequest, SampleRequest, ScanRequest, SessionRequest, SessionWork,
+    StrongAction, StrongRequest, WatchRequest, WatchScope, WatchStart, WriteItem, WriteRequest,
 };
 use starling::{Client, Grant, Key, Kind, Right, Siblings};
 use starling_node::authority::CertificateFiles;
@@ -148,6 +148,9 @@ fn name(request: &Request) -> &'static str {
         Request::Topology => "map of the cluster",
         Request::Unreachable => "unreachable nodes",
         Request::Forming => "forming of the cluster",
+        Request::Time => "time of the cluster",
+        Request::Restore(it) if it.action == RestoreAction::ReadNotes => "`restore`: its progress",
+        Request::Restore(_) => "`restore`: claim a bucket",
         Request::Read(_) => "read",
         Request::Scan(_) => "scan",
         Request::Keys(_) => "list keys",
@@ -218,13 +221,19 @@ fn title_of_change(change: &AccessChange) -> &'static str {
 
 /// Returns a request of each kind. Together they leave the cluster working.
 fn requests(admin: &Client, spare: &CertificateFiles) -> anyhow::Result<Vec<Request>> {
-    let mut all = vec![Request::Topology, Request::Unreachable, Request::Forming];
+    let mut all = vec![
+        Request::Topology,
+        Request::Unreachable,
+        Request::Forming,
+        Request::Time,
+    ];
     all.extend(reads());
     all.extend(writes(admin));
     if let [Request::Write(first), ..] = writes(admin) {
         let others = Vec::new();
         all.push(Request::Load(LoadRequest { first, others }));
     }
+    all.extend(restore_requests(admin));
     let node = admin.topology().nodes().next().map_or(0, |it| it.node.0);
     let (is_paused, bytes_per_second) = (None, None);
     all.extend(strong_requests(admin));
@@ -251,6 +260,23 @@ fn requests(admin: &Client, spare: &CertificateFiles) -> anyhow::Result<Vec<Requ
     all.extend(access_requests(spare)?.map(Request::Access));
     all.push(Request::FinishUpgrade);
     Ok(all)
+}
+
+fn restore_requests(admin: &Client) -> [Request; 2] {
+    let change = NotesChange {
+        add: vec![vec![0; 9].into()],
+        remove: Vec::new(),
+        ttl_ms: 1,
+        operation: admin.next_operation(),
+        scope: starling::Scope::Local,
+    };
+    [RestoreAction::ReadNotes, RestoreAction::WriteNotes(change)].map(|action| {
+        Request::Restore(RestoreRequest {
+            bucket: "carts".to_owned(),
+            action,
+            timeout_ms: TIMEOUT_MS,
+        })
+    })
 }
 
 /// The bucket is not strong, so a node that allows one of these refuses it for its kind.

@@ -8,9 +8,9 @@ use smallvec::SmallVec;
 use super::AccessRules;
 use ring::Roles;
 use wire::{
-    ANONYMOUS, AccessRequest, BucketChange, KeyId, Precondition, Quota, Request, Right,
-    RingRequest, Role, SessionWork, StrongAction, StrongRequest, WriteRequest,
-    validate_bucket_name,
+    ANONYMOUS, AccessRequest, BucketChange, KeyId, Precondition, Quota, Request, RestoreAction,
+    RestoreRequest, Right, RingRequest, Role, SessionWork, StrongAction, StrongRequest,
+    WriteRequest, validate_bucket_name,
 };
 
 /// Who has sent a request, by the certificate of its connection.
@@ -200,6 +200,7 @@ fn demand(request: &Request) -> (&'static str, Need<'_>) {
         Request::Topology => ("topology", Need::Routing),
         Request::Unreachable => ("unreachable", Need::Routing),
         Request::Forming => ("forming", Need::Routing),
+        Request::Time => ("time", Need::Routing),
         Request::Read(read) => ("read", reads(&read.bucket)),
         Request::Scan(scan) => ("scan", reads(&scan.bucket)),
         Request::Keys(keys) | Request::Leases(keys) => ("keys", reads(&keys.bucket)),
@@ -209,6 +210,7 @@ fn demand(request: &Request) -> (&'static str, Need<'_>) {
         Request::Contents(contents) => ("contents", reads(&contents.bucket)),
         Request::Write(write) => ("write", need_of_write(write)),
         Request::Load(load) => ("write", need_of_write(&load.first)),
+        Request::Restore(restore) => ("restore", need_of_restore(restore)),
         Request::Backup(_) => ("backup", Need::Rights(&[Right::Backup], "")),
         Request::InSession(session) => match &session.work {
             SessionWork::Read(read) => ("read", reads(&read.bucket)),
@@ -260,6 +262,14 @@ fn need_of_write(write: &WriteRequest) -> Need<'_> {
         &[Right::Write]
     };
     Need::Rights(rights, &write.bucket)
+}
+
+fn need_of_restore(restore: &RestoreRequest) -> Need<'_> {
+    let rights: &[Right] = match restore.action {
+        RestoreAction::Survey(..) | RestoreAction::ReadNotes => &[Right::Read],
+        RestoreAction::WriteNotes(_) => &[Right::Write],
+    };
+    Need::Rights(rights, &restore.bucket)
 }
 
 fn need_of_strong(strong: &StrongRequest) -> Need<'_> {

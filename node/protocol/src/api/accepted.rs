@@ -10,6 +10,8 @@ use super::token::Scope;
 use crate::cluster::{BucketProperties, BucketRecord};
 use crate::coordinator::ClientOperation;
 use crate::keys::StrongRow;
+use crate::time::Moment;
+use crdt::Context;
 use ring::{BucketId, NodeId, PartitionId, Token, VnodeId};
 use wire::{AccessChange, BucketChange, Response, RingRequest};
 
@@ -125,6 +127,23 @@ pub(super) enum Answer {
     Watch(Watched),
     /// The changes of all buckets in a vnode.
     Backup(VnodeId),
+    /// What a restore reads at this moment.
+    Restore(Moment, Box<RestoreAnswer>),
+    /// That the notes of a bucket were changed.
+    NotesWritten,
+}
+
+/// What a restore reads.
+#[derive(Debug)]
+pub(super) enum RestoreAnswer {
+    /// The notes of a bucket.
+    Notes,
+    /// A page of a key, after the earlier pages have shown this.
+    Survey {
+        scope: Scope,
+        context: Context,
+        has_remains: bool,
+    },
 }
 
 /// What a poll watches.

@@ -83,6 +83,8 @@ impl ClientApi {
             | Response::InSession(_)
             | Response::Unreachable(_)
             | Response::Forming(_)
+            | Response::Time(_)
+            | Response::Restore(_)
             | Response::NodeStatus(_)
             | Response::Contents(_)
             | Response::AccessList(_)

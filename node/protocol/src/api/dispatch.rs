@@ -5,6 +5,7 @@ use super::client_api::ClientApi;
 use super::contents::contents;
 use super::failure;
 use super::keys::keys;
+use super::restore::notes_written;
 use super::sample::sample;
 use super::session::in_session;
 use super::strong;
@@ -72,6 +73,8 @@ impl ClientApi {
             Request::Watch(watch) => self.accept_watch(now, role, &watch),
             Request::Backup(request) => self.accept_backup(now, role, request),
             Request::Load(load) => self.accept_load(now, load),
+            Request::Restore(restore) => self.accept_restore(now, restore),
+            Request::Time => Ok(Accepted::Reply(Response::Time(now.wall_ms))),
             Request::Write(write) => self.accept_write(now, write),
             Request::Inspect(inspect) => self.accept_inspect(now, &inspect),
             Request::Contents(contents) => self.accept_contents(now, &contents),
@@ -128,6 +131,10 @@ impl ClientApi {
             (Answer::Backup(vnode), OperationResult::Polled(done)) => {
                 self.backup_response(*vnode, done)
             }
+            (Answer::Restore(now, answer), OperationResult::Read(done)) => {
+                self.restore_response(*now, answer, done)
+            }
+            (Answer::NotesWritten, OperationResult::Written(done)) => notes_written(done),
             (Answer::StrongContents, OperationResult::Strong(done)) => strong::contents(done),
             _ => Err(failure::unshowable(
                 "the node mixed up two requests, which is a bug",

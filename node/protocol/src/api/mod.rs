@@ -31,6 +31,7 @@ mod location;
 mod read;
 mod request_summary;
 mod response;
+mod restore;
 mod sample;
 mod scan;
 mod selection;

@@ -56,6 +56,7 @@ impl RequestSummary {
             Request::Keys(keys) | Request::Leases(keys) => {
                 Some(Self::new("keys", &keys.bucket, b"", b""))
             }
+            Request::Restore(it) => Some(Self::new("restore", &it.bucket, it.partition_key(), b"")),
             Request::Sample(sample) => Some(Self::new("sample", &sample.bucket, b"", b"")),
             Request::Inspect(inspect) => {
                 let key = &inspect.key;
@@ -83,6 +84,7 @@ impl RequestSummary {
             | Request::Vnodes { .. }
             | Request::Unreachable
             | Request::Forming
+            | Request::Time
             | Request::NodeStatus
             | Request::Ring(_)
             | Request::Drain(_)

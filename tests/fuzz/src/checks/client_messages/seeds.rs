@@ -6,10 +6,11 @@ use super::{
 };
 use wire::{
     AcceptedHarm, AccessAudit, AccessRequest, BackupRead, BackupRequest, BucketChange,
-    BucketSetting, Confirmation, CreateBucket, Edit, InspectRequest, Key, KeysRequest, Kind,
-    LeaseAction, LoadRequest, Mutation, NodeStatus, OperationId, Part, Precondition, Request,
-    Response, Right, RingRequest, RoleChange, SampleRequest, SessionWork, Siblings, Status,
-    StrongAction, StrongRequest, VnodeStatus, WatchRequest, WatchScope, WatchStart,
+    BucketSetting, Confirmation, CreateBucket, Edit, InspectRequest, Key, KeySurvey, KeysRequest,
+    Kind, LeaseAction, LoadRequest, Mutation, NodeStatus, NotesChange, OperationId, Part,
+    Precondition, Request, Response, RestoreAction, RestoreRequest, Right, RingRequest, RoleChange,
+    SampleRequest, Scope, SessionWork, Siblings, Status, StrongAction, StrongRequest, VnodeStatus,
+    WatchRequest, WatchScope, WatchStart,
 };
 
 /// Returns requests and responses of every sort.
@@ -51,6 +52,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         requests.push(Request::Write(removal));
     }
     requests.extend(strong_requests().into_iter().chain(feeds()));
+    requests.extend(restore_requests());
     let mut server = Server::new();
     let mut responses = responses_of_the_runtime();
     responses.extend(requests.iter().filter_map(|request| server.ask(request)));
@@ -88,6 +90,7 @@ fn requests_about_the_cluster() -> Vec<Request> {
         Request::NodeStatus,
         Request::DrainAcceptingOutage,
         Request::Forming,
+        Request::Time,
         Request::ShowBucket {
             name: "set".to_owned(),
         },
@@ -210,6 +213,28 @@ fn feeds() -> Vec<Request> {
     ]
 }
 
+fn restore_requests() -> [Request; 3] {
+    let change = NotesChange {
+        add: vec![vec![1; 21].into()],
+        remove: vec![vec![2; 21].into()],
+        ttl_ms: 60_000,
+        operation: write(Kind::Set, 6).operation,
+        scope: Scope::Local,
+    };
+    let actions = [
+        RestoreAction::Survey(Key::from(KEY), KeySurvey::default()),
+        RestoreAction::WriteNotes(change),
+        RestoreAction::ReadNotes,
+    ];
+    actions.map(|action| {
+        Request::Restore(RestoreRequest {
+            bucket: "set".to_owned(),
+            action,
+            timeout_ms: TIMEOUT_MS,
+        })
+    })
+}
+
 /// Returns the responses that only a running node gives.
 fn responses_of_the_runtime() -> Vec<Response> {
     let status = Status {
@@ -271,6 +296,8 @@ fn assert_every_request(requests: &[Request]) {
             | Request::Backup(_)
             | Request::Load(_)
             | Request::Forming
+            | Request::Time
+            | Request::Restore(_)
     );
 }
 
@@ -303,5 +330,7 @@ fn assert_every_response(responses: &[Response]) {
             | Response::Watch(_)
             | Response::Backup(_)
             | Response::Forming(_)
+            | Response::Time(_)
+            | Response::Restore(_)
     );
 }
