@@ -37,6 +37,8 @@ backup:
   schedule: "17 3 * * *"
   repository: s3://backups/starling
   keepDaily: 14
+  # A little more than the time between two runs, so that each reads only what has changed.
+  keepJournal: 25h
   # The secret with ca.pem, client.pem and client.key.
   secret: starling-backup
   # The secret with AWS_ACCESS_KEY_ID and the other variables for S3.

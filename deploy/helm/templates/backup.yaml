@@ -20,9 +20,10 @@ spec:
               command:
                 - sh
                 - -c
-                - starling backup create "$0" && starling backup prune "$0" --keep-daily "$1"
+                - starling backup create "$0" --keep-journal "$2" && starling backup prune "$0" --keep-daily "$1"
                 - {{ .Values.backup.repository | quote }}
                 - {{ .Values.backup.keepDaily | quote }}
+                - {{ .Values.backup.keepJournal | default "25h" | quote }}
               envFrom:
                 - secretRef: {name: {{ .Values.backup.credentialsSecret }}}
           volumes:
