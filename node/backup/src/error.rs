@@ -30,6 +30,9 @@ pub enum Error {
     /// The repository or a local file cannot be read or written.
     #[error("{0}")]
     Storage(String),
+    /// The repository has no space left.
+    #[error("{0}")]
+    Full(String),
     /// An object of the repository does not exist.
     #[error("object {0} is missing")]
     Missing(String),

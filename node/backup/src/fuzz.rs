@@ -8,6 +8,8 @@
 
 use std::sync::Arc;
 
+use object_store::memory::InMemory;
+
 use crate::layers::{Merged, Removals};
 use crate::repository::{BackupId, Chunk, Folder, Manifest, Partition, Repository, decompress};
 use crate::{KeyRestore, KeyRules, RestoreStep, Retention, prune, verify};
@@ -18,7 +20,9 @@ use starling::wire::{BackupBucket, BackupChange, BackupEntry, Content, Edit, Key
 /// # Panics
 /// On a finding.
 pub fn check(input: &[u8]) {
-    let runtime = tokio::runtime::Builder::new_current_thread().build();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .build();
     let runtime = runtime.expect("a runtime can be built");
     match input {
         [MANIFEST, manifest @ ..] => runtime.block_on(use_backup(manifest, &chunk())),
@@ -42,7 +46,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
 }
 
 async fn use_backup(manifest: &[u8], chunk: &[u8]) {
-    let repository = Repository::in_memory();
+    let repository = Repository::of(InMemory::new());
     for (name, object) in [(&*Folder::Backups.name_of(ID), manifest), (NAME, chunk)] {
         let stored = repository.put(name, object).await;
         stored.expect("the storage does not fail");

@@ -219,6 +219,10 @@ pub enum Mutant {
     MergeDropsDeletes,
     /// A prune deletes the objects of a run that has not finished.
     PruneIgnoresRunning,
+    /// A prune takes one listing of the repository for complete.
+    OneListingTrusted,
+    /// A restore writes without renewing its claim.
+    ClaimNotRenewed,
     /// A restore writes without the context of its read.
     RestoreWithoutContext,
     /// A restore adds the saved value of a counter to the live one.

@@ -33,7 +33,7 @@ impl Scene {
         );
         client.create_bucket("b").kind(kind).await?;
         location.prepare()?;
-        let repository = Repository::open(&location, &Credentials::Environment, None)?;
+        let repository = Repository::open(&location, &Credentials::Environment, None).await?;
         Ok(Self {
             cluster,
             client,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use object_store::memory::InMemory;
 use proptest::collection::vec;
 use proptest::prelude::{any, proptest};
 use serde_bytes::ByteBuf;
@@ -38,10 +39,11 @@ fn equals_model(base: u8, runs: &[Vec<Step>]) -> bool {
         .flat_map(|key| (0..4).map(move |part| (key, part, 2)))
         .collect();
     let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
         .build()
         .unwrap();
     runtime.block_on(async {
-        let (repository, id) = (Repository::in_memory(), BackupId(0));
+        let (repository, id) = (Repository::of(InMemory::new()), BackupId(0));
         let (mut layers, mut model) = (Vec::new(), BTreeMap::new());
         for run in [&base].into_iter().chain(runs) {
             let mut overlay = Overlay::default();

@@ -6,29 +6,30 @@
 //!   data/ID/RANDOM    a chunk that this run wrote; it never changes
 //! ```
 
+mod aws_settings;
+mod directory;
 mod location;
 mod manifest;
+mod s3;
 mod seal;
+mod storage;
 
 use std::collections::BTreeMap;
 
-use futures_util::TryStreamExt;
-use object_store::path::Path;
-use object_store::{ObjectMeta, ObjectStoreExt};
+use object_store::local::LocalFileSystem;
 
 use crate::error::Error;
-use location::Storage;
 pub use location::{Credentials, Location};
 pub use manifest::{BackupId, Manifest};
 pub(crate) use manifest::{Chunk, Layer, Partition};
 pub use seal::EncryptionKey;
 #[cfg(any(test, feature = "fuzz"))]
 pub(crate) use seal::decompress;
+use storage::Storage;
 
 /// An open repository.
 #[derive(Debug)]
 pub struct Repository {
-    name: String,
     storage: Storage,
     key: Option<EncryptionKey>,
 }
@@ -80,27 +81,35 @@ impl Repository {
     ///
     /// # Errors
     /// If there is no such directory, or the settings for S3 are incomplete.
-    pub fn open(
+    pub async fn open(
         location: &Location,
         credentials: &Credentials,
         key: Option<EncryptionKey>,
     ) -> Result<Self, Error> {
-        Ok(Self {
-            name: location.to_string(),
-            storage: location.open(credentials)?,
-            key,
-        })
+        let name = location.to_string();
+        let storage = match location {
+            Location::S3 { bucket, prefix } => {
+                s3::open(&name, (bucket, prefix), credentials).await?
+            }
+            Location::Directory(path) => {
+                let files = LocalFileSystem::new_with_prefix(path).ok();
+                let files = files.filter(|_| path.is_dir()).ok_or_else(|| {
+                    Error::Storage(format!(
+                        "there is no directory {name}; nothing was done: check the path"
+                    ))
+                })?;
+                let mut storage = Storage::new(name, files.with_fsync(true));
+                storage.directory = Some(path.clone());
+                storage
+            }
+        };
+        Ok(Self { storage, key })
     }
 
     #[cfg(any(test, feature = "fuzz"))]
-    pub(crate) fn in_memory() -> Self {
-        let objects = Box::new(object_store::memory::InMemory::new());
+    pub(crate) fn of(objects: impl object_store::ObjectStore) -> Self {
         Self {
-            name: String::new(),
-            storage: Storage {
-                objects,
-                secrets: Vec::new(),
-            },
+            storage: Storage::new(String::new(), objects),
             key: None,
         }
     }
@@ -146,29 +155,27 @@ impl Repository {
     pub(crate) fn empty(&self) -> Error {
         Error::Refused(format!(
             "{} has no finished backup; nothing was done: check its name",
-            self.name
+            self.storage.name
         ))
     }
 
     /// Returns when each manifest was last written, in milliseconds since the Unix epoch.
     pub(crate) async fn manifests(&self, folder: Folder) -> Result<BTreeMap<BackupId, u64>, Error> {
-        let all = self
-            .list(folder.name())
-            .await?
-            .into_iter()
-            .filter_map(|object| {
-                let id = object.location.filename()?.parse().ok()?;
-                let written_ms =
-                    u64::try_from(object.last_modified.timestamp_millis()).unwrap_or(0);
-                (folder.name_of(id) == object.location.as_ref()).then_some((id, written_ms))
-            });
+        let all = self.storage.list(folder.name()).await?.into_iter();
+        let all = all.filter_map(|(name, object)| {
+            let id = object.location.filename()?.parse().ok()?;
+            let written_ms = u64::try_from(object.last_modified.timestamp_millis()).unwrap_or(0);
+            (folder.name_of(id) == name).then_some((id, written_ms))
+        });
         Ok(all.collect())
     }
 
     pub(crate) async fn manifest(&self, folder: Folder, id: BackupId) -> Result<Manifest, Error> {
         let name = folder.name_of(id);
-        let manifest = rmp_serde::from_slice(&self.get(&name).await?);
-        manifest.ok().ok_or(Error::Damaged(name))
+        let manifest = rmp_serde::from_slice::<Manifest>(&self.get(&name).await?).ok();
+        manifest
+            .filter(|it| it.id == id)
+            .ok_or(Error::Damaged(name))
     }
 
     pub(crate) async fn put_manifest(
@@ -176,7 +183,8 @@ impl Repository {
         folder: Folder,
         manifest: &Manifest,
     ) -> Result<(), Error> {
-        let bytes = rmp_serde::to_vec_named(manifest).map_err(|error| self.failed(&error))?;
+        let bytes =
+            rmp_serde::to_vec_named(manifest).map_err(|error| self.storage.failed(&error))?;
         self.put(&folder.name_of(manifest.id), &bytes)
             .await
             .map(drop)
@@ -184,14 +192,9 @@ impl Repository {
 
     /// Returns all chunks. Other objects beside them are none of its business.
     pub(crate) async fn inventory(&self) -> Result<Inventory, Error> {
-        let all = self
-            .list("data")
-            .await?
-            .into_iter()
-            .map(|it| (it.location.to_string(), it.size));
-        Ok(Inventory(
-            all.filter(|(name, _)| run_of(name).is_some()).collect(),
-        ))
+        let all = self.storage.list("data").await?.into_iter();
+        let all = all.filter(|(name, _)| run_of(name).is_some());
+        Ok(Inventory(all.map(|(name, it)| (name, it.size)).collect()))
     }
 
     /// Writes a new chunk. Returns its name and its size.
@@ -202,62 +205,35 @@ impl Repository {
     ) -> Result<(String, u64), Error> {
         let name = format!(
             "data/{run}/{:016x}",
-            getrandom::u64().map_err(|error| self.failed(&error))?
+            getrandom::u64().map_err(|error| self.storage.failed(&error))?
         );
         self.put(&name, entries).await.map(|bytes| (name, bytes))
     }
 
+    /// Reads an object. It counts as missing or damaged only if a second answer says so too.
     pub(crate) async fn get(&self, name: &str) -> Result<Vec<u8>, Error> {
-        let found = match self.storage.objects.get(&Path::from(name)).await {
-            Err(object_store::Error::NotFound { .. }) => {
-                return Err(Error::Missing(name.to_owned()));
-            }
-            found => found.map_err(|error| self.failed(&error))?,
-        };
-        if found.meta.size > seal::MAX_BYTES as u64 {
-            return Err(Error::Damaged(name.to_owned()));
+        let get = async || seal::open(name, &self.storage.get(name).await?, self.key.as_ref());
+        match get().await {
+            Err(error) if error.is_damage() => get().await,
+            found => found,
         }
-        let object = found.bytes().await.map_err(|error| self.failed(&error))?;
-        seal::open(name, &object, self.key.as_ref())
     }
 
     pub(crate) async fn delete(&self, name: &str) -> Result<(), Error> {
-        match self.storage.objects.delete(&Path::from(name)).await {
-            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
-            Err(error) => Err(self.failed(&error)),
-        }
+        self.storage.delete(name).await
     }
 
     pub(crate) async fn put(&self, name: &str, plain: &[u8]) -> Result<u64, Error> {
         let object = seal::seal(name, plain, self.key.as_ref())?;
         let bytes = object.len() as u64;
-        let put = self
-            .storage
-            .objects
-            .put(&Path::from(name), object.into())
-            .await;
-        put.map(|_| bytes).map_err(|error| self.failed(&error))
+        self.storage.put(name, object).await.map(|()| bytes)
     }
 
-    async fn list(&self, folder: &str) -> Result<Vec<ObjectMeta>, Error> {
-        let listed = self.storage.objects.list(Some(&Path::from(folder)));
-        listed
-            .try_collect()
-            .await
-            .map_err(|error| self.failed(&error))
-    }
-
-    fn failed(&self, error: &dyn std::fmt::Display) -> Error {
-        let mut text = error.to_string();
-        // The answer to a wrong signature repeats the request, with its key and token.
-        let element = |name| Some(text.split_once(&format!("<{name}>"))?.1.split_once('<')?.0);
-        if let Some((code, message)) = element("Code").zip(element("Message")) {
-            text = format!("{message} ({code})");
+    /// Removes what the runs that are over have left in a directory besides objects.
+    pub(crate) fn tidy(&self, is_over: impl Fn(BackupId) -> bool) {
+        if let Some(root) = &self.storage.directory {
+            directory::tidy(root, is_over);
         }
-        for secret in &self.storage.secrets {
-            text = text.replace(secret, "(hidden)");
-        }
-        Error::Storage(format!("repository {} cannot be used: {text}", self.name))
     }
 }
 

@@ -5,13 +5,14 @@
 //! ```
 
 use std::fmt;
+use std::fs::File;
+use std::io::Read;
 use std::path::Path;
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::digest::{self, SHA256, SHA256_OUTPUT_LEN};
 use aws_lc_rs::hkdf::{HKDF_SHA256, Salt};
 
-use super::location::read_secret;
 use crate::error::Error;
 
 /// The secret from which the key of each object is derived.
@@ -24,7 +25,7 @@ impl EncryptionKey {
     /// # Errors
     /// If the file cannot be read, or has fewer than 32 bytes.
     pub fn read(file: &Path) -> Result<Self, Error> {
-        let secret = read_secret(file)?.trim_ascii().to_vec();
+        let secret = read_secret(file, MAX_SECRET)?.trim_ascii().to_vec();
         if secret.len() < SALT {
             return Err(Error::Refused(format!(
                 "{} has fewer than 32 bytes; nothing was done: make a key with `head -c 32 \
@@ -47,6 +48,19 @@ impl fmt::Debug for EncryptionKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("EncryptionKey")
     }
+}
+
+/// Reads the beginning of a file with a key or credentials.
+pub(super) fn read_secret(file: &Path, limit: u64) -> Result<Vec<u8>, Error> {
+    let mut bytes = Vec::new();
+    let read = File::open(file).and_then(|it| it.take(limit).read_to_end(&mut bytes));
+    read.map_err(|error| {
+        Error::Storage(format!(
+            "{} cannot be read; nothing was done: {error}",
+            file.display()
+        ))
+    })?;
+    Ok(bytes)
 }
 
 pub(super) fn seal(
@@ -138,6 +152,7 @@ fn checksum(name: &str, bytes: &[u8]) -> digest::Digest {
 
 /// The largest object, also when it is decompressed.
 pub(super) const MAX_BYTES: usize = 1 << 30;
+const MAX_SECRET: u64 = 64 << 10;
 const MAGIC: &[u8] = b"STARLING";
 const FORMAT: u8 = 1;
 const SALT: usize = 32;

@@ -63,7 +63,7 @@ pub async fn run(
                 .to_owned()
         ));
     }
-    let repository = options.repository.open(true)?;
+    let repository = options.repository.open(true).await?;
     let bar = progress_bar::draw(
         None,
         "{bar:30} {pos}/{len} partitions, {msg} read, {eta} left",

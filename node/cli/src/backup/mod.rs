@@ -86,12 +86,12 @@ impl RepositoryCommand {
             Self::List {
                 repository,
                 max_age,
-            } => list(&repository.open(false)?, max_age, output).await,
+            } => list(&repository.open(false).await?, max_age, output).await,
             Self::Verify {
                 repository,
                 backup,
                 read,
-            } => verify(&repository.open(false)?, backup, read, output).await,
+            } => verify(&repository.open(false).await?, backup, read, output).await,
             Self::Prune {
                 repository,
                 keep_last,
@@ -102,7 +102,7 @@ impl RepositoryCommand {
                     last: keep_last.unwrap_or(0),
                     daily: keep_daily.unwrap_or(0),
                 };
-                prune(&repository.open(false)?, retention, dry_run, output).await
+                prune(&repository.open(false).await?, retention, dry_run, output).await
             }
         }
     }

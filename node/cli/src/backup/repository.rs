@@ -31,7 +31,7 @@ pub struct RepositoryOptions {
 
 impl RepositoryOptions {
     /// Opens the repository. With `creates`, its directory need not exist.
-    pub(super) fn open(&self, creates: bool) -> anyhow::Result<Repository> {
+    pub(super) async fn open(&self, creates: bool) -> anyhow::Result<Repository> {
         let location = self
             .repository
             .parse::<Location>()
@@ -49,7 +49,7 @@ impl RepositoryOptions {
         if creates {
             location.prepare()?;
         }
-        Ok(Repository::open(&location, &credentials, key)?)
+        Ok(Repository::open(&location, &credentials, key).await?)
     }
 }
 
@@ -63,7 +63,8 @@ pub async fn newest_age(repository: &str) -> anyhow::Result<Option<Duration>> {
         instance_credentials: false,
     };
     let newest = options
-        .open(false)?
+        .open(false)
+        .await?
         .backups()
         .await?
         .into_iter()

@@ -1,0 +1,47 @@
+//! What a repository in a directory needs beyond its objects.
+
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, absolute};
+
+use super::BackupId;
+
+/// Creates a directory for its owner alone, so that it survives a power failure.
+pub(super) fn create(path: &Path) -> io::Result<()> {
+    let path = absolute(path)?;
+    let new = path.ancestors().take_while(|it| !it.exists()).count();
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(&path)?;
+    let mut parents = path.ancestors().skip(1).take(new);
+    parents.try_for_each(|it| File::open(it)?.sync_all())
+}
+
+/// Removes the half-written files and the empty directories of the runs that are over. Listings
+/// show neither. What cannot be removed stays for the next time.
+pub(super) fn tidy(root: &Path, is_over: impl Fn(BackupId) -> bool) {
+    let entries = |folder: &Path| {
+        let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+        entries.filter_map(|it| Some((it.file_name().into_string().ok()?, it.path())))
+    };
+    let is_over = |run: &str| run.parse().is_ok_and(&is_over);
+    for (name, path) in entries(&root.join("backups")).chain(entries(&root.join("running"))) {
+        if staged_for(&name).is_some_and(is_over) {
+            fs::remove_file(path).ok();
+        }
+    }
+    for (_, folder) in entries(&root.join("data")).filter(|(run, _)| is_over(run)) {
+        for (_, path) in entries(&folder).filter(|(name, _)| staged_for(name).is_some()) {
+            fs::remove_file(path).ok();
+        }
+        fs::remove_dir(folder).ok();
+    }
+}
+
+/// Returns the object that a file `NAME#NUMBER` was to become.
+fn staged_for(file: &str) -> Option<&str> {
+    let (name, number) = file.split_once('#')?;
+    number.parse::<u64>().is_ok().then_some(name)
+}

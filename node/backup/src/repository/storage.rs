@@ -1,0 +1,150 @@
+//! Calls of an object store, which no single failed, short or stale answer misleads.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+use std::{fmt, io, iter};
+
+use futures_util::TryStreamExt;
+use object_store::path::Path;
+use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload};
+
+use super::seal::MAX_BYTES;
+use crate::error::Error;
+use protocol::mutant;
+
+/// The objects of a repository.
+pub(super) struct Storage {
+    pub(super) name: String,
+    objects: Box<dyn ObjectStore>,
+    /// The texts that no message may show.
+    pub(super) secrets: Vec<String>,
+    /// Where the objects are, if they are files.
+    pub(super) directory: Option<PathBuf>,
+    /// How many of the [`TIMEOUTS`] have proved too short.
+    slowness: AtomicUsize,
+}
+
+impl Storage {
+    pub(super) fn new(name: String, objects: impl ObjectStore) -> Self {
+        Self {
+            name,
+            objects: Box::new(objects),
+            secrets: Vec::new(),
+            directory: None,
+            slowness: AtomicUsize::new(0),
+        }
+    }
+
+    /// Returns the objects in a folder by their names, and perhaps some that were just deleted.
+    ///
+    /// It lists them twice: a listing may leave one out without an error, such as a file whose
+    /// `stat` has failed.
+    pub(super) async fn list(&self, folder: &str) -> Result<BTreeMap<String, ObjectMeta>, Error> {
+        let (folder, mut all) = (Path::from(folder), BTreeMap::new());
+        for _ in 0..2 {
+            let list = || self.objects.list(Some(&folder)).try_collect::<Vec<_>>();
+            let listed = self.call(list).await?.into_iter().flatten();
+            all.extend(listed.map(|it| (it.location.to_string(), it)));
+            mutant!(OneListingTrusted => break);
+        }
+        Ok(all)
+    }
+
+    pub(super) async fn get(&self, name: &str) -> Result<Vec<u8>, Error> {
+        let path = Path::from(name);
+        let get = async || {
+            let found = self.objects.get(&path).await?;
+            let fits = found.meta.size <= MAX_BYTES as u64;
+            Ok(if fits {
+                found.bytes().await?.into()
+            } else {
+                Vec::new()
+            })
+        };
+        let found = self.call(get).await?;
+        found.ok_or_else(|| Error::Missing(name.to_owned()))
+    }
+
+    pub(super) async fn put(&self, name: &str, object: Vec<u8>) -> Result<(), Error> {
+        let (path, object) = (Path::from(name), PutPayload::from(object));
+        let put = self
+            .call(|| self.objects.put(&path, object.clone()))
+            .await?;
+        let absent = || self.failed(&io::Error::other("its bucket or directory does not exist"));
+        put.map(drop).ok_or_else(absent)
+    }
+
+    pub(super) async fn delete(&self, name: &str) -> Result<(), Error> {
+        let path = Path::from(name);
+        self.call(|| self.objects.delete(&path)).await.map(drop)
+    }
+
+    /// Makes a call. `None` if there is no such object.
+    ///
+    /// A slow line cannot be told from a broken one. So a call that takes too long begins again
+    /// with more time, which the later calls get too.
+    async fn call<T, F>(&self, call: impl Fn() -> F) -> Result<Option<T>, Error>
+    where
+        F: Future<Output = object_store::Result<T>>,
+    {
+        for (at, timeout) in TIMEOUTS
+            .into_iter()
+            .enumerate()
+            .skip(self.slowness.load(Relaxed))
+        {
+            self.slowness.fetch_max(at, Relaxed);
+            match tokio::time::timeout(timeout, call()).await {
+                Ok(Ok(result)) => return Ok(Some(result)),
+                Ok(Err(object_store::Error::NotFound { .. })) => return Ok(None),
+                Ok(Err(error)) => return Err(self.failed(&error)),
+                Err(_) => {}
+            }
+        }
+        Err(self.failed(&io::Error::other(
+            "a request has not ended within 20 minutes",
+        )))
+    }
+
+    /// Returns an error that names the causes of this one, and no secret.
+    pub(super) fn failed(&self, error: &(dyn std::error::Error + 'static)) -> Error {
+        let causes = iter::successors(Some(error), |it| it.source());
+        let mut text = error.to_string();
+        for cause in causes.clone().map(ToString::to_string) {
+            if !text.contains(&cause) {
+                text = format!("{text}: {cause}");
+            }
+        }
+        // The answer to a wrong signature repeats the request, with its key and token.
+        let element = |name| Some(text.split_once(&format!("<{name}>"))?.1.split_once('<')?.0);
+        if let Some((code, message)) = element("Code").zip(element("Message")) {
+            text = format!("{message} ({code})");
+        }
+        for secret in &self.secrets {
+            text = text.replace(secret, "(hidden)");
+        }
+        let mut kinds = causes.filter_map(|it| Some(it.downcast_ref::<io::Error>()?.kind()));
+        let is_full = kinds.any(|it| FULL_KINDS.contains(&it))
+            || FULL_CODES.iter().any(|code| text.contains(code));
+        if is_full {
+            return Error::Full(format!("repository {} is full: {text}", self.name));
+        }
+        Error::Storage(format!("repository {} cannot be used: {text}", self.name))
+    }
+}
+
+impl fmt::Debug for Storage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.name)
+    }
+}
+
+/// The first one outlasts the retries of a request to S3.
+const TIMEOUTS: [Duration; 3] = [
+    Duration::from_secs(90),
+    Duration::from_secs(300),
+    Duration::from_secs(1_200),
+];
+const FULL_KINDS: [io::ErrorKind; 2] = [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded];
+const FULL_CODES: [&str; 2] = ["StorageFull)", "QuotaExceeded)"];
