@@ -3,6 +3,7 @@
 pub mod create;
 mod repository;
 pub mod restore;
+mod time;
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! The options that name a repository, and a backup in it.
 
 use std::path::PathBuf;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use anyhow::bail;
 use clap::Args;
@@ -79,12 +79,4 @@ pub(super) async fn named(repository: &Repository, id: BackupId) -> anyhow::Resu
         bail!("there is no backup {id}; nothing was done: `starling backup list` shows them all");
     }
     Ok(repository.backup(id).await?)
-}
-
-/// Returns the milliseconds since the Unix epoch.
-pub(super) fn parse_time(text: &str) -> Result<u64, &'static str> {
-    let time = humantime::parse_rfc3339_weak(text).ok();
-    let ms =
-        time.and_then(|it| u64::try_from(it.duration_since(UNIX_EPOCH).ok()?.as_millis()).ok());
-    ms.ok_or("expected a time in UTC, such as 2026-12-27T06:45:00Z")
 }

@@ -9,7 +9,8 @@ use anyhow::{Context, bail};
 use clap::Args;
 use serde_json::json;
 
-use super::repository::{RepositoryOptions, named, parse_time};
+use super::repository::{RepositoryOptions, named};
+use super::time;
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::progress_bar;
@@ -26,7 +27,7 @@ pub struct Options {
     #[arg(long, value_name = "NAME")]
     backup: Option<BackupId>,
     /// Restore the last backup that had ended at this time in UTC, such as 2026-12-27T06:45:00Z.
-    #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "backup")]
+    #[arg(long, value_name = "TIME", value_parser = time::parse, conflicts_with = "backup")]
     at: Option<u64>,
     /// Restore only this bucket.
     #[arg(long)]
