@@ -114,6 +114,7 @@ fn manifest() -> Vec<u8> {
         term: 1,
         partitions: vec![partition],
         omitted_regions: ["region".to_owned()].into(),
+        ..Manifest::new(ID, ring::ClusterId(1), 0)
     };
     rmp_serde::to_vec_named(&manifest).expect("a manifest can be encoded")
 }

@@ -105,7 +105,7 @@ pub async fn create(
         changes: 0,
         added_bytes: 0,
         term: 0,
-        partitions: Vec::new(),
+        ..Manifest::new(BackupId(0), map.cluster(), 0)
     };
     begin(repository, &mut manifest, options, report).await?;
     let counts: BTreeSet<u8> = manifest.buckets.iter().map(|it| it.n).collect();

@@ -1,6 +1,6 @@
 //! The manifest of a backup: its buckets, and the layers of each partition.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 use std::time::{Duration, UNIX_EPOCH};
@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use crate::error::Error;
-use ring::ClusterId;
+use ring::{ClusterId, FormingId};
 use starling::wire::BackupBucket;
 
-/// The name of a backup: when it began, such as `20261227T064550.123Z`.
+/// The name of a backup: when it began by the cluster's time, such as `20261227T064550.123Z`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct BackupId(pub(crate) u64);
 
@@ -43,6 +43,18 @@ pub struct Manifest {
     /// The regions that were not asked, whose latest writes may be missing.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub omitted_regions: BTreeSet<String>,
+    /// The forming of its cluster. Version 0.1.0 names none.
+    #[serde(default)]
+    pub forming: Option<FormingId>,
+    /// Its place in the order of the backups, if its name does not come after all earlier ones.
+    #[serde(default)]
+    pub(crate) rank: Option<BackupId>,
+    /// How many strong keys had no majority, and are as in the backup before it.
+    #[serde(default)]
+    pub unconfirmed: u64,
+    /// The backups after which the size has fallen below half, and until when `prune` keeps them.
+    #[serde(default)]
+    pub(crate) larger: Vec<(BackupId, u64)>,
 }
 
 /// The buckets with one n in one partition of the ring.
@@ -56,6 +68,20 @@ pub(crate) struct Partition {
     pub(crate) scanned_ms: u64,
     /// The oldest one first.
     pub(crate) layers: Vec<Layer>,
+    /// Version 0.1.0 has none.
+    #[serde(default)]
+    pub(crate) volume: Option<Volume>,
+}
+
+/// How much the layers of a partition would restore. Their objects also hold what was removed.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Volume {
+    /// The bytes of each bucket when they were last counted.
+    pub(crate) bytes: BTreeMap<u64, u64>,
+    /// The bytes of the largest entry.
+    pub(crate) largest: u64,
+    /// How many entries may have changed since the count.
+    pub(crate) changes: u64,
 }
 
 /// Entries in the order of their positions, in several objects.
@@ -78,10 +104,60 @@ impl BackupId {
 }
 
 impl Manifest {
+    /// Returns a manifest without buckets.
+    pub(crate) fn new(id: BackupId, cluster: ClusterId, partition_bits: u8) -> Self {
+        Self {
+            id,
+            ended_ms: 0,
+            cluster,
+            partition_bits,
+            buckets: Vec::new(),
+            unheard: BTreeSet::new(),
+            unreadable: 0,
+            changes: 0,
+            added_bytes: 0,
+            term: 0,
+            partitions: Vec::new(),
+            omitted_regions: BTreeSet::new(),
+            forming: None,
+            rank: None,
+            unconfirmed: 0,
+            larger: Vec::new(),
+        }
+    }
+
     /// Returns the bytes of all objects that it needs. Other backups share most of them.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.chunks().map(|chunk| chunk.bytes).sum()
+    }
+
+    /// Returns what it lacks or may lack. Nothing if it is complete.
+    #[must_use]
+    pub fn gaps(&self) -> Vec<String> {
+        let regions = self.omitted_regions.iter();
+        let regions = regions.map(|it| format!("the latest writes in region {it}"));
+        let counts = [
+            (self.unreadable, "parts of keys"),
+            (self.unconfirmed, "changes of strong keys"),
+        ];
+        let counts = counts.into_iter().filter(|&(count, _)| count > 0);
+        counts
+            .map(|(count, what)| format!("{count} {what}"))
+            .chain(regions)
+            .collect()
+    }
+
+    /// Returns whether it has every write that a majority acknowledged before it began.
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        self.unreadable == 0 && self.unconfirmed == 0 && self.omitted_regions.is_empty()
+    }
+
+    /// Returns the earlier backups that `prune` keeps, because the next one had less than half of
+    /// their size.
+    pub fn larger_backups(&self) -> impl Iterator<Item = BackupId> {
+        self.larger.iter().map(|&(id, _)| id)
     }
 
     pub(crate) fn chunks(&self) -> impl Iterator<Item = &Chunk> {

@@ -8,6 +8,7 @@
 
 mod aws_settings;
 mod directory;
+mod history;
 mod location;
 mod manifest;
 mod s3;
@@ -19,9 +20,10 @@ use std::collections::BTreeMap;
 use object_store::local::LocalFileSystem;
 
 use crate::error::Error;
+pub(crate) use history::Summary;
 pub use location::{Credentials, Location};
 pub use manifest::{BackupId, Manifest};
-pub(crate) use manifest::{Chunk, Layer, Partition};
+pub(crate) use manifest::{Chunk, Layer, Partition, Volume};
 pub use seal::EncryptionKey;
 #[cfg(any(test, feature = "fuzz"))]
 pub(crate) use seal::decompress;
@@ -114,42 +116,12 @@ impl Repository {
         }
     }
 
-    /// Returns the names of all backups, the oldest one first.
-    ///
-    /// # Errors
-    /// If the repository cannot be read.
-    pub async fn backups(&self) -> Result<Vec<BackupId>, Error> {
-        Ok(self.manifests(Folder::Backups).await?.into_keys().collect())
-    }
-
     /// Returns the manifest of a backup.
     ///
     /// # Errors
     /// If it is missing or damaged, or needs another key.
     pub async fn backup(&self, id: BackupId) -> Result<Manifest, Error> {
         self.manifest(Folder::Backups, id).await
-    }
-
-    /// Returns the last backup that ended by a time, in milliseconds since the Unix epoch.
-    ///
-    /// # Errors
-    /// If there is none, or a manifest cannot be read.
-    pub async fn backup_before(&self, time_ms: u64) -> Result<Manifest, Error> {
-        let all = self.backups().await?;
-        for &id in all.iter().rev().filter(|id| id.0 <= time_ms) {
-            let manifest = self.backup(id).await?;
-            if manifest.ended_ms <= time_ms {
-                return Ok(manifest);
-            }
-        }
-        Err(all.first().map_or_else(
-            || self.empty(),
-            |oldest| {
-                Error::Refused(format!(
-                    "no backup had ended by that time; nothing was done: the oldest one is {oldest}"
-                ))
-            },
-        ))
     }
 
     pub(crate) fn empty(&self) -> Error {

@@ -1,0 +1,117 @@
+//! The order in which the backups of a repository were taken.
+//!
+//! A name is a time, and a clock may have been wrong. So the order is that of the manifests'
+//! ranks, and names only say when.
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+
+use super::{BackupId, Folder, Manifest, Repository};
+use crate::error::Error;
+
+/// What is known of a manifest without keeping it in memory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Summary {
+    pub(crate) rank: BackupId,
+    pub(crate) id: BackupId,
+    /// `None` if it is damaged.
+    pub(crate) ended_ms: Option<u64>,
+    pub(crate) is_complete: bool,
+}
+
+impl Summary {
+    pub(crate) fn of(manifest: &Manifest) -> Self {
+        Self {
+            rank: manifest.rank.unwrap_or(manifest.id),
+            id: manifest.id,
+            ended_ms: Some(manifest.ended_ms),
+            is_complete: manifest.is_complete(),
+        }
+    }
+}
+
+impl Repository {
+    /// Returns the names of all backups in the order in which they were taken.
+    ///
+    /// # Errors
+    /// If the repository cannot be read, or needs another key.
+    pub async fn backups(&self) -> Result<Vec<BackupId>, Error> {
+        let all = self.history(Folder::Backups, |_| true).await?;
+        Ok(all.into_iter().map(|it| it.id).collect())
+    }
+
+    /// Returns how many milliseconds before this time the latest backup began. A name from the
+    /// future tells nothing. It needs no key.
+    ///
+    /// # Errors
+    /// If the repository cannot be read.
+    pub async fn newest_age_ms(&self, now_ms: u64) -> Result<Option<u64>, Error> {
+        let mut all = self.manifests(Folder::Backups).await?.into_keys();
+        let newest = all.rfind(|id| id.0 <= now_ms.saturating_add(CLOCKS_DIFFER_MS));
+        Ok(newest.map(|id| now_ms.saturating_sub(id.0)))
+    }
+
+    /// Returns the backup that was taken last, or last before another one.
+    ///
+    /// # Errors
+    /// If there is none, or its manifest cannot be read.
+    pub async fn newest(&self, before: Option<BackupId>) -> Result<Manifest, Error> {
+        let all = self.backups().await?.into_iter();
+        match (all.take_while(|&id| Some(id) != before).last(), before) {
+            (Some(id), _) => self.backup(id).await,
+            (None, None) => Err(self.empty()),
+            (None, Some(id)) => Err(Error::Refused(format!(
+                "there is no backup before {id}; nothing was done"
+            ))),
+        }
+    }
+
+    /// Returns the last backup that ended by a time, in milliseconds since the Unix epoch.
+    ///
+    /// # Errors
+    /// If there is none, or its manifest cannot be read.
+    pub async fn backup_before(&self, time_ms: u64) -> Result<Manifest, Error> {
+        let all = self.history(Folder::Backups, |_| true).await?;
+        let oldest = all
+            .iter()
+            .map(|it| it.id)
+            .min()
+            .ok_or_else(|| self.empty())?;
+        let ended = all
+            .iter()
+            .filter(|it| it.ended_ms.unwrap_or(it.id.0) <= time_ms);
+        match ended.map(|it| it.id).max() {
+            Some(id) => self.backup(id).await,
+            None => Err(Error::Refused(format!(
+                "no backup had ended by that time; nothing was done: the oldest one is {oldest}"
+            ))),
+        }
+    }
+
+    /// Returns some manifests of a folder in the order in which their runs began.
+    pub(crate) async fn history(
+        &self,
+        folder: Folder,
+        is_wanted: impl Fn(BackupId) -> bool,
+    ) -> Result<Vec<Summary>, Error> {
+        let names = self.manifests(folder).await?.into_keys();
+        let read = async |id| match self.manifest(folder, id).await {
+            Ok(manifest) => Ok(Some(Summary::of(&manifest))),
+            Err(Error::Missing(_)) => Ok(None),
+            Err(Error::Damaged(_)) => Ok(Some(Summary {
+                rank: id,
+                id,
+                ended_ms: None,
+                is_complete: false,
+            })),
+            Err(error) => Err(error),
+        };
+        let reads = stream::iter(names.filter(|&id| is_wanted(id))).map(read);
+        let found: Vec<_> = reads.buffer_unordered(8).try_collect().await?;
+        let mut all: Vec<_> = found.into_iter().flatten().collect();
+        all.sort_unstable();
+        Ok(all)
+    }
+}
+
+/// How far the clock of a machine may be behind the cluster's.
+const CLOCKS_DIFFER_MS: u64 = 15 * 60 * 1_000;
