@@ -52,7 +52,10 @@ async fn use_backup(manifest: &[u8], chunk: &[u8]) {
         stored.expect("the storage does not fail");
     }
     verify(&repository, None, true).await.ok();
-    let retention = Retention { last: 1, daily: 1 };
+    let retention = Retention {
+        daily: 1,
+        ..Retention::default()
+    };
     prune(&repository, retention, true).await.ok();
     let Ok(manifest) = repository.backup(ID).await else {
         return;

@@ -74,6 +74,9 @@ pub enum RepositoryCommand {
         /// Keep the last backup of each of the latest so many days that have one, by UTC.
         #[arg(long, value_name = "COUNT", group = "keep")]
         keep_daily: Option<usize>,
+        /// Do not keep a backup for a week after the next one had less than half of its size.
+        #[arg(long)]
+        accept_shrinkage: bool,
         /// Show what would be deleted.
         #[arg(long)]
         dry_run: bool,
@@ -97,11 +100,13 @@ impl RepositoryCommand {
                 repository,
                 keep_last,
                 keep_daily,
+                accept_shrinkage,
                 dry_run,
             } => {
                 let retention = Retention {
                     last: keep_last.unwrap_or(0),
                     daily: keep_daily.unwrap_or(0),
+                    accepts_shrinkage: accept_shrinkage,
                 };
                 prune(&repository.open(false).await?, retention, dry_run, output).await
             }

@@ -1,0 +1,183 @@
+//! Deletes old backups, and the objects that no other needs.
+//!
+//! It takes no lock. A run writes its manifest in `running/` before it relies on an object, and
+//! deletes that only after it has written the final one. So a prune that reads `running/` first,
+//! and `backups/` then, sees every object that is in use. The exception is a run that a later
+//! backup has overtaken: that one never becomes a backup.
+//!
+//! No decision depends on the clock of this machine.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+
+use crate::clock::WEEK_MS;
+use crate::error::Error;
+use crate::repository::{BackupId, Folder, Inventory, Repository, Summary, run_of};
+use crate::verify::verify;
+use protocol::mutant;
+
+/// Which backups to keep. The newest one always stays, and so does the newest complete one.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Retention {
+    /// So many of the newest.
+    pub last: usize,
+    /// The last one of each of the latest so many days that have one, by UTC.
+    pub daily: usize,
+    /// Whether a backup may go within a week after the next one had less than half of its size.
+    pub accepts_shrinkage: bool,
+}
+
+/// What was deleted, or would be.
+#[derive(Debug)]
+pub struct Pruned {
+    /// The backups that were deleted.
+    pub deleted: Vec<BackupId>,
+    /// Those that stay.
+    pub kept: BTreeSet<BackupId>,
+    /// The newest complete one, if it stays only for that reason.
+    pub complete: Option<BackupId>,
+    /// Those that stay only because the next one had less than half of their size.
+    pub larger: Vec<BackupId>,
+    /// The bytes of the objects that were deleted.
+    pub bytes: u64,
+}
+
+impl Retention {
+    fn choose(self, all: &[BackupId]) -> BTreeSet<BackupId> {
+        let days = all.chunk_by(|a, b| a.0 / DAY_MS == b.0 / DAY_MS);
+        let daily = days.rev().take(self.daily).filter_map(<[_]>::last);
+        all.iter()
+            .rev()
+            .take(self.last.max(1))
+            .chain(daily)
+            .copied()
+            .collect()
+    }
+}
+
+/// Deletes the backups that are not to be kept. It can be interrupted at any time.
+///
+/// # Errors
+/// If the repository cannot be used, or a backup that is to stay is damaged.
+pub async fn prune(
+    repository: &Repository,
+    retention: Retention,
+    is_dry_run: bool,
+) -> Result<Pruned, Error> {
+    let history = repository.history(Folder::Backups, |_| true).await?;
+    let newest = *history.last().ok_or_else(|| repository.empty())?;
+    let mut deleted: Vec<_> = history.iter().map(|it| it.id).collect();
+    let mut kept = retention.choose(&deleted);
+    let last_complete = history.iter().rfind(|it| it.is_complete).map(|it| it.id);
+    let complete = last_complete.filter(|&id| kept.insert(id));
+    let manifest = repository.backup(newest.id).await?;
+    let larger = manifest
+        .larger_backups()
+        .filter(|_| !retention.accepts_shrinkage);
+    let larger = larger
+        .filter(|id| deleted.contains(id) && kept.insert(*id))
+        .collect();
+    deleted.retain(|id| !kept.contains(id));
+    // Objects that are written from now on are not in it, so they stay.
+    let mut unused = repository.inventory().await?;
+    for &id in &kept {
+        unused.remove(&repository.backup(id).await?);
+    }
+    // The older backups may be the last good ones.
+    for id in BTreeSet::from_iter([newest.id].into_iter().chain(last_complete)) {
+        if let Some(damage) = verify(repository, Some(id), true).await?.damage.pop() {
+            return Err(damage.error);
+        }
+    }
+    let ended = ended_runs(repository, newest).await?;
+    let manifests = deleted.iter().map(|&id| Folder::Backups.name_of(id));
+    let manifests = manifests.chain(ended.iter().map(|&id| Folder::Running.name_of(id)));
+    for name in manifests.filter(|_| !is_dry_run) {
+        repository.delete(&name).await?;
+    }
+    let is_known = |folder, id| match folder {
+        Folder::Backups => kept.contains(&id) || deleted.contains(&id),
+        Folder::Running => ended.contains(&id),
+    };
+    let running = spare_used(repository, &mut unused, is_known).await?;
+    let bytes = unused.0.values().sum();
+    if !is_dry_run {
+        delete_all(repository, unused).await?;
+        repository.tidy(|id| (id <= newest.id || ended.contains(&id)) && !running.contains(&id));
+    }
+    Ok(Pruned {
+        deleted,
+        kept,
+        complete,
+        larger,
+        bytes,
+    })
+}
+
+/// Deletes a run that has failed, with those of its objects that no other run relies on.
+pub(crate) async fn discard(repository: &Repository, run: BackupId) -> Result<(), Error> {
+    let mut unused = repository.inventory().await?;
+    unused.0.retain(|name, _| run_of(name) == Some(run));
+    repository.delete(&Folder::Running.name_of(run)).await?;
+    spare_used(repository, &mut unused, |_, _| false).await?;
+    delete_all(repository, unused).await?;
+    repository.tidy(|id| id == run);
+    Ok(())
+}
+
+/// Returns the runs that have finished, were overtaken, or have been silent for a week.
+async fn ended_runs(repository: &Repository, newest: Summary) -> Result<BTreeSet<BackupId>, Error> {
+    let written = repository.manifests(Folder::Running).await?;
+    // The storage's own clock has made these times.
+    let latest_ms = written.values().copied().max().unwrap_or(0);
+    let is_silent = |id| written.get(&id).is_some_and(|ms| latest_ms - ms > WEEK_MS);
+    let runs = repository.history(Folder::Running, |_| true).await?;
+    let is_overtaken = |run: &Summary| {
+        // A damaged manifest does not tell its rank.
+        (run.rank, run.id) <= (newest.rank, newest.id)
+            && (run.ended_ms.is_some() || run.id <= newest.id)
+    };
+    let ended = runs
+        .iter()
+        .filter(|it| is_overtaken(it) || is_silent(it.id));
+    Ok(ended.map(|it| it.id).collect())
+}
+
+/// Removes from `unused` what the manifests need that are not known yet. Returns the runs.
+async fn spare_used(
+    repository: &Repository,
+    unused: &mut Inventory,
+    is_known: impl Fn(Folder, BackupId) -> bool,
+) -> Result<BTreeSet<BackupId>, Error> {
+    let mut running = BTreeSet::new();
+    for folder in [Folder::Running, Folder::Backups] {
+        let all = repository.manifests(folder).await?.into_keys();
+        for id in all.filter(|&id| !is_known(folder, id)) {
+            if folder == Folder::Running {
+                mutant!(PruneIgnoresRunning => continue);
+                running.insert(id);
+            }
+            match repository.manifest(folder, id).await {
+                Ok(manifest) => unused.remove(&manifest),
+                Err(Error::Missing(_)) => {}
+                // A run writes its manifest again, and checks its objects at the end.
+                Err(Error::Damaged(_)) if folder == Folder::Running => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+    let is_unused = |name: &str| run_of(name).is_some_and(|run| !running.contains(&run));
+    unused.0.retain(|name, _| is_unused(name));
+    Ok(running)
+}
+
+async fn delete_all(repository: &Repository, objects: Inventory) -> Result<(), Error> {
+    let deletes = stream::iter(objects.0.keys()).map(|name| repository.delete(name));
+    deletes.buffer_unordered(16).try_collect().await
+}
+
+const DAY_MS: u64 = 24 * 3_600 * 1_000;
