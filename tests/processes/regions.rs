@@ -121,6 +121,12 @@ async fn a_lost_region_is_omitted_from_a_backup_and_removed() -> anyhow::Result<
     check_far_seed(&cluster).await?;
     back_up_without_west(&cluster).await?;
     remove_west(&cluster, &east).await?;
+    succeed(
+        &cluster,
+        "restore copies --bucket jobs --into kept",
+        "1 created",
+    )
+    .await?;
     cluster.finish()
 }
 
@@ -132,7 +138,12 @@ async fn back_up_without_west(cluster: &Cluster) -> anyhow::Result<()> {
         "region west",
     )
     .await?;
-    succeed(cluster, "backup list copies", "without west").await?;
+    succeed(cluster, "backup list copies", "in region west").await?;
+    // A scan cannot confirm them, and takes them from the backup before.
+    let scanned = cluster.run_line("backup create copies --without-region west --full");
+    scanned.await?.expect(2, &["changes of strong keys"])?;
+    let prune = "backup prune copies --keep-last 1";
+    succeed(cluster, prune, "the newest complete backup").await?;
     until_says(
         cluster,
         "backup create copies --without-region default",

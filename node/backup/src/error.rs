@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::clock;
+use starling::wire::FailureCode;
 use starling::{ErrorKind, Outcome};
 
 /// A failure. No message contains a credential.
@@ -50,6 +51,11 @@ impl Error {
     pub fn is_damage(&self) -> bool {
         matches!(self, Self::Missing(_) | Self::Damaged(_))
     }
+
+    /// Returns whether the cluster has refused a request for this reason.
+    pub(crate) fn is(&self, kind: ErrorKind) -> bool {
+        matches!(self, Self::Cluster(error) if error.kind() == kind)
+    }
 }
 
 /// Returns whether another owner, or a later attempt, may succeed.
@@ -57,11 +63,17 @@ pub(crate) fn may_pass(error: &starling::Error) -> bool {
     error.is_retryable() || matches!(error.kind(), ErrorKind::Storage | ErrorKind::NotInitialised)
 }
 
+/// Returns whether the node that was asked does not know a request yet.
+pub(crate) fn is_of_older_node(error: &starling::Error) -> bool {
+    error.code() == Some(&FailureCode::UNKNOWN_REQUEST)
+}
+
 /// Repeats a request for as long as a cluster may need to recover. `attempt` is told how long ago
 /// the first attempt began, if that may have been applied.
-pub(crate) async fn persist<T, F>(attempt: impl Fn(Duration) -> F) -> Result<T, starling::Error>
+pub(crate) async fn persist<T, E, F>(attempt: impl Fn(Duration) -> F) -> Result<T, Error>
 where
-    F: IntoFuture<Output = Result<T, starling::Error>>,
+    E: Into<Error>,
+    F: IntoFuture<Output = Result<T, E>>,
 {
     let (began, mut may_be_applied) = (clock::now(), false);
     loop {
@@ -70,8 +82,8 @@ where
         } else {
             Duration::ZERO
         };
-        match attempt(age).await {
-            Err(error) if may_pass(&error) && began.elapsed() < RETRY_FOR => {
+        match attempt(age).await.map_err(Into::into) {
+            Err(Error::Cluster(error)) if may_pass(&error) && began.elapsed() < RETRY_FOR => {
                 may_be_applied |= error.outcome() != Outcome::NotApplied;
                 tokio::time::sleep(Duration::from_millis(200)).await;
             }

@@ -14,6 +14,7 @@
 #![deny(clippy::expect_used)]
 
 mod clock;
+mod cluster_time;
 mod create;
 mod error;
 #[cfg(any(test, feature = "fuzz"))]

@@ -3,6 +3,7 @@
 mod bugs;
 mod contents;
 mod disaster;
+mod guards;
 mod modes;
 mod repository;
 mod s3;

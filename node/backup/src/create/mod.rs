@@ -1,24 +1,32 @@
 //! Takes a backup.
 
+mod begin;
 mod feed;
 mod owners;
 mod partition;
+mod publish;
+mod strong;
 mod survey;
+mod volume;
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::time::Instant;
 
-use crate::clock::{self, millis, wall_ms};
+use crate::clock::{self, millis};
+use crate::cluster_time::ClusterTime;
 use crate::error::Error;
 use crate::layers::bytes_of;
+use crate::prune::discard;
 use crate::repository::{BackupId, Folder, Manifest, Partition, Repository, run_of};
+use begin::{Earlier, begin};
 use owners::Nodes;
 use starling::Client;
 use starling::wire::{BackupPage, MAX_KEEP_MS};
+use strong::StrongReads;
 
 pub use feed::{Feed, FeedError, FeedMap, FeedStep};
 pub use survey::Silent;
@@ -63,11 +71,14 @@ pub enum Progress {
 struct Run<'a> {
     id: BackupId,
     repository: &'a Repository,
-    nodes: Nodes<'a>,
+    nodes: &'a Nodes<'a>,
     /// The partitions that are not finished are those of its parent.
     manifest: RefCell<Manifest>,
-    /// The names of the buckets by their ids; `None` for those that were emptied or dropped.
-    names: RefCell<BTreeMap<u64, Option<String>>>,
+    /// When it is written again.
+    save_at: Cell<Option<Instant>>,
+    earlier: Earlier,
+    strong: StrongReads,
+    time: ClusterTime,
     report: &'a dyn Fn(Progress),
     rate: Option<u64>,
     read_bytes: Cell<u64>,
@@ -92,152 +103,145 @@ pub async fn create(
         millis(options.keep_journal).clamp(MIN_KEEP_MS, MAX_KEEP_MS),
         &options.without_regions,
     );
-    let map = client.topology();
-    let mut manifest = Manifest {
-        id: BackupId(wall_ms()),
-        ended_ms: 0,
-        cluster: map.cluster(),
-        partition_bits: map.ring().layout().q_bits().into(),
-        buckets: nodes.buckets().await?,
-        unheard: BTreeSet::new(),
-        omitted_regions: options.without_regions.clone(),
-        unreadable: 0,
-        changes: 0,
-        added_bytes: 0,
-        term: 0,
-        ..Manifest::new(BackupId(0), map.cluster(), 0)
-    };
-    begin(repository, &mut manifest, options, report).await?;
-    let counts: BTreeSet<u8> = manifest.buckets.iter().map(|it| it.n).collect();
-    manifest.partitions.retain(|it| counts.contains(&it.n));
-    let run = Run {
-        id: manifest.id,
-        repository,
-        nodes,
-        names: RefCell::default(),
-        manifest: RefCell::new(manifest),
-        report,
-        rate: options.rate,
-        read_bytes: Cell::new(0),
-        paced_until: Cell::new(clock::now()),
-    };
-    run.read_all(&counts, map.partitions()).await?;
-    let mut manifest = run.manifest.into_inner();
-    // A bucket that was emptied meanwhile has another id, so its old keys do not come back.
-    manifest.buckets = run.nodes.buckets().await?;
-    manifest.buckets.retain(|it| counts.contains(&it.n));
-    let inventory = repository.inventory().await?;
-    manifest.chunks().try_for_each(|it| inventory.check(it))?;
-    let added = manifest
-        .chunks()
-        .filter(|it| run_of(&it.name) == Some(manifest.id));
-    manifest.added_bytes = added.map(|it| it.bytes).sum();
-    manifest.ended_ms = wall_ms().max(manifest.id.0);
-    repository.put_manifest(Folder::Backups, &manifest).await?;
-    repository
-        .delete(&Folder::Running.name_of(manifest.id))
-        .await?;
-    Ok(manifest)
-}
-
-/// Gives a manifest its name and the partitions of its parent, and announces the run to `prune`.
-async fn begin(
-    repository: &Repository,
-    manifest: &mut Manifest,
-    options: &CreateOptions,
-    report: &dyn Fn(Progress),
-) -> Result<(), Error> {
-    let mut all = BTreeMap::new();
-    for folder in [Folder::Running, Folder::Backups] {
-        all.extend(
-            repository
-                .manifests(folder)
-                .await?
-                .into_keys()
-                .map(|id| (id, folder)),
-        );
-    }
-    // The order of the names is that of the backups, also if this clock is behind.
-    manifest.id = all.last_key_value().map_or(manifest.id, |(last, _)| {
-        manifest.id.max(BackupId(last.0 + 1))
-    });
-    if all.is_empty() {
-        report(Progress::First);
-    }
-    let (mut parent, is_new) = (None, options.is_new_cluster && !manifest.buckets.is_empty());
-    for (&id, &folder) in all.iter().rev() {
-        match repository.manifest(folder, id).await {
-            Ok(found) if !found.has_ring_of(manifest) && !is_new => {
-                return Err(Error::Refused(format!(
-                    "backup {id} is of another cluster; nothing was written: use another \
-                     repository, or pass --new-cluster once that backup is restored"
-                )));
+    for _ in 0..RUNS {
+        let run = Run::begin(repository, &nodes, options, report).await?;
+        match run.finish().await {
+            Ok(Some(manifest)) => return Ok(manifest),
+            Ok(None) => {}
+            Err(error) => {
+                // What it has stored so far would keep the repository full.
+                if matches!(error, Error::Full(_)) {
+                    discard(repository, run.id).await.ok();
+                }
+                return Err(error);
             }
-            Ok(found) => {
-                parent = Some((folder, found))
-                    .filter(|(_, it)| it.has_ring_of(manifest) && !options.is_full);
-                break;
-            }
-            Err(error) if error.is_damage() => report(Progress::Warning(error.to_string())),
-            Err(error) => return Err(error),
         }
     }
-    let Some((folder, parent)) = parent else {
-        return repository.put_manifest(Folder::Running, manifest).await;
-    };
-    if folder == Folder::Running {
-        report(Progress::Resumes(parent.id));
-    }
-    (manifest.partitions, manifest.term) = (parent.partitions, parent.term);
-    repository.put_manifest(Folder::Running, manifest).await?;
-    // A prune that removes the parent from now on sees this run. One that was earlier may not have.
-    if !repository.manifests(folder).await?.contains_key(&parent.id) {
-        manifest.partitions.clear();
-    }
-    let inventory = repository.inventory().await?;
-    manifest.partitions.retain(|partition| {
-        let checked = partition.chunks().try_for_each(|it| inventory.check(it));
-        let warn = |error| {
-            report(Progress::Warning(format!(
-                "{error}; its partition is stored again"
-            )));
-        };
-        checked.map_err(warn).is_ok()
-    });
-    Ok(())
+    Err(Error::Refused(
+        "later backups keep finishing before this one; it was not made: take one at a time"
+            .to_owned(),
+    ))
 }
 
-impl Run<'_> {
-    async fn read_all(&self, counts: &BTreeSet<u8>, partitions: u32) -> Result<(), Error> {
+impl<'a> Run<'a> {
+    async fn begin(
+        repository: &'a Repository,
+        nodes: &'a Nodes<'a>,
+        options: &CreateOptions,
+        report: &'a dyn Fn(Progress),
+    ) -> Result<Self, Error> {
+        let (time, map) = (
+            ClusterTime::ask(nodes.client).await?,
+            nodes.client.topology(),
+        );
+        let bits = map.ring().layout().q_bits().into();
+        let mut manifest = Manifest {
+            buckets: nodes.buckets().await?,
+            omitted_regions: options.without_regions.clone(),
+            forming: map.forming(),
+            ..Manifest::new(BackupId(time.now_ms()), map.cluster(), bits)
+        };
+        let earlier = begin(repository, nodes, &mut manifest, options, report).await?;
+        Ok(Self {
+            id: manifest.id,
+            repository,
+            nodes,
+            manifest: RefCell::new(manifest),
+            save_at: Cell::new(Some(clock::now() + SAVE_EVERY)),
+            earlier,
+            strong: StrongReads::new(!options.without_regions.is_empty()),
+            time,
+            report,
+            rate: options.rate,
+            read_bytes: Cell::new(0),
+            paced_until: Cell::new(clock::now()),
+        })
+    }
+
+    /// Reads all partitions, and writes the manifest. `None` if a later backup has overtaken it.
+    async fn finish(&self) -> Result<Option<Manifest>, Error> {
+        let counts: BTreeSet<u8> = self
+            .manifest
+            .borrow()
+            .buckets
+            .iter()
+            .map(|it| it.n)
+            .collect();
+        self.manifest
+            .borrow_mut()
+            .partitions
+            .retain(|it| counts.contains(&it.n));
+        self.read_all(&counts).await?;
+        let mut manifest = self.manifest.borrow().clone();
+        // A bucket that was emptied meanwhile has another id, so its old keys do not come back.
+        manifest.buckets = self.nodes.buckets().await?;
+        manifest.buckets.retain(|it| counts.contains(&it.n));
+        if manifest
+            .forming
+            .is_some_and(|it| Some(it) != self.nodes.client.topology().forming())
+        {
+            return Err(Error::Refused(
+                "the cluster has formed again during the backup; no backup was made".to_owned(),
+            ));
+        }
+        let added = manifest
+            .chunks()
+            .filter(|it| run_of(&it.name) == Some(self.id));
+        manifest.added_bytes = added.map(|it| it.bytes).sum();
+        manifest.ended_ms = self.time.now_ms().max(self.id.0);
+        let Earlier {
+            backups, previous, ..
+        } = &self.earlier;
+        let warning = previous
+            .as_ref()
+            .and_then(|it| volume::compare(&mut manifest, it));
+        if !publish::publish(self.repository, &manifest, backups, self.report).await? {
+            return Ok(None);
+        }
+        warning.into_iter().for_each(|it| self.warn(it));
+        Ok(Some(manifest))
+    }
+
+    async fn read_all(&self, counts: &BTreeSet<u8>) -> Result<(), Error> {
+        let partitions = self.nodes.client.topology().partitions();
         let all = counts
             .iter()
             .flat_map(|&n| (0..partitions).map(move |number| (n, number)));
-        let (count, mut done) = (all.clone().count(), 0);
-        let reads = all.map(|(n, number)| {
+        let (count, done) = (all.clone().count(), Cell::new(0));
+        let reads = all.map(async |(n, number)| {
             let earlier = self.manifest.borrow().partition(n, number).cloned();
-            partition::back_up(
-                self,
-                earlier.unwrap_or_else(|| Partition {
-                    n,
-                    number,
-                    ..Partition::default()
-                }),
-            )
-        });
-        let mut finished = stream::iter(reads).buffer_unordered(PARTITIONS_AT_ONCE);
-        let mut save_at = clock::now() + SAVE_EVERY;
-        while let Some(partition) = finished.try_next().await? {
+            let new = Partition {
+                n,
+                number,
+                ..Partition::default()
+            };
+            let partition = partition::back_up(self, earlier.unwrap_or(new)).await?;
             self.manifest.borrow_mut().set_partition(partition);
-            if save_at <= clock::now() {
-                let (began, manifest) = (clock::now(), self.manifest.borrow().clone());
-                self.repository
-                    .put_manifest(Folder::Running, &manifest)
-                    .await?;
-                // A large manifest or a slow repository must not take most of the time.
-                save_at = clock::now() + SAVE_EVERY.max(20 * began.elapsed());
-            }
-            done += 1;
-            (self.report)(Progress::Finished { done, all: count });
+            // The other partitions go on meanwhile, or their owners would seem silent.
+            self.save_if_due().await?;
+            done.update(|it| it + 1);
+            (self.report)(Progress::Finished {
+                done: done.get(),
+                all: count,
+            });
+            Ok(())
+        });
+        let reads = stream::iter(reads).buffer_unordered(PARTITIONS_AT_ONCE);
+        reads.try_collect().await
+    }
+
+    /// Writes the manifest so far, from which the next run can continue.
+    async fn save_if_due(&self) -> Result<(), Error> {
+        let began = clock::now();
+        if self.save_at.get().is_some_and(|it| it <= began) {
+            self.save_at.set(None);
+            let manifest = self.manifest.borrow().clone();
+            self.repository
+                .put_manifest(Folder::Running, &manifest)
+                .await?;
+            // A large manifest or a slow repository must not take most of the time.
+            self.save_at
+                .set(Some(clock::now() + SAVE_EVERY.max(20 * began.elapsed())));
         }
         Ok(())
     }
@@ -259,22 +263,6 @@ impl Run<'_> {
         }
     }
 
-    /// Returns the name of a strong bucket. A majority knows of it before it has any row.
-    async fn name_of(&self, id: u64) -> Result<Option<String>, Error> {
-        if !self.names.borrow().contains_key(&id) {
-            let buckets = self
-                .nodes
-                .buckets()
-                .await?
-                .into_iter()
-                .filter(|it| it.is_strong);
-            let mut names = self.names.borrow_mut();
-            names.extend(buckets.map(|it| (it.id, Some(it.name))));
-            names.entry(id).or_default();
-        }
-        Ok(self.names.borrow().get(&id).cloned().flatten())
-    }
-
     fn warn(&self, text: String) {
         (self.report)(Progress::Warning(text));
     }
@@ -282,5 +270,6 @@ impl Run<'_> {
 
 /// A run needs the journal itself, for the changes during a scan.
 const MIN_KEEP_MS: u64 = 600_000;
+const RUNS: usize = 3;
 const PARTITIONS_AT_ONCE: usize = 4;
 const SAVE_EVERY: Duration = Duration::from_millis(500);

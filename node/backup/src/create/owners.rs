@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use serde_bytes::ByteBuf;
 use tokio::time::{Instant, timeout};
 
 use super::feed::{Feed, FeedError, FeedMap, FeedStep};
@@ -13,8 +14,10 @@ use super::survey::{Silent, Survey, TIMEOUT, note_result};
 use crate::clock;
 use crate::error::{Error, may_pass};
 use ring::{NodeId, Region};
-use starling::wire::{BackupBucket, BackupPage, BackupRequest, BackupResponse};
-use starling::{Client, ClusterMap};
+use starling::wire::{
+    BackupBucket, BackupPage, BackupRead, BackupRequest, BackupResponse, WatchStart,
+};
+use starling::{Client, ClusterMap, NodeInfo};
 
 /// The cluster, and what a run has learnt about its nodes.
 pub(super) struct Nodes<'a> {
@@ -71,6 +74,34 @@ impl<'a> Nodes<'a> {
         Ok(all)
     }
 
+    /// Returns whether the owners of a partition can open a cursor.
+    pub(super) async fn can_open(
+        &self,
+        cursor: ByteBuf,
+        (n, partition): (u8, u32),
+    ) -> Result<bool, Error> {
+        let request = BackupRequest::Read(BackupRead {
+            n,
+            partition,
+            start: WatchStart::Now,
+            covers: vec![cursor],
+            keep_ms: self.keep_ms,
+            timeout_ms: 0,
+        });
+        let map = self.client.topology();
+        let ask = |it: &NodeInfo| self.ask(0, it.node, request.clone());
+        let (mut pending, mut source) =
+            (map.nodes().map(ask).collect::<FuturesUnordered<_>>(), None);
+        while let Some((_, result)) = pending.next().await {
+            match result {
+                Ok(Some(answer)) => return Ok(answer != BackupResponse::Gap),
+                Ok(None) => {}
+                Err(error) => source = Some(error),
+            }
+        }
+        Err(explain(FeedError::Exhausted, &map, (n, partition), source))
+    }
+
     /// Drives the feed of a partition until it has a page. `None` if it starts again with a scan.
     pub(super) async fn next_page(
         &self,
@@ -108,7 +139,12 @@ impl<'a> Nodes<'a> {
 
     async fn ask(&self, number: u64, node: NodeId, request: BackupRequest) -> Asked {
         let call = self.client.read_for_backup(request).on_node(node);
-        ((number, node), call.timeout(TIMEOUT).await)
+        let result = match call.timeout(TIMEOUT).await {
+            // A removed node stays an owner in the layout until the others have its data.
+            Err(_) if self.client.topology().node(node).is_none() => Ok(None),
+            result => result.map(Some),
+        };
+        ((number, node), result)
     }
 
     fn with_silent<T>(&self, decide: impl FnOnce(&mut Silent) -> T) -> T {
@@ -120,12 +156,15 @@ impl<'a> Nodes<'a> {
     }
 }
 
-/// The number and the node of a request, and its result.
-type Asked = ((u64, NodeId), Result<BackupResponse, starling::Error>);
+/// The number and the node of a request, and its result. A removed node has no answer.
+type Asked = (
+    (u64, NodeId),
+    Result<Option<BackupResponse>, starling::Error>,
+);
 
 /// Returns the answer, or `None` after an error that may pass, which is kept in `last`.
 fn unless_transient(
-    result: Result<BackupResponse, starling::Error>,
+    result: Result<Option<BackupResponse>, starling::Error>,
     last: &mut Option<starling::Error>,
 ) -> Result<Option<BackupResponse>, Error> {
     match result {
@@ -133,7 +172,7 @@ fn unless_transient(
             *last = Some(error);
             Ok(None)
         }
-        result => Ok(Some(result?)),
+        result => Ok(result?),
     }
 }
 

@@ -4,17 +4,20 @@
 //! which are compared with the layers: what the scan lacks was removed. The changes during the scan
 //! follow it, so the result is the state of one owner at one moment.
 
+use std::cell::Cell;
+use std::collections::BTreeSet;
+
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_bytes::ByteBuf;
 
-use super::Run;
 use super::feed::Feed;
-use crate::clock::{WEEK_MS, wall_ms};
-use crate::error::{Error, persist};
+use super::{Run, volume};
+use crate::clock::WEEK_MS;
+use crate::error::Error;
 use crate::layers::{self, LayerWriter, Merged, Overlay, Removals};
-use crate::repository::{Layer, Partition};
+use crate::repository::{Layer, Partition, Volume};
 use protocol::mutant;
-use starling::wire::{BackupChange, BackupEntry, BackupPage, Content, Edit, Kind, Mutation};
+use starling::wire::{BackupChange, BackupEntry, BackupPage};
 
 /// One attempt at a partition.
 struct Attempt<'a> {
@@ -23,13 +26,15 @@ struct Attempt<'a> {
     partition: Partition,
     changes: u64,
     unreadable: u64,
+    /// The positions of the strong keys that had no majority.
+    unconfirmed: BTreeSet<ByteBuf>,
 }
 
 /// Returns a partition as it is now, on top of what an earlier backup has of it.
 pub(super) async fn back_up(run: &Run<'_>, mut earlier: Partition) -> Result<Partition, Error> {
     let (n, number) = (earlier.n, earlier.number);
     // A scan also finds damaged objects, and drops what expired or was emptied without an event.
-    if wall_ms().saturating_sub(earlier.scanned_ms) > WEEK_MS {
+    if run.time.now_ms().abs_diff(earlier.scanned_ms) > WEEK_MS {
         earlier.cursor = None;
     }
     let mut feed = Feed::new(n, number, run.nodes.keep_ms, earlier.cursor.clone());
@@ -40,6 +45,7 @@ pub(super) async fn back_up(run: &Run<'_>, mut earlier: Partition) -> Result<Par
             partition: earlier.clone(),
             changes: 0,
             unreadable: 0,
+            unconfirmed: BTreeSet::new(),
         };
         match attempt.read().await {
             Ok(Some(())) => return Ok(attempt.finish()),
@@ -66,18 +72,65 @@ impl<'a> Attempt<'a> {
         let (mut next, mut overlay) = (first, Overlay::default());
         while let Some(page) = next {
             self.changes += page.entries.len() as u64;
-            page.entries.into_iter().for_each(|it| overlay.add(it));
+            page.entries
+                .into_iter()
+                .for_each(|it| self.add(it, &mut overlay));
+            if page.is_caught_up {
+                self.carry_over(&mut overlay).await?;
+            }
             if overlay.is_full() || page.is_caught_up {
                 let layer = overlay.flush(self.writer()).await?;
                 self.push(layer).await?;
             }
             if page.is_caught_up {
                 self.partition.cursor = Some(page.cursor);
-                return Ok(Some(()));
+                return self.update_volume().await.map(Some);
             }
             next = self.page().await?;
         }
         Ok(None)
+    }
+
+    fn add(&mut self, entry: BackupEntry, overlay: &mut Overlay) {
+        if let Some(counted) = &mut self.partition.volume {
+            volume::note_change(counted, &entry);
+        }
+        overlay.add(entry);
+    }
+
+    /// Gives the strong keys without a majority the state that they have in the backup before.
+    async fn carry_over(&mut self, overlay: &mut Overlay) -> Result<(), Error> {
+        let (earlier, n, number) = (&self.run.earlier, self.partition.n, self.partition.number);
+        let previous = earlier.previous.as_ref();
+        let previous = previous.filter(|_| earlier.is_own && !self.unconfirmed.is_empty());
+        let Some(previous) = previous.and_then(|it| it.partition(n, number)) else {
+            return Ok(());
+        };
+        let mut entries = Merged::new(self.run.repository, &previous.layers, Removals::Applied);
+        loop {
+            match entries.next().await {
+                Ok(Some(entry)) if self.unconfirmed.contains(&entry.position) => {
+                    self.add(entry, overlay);
+                }
+                Ok(Some(_)) => {}
+                Ok(None) => return Ok(()),
+                Err(error) if error.is_damage() => {
+                    self.run
+                        .warn(format!("{error}; some strong keys are left out"));
+                    return Ok(());
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    async fn update_volume(&mut self) -> Result<(), Error> {
+        let Partition { layers, volume, .. } = &mut self.partition;
+        let is_right = |it| volume::is_about_right(it, &self.run.manifest.borrow().buckets);
+        if !volume.as_ref().is_some_and(is_right) {
+            *volume = Some(volume::count(self.run.repository, layers).await?);
+        }
+        Ok(())
     }
 
     /// Scans the partition, and stores how it differs. Returns the page after the scan.
@@ -88,13 +141,14 @@ impl<'a> Attempt<'a> {
             Removals::Applied,
         );
         let (mut old, mut writer) = (stored.next().await?, self.writer());
-        let mut next = self.page().await?;
+        let (mut next, mut counted) = (self.page().await?, Volume::default());
         while let Some(page) = next.as_mut().filter(|page| page.is_scanned) {
             for new in std::mem::take(&mut page.entries) {
                 while let Some(gone) = old.take_if(|old| old.position < new.position) {
                     self.remove(gone, &mut writer).await?;
                     old = stored.next().await?;
                 }
+                volume::add(&mut counted, &new);
                 let before = old.take_if(|old| old.position == new.position);
                 if before.is_some() {
                     old = stored.next().await?;
@@ -115,7 +169,8 @@ impl<'a> Attempt<'a> {
             old = stored.next().await?;
         }
         self.push(writer.finish().await?).await?;
-        self.partition.scanned_ms = wall_ms();
+        self.partition.scanned_ms = self.run.time.now_ms();
+        self.partition.volume = Some(counted);
         mutant!(ChangesInScanIgnored => return Ok(Some(BackupPage {
             entries: Vec::new(),
             ..page
@@ -146,17 +201,35 @@ impl<'a> Attempt<'a> {
                 (entry.change, self.unreadable) = (REMOVED, self.unreadable + 1);
             }
         }
+        self.read_strong(&mut page).await?;
+        run.handle_page(&page).await;
+        Ok(Some(page))
+    }
+
+    /// Replaces the candidates of a page by their contents. Those without a majority have none.
+    async fn read_strong(&mut self, page: &mut BackupPage) -> Result<(), Error> {
+        // All keys of a partition have the same voters, so one wait is enough.
+        let (run, has_failed) = (self.run, Cell::new(!self.unconfirmed.is_empty()));
+        let read = async |entry: &mut BackupEntry| {
+            let contents = match has_failed.get() {
+                true => None,
+                false => run.strong.read(run.nodes, entry).await?,
+            };
+            let position = contents.is_none().then(|| entry.position.clone());
+            has_failed.set(has_failed.get() || contents.is_none());
+            entry.change = BackupChange::Contents(contents.unwrap_or_default());
+            Ok::<_, Error>(position)
+        };
         let strong = page
             .entries
             .iter_mut()
             .filter(|it| it.change == BackupChange::Candidate);
-        let reads = stream::iter(strong).map(|entry| read_strong(run, entry));
-        reads
-            .buffer_unordered(STRONG_READS)
-            .try_collect::<()>()
-            .await?;
-        run.handle_page(&page).await;
-        Ok(Some(page))
+        let reads = stream::iter(strong)
+            .map(read)
+            .buffer_unordered(STRONG_READS);
+        let failed: Vec<_> = reads.try_collect().await?;
+        self.unconfirmed.extend(failed.into_iter().flatten());
+        Ok(())
     }
 
     fn writer(&self) -> LayerWriter<'a> {
@@ -185,24 +258,12 @@ impl<'a> Attempt<'a> {
             .extend(self.feed.unheard().iter().map(name));
         manifest.changes += self.changes;
         manifest.unreadable += self.unreadable;
-        // The next backup has to find the unreadable parts again.
-        self.partition.cursor.take_if(|_| self.unreadable > 0);
+        manifest.unconfirmed += self.unconfirmed.len() as u64;
+        // The next backup has to find again what this one lacks.
+        let lacks = self.unreadable > 0 || !self.unconfirmed.is_empty();
+        self.partition.cursor.take_if(|_| lacks);
         self.partition
     }
-}
-
-/// Reads the value that was chosen: the rows of a strong key also hold proposals that lose.
-async fn read_strong(run: &Run<'_>, entry: &mut BackupEntry) -> Result<(), Error> {
-    let found = match run.name_of(entry.bucket).await? {
-        Some(name) => persist(|_| run.nodes.client.strong(&name).get(&entry.key)).await?,
-        None => None,
-    };
-    let contents = found.map(|found| Content {
-        edit: Edit::of_key(Kind::Value, Mutation::Put(ByteBuf::from(found.value))),
-        expires_ms: None,
-    });
-    entry.change = BackupChange::Contents(contents.into_iter().collect());
-    Ok(())
 }
 
 const REMOVED: BackupChange = BackupChange::Contents(Vec::new());

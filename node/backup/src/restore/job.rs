@@ -59,7 +59,7 @@ impl Job<'_> {
                 RestoreStep::Begin => restore.begun.borrow_mut().begin(hash)?,
                 RestoreStep::Write(write) if is_strong => {
                     match self.write_strong(&write, version).await {
-                        Err(error) if error.kind() == ErrorKind::NotCurrent => {
+                        Err(error) if error.is(ErrorKind::NotCurrent) => {
                             return Ok(Outcome::Kept);
                         }
                         written => written?,
@@ -79,14 +79,14 @@ impl Job<'_> {
         }
     }
 
-    async fn read(&self) -> Result<Vec<Content>, starling::Error> {
+    async fn read(&self) -> Result<Vec<Content>, Error> {
         persist(async |_| {
             let pages = self.bucket().contents(&self.key, self.target.saved.kind);
             let (mut pages, mut all) = (pages.r(self.majority()), Vec::new());
             while let Some(page) = pages.next_page().await? {
                 all.extend(page);
             }
-            Ok(all)
+            Ok::<_, Error>(all)
         })
         .await
     }
@@ -99,7 +99,7 @@ impl Job<'_> {
                 .r(self.majority())
         };
         match persist(read).await {
-            Err(error) if error.kind() == ErrorKind::TooLarge => Ok(None),
+            Err(error) if error.is(ErrorKind::TooLarge) => Ok(None),
             found => Ok(Some(found?.context().clone())),
         }
     }
@@ -112,7 +112,7 @@ impl Job<'_> {
                 bucket
                     .move_to_end(&self.key, &mut moved, Some(majority))
                     .await?;
-                Ok(moved)
+                Ok::<_, Error>(moved)
             })
             .await?;
         }
@@ -139,7 +139,7 @@ impl Job<'_> {
     }
 
     /// Returns the value of a strong key, and its version.
-    async fn read_strong(&self) -> Result<Option<(Content, u64)>, starling::Error> {
+    async fn read_strong(&self) -> Result<Option<(Content, u64)>, Error> {
         let bucket = self.restore.client.strong(&self.target.name);
         let found = persist(|_| bucket.get(&self.key)).await?;
         Ok(found.map(|found| {
@@ -151,11 +151,7 @@ impl Job<'_> {
         }))
     }
 
-    async fn write_strong(
-        &self,
-        step: &RestoreWrite,
-        version: Option<u64>,
-    ) -> Result<(), starling::Error> {
+    async fn write_strong(&self, step: &RestoreWrite, version: Option<u64>) -> Result<(), Error> {
         let (bucket, key) = (self.restore.client.strong(&self.target.name), &self.key);
         let operation = self.restore.client.next_operation();
         persist(|age| {

@@ -51,7 +51,7 @@ pub(super) async fn check(
         let name = into.unwrap_or_else(|| saved.name.clone());
         validate_bucket_name(&name).map_err(|error| Error::Refused(error.to_string()))?;
         let live = match persist(|_| client.bucket_details(&name)).await {
-            Err(error) if error.kind() == ErrorKind::UnknownBucket => None,
+            Err(error) if error.is(ErrorKind::UnknownBucket) => None,
             details => Some(details?),
         };
         let is_empty = live.is_none() || options.mode == Mode::Empty;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail};
 use bytesize::ByteSize;
 use clap::Args;
 
@@ -34,7 +34,7 @@ pub struct Options {
     /// Store everything again, and share no object with earlier backups.
     #[arg(long)]
     full: bool,
-    /// Continue a repository whose last backup is of another cluster.
+    /// Continue a repository whose last backup is of another cluster, or of an earlier forming.
     #[arg(long)]
     new_cluster: bool,
     /// Do not wait for this region, and lack the writes that have not arrived from there. Repeat
@@ -90,6 +90,10 @@ pub async fn run(
     let result = match backup::create(&repository, client, &wanted, &report).await {
         Err(backup::Error::Cluster(error)) => Err(explain_older_node(error.into())),
         Err(refused @ backup::Error::Refused(_)) => Err(refused.into()),
+        Err(full @ backup::Error::Full(_)) => Err(anyhow!(
+            "{full}; no backup was made, and the earlier ones are unharmed: make space, for \
+             example with `starling backup prune`"
+        )),
         result => result.context(
             "no backup was made; the earlier ones are unharmed, and the same command continues",
         ),
@@ -121,12 +125,10 @@ fn print(manifest: &Manifest, output: Output) -> anyhow::Result<Exit> {
              acknowledged"
         ));
     }
-    for region in &manifest.omitted_regions {
-        output.note(format_args!(
-            "note: the backup may lack the latest writes in region {region}"
-        ));
+    for gap in manifest.gaps() {
+        output.note(format_args!("note: the backup may lack {gap}"));
     }
-    Ok(if manifest.unreadable > 0 {
+    Ok(if manifest.unreadable > 0 || manifest.unconfirmed > 0 {
         Exit::Degraded
     } else {
         Exit::Done

@@ -17,8 +17,8 @@ use crate::exit::Exit;
 use crate::output::{Output, Style, TableCell};
 use crate::text::{format_age, group_digits};
 use backup::{BackupId, Manifest, Repository, Retention};
-use repository::RepositoryOptions;
 pub use repository::newest_age;
+use repository::{RepositoryOptions, age_of_newest};
 
 /// The commands for backups.
 #[derive(Debug, Clone, Subcommand)]
@@ -27,7 +27,7 @@ pub enum BackupCommand {
     ///
     /// It holds every write that a majority acknowledged before it began, and stores only what has
     /// changed since the last one. After an interruption, the same command continues. Exit code 2
-    /// if parts of keys could not be read, and are missing.
+    /// if parts of keys could not be read, or strong keys had no majority.
     Create(create::Options),
     /// The others.
     #[command(flatten)]
@@ -62,7 +62,7 @@ pub enum RepositoryCommand {
     },
     /// Delete old backups, and the objects that no other needs. The newest one always stays.
     ///
-    /// It first reads the newest one, and deletes nothing if that is damaged.
+    /// So does the newest complete one. It first reads both, and deletes nothing if one is damaged.
     #[command(group = ArgGroup::new("keep").required(true).multiple(true))]
     Prune {
         /// Where the backups are.
@@ -119,7 +119,7 @@ async fn list(
     max_age: Option<Duration>,
     output: Output,
 ) -> anyhow::Result<Exit> {
-    let (mut rows, mut objects, mut newest, mut exit) = (Vec::new(), Vec::new(), None, Exit::Done);
+    let (mut rows, mut objects, mut exit) = (Vec::new(), Vec::new(), Exit::Done);
     for id in repository.backups().await? {
         let manifest = match repository.backup(id).await {
             Err(error) if error.is_damage() => {
@@ -131,29 +131,8 @@ async fn list(
             }
             manifest => manifest?,
         };
-        let age = wall().saturating_sub(Duration::from_millis(id.began_ms()));
-        let lacks = (manifest.unreadable > 0)
-            .then(|| format!("lacks {} parts of keys", manifest.unreadable));
-        let omitted = names(&manifest.omitted_regions).join(", ");
-        let lacks = lacks.or_else(|| (!omitted.is_empty()).then(|| format!("without {omitted}")));
-        let cells = [
-            id.to_string(),
-            format_age(u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
-            manifest.buckets.len().to_string(),
-            group_digits(manifest.changes),
-            size(manifest.added_bytes),
-            size(manifest.bytes()),
-        ];
-        let lacks = TableCell::styled(Style::Error, lacks.unwrap_or_default());
-        rows.push(
-            cells
-                .into_iter()
-                .map(TableCell::from)
-                .chain([lacks])
-                .collect(),
-        );
+        rows.push(row_of(&manifest));
         objects.push(manifest_json(&manifest));
-        newest = Some(age);
     }
     if output.is_json() {
         output.json(&json!({ "v": 1, "backups": objects }))?;
@@ -165,7 +144,11 @@ async fn list(
             rows,
         )?;
     }
-    if let Some(max_age) = max_age.filter(|&it| newest.is_none_or(|age| age > it)) {
+    if let Some(max_age) = max_age
+        && age_of_newest(repository)
+            .await?
+            .is_none_or(|age| age > max_age)
+    {
         output.note(format_args!(
             "no backup began within {}: check the job that takes them",
             humantime::format_duration(max_age)
@@ -173,6 +156,30 @@ async fn list(
         exit = Exit::Degraded;
     }
     Ok(exit)
+}
+
+fn row_of(manifest: &Manifest) -> Vec<TableCell> {
+    let age = wall().checked_sub(Duration::from_millis(manifest.id.began_ms()));
+    let age_ms = age.map(|it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX));
+    let cells = [
+        manifest.id.to_string(),
+        age_ms.map_or_else(|| "future".to_owned(), format_age),
+        manifest.buckets.len().to_string(),
+        group_digits(manifest.changes),
+        size(manifest.added_bytes),
+        size(manifest.bytes()),
+    ];
+    let lacks = TableCell::styled(Style::Error, lacks(manifest).unwrap_or_default());
+    cells
+        .into_iter()
+        .map(TableCell::from)
+        .chain([lacks])
+        .collect()
+}
+
+/// Says what a backup may lack, unless it is complete.
+fn lacks(manifest: &Manifest) -> Option<String> {
+    (!manifest.is_complete()).then(|| format!("may lack {}", manifest.gaps().join(", ")))
 }
 
 async fn verify(
@@ -238,6 +245,17 @@ async fn prune(
         ),
         pruned => Ok(pruned?),
     }?;
+    if let Some(id) = pruned.complete {
+        output.note(format_args!(
+            "note: {id} stays, because it is the newest complete backup"
+        ));
+    }
+    for id in &pruned.larger {
+        output.note(format_args!(
+            "warning: {id} stays for up to a week, because the next backup had less than half of \
+             its size: --accept-shrinkage deletes it"
+        ));
+    }
     if output.is_json() {
         output.json(&json!({
             "v": 1,
@@ -278,6 +296,10 @@ fn manifest_json(manifest: &Manifest) -> Value {
         "unheard": manifest.unheard,
         "omitted_regions": manifest.omitted_regions,
         "unreadable": manifest.unreadable,
+        "unconfirmed": manifest.unconfirmed,
+        "complete": manifest.is_complete(),
+        "forming": manifest.forming.map(|it| it.to_string()),
+        "larger_backups": names(manifest.larger_backups()),
     })
 }
 

@@ -20,8 +20,8 @@ pub struct RepositoryOptions {
     /// Encrypt and decrypt with the secret in this file, of 32 bytes at least.
     #[arg(long, value_name = "FILE", env = "STARLING_BACKUP_KEY_FILE")]
     key_file: Option<PathBuf>,
-    /// Read `AWS_ACCESS_KEY_ID=...` and the other settings for S3 from this file, instead of the
-    /// environment.
+    /// Read `AWS_ACCESS_KEY_ID=...` and the other settings for S3 from this file first. It may
+    /// also have profiles.
     #[arg(long, value_name = "FILE")]
     credentials: Option<PathBuf>,
     /// Ask the metadata service of the cloud for the credentials of this machine or pod.
@@ -62,21 +62,25 @@ pub async fn newest_age(repository: &str) -> anyhow::Result<Option<Duration>> {
         credentials: None,
         instance_credentials: false,
     };
-    let newest = options
-        .open(false)
+    age_of_newest(&options.open(false).await?).await
+}
+
+pub(super) async fn age_of_newest(repository: &Repository) -> anyhow::Result<Option<Duration>> {
+    let now_ms = u64::try_from(wall().as_millis())?;
+    Ok(repository
+        .newest_age_ms(now_ms)
         .await?
-        .backups()
-        .await?
-        .into_iter()
-        .map(BackupId::began_ms)
-        .max();
-    Ok(newest.map(|ms| wall().saturating_sub(Duration::from_millis(ms))))
+        .map(Duration::from_millis))
 }
 
 /// Returns the manifest of the backup with this name, or says which there are.
 pub(super) async fn named(repository: &Repository, id: BackupId) -> anyhow::Result<Manifest> {
-    if !repository.backups().await?.contains(&id) {
-        bail!("there is no backup {id}; nothing was done: `starling backup list` shows them all");
+    match repository.backup(id).await {
+        Err(backup::Error::Missing(_)) => {
+            bail!(
+                "there is no backup {id}; nothing was done: `starling backup list` shows them all"
+            )
+        }
+        found => Ok(found?),
     }
-    Ok(repository.backup(id).await?)
 }

@@ -1,0 +1,137 @@
+//! How a run begins: its name and rank, the manifest that it builds on, and whether the repository
+//! is that of this cluster.
+
+use super::owners::Nodes;
+use super::{CreateOptions, Progress};
+use crate::error::Error;
+use crate::repository::{BackupId, Folder, Manifest, Repository, Summary};
+
+/// What a run has found in the repository.
+pub(super) struct Earlier {
+    pub(super) backups: Vec<Summary>,
+    /// The newest backup that can be read.
+    pub(super) previous: Option<Manifest>,
+    /// Whether that one was taken of this cluster.
+    pub(super) is_own: bool,
+}
+
+/// Gives a manifest its rank and the partitions of its parent, and announces the run to `prune`.
+pub(super) async fn begin(
+    repository: &Repository,
+    nodes: &Nodes<'_>,
+    manifest: &mut Manifest,
+    options: &CreateOptions,
+    report: &dyn Fn(Progress),
+) -> Result<Earlier, Error> {
+    let backups = repository.history(Folder::Backups, |_| true).await?;
+    let is_backup = |id| backups.iter().any(|it| it.id == id);
+    let mut runs = repository
+        .history(Folder::Running, |id| !is_backup(id))
+        .await?;
+    while is_backup(manifest.id) || runs.iter().any(|it| it.id == manifest.id) {
+        manifest.id.0 += 1;
+    }
+    let last = backups.iter().chain(&runs).map(|it| it.rank).max();
+    let next = last.map(|it| BackupId(it.0.saturating_add(1)));
+    manifest.rank = next.filter(|&next| next > manifest.id);
+    if last.is_none() {
+        report(Progress::First);
+    }
+    let previous = newest(repository, Folder::Backups, &backups, report).await?;
+    let is_own = is_of_cluster(previous.as_ref(), manifest, nodes).await?;
+    if let Some(other) = previous.as_ref().filter(|_| !is_own)
+        && (!options.is_new_cluster || manifest.buckets.is_empty())
+    {
+        return Err(Error::Refused(format!(
+            "backup {} is of another cluster, or from before this one formed again; nothing was \
+             written: use another repository, or pass --new-cluster once that backup is restored",
+            other.id
+        )));
+    }
+    runs.retain(|run| backups.last().is_none_or(|newest| run > newest));
+    let run = newest(repository, Folder::Running, &runs, report).await?;
+    let parent = match is_of_cluster(run.as_ref(), manifest, nodes).await? {
+        _ if options.is_full => None,
+        true => run.as_ref().map(|it| (Folder::Running, it)),
+        false => previous
+            .as_ref()
+            .filter(|_| is_own)
+            .map(|it| (Folder::Backups, it)),
+    };
+    match parent {
+        Some((folder, parent)) => build_on(repository, manifest, (folder, parent), report).await?,
+        None => repository.put_manifest(Folder::Running, manifest).await?,
+    }
+    Ok(Earlier {
+        backups,
+        previous,
+        is_own,
+    })
+}
+
+/// Returns the last of these manifests that can be read.
+async fn newest(
+    repository: &Repository,
+    folder: Folder,
+    all: &[Summary],
+    report: &dyn Fn(Progress),
+) -> Result<Option<Manifest>, Error> {
+    for summary in all.iter().rev() {
+        match repository.manifest(folder, summary.id).await {
+            Err(error) if error.is_damage() => report(Progress::Warning(error.to_string())),
+            found => return found.map(Some),
+        }
+    }
+    Ok(None)
+}
+
+/// Returns whether there is a manifest, and it is of the same forming as `own`.
+async fn is_of_cluster(
+    found: Option<&Manifest>,
+    own: &Manifest,
+    nodes: &Nodes<'_>,
+) -> Result<bool, Error> {
+    let Some(found) = found.filter(|it| it.has_ring_of(own)) else {
+        return Ok(false);
+    };
+    if let Some((its, ours)) = found.forming.zip(own.forming) {
+        return Ok(its == ours);
+    }
+    // Version 0.1.0 names no forming, but only the same one can open a cursor.
+    let partitions = found.partitions.iter();
+    let mut served = partitions.filter(|it| own.buckets.iter().any(|bucket| bucket.n == it.n));
+    match served.find_map(|it| Some((it, it.cursor.clone()?))) {
+        Some((it, cursor)) => nodes.can_open(cursor, (it.n, it.number)).await,
+        None => Ok(found.chunks().next().is_none()),
+    }
+}
+
+/// Takes over the partitions of a parent whose objects all exist.
+async fn build_on(
+    repository: &Repository,
+    manifest: &mut Manifest,
+    (folder, parent): (Folder, &Manifest),
+    report: &dyn Fn(Progress),
+) -> Result<(), Error> {
+    if folder == Folder::Running {
+        report(Progress::Resumes(parent.id));
+    }
+    (manifest.partitions, manifest.term) = (parent.partitions.clone(), parent.term);
+    repository.put_manifest(Folder::Running, manifest).await?;
+    // A prune that removes the parent from now on sees this run. One that was earlier may not have.
+    match repository.manifest(folder, parent.id).await {
+        Err(error) if error.is_damage() => manifest.partitions.clear(),
+        found => drop(found?),
+    }
+    let inventory = repository.inventory().await?;
+    manifest.partitions.retain(|partition| {
+        let checked = partition.chunks().try_for_each(|it| inventory.check(it));
+        let warn = |error| {
+            report(Progress::Warning(format!(
+                "{error}; its partition is stored again"
+            )));
+        };
+        checked.map_err(warn).is_ok()
+    });
+    Ok(())
+}

@@ -1,0 +1,71 @@
+//! Reads the values of strong keys that were chosen: their rows also hold proposals that lose.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde_bytes::ByteBuf;
+
+use super::owners::Nodes;
+use crate::error::{Error, may_pass, persist};
+use starling::wire::{BackupEntry, Content, Edit, Kind, Mutation};
+
+/// What the reads of a run have learnt.
+pub(super) struct StrongReads {
+    /// The names of the buckets by their ids; `None` for those that were emptied or dropped.
+    names: RefCell<BTreeMap<u64, Option<String>>>,
+    /// Whether a missing majority is to be expected, and not worth a long wait.
+    is_impatient: Cell<bool>,
+}
+
+impl StrongReads {
+    pub(super) fn new(is_impatient: bool) -> Self {
+        Self {
+            names: RefCell::default(),
+            is_impatient: Cell::new(is_impatient),
+        }
+    }
+
+    /// Returns the contents of the key of an entry. `None` if no majority confirms them.
+    pub(super) async fn read(
+        &self,
+        nodes: &Nodes<'_>,
+        entry: &BackupEntry,
+    ) -> Result<Option<Vec<Content>>, Error> {
+        let Some(name) = self.name_of(nodes, entry.bucket).await? else {
+            return Ok(Some(Vec::new()));
+        };
+        let get = |_| nodes.client.strong(&name).get(&entry.key);
+        let found = if self.is_impatient.get() {
+            get(Duration::ZERO)
+                .timeout(SHORT_WAIT)
+                .await
+                .map_err(Error::from)
+        } else {
+            persist(get).await
+        };
+        if matches!(&found, Err(Error::Cluster(error)) if may_pass(error)) {
+            self.is_impatient.set(true);
+            return Ok(None);
+        }
+        let contents = found?.map(|found| Content {
+            edit: Edit::of_key(Kind::Value, Mutation::Put(ByteBuf::from(found.value))),
+            expires_ms: None,
+        });
+        Ok(Some(contents.into_iter().collect()))
+    }
+
+    /// Returns the name of a strong bucket. A majority knows of it before it has any row.
+    async fn name_of(&self, nodes: &Nodes<'_>, id: u64) -> Result<Option<String>, Error> {
+        if !self.names.borrow().contains_key(&id) {
+            let buckets = nodes.buckets().await?.into_iter().filter(|it| it.is_strong);
+            let mut names = self.names.borrow_mut();
+            names.extend(buckets.map(|it| (it.id, Some(it.name))));
+            names.entry(id).or_default();
+        }
+        Ok(self.names.borrow().get(&id).cloned().flatten())
+    }
+}
+
+/// It outlasts a takeover across regions.
+const SHORT_WAIT: Duration = Duration::from_secs(3);
