@@ -81,6 +81,7 @@ fn plan_restore(bucket: &BackupBucket, contents: Vec<Content>) {
         match restore.next_step() {
             RestoreStep::ReadContents => restore.handle_contents(Vec::new(), 1),
             RestoreStep::Done(_) => return,
+            RestoreStep::Survey => restore.handle_survey(false),
             RestoreStep::Begin | RestoreStep::ReadContext | RestoreStep::Write(_) => {}
         }
     }
@@ -105,18 +106,12 @@ fn manifest() -> Vec<u8> {
         ..Partition::default()
     };
     let manifest = Manifest {
-        id: ID,
-        ended_ms: 1,
-        cluster: ring::ClusterId(1),
-        partition_bits: 0,
         buckets: Kind::ALL.map(bucket).into(),
         unheard: ["node".to_owned()].into(),
-        unreadable: 0,
-        changes: 1,
-        added_bytes: 1,
-        term: 1,
         partitions: vec![partition],
         omitted_regions: ["region".to_owned()].into(),
+        rank: Some(ID),
+        larger: vec![(ID, 1)],
         ..Manifest::new(ID, ring::ClusterId(1), 0)
     };
     rmp_serde::to_vec_named(&manifest).expect("a manifest can be encoded")

@@ -31,7 +31,7 @@ pub use layers::Overlay;
 pub use prune::{Pruned, Retention, prune};
 pub use repository::{BackupId, Credentials, EncryptionKey, Location, Manifest, Repository};
 pub use restore::{
-    Event, KeyRestore, KeyRules, Mode, Outcome, RestoreOptions, RestoreStep, RestoreWrite,
-    Selection, restore,
+    Event, KeyProgress, KeyRestore, KeyRules, Mode, Outcome, Overwrites, Reason, RestoreOptions,
+    RestoreStep, RestoreWrite, Selection, restore,
 };
 pub use verify::{Damage, Verified, verify};

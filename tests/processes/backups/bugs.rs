@@ -10,12 +10,16 @@ use tokio::sync::Notify;
 
 use super::single_node;
 use backup::{
-    CreateOptions, Credentials, Event, Location, Manifest, Mode, Progress, Repository,
+    CreateOptions, Credentials, Event, Location, Manifest, Mode, Outcome, Progress, Repository,
     RestoreOptions, Retention, Selection,
 };
 use protocol::mutants::{Mutant, activate};
 use starling::{Client, Kind};
 use starling_tests::cluster::{Cluster, starling};
+
+const REPLACE: Mode = Mode::Replace {
+    deletes_extra: false,
+};
 
 /// A bucket `b` in a cluster, and an empty repository.
 struct Scene {
@@ -65,11 +69,25 @@ impl Scene {
         let options = RestoreOptions {
             selection: Some(selection),
             mode,
-            progress_file: self.cluster.directory().join("progress"),
             ..RestoreOptions::default()
         };
-        let newest = self.repository.backup_before(u64::MAX).await?;
+        let newest = self.repository.newest(None).await?;
         Ok(backup::restore(&self.repository, &self.client, &newest, &options, observer).await?)
+    }
+
+    /// Drops a restore without a mode before its nth write.
+    async fn interrupt_restore(&self, into: &str, nth: usize) {
+        let (writes, is_due) = (Cell::new(0), Notify::new());
+        let observer = |event: Event<'_>| {
+            if matches!(event, Event::Writing) && writes.replace(writes.get() + 1) + 1 == nth {
+                is_due.notify_one();
+            }
+        };
+        tokio::select! {
+            biased;
+            () = is_due.notified() => {}
+            _ = self.restore(into, Mode::Empty, &observer) => unreachable!(),
+        }
     }
 
     /// Runs a command, while everything in this thread waits.
@@ -192,14 +210,7 @@ async fn a_counter_gets_its_saved_value() -> anyhow::Result<()> {
         counter.add(5).await?;
         it.create(&drop).await?;
         counter.add(2).await?;
-        it.restore(
-            "b",
-            Mode::Replace {
-                deletes_extra: false,
-            },
-            &|_| (),
-        )
-        .await?;
+        it.restore("b", REPLACE, &|_| ()).await?;
         Ok(counter.read().await?.value() == 5)
     })
     .await
@@ -207,29 +218,116 @@ async fn a_counter_gets_its_saved_value() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn a_resumed_restore_completes_a_half_written_key() -> anyhow::Result<()> {
-    catches(Mutant::BegunKeySkipped, Kind::Set, async |it| {
+    // It waits for the claim of the interrupted one, so both scenes share that time.
+    let mut scenes = [Scene::new(Kind::Set).await?, Scene::new(Kind::Set).await?];
+    for it in &scenes {
         let set = it.client.bucket("b").set("k");
         // Each time to live needs a write of its own.
         for hours in 1..4 {
-            set.add(hours.to_string())
-                .ttl(Duration::from_secs(hours * 3_600))
-                .await?;
+            let ttl = Duration::from_secs(hours * 3_600);
+            set.add(hours.to_string()).ttl(ttl).await?;
         }
         it.create(&drop).await?;
-        it.client.bucket("b").delete("k").await?;
-        let (writes, second) = (Cell::new(0), Notify::new());
+        it.interrupt_restore("copy", 2).await;
+    }
+    for (it, bug) in scenes.iter_mut().zip([None, Some(Mutant::BegunKeySkipped)]) {
+        activate(bug);
+        it.restore("copy", Mode::Empty, &|_| ()).await?;
+        let members = it.client.bucket("copy").set("k").members().await?;
+        ensure!((members.len() == 3) == bug.is_none(), "with {bug:?}");
+    }
+    scenes.into_iter().try_for_each(|it| it.cluster.finish())
+}
+
+#[tokio::test]
+async fn two_restores_at_once_count_once() -> anyhow::Result<()> {
+    let it = Scene::new(Kind::Counter).await?;
+    let counter = it.client.bucket("b").counter("k");
+    counter.add(5).await?;
+    it.create(&drop).await?;
+    for round in 0..3 {
+        let copy = format!("copy-{round}");
+        counter.add(2).await?;
+        for (into, mode) in [(&*copy, Mode::Empty), ("b", REPLACE)] {
+            let restore = || it.restore(into, mode.clone(), &|_| ());
+            let (one, other) = tokio::join!(restore(), restore());
+            one.or(other)?;
+            ensure!(it.client.bucket(into).counter("k").read().await?.value() == 5);
+        }
+    }
+    it.cluster.finish()
+}
+
+#[tokio::test]
+async fn a_restore_that_hangs_is_taken_over_and_writes_no_more() -> anyhow::Result<()> {
+    catches(Mutant::ClaimNotRenewed, Kind::Counter, async |it| {
+        let counter = it.client.bucket("b").counter("k");
+        counter.add(5).await?;
+        it.create(&drop).await?;
+        counter.add(2).await?;
+        let path = it.cluster.directory().join("r");
         let observer = |event: Event<'_>| {
-            if matches!(event, Event::Writing) && writes.replace(writes.get() + 1) == 1 {
-                second.notify_one();
+            if matches!(event, Event::Writing) {
+                it.interject(&format!("restore {} --replace", path.display()));
             }
         };
-        tokio::select! {
-            biased;
-            () = second.notified() => {}
-            _ = it.restore("b", Mode::Missing, &observer) => unreachable!(),
-        }
-        it.restore("b", Mode::Missing, &|_| ()).await?;
-        Ok(set.members().await?.len() == 3 && !it.cluster.directory().join("progress").exists())
+        it.restore("b", REPLACE, &observer).await.ok();
+        let client = it.cluster.client().await?;
+        Ok(client.bucket("b").counter("k").read().await?.value() == 5)
     })
     .await
+}
+
+#[tokio::test]
+async fn a_restore_into_a_new_bucket_keeps_what_programs_write_meanwhile() -> anyhow::Result<()> {
+    let it = Scene::new(Kind::Register).await?;
+    for key in ["a", "b", "c"] {
+        it.client
+            .bucket("b")
+            .register(("k", key))
+            .set("old")
+            .await?;
+    }
+    it.create(&drop).await?;
+    let (is_first, kept) = (Cell::new(true), Cell::new(0));
+    let observer = |event: Event<'_>| match event {
+        Event::Writing if is_first.replace(false) => {
+            it.interject("register set copy k new --sort b")
+        }
+        Event::Key(_, _, Outcome::Kept(_)) => kept.update(|it| it + 1),
+        _ => {}
+    };
+    it.restore("copy", Mode::Empty, &observer).await?;
+    let all = it
+        .client
+        .bucket("copy")
+        .scan_registers("k")
+        .collect()
+        .await?;
+    let values: Vec<_> = all
+        .into_iter()
+        .filter_map(|it| it.read.into_value())
+        .collect();
+    ensure!(
+        values == ["old", "new", "old"] && kept.get() == 1,
+        "{values:?}"
+    );
+    it.cluster.finish()
+}
+
+#[tokio::test]
+async fn an_overtaken_run_begins_again() -> anyhow::Result<()> {
+    let it = Scene::new(Kind::Value).await?;
+    it.client.bucket("b").put("k", "v").await?;
+    let (is_first, path) = (Cell::new(true), it.cluster.directory().join("r"));
+    let report = |progress| {
+        if matches!(progress, Progress::Finished { done: 2, .. }) && is_first.replace(false) {
+            it.interject(&format!("backup create {} --full", path.display()));
+            it.interject(&format!("backup prune {} --keep-last 1", path.display()));
+        }
+    };
+    let manifest = it.create(&report).await?;
+    let verified = backup::verify(&it.repository, None, true).await?;
+    ensure!(verified.damage.is_empty() && verified.backups[1..] == [manifest.id]);
+    it.cluster.finish()
 }

@@ -1,11 +1,11 @@
 //! The contents of a key in a form that can be compared.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_bytes::ByteBuf;
 
-use starling::wire::{BackupBucket, Content, Edit, Mutation};
-use starling::{BucketSetting, Kind, Siblings};
+use starling::Kind;
+use starling::wire::{Content, Edit, Mutation};
 
 /// The pieces of each field. A key that is no map has one field, with an empty path.
 #[derive(Debug, Clone, Default)]
@@ -22,10 +22,12 @@ pub(super) struct Piece {
 
 impl Fields {
     /// Returns what a reader sees of some contents at a time.
-    pub(super) fn of(contents: Vec<Content>, bucket: &BackupBucket, now_ms: u64) -> Self {
-        let shows_latest = bucket
-            .settings
-            .contains(&BucketSetting::Siblings(Siblings::Latest));
+    pub(super) fn of(
+        contents: Vec<Content>,
+        of_key: Kind,
+        shows_latest: bool,
+        now_ms: u64,
+    ) -> Self {
         let mut fields = Self::default();
         for Content { edit, expires_ms } in contents {
             let Edit {
@@ -34,7 +36,7 @@ impl Fields {
                 mutation,
             } = edit;
             // Rows of another kind are what a displaced bucket has left behind.
-            let is_foreign = bucket.kind != if path.is_empty() { kind } else { Kind::Map };
+            let is_foreign = of_key != if path.is_empty() { kind } else { Kind::Map };
             if is_foreign || expires_ms.is_some_and(|it| it <= now_ms) {
                 continue;
             }
@@ -65,6 +67,29 @@ impl Fields {
         fields
     }
 
+    /// Returns contents that equal no others.
+    pub(super) fn unknown(kind: Kind) -> Self {
+        let piece = Piece {
+            mutation: Mutation::Delete,
+            expires_ms: None,
+        };
+        Self([((Vec::new(), kind), vec![piece])].into())
+    }
+
+    /// Returns whether each piece is also in one of two others, as in a key on its way between
+    /// them.
+    pub(super) fn is_between(&self, one: &Self, other: &Self) -> bool {
+        self.0.iter().all(|(field, own)| {
+            let known = one.pieces(field).iter().chain(other.pieces(field));
+            let known: BTreeSet<_> = known.map(Piece::content).collect();
+            own.iter().all(|piece| known.contains(&piece.content()))
+        })
+    }
+
+    pub(super) fn kinds(&self) -> impl Iterator<Item = Kind> {
+        self.0.keys().map(|&(_, kind)| kind)
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -92,13 +117,26 @@ impl Piece {
         expire_together && self.mutation == other.mutation
     }
 
-    /// Returns its value or element.
+    /// Returns its value, element or item.
     pub(super) fn bytes(&self) -> &[u8] {
         match &self.mutation {
             Mutation::Put(value) => value,
-            Mutation::Add(elements) => elements.first().map_or(&[], |it| it),
+            Mutation::Add(all) | Mutation::Insert { items: all, .. } => {
+                all.first().map_or(&[], |it| it)
+            }
             _ => &[],
         }
+    }
+
+    /// Returns what tells it from the other pieces of its field.
+    fn content(&self) -> (&[u8], Option<i64>) {
+        let number = match self.mutation {
+            Mutation::Increment(number) | Mutation::Offer(number) => Some(number),
+            Mutation::Switch(is_on) => Some(is_on.into()),
+            Mutation::Delete => Some(0),
+            _ => None,
+        };
+        (self.bytes(), number)
     }
 }
 

@@ -1,23 +1,32 @@
 //! Sends the reads and writes that a [`KeyRestore`] asks for.
 
-use std::time::Duration;
-
 use serde_bytes::ByteBuf;
 
 use super::key::{KeyRestore, RestoreStep, RestoreWrite};
-use super::targets::Target;
-use super::{Event, Outcome, Restore};
-use crate::clock::wall_ms;
-use crate::error::{Error, may_pass, persist};
-use starling::wire::{Content, Edit, Mutation};
-use starling::{Bucket, Context, ErrorKind, Key, Kind};
+use super::notes::Note;
+use super::{Event, Outcome, Reason, Restore};
+use crate::error::{Error, is_of_older_node, may_pass, persist};
+use starling::wire::{
+    Content, Edit, KeySurvey, Mutation, Part, ReadRequest, RestoreAction, RestoreResponse,
+    WriteItem,
+};
+use starling::{Bucket, ErrorKind, Key, Kind, Scope};
 
 /// A key to restore.
 pub(super) struct Job<'a> {
     pub(super) restore: &'a Restore<'a>,
-    pub(super) target: &'a Target,
+    /// The index of its target.
+    pub(super) at: usize,
     pub(super) key: Key,
     pub(super) machine: KeyRestore,
+}
+
+/// What the reads of a job have found for its writes.
+#[derive(Default)]
+struct Seen {
+    context: ByteBuf,
+    /// That of a strong key.
+    version: Option<u64>,
 }
 
 impl Job<'_> {
@@ -36,52 +45,73 @@ impl Job<'_> {
             }
             result => result?,
         };
-        self.restore.report(self.target, &self.key, &outcome);
+        self.restore.report(self.at, &self.key, &outcome);
         Ok(())
     }
 
     async fn drive(&mut self) -> Result<Outcome, Error> {
-        let (restore, is_strong) = (self.restore, self.target.saved.is_strong);
-        let hash = restore.hash(self.target, &self.key);
-        let (mut context, mut version) = (None, None);
+        let (restore, mut seen) = (self.restore, Seen::default());
+        let (target, hash) = (&restore.targets[self.at], restore.hash(self.at, &self.key));
+        let (begun, is_strong) = ([Note::Begun(hash)], target.saved.is_strong);
+        let mut is_begun = target.notes.contains(&begun[0]) && !restore.options.is_dry_run;
         loop {
             match self.machine.next_step() {
-                RestoreStep::ReadContents if is_strong => {
-                    let contents;
-                    (contents, version) = self.read_strong().await?.unzip();
-                    self.machine.handle_contents(Vec::from_iter(contents), 0);
+                RestoreStep::Begin => {
+                    restore.notes.write(&target.name, &begun, &[]).await?;
+                    is_begun = true;
                 }
-                RestoreStep::ReadContents => {
-                    let contents = self.read().await?;
-                    self.machine.handle_contents(contents, wall_ms());
-                }
-                RestoreStep::ReadContext => context = self.read_context().await?,
-                RestoreStep::Begin => restore.begun.borrow_mut().begin(hash)?,
-                RestoreStep::Write(write) if is_strong => {
-                    match self.write_strong(&write, version).await {
-                        Err(error) if error.is(ErrorKind::NotCurrent) => {
-                            return Ok(Outcome::Kept);
-                        }
-                        written => written?,
+                RestoreStep::Write(write) => match self.write(write, &seen).await {
+                    Err(error) if error.is(ErrorKind::NotCurrent) && is_strong => {
+                        return Ok(Outcome::Kept(Reason::Changed));
                     }
-                }
-                RestoreStep::Write(write) => {
-                    (restore.observer)(Event::Writing);
-                    self.write(write, context.as_ref()).await?;
-                }
+                    Err(error) if error.is(ErrorKind::NotCurrent) => self.machine.handle_existing(),
+                    written => written?,
+                },
                 RestoreStep::Done(outcome) => {
-                    if !restore.options.is_dry_run {
-                        restore.begun.borrow_mut().end(hash)?;
+                    if is_begun {
+                        restore.notes.write(&target.name, &[], &begun).await?;
                     }
                     return Ok(outcome);
                 }
+                read => match self.read(&read, &mut seen).await {
+                    Err(error) if error.is(ErrorKind::TooLarge) => {
+                        self.machine.handle_too_large(&read)
+                    }
+                    Err(Error::Cluster(error)) if is_of_older_node(&error) => {
+                        self.machine.handle_no_survey();
+                    }
+                    result => result?,
+                },
             }
         }
     }
 
-    async fn read(&self) -> Result<Vec<Content>, Error> {
+    async fn read(&mut self, step: &RestoreStep, seen: &mut Seen) -> Result<(), Error> {
+        let (restore, is_strong) = (self.restore, self.restore.targets[self.at].saved.is_strong);
+        match step {
+            RestoreStep::ReadContext => seen.context = self.read_context().await?,
+            RestoreStep::Survey => {
+                let survey = self.survey().await?;
+                self.machine.handle_survey(survey.has_remains);
+                seen.context = survey.context;
+            }
+            _ if is_strong => {
+                let contents;
+                (contents, seen.version) = self.read_strong().await?.unzip();
+                self.machine.handle_contents(Vec::from_iter(contents), 0);
+            }
+            _ => {
+                let contents = self.read_contents().await?;
+                self.machine
+                    .handle_contents(contents, restore.time.now_ms());
+            }
+        }
+        Ok(())
+    }
+
+    async fn read_contents(&self) -> Result<Vec<Content>, Error> {
         persist(async |_| {
-            let pages = self.bucket().contents(&self.key, self.target.saved.kind);
+            let pages = self.bucket().contents(&self.key, self.kind());
             let (mut pages, mut all) = (pages.r(self.majority()), Vec::new());
             while let Some(page) = pages.next_page().await? {
                 all.extend(page);
@@ -91,56 +121,75 @@ impl Job<'_> {
         .await
     }
 
-    /// A key that does not fit into a message has no context.
-    async fn read_context(&self) -> Result<Option<Context>, Error> {
-        let read = |_| {
-            self.bucket()
-                .state(&self.key, self.target.saved.kind)
-                .r(self.majority())
-        };
-        match persist(read).await {
-            Err(error) if error.is(ErrorKind::TooLarge) => Ok(None),
-            found => Ok(Some(found?.context().clone())),
+    async fn read_context(&self) -> Result<ByteBuf, Error> {
+        persist(|_| {
+            self.restore.client.context_for_load(ReadRequest {
+                bucket: self.name().to_owned(),
+                key: self.key.clone(),
+                path: Vec::new(),
+                kind: self.kind(),
+                part: Part::Whole,
+                r: Some(self.majority()),
+                local: false,
+                timeout_ms: 0,
+                pr: None,
+                monotonic: false,
+                scope: Scope::Local,
+            })
+        })
+        .await
+    }
+
+    async fn survey(&self) -> Result<KeySurvey, Error> {
+        let mut survey = KeySurvey::default();
+        loop {
+            let action = RestoreAction::Survey(self.key.clone(), survey);
+            let ask = |_| {
+                self.restore
+                    .client
+                    .ask_for_restore(self.name(), action.clone())
+            };
+            survey = match persist(ask).await? {
+                RestoreResponse::Surveyed(survey) if survey.next.is_some() => survey,
+                RestoreResponse::Surveyed(survey) => return Ok(survey),
+                _ => {
+                    return Err(Error::Refused(
+                        "a node has answered another request".to_owned(),
+                    ));
+                }
+            };
         }
     }
 
-    async fn write(&self, mut step: RestoreWrite, context: Option<&Context>) -> Result<(), Error> {
-        let (bucket, majority) = (self.bucket(), self.majority());
+    async fn write(&self, mut step: RestoreWrite, seen: &Seen) -> Result<(), Error> {
+        if self.restore.targets[self.at].saved.is_strong {
+            return self.write_strong(&step, seen.version).await;
+        }
+        (self.restore.observer)(Event::Writing);
         if let Some(edit) = step.edits.first_mut().filter(|_| step.continues_list) {
             *edit = persist(async |_| {
-                let mut moved = edit.clone();
-                bucket
-                    .move_to_end(&self.key, &mut moved, Some(majority))
-                    .await?;
+                let (mut moved, r) = (edit.clone(), Some(self.majority()));
+                self.bucket().move_to_end(&self.key, &mut moved, r).await?;
                 Ok::<_, Error>(moved)
             })
             .await?;
         }
-        let ttl = step
-            .expires_ms
-            .map(|it| Duration::from_millis(it.saturating_sub(wall_ms()).max(1)));
-        let operation = self.restore.client.next_operation();
-        persist(|age| {
-            let write = bucket
-                .change_all(&self.key, step.edits.clone())
-                .w(majority)
-                .sloppy(false);
-            let write = match context.filter(|_| step.has_context) {
-                Some(context) => write.context(context),
-                None => write.blind(),
-            };
-            let write = ttl
-                .into_iter()
-                .fold(write.no_ttl(), |write, ttl| write.ttl(ttl));
-            write.operation_id(operation).tried_before(age)
-        })
-        .await?;
-        Ok(())
+        let context = step.has_context.then(|| seen.context.clone());
+        let item = WriteItem {
+            sort: self.key.sort.clone(),
+            edits: step.edits,
+            context: context.unwrap_or_default(),
+            only_if_current: step.only_if_missing,
+        };
+        let first = (&self.key, item);
+        self.restore
+            .load(self.at, first, Vec::new(), step.expires_ms)
+            .await
     }
 
     /// Returns the value of a strong key, and its version.
     async fn read_strong(&self) -> Result<Option<(Content, u64)>, Error> {
-        let bucket = self.restore.client.strong(&self.target.name);
+        let bucket = self.restore.client.strong(self.name());
         let found = persist(|_| bucket.get(&self.key)).await?;
         Ok(found.map(|found| {
             let content = Content {
@@ -152,8 +201,9 @@ impl Job<'_> {
     }
 
     async fn write_strong(&self, step: &RestoreWrite, version: Option<u64>) -> Result<(), Error> {
-        let (bucket, key) = (self.restore.client.strong(&self.target.name), &self.key);
+        let (bucket, key) = (self.restore.client.strong(self.name()), &self.key);
         let operation = self.restore.client.next_operation();
+        self.restore.renew_claim(self.at).await?;
         persist(|age| {
             let write = match (step.edits.first().map(|it| &it.mutation), version) {
                 (Some(Mutation::Put(value)), None) => bucket.create(key, &value[..]),
@@ -168,11 +218,19 @@ impl Job<'_> {
         Ok(())
     }
 
+    fn name(&self) -> &str {
+        &self.restore.targets[self.at].name
+    }
+
+    fn kind(&self) -> Kind {
+        self.restore.targets[self.at].saved.kind
+    }
+
     fn bucket(&self) -> Bucket {
-        self.restore.client.bucket(&self.target.name)
+        self.restore.client.bucket(self.name())
     }
 
     fn majority(&self) -> u8 {
-        self.restore.majority(self.target, &self.key)
+        self.restore.majority(self.at, &self.key)
     }
 }

@@ -6,38 +6,70 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::Outcome;
 use super::fields::Fields;
 use super::plan::{Plan, Step};
+use super::{Outcome, Reason};
 use protocol::mutant;
-use starling::Kind;
-use starling::wire::{BackupBucket, Content, Edit};
+use starling::wire::{BackupBucket, Content, Edit, Mutation};
+use starling::{BucketSetting, Kind, Siblings};
 
 /// The restore of one key.
 #[derive(Debug)]
 pub struct KeyRestore {
     bucket: Arc<BackupBucket>,
     saved: Fields,
-    /// Its contents in the later backup of an undo. Otherwise they are empty.
-    later: Fields,
+    /// What it must equal to be written: its contents in the other backup of `--undo` or `--since`.
+    /// Otherwise they are empty.
+    expected: Fields,
     rules: KeyRules,
     steps: VecDeque<RestoreStep>,
-    has_context: bool,
+    /// Whether the key has a context. `None` until that was read.
+    has_context: Option<bool>,
+    /// Whether a key that looks empty has rows that remain. `None` until that was read.
+    has_remains: Option<bool>,
 }
 
 /// What the options of a restore mean for a key.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct KeyRules {
-    /// It is written only if it equals the later backup, which without an undo means missing.
-    pub keeps_changes: bool,
-    /// An interrupted restore has written a part of it.
-    pub is_begun: bool,
-    /// Its bucket had no keys, so it need not be read.
+    /// Which keys may be written.
+    pub overwrites: Overwrites,
+    /// What an interrupted restore has done with it.
+    pub progress: KeyProgress,
+    /// Its bucket had no keys. So it is not read, and its first write demands that it is missing.
     pub is_new: bool,
+    /// The backup is incomplete, so it says nothing about a key that it lacks.
+    pub may_be_lacking: bool,
     /// A live bounded counter may be raised.
     pub allows_oversell: bool,
     /// Nothing is written.
     pub is_dry_run: bool,
+}
+
+/// Which keys may be written.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Overwrites {
+    /// Those that differ.
+    #[default]
+    Any,
+    /// Those that equal the other backup.
+    Expected,
+    /// Those that were never written.
+    Unwritten,
+    /// Those that were never written or were deleted. A flag that is off is neither.
+    Missing,
+}
+
+/// What an interrupted restore has done with a key.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum KeyProgress {
+    /// Nothing that is known.
+    #[default]
+    Unknown,
+    /// It may have written a part.
+    Begun,
+    /// It has written all, so any difference is the work of others.
+    Finished,
 }
 
 /// What the driver of a [`KeyRestore`] does next. Reads and writes use a majority.
@@ -45,8 +77,10 @@ pub struct KeyRules {
 pub enum RestoreStep {
     /// Reads the contents of the key, and passes them on.
     ReadContents,
-    /// Reads a context of the key, and keeps it for the writes.
+    /// Reads the whole key, and keeps its context for the writes.
     ReadContext,
+    /// Surveys the key, keeps its context for the writes, and passes on whether it has remains.
+    Survey,
     /// Records durably that the key may be half written.
     Begin,
     /// Makes one atomic write. For a strong key, the version that was read is its condition.
@@ -64,12 +98,14 @@ pub struct RestoreWrite {
     pub expires_ms: Option<u64>,
     /// Whether it has the context that was read.
     pub has_context: bool,
+    /// Whether it is to be refused if the key exists.
+    pub only_if_missing: bool,
     /// Whether the first change inserts behind the items that the list has by now.
     pub continues_list: bool,
 }
 
 impl KeyRestore {
-    /// Returns the restore of a key from its contents in a backup, and in the later one of an undo.
+    /// Returns the restore of a key from its contents in a backup, and in the other one.
     #[must_use]
     pub fn new(
         bucket: &Arc<BackupBucket>,
@@ -77,27 +113,32 @@ impl KeyRestore {
         rules: KeyRules,
         now_ms: u64,
     ) -> Self {
-        let [saved, later] = contents.map(|it| Fields::of(it, bucket, now_ms));
+        let shows_latest = bucket
+            .settings
+            .contains(&BucketSetting::Siblings(Siblings::Latest));
+        let [saved, expected] =
+            contents.map(|it| Fields::of(it, bucket.kind, shows_latest, now_ms));
         Self {
             bucket: Arc::clone(bucket),
             saved,
-            later,
+            expected,
             rules,
             steps: VecDeque::new(),
-            has_context: false,
+            has_context: None,
+            has_remains: rules.is_new.then_some(false),
         }
     }
 
-    /// Returns whether there is something to restore: the key differs from the later backup.
+    /// Returns whether there is something to restore: the key differs from the other backup.
     #[must_use]
     pub fn is_needed(&self) -> bool {
-        !self.saved.equals(&self.later)
+        !self.saved.equals(&self.expected)
     }
 
     /// Returns the one write that creates the key, if no read and no other write is needed.
     pub(super) fn only_write(&self) -> Option<Step> {
-        let is_blind = self.rules.is_new && !self.bucket.is_strong && self.later.is_empty();
-        let plan = || Plan::new(self.bucket.kind, &self.saved, &self.later).steps;
+        let is_blind = self.rules.is_new && !self.bucket.is_strong && self.expected.is_empty();
+        let plan = || Plan::new(self.bucket.kind, &self.saved, &self.expected, false).steps;
         let mut steps = (is_blind && !self.rules.is_dry_run).then(plan)?;
         steps.pop().filter(|_| steps.is_empty())
     }
@@ -112,44 +153,102 @@ impl KeyRestore {
 
     /// Handles the contents that were read.
     pub fn handle_contents(&mut self, contents: Vec<Content>, now_ms: u64) {
-        let live = Fields::of(contents, &self.bucket, now_ms);
-        if self.needs_context(&live) {
-            // The context must not cover more than the contents that decide, so read those again.
-            self.has_context = true;
-            self.steps.push_back(RestoreStep::ReadContext);
-        } else {
-            self.plan(&live);
+        self.handle_live(&Fields::of(contents, self.bucket.kind, false, now_ms));
+    }
+
+    /// Handles the end of a survey.
+    pub fn handle_survey(&mut self, has_remains: bool) {
+        (self.has_context, self.has_remains) = (Some(true), Some(has_remains));
+    }
+
+    /// Handles a read that has failed because its answer would not fit into a message.
+    pub fn handle_too_large(&mut self, read: &RestoreStep) {
+        match read {
+            RestoreStep::ReadContext => self.steps.push_back(RestoreStep::Survey),
+            RestoreStep::Survey => self.handle_no_survey(),
+            _ => self.handle_live(&Fields::unknown(self.bucket.kind)),
         }
     }
 
-    fn needs_context(&self, live: &Fields) -> bool {
+    /// Handles a survey that cannot be made.
+    pub fn handle_no_survey(&mut self) {
+        let may_be_sold_out = self.bucket.kind == Kind::BoundedCounter;
+        (self.has_context, self.has_remains) = (Some(false), Some(may_be_sold_out));
+    }
+
+    /// Handles the refusal of a write because the key exists. It begins again with a read.
+    pub fn handle_existing(&mut self) {
+        (self.rules.is_new, self.has_remains) = (false, None);
+        self.steps.clear();
+    }
+
+    fn handle_live(&mut self, live: &Fields) {
+        let writes = self.decide(live).writes() && !self.bucket.is_strong;
+        // The context must not cover more than the contents that decide, so those are read again.
+        if writes && self.has_remains.is_none() && live.is_empty() && self.may_have_remains() {
+            self.steps.push_back(RestoreStep::Survey);
+        } else if writes && self.needs_context() {
+            self.has_context = Some(true);
+            self.steps.push_back(RestoreStep::ReadContext);
+        } else {
+            self.plan(live);
+        }
+    }
+
+    fn needs_context(&self) -> bool {
         mutant!(RestoreWithoutContext => return false);
-        let is_written = self.decide(live).writes() && !self.rules.is_dry_run;
-        is_written && !self.has_context && !self.bucket.is_strong
+        self.has_context.is_none() && !self.rules.is_dry_run
+    }
+
+    fn may_have_remains(&self) -> bool {
+        let mut kinds = self.saved.kinds();
+        kinds.any(|it| matches!(it, Kind::RemoveSet | Kind::BoundedCounter))
     }
 
     /// Returns what is to become of the key.
     fn decide(&self, live: &Fields) -> Outcome {
-        let may_be_kept = self.rules.keeps_changes && !self.rules.is_begun;
         if live.equals(&self.saved) {
             Outcome::Equal
-        } else if may_be_kept && !live.equals(&self.later) {
-            Outcome::Kept
+        } else if let Some(reason) = self.reason_to_keep(live) {
+            match (reason, self.rules.progress) {
+                (Reason::Changed, KeyProgress::Begun) => Outcome::Failed(HALF_WRITTEN.to_owned()),
+                _ => Outcome::Kept(reason),
+            }
         } else if live.is_empty() {
             Outcome::Created
-        } else if self.saved.is_empty() {
-            Outcome::Deleted
-        } else {
+        } else if !self.saved.is_empty() {
             Outcome::Replaced
+        } else if self.rules.may_be_lacking {
+            Outcome::Failed(LACKING.to_owned())
+        } else {
+            Outcome::Deleted
         }
+    }
+
+    fn reason_to_keep(&self, live: &Fields) -> Option<Reason> {
+        let rules = self.rules;
+        // A counter that is sold out may be raised on demand.
+        let is_raised = self.bucket.kind == Kind::BoundedCounter && rules.allows_oversell;
+        let has_remains = self.has_remains == Some(true) && !is_raised;
+        let is_flag = !rules.is_new && self.saved.kinds().all(|it| it == Kind::Flag);
+        let has_changed = match (rules.overwrites, rules.progress) {
+            (Overwrites::Any, _) => false,
+            (_, KeyProgress::Finished) => true,
+            (_, KeyProgress::Begun) => !live.is_between(&self.saved, &self.expected),
+            (Overwrites::Missing, _) if is_flag && live.is_empty() => return Some(Reason::Flag),
+            (Overwrites::Missing | Overwrites::Unwritten, _) => !live.is_empty() || has_remains,
+            (Overwrites::Expected, _) => !live.equals(&self.expected),
+        };
+        has_changed.then_some(Reason::Changed)
     }
 
     fn plan(&mut self, live: &Fields) {
         let (mut outcome, rules) = (self.decide(live), self.rules);
         if outcome.writes() {
-            let plan = Plan::new(self.bucket.kind, &self.saved, live);
-            // A counter that is sold out looks like one that does not exist.
-            if plan.raises_stock && !rules.is_new && !rules.allows_oversell {
+            let has_context = self.has_context == Some(true) || self.bucket.is_strong;
+            let plan = Plan::new(self.bucket.kind, &self.saved, live, has_context);
+            let has_sold = !live.is_empty() || self.has_remains != Some(false);
+            if plan.raises_stock && has_sold && !rules.allows_oversell {
                 outcome = Outcome::Failed(OVERSELL.to_owned());
             } else if !rules.is_dry_run {
                 self.add_writes(plan.steps);
@@ -162,21 +261,25 @@ impl KeyRestore {
     }
 
     fn add_writes(&mut self, steps: Vec<Step>) {
-        if steps.len() > 1 && self.rules.keeps_changes {
+        if steps.len() > 1 && self.rules.overwrites != Overwrites::Any {
             self.steps.push_back(RestoreStep::Begin);
         }
         for (at, step) in steps.into_iter().enumerate() {
-            let is_list = step.edits.first().is_some_and(|it| it.kind == Kind::List);
+            let inserts = |it: &Edit| matches!(it.mutation, Mutation::Insert { .. });
             self.steps.push_back(RestoreStep::Write(RestoreWrite {
+                continues_list: at > 0 && step.edits.first().is_some_and(inserts),
                 edits: step.edits,
                 expires_ms: step.expires_ms,
-                has_context: self.has_context && !step.is_blind,
-                continues_list: at > 0 && is_list,
+                has_context: self.has_context == Some(true) && !step.is_blind,
+                only_if_missing: at == 0 && self.rules.is_new,
             }));
         }
     }
 }
 
+const HALF_WRITTEN: &str = "an interrupted restore has written a part of it, and it has changed \
+                            since; it was left as it is: --replace overwrites it";
+const LACKING: &str = "the backup is incomplete, and may only lack it; it was not deleted";
 const OVERSELL: &str = "raising it would let sold stock be sold again; it was not changed: pass \
  --allow-oversell";
 const GROW_ONLY: &str = "it has elements that the backup lacks, and a grow-only set cannot lose \

@@ -2,107 +2,132 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_bytes::ByteBuf;
 
+use super::claims::WRITE_TIMEOUT;
+use super::job::Job;
 use super::plan::Step;
 use super::{Event, Outcome, Restore};
 use crate::clock::millis;
 use crate::error::{Error, persist};
-use starling::Key;
 use starling::wire::{Edit, LoadRequest, NO_TTL, WriteItem, WriteRequest};
+use starling::{ErrorKind, Key, Scope};
 
 /// The loads in the making, by target and by partition of the live ring.
-#[derive(Debug, Default)]
-pub(super) struct Loads {
-    open: BTreeMap<(usize, u32), Load>,
+#[derive(Default)]
+pub(super) struct Loads<'a> {
+    open: BTreeMap<(usize, u32), Load<'a>>,
     bytes: usize,
 }
 
 /// Keys of one bucket in one partition of the ring.
-#[derive(Debug, Default)]
-pub(super) struct Load {
-    target: usize,
-    keys: Vec<(Key, Vec<Edit>)>,
+#[derive(Default)]
+pub(super) struct Load<'a> {
+    jobs: Vec<Job<'a>>,
+    edits: Vec<Vec<Edit>>,
     pieces: usize,
     bytes: usize,
 }
 
-impl Loads {
+impl<'a> Loads<'a> {
     /// Returns whether a key with this one write can share a load.
     pub(super) fn takes(step: &Step) -> bool {
         step.expires_ms.is_none() && step.pieces <= MAX_PIECES && step.bytes <= MAX_BYTES
     }
 
     /// Adds a key. Returns a load that is to be sent.
-    pub(super) fn add(
-        &mut self,
-        (target, partition): (usize, u32),
-        key: Key,
-        step: Step,
-    ) -> Option<Load> {
+    pub(super) fn add(&mut self, partition: u32, job: Job<'a>, step: Step) -> Option<Load<'a>> {
+        let (place, key) = ((job.at, partition), &job.key);
         let bytes =
             step.bytes + key.partition.len() + key.sort.len() + step.pieces * size_of::<Edit>();
-        let load = self.open.entry((target, partition)).or_default();
-        load.target = target;
-        load.keys.push((key, step.edits));
+        let load = self.open.entry(place).or_default();
+        load.jobs.push(job);
+        load.edits.push(step.edits);
         load.pieces += step.pieces;
         load.bytes += bytes;
         self.bytes += bytes;
         if load.pieces >= MAX_PIECES || load.bytes >= MAX_BYTES || self.bytes >= MAX_OPEN_BYTES {
             self.bytes -= load.bytes;
-            return self.open.remove(&(target, partition));
+            return self.open.remove(&place);
         }
         None
     }
 
-    pub(super) fn into_rest(self) -> impl Iterator<Item = Load> {
+    pub(super) fn into_rest(self) -> impl Iterator<Item = Load<'a>> {
         self.open.into_values()
     }
 }
 
-impl Load {
-    pub(super) async fn send(self, restore: &Restore<'_>) -> Result<(), Error> {
-        let (target, operation) = (
-            &restore.targets[self.target],
-            restore.client.next_operation(),
-        );
-        let Some(((key, edits), others)) = self.keys.split_first() else {
+impl Load<'_> {
+    pub(super) async fn send(self) -> Result<(), Error> {
+        let mut keys = self.jobs.iter().zip(self.edits);
+        let Some((
+            Job {
+                restore, at, key, ..
+            },
+            edits,
+        )) = keys.next()
+        else {
             return Ok(());
         };
+        let item = WriteItem {
+            sort: key.sort.clone(),
+            edits,
+            context: ByteBuf::new(),
+            only_if_current: true,
+        };
+        let others = keys.map(|(job, edits)| (job.key.clone(), edits)).collect();
         let _turn = restore.load_turns.acquire().await;
         (restore.observer)(Event::Writing);
-        persist(|age| {
-            let item = WriteItem {
-                sort: key.sort.clone(),
-                edits: edits.clone(),
-                context: ByteBuf::new(),
-                only_if_current: false,
-            };
-            let first = WriteRequest {
-                bucket: target.name.clone(),
-                partition: key.partition.clone(),
-                items: vec![item],
-                operation,
-                age_ms: millis(age),
-                ttl_ms: Some(NO_TTL),
-                w: Some(restore.majority(target, key)),
-                durability: None,
-                return_value: false,
-                timeout_ms: 0,
-                sloppy: Some(false),
-                pw: None,
-                scope: starling::Scope::Local,
-            };
-            restore.client.load(LoadRequest {
-                first,
-                others: others.to_vec(),
-            })
-        })
-        .await?;
-        self.keys
-            .iter()
-            .for_each(|(key, _)| restore.report(target, key, &Outcome::Created));
+        match restore.load(*at, (key, item), others, None).await {
+            // A program has written one of the keys.
+            Err(error) if error.is(ErrorKind::NotCurrent) => {
+                let jobs = stream::iter(self.jobs).map(Job::run);
+                return jobs.buffer_unordered(8).try_collect().await;
+            }
+            written => written?,
+        }
+        for job in &self.jobs {
+            restore.report(job.at, &job.key, &Outcome::Created);
+        }
         Ok(())
+    }
+}
+
+impl Restore<'_> {
+    /// Writes one key of a target, and perhaps others with it.
+    pub(super) async fn load(
+        &self,
+        at: usize,
+        (key, item): (&Key, WriteItem),
+        others: Vec<(Key, Vec<Edit>)>,
+        expires_ms: Option<u64>,
+    ) -> Result<(), Error> {
+        let ttl_ms = expires_ms.map(|it| it.saturating_sub(self.time.now_ms()).max(1));
+        let first = WriteRequest {
+            bucket: self.targets[at].name.clone(),
+            partition: key.partition.clone(),
+            items: vec![item],
+            operation: self.client.next_operation(),
+            age_ms: 0,
+            ttl_ms: ttl_ms.or(Some(NO_TTL)),
+            w: Some(self.majority(at, key)),
+            durability: None,
+            return_value: false,
+            timeout_ms: u32::try_from(millis(WRITE_TIMEOUT)).unwrap_or(0),
+            sloppy: Some(false),
+            pw: None,
+            scope: Scope::Local,
+        };
+        let load = LoadRequest { first, others };
+        persist(async |age| {
+            self.renew_claim(at).await?;
+            let mut load = load.clone();
+            load.first.age_ms = millis(age);
+            Ok::<_, Error>(self.client.load(load).await?)
+        })
+        .await
     }
 }
 

@@ -17,6 +17,8 @@ pub(super) struct Plan {
     pub(super) raises_stock: bool,
     /// A grow-only set has elements that the backup lacks.
     pub(super) leaves_elements: bool,
+    /// Without one, a put replaces no value.
+    has_context: bool,
 }
 
 /// One atomic write.
@@ -31,10 +33,15 @@ pub(super) struct Step {
 }
 
 impl Plan {
-    pub(super) fn new(kind: Kind, saved: &Fields, live: &Fields) -> Self {
-        let mut plan = Self::default();
-        if kind == Kind::Map && saved.is_empty() {
-            plan.delete(&(Vec::new(), kind));
+    pub(super) fn new(kind: Kind, saved: &Fields, live: &Fields, has_context: bool) -> Self {
+        let mut plan = Self {
+            has_context,
+            ..Self::default()
+        };
+        // Counters are reset one by one, and one write takes only so many.
+        let counters = live.kinds().filter(|&it| it == Kind::Counter);
+        if kind == Kind::Map && saved.is_empty() && counters.count() * SHARES <= MAX_ELEMENTS {
+            plan.delete(&(Vec::new(), kind), &[]);
             return plan;
         }
         for field in saved.0.keys().chain(live.0.keys()).collect::<BTreeSet<_>>() {
@@ -50,10 +57,13 @@ impl Plan {
         match field.1 {
             Kind::BoundedCounter => self.change_counter(field, saved, live),
             Kind::GrowSet => self.change_set(field, saved, live),
-            _ if saved.is_empty() => self.delete(field),
+            _ if saved.is_empty() => self.delete(field, live),
             Kind::Counter => self.change_counter(field, saved, live),
             Kind::Set | Kind::RemoveSet => self.change_set(field, saved, live),
             Kind::Value | Kind::Register | Kind::Flag | Kind::DisableFlag => {
+                if field.1 == Kind::Value && !live.is_empty() && !self.has_context {
+                    self.delete(field, live);
+                }
                 for (at, piece) in saved.iter().enumerate() {
                     // A write with the context replaces the live value. The others are siblings.
                     self.add(field, piece.mutation.clone(), piece.expires_ms, at > 0);
@@ -62,7 +72,7 @@ impl Plan {
             // These cannot be lowered or reordered in place.
             Kind::List | Kind::Max | Kind::Min | Kind::Sketch | Kind::Map => {
                 if !live.is_empty() {
-                    self.delete(field);
+                    self.delete(field, live);
                 }
                 for piece in saved {
                     self.add(field, piece.mutation.clone(), piece.expires_ms, false);
@@ -117,9 +127,13 @@ impl Plan {
         }
     }
 
-    fn delete(&mut self, field: &Field) {
+    fn delete(&mut self, field: &Field, live: &[Piece]) {
         // A counter is reset by what its coordinator sees.
-        self.add(field, Mutation::Delete, None, field.1 == Kind::Counter);
+        let is_counter = field.1 == Kind::Counter;
+        self.add(field, Mutation::Delete, None, is_counter);
+        if let Some(step) = self.steps.last_mut() {
+            step.pieces += if is_counter { SHARES } else { live.len() };
+        }
     }
 
     /// Adds a change to the last step, or to a new one.
@@ -178,3 +192,6 @@ impl Step {
         }
     }
 }
+
+/// How many rows a counter is taken to have.
+const SHARES: usize = 10;

@@ -18,12 +18,12 @@ pub(super) struct SavedKeys<'a> {
     head: Option<(usize, BackupEntry)>,
 }
 
-/// A key with its contents in the backup, and in the later one.
+/// A key with its contents in the backup, and in the other one.
 pub(super) struct SavedKey {
     pub(super) target: usize,
     pub(super) key: Key,
     pub(super) contents: Vec<Content>,
-    pub(super) later: Vec<Content>,
+    pub(super) other: Vec<Content>,
 }
 
 impl<'a> SavedKeys<'a> {
@@ -56,24 +56,24 @@ impl<'a> SavedKeys<'a> {
     }
 
     /// Returns the next key that either backup has.
-    pub(super) async fn next(&mut self, later: &mut Self) -> Result<Option<SavedKey>, Error> {
+    pub(super) async fn next(&mut self, other: &mut Self) -> Result<Option<SavedKey>, Error> {
         self.fill().await?;
-        later.fill().await?;
-        let first = match (&self.head, &later.head) {
+        other.fill().await?;
+        let first = match (&self.head, &other.head) {
             (Some(a), Some(b)) if compare(a, b).is_gt() => b,
             (Some(first), _) | (None, Some(first)) => first,
             (None, None) => return Ok(None),
         };
         let (target, key) = (first.0, first.1.key.clone());
-        let (contents, later) = (
+        let (contents, other) = (
             self.take(target, &key).await?,
-            later.take(target, &key).await?,
+            other.take(target, &key).await?,
         );
         Ok(Some(SavedKey {
             target,
             key,
             contents,
-            later,
+            other,
         }))
     }
 

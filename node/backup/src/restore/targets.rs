@@ -1,12 +1,14 @@
 //! The buckets that a restore writes: checks them, and creates or adjusts them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::notes::{Note, Notes};
 use super::{Mode, RestoreOptions};
 use crate::error::{Error, persist};
-use crate::repository::Manifest;
+use crate::repository::{Manifest, Summary};
 use starling::wire::{BackupBucket, validate_bucket_name};
-use starling::{BucketDetails, BucketSetting, Client, ErrorKind};
+use starling::{BucketDetails, BucketSetting, Client, ErrorKind, Siblings};
 
 /// A bucket of the backup, and the live one that it goes into.
 #[derive(Debug)]
@@ -15,6 +17,8 @@ pub(super) struct Target {
     pub(super) name: String,
     /// The live bucket had no keys at the start, so none has to be read.
     pub(super) is_empty: bool,
+    /// What earlier restores have noted.
+    pub(super) notes: BTreeSet<Note>,
     /// `None` if it has to be created.
     live: Option<BucketDetails>,
     /// The defaults that it gets.
@@ -54,80 +58,104 @@ pub(super) async fn check(
             Err(error) if error.is(ErrorKind::UnknownBucket) => None,
             details => Some(details?),
         };
-        let is_empty = live.is_none() || options.mode == Mode::Empty;
         let mut target = Target {
             settings: saved.settings.clone(),
             saved: Arc::new(saved),
             name,
-            is_empty,
+            is_empty: live.is_none(),
+            notes: BTreeSet::new(),
             live,
         };
-        target.check(client, backup, options).await?;
+        target.check_backups(backup, &options.mode)?;
+        target.check_live(options)?;
         targets.push(target);
     }
     Ok(targets)
 }
 
 impl Target {
-    async fn check(
-        &mut self,
-        client: &Client,
-        backup: &Manifest,
-        options: &RestoreOptions,
-    ) -> Result<(), Error> {
-        let (saved, name) = (&self.saved, &self.name);
-        let mut later = None;
-        if let Mode::Undo(manifest) = &options.mode {
-            later = manifest.bucket(&saved.name);
-            let shape = |it: &BackupBucket| (it.kind, it.is_strong, it.n);
-            if !manifest.has_ring_of(backup) {
-                return Err(refused(
-                    &format!("backup {} is of another cluster", manifest.id),
-                    "an undo needs two backups of one cluster",
-                ));
-            } else if later.is_some_and(|it| shape(it) != shape(saved)) {
-                return Err(refused(
-                    &format!(
-                        "bucket {name} has another kind or n in backup {}",
-                        manifest.id
-                    ),
-                    "use --replace with --backup",
-                ));
-            } else if manifest.id <= backup.id {
-                return Err(refused(
-                    &format!("backup {} is not later than {}", manifest.id, backup.id),
-                    "--backup names the one before the mistake, and --undo the one after it",
-                ));
-            }
+    /// Checks that the two backups of an undo, or of the changes since one, can be compared.
+    fn check_backups(&self, backup: &Manifest, mode: &Mode) -> Result<(), Error> {
+        let (other, [earlier, later], advice) = match mode {
+            Mode::Undo(other) => (other, [backup, other], UNDO_ADVICE),
+            Mode::Since(other) => (other, [other, backup], SINCE_ADVICE),
+            _ => return Ok(()),
+        };
+        let shape = |it: &BackupBucket| (it.kind, it.is_strong, it.n);
+        let bucket = other.bucket(&self.saved.name);
+        if !other.has_ring_of(backup) {
+            let what = format!("backup {} is of another cluster", other.id);
+            Err(refused(&what, "name two backups of one cluster"))
+        } else if bucket.is_some_and(|it| shape(it) != shape(&self.saved)) {
+            let what = format!(
+                "bucket {} has another kind or n in backup {}",
+                self.name, other.id
+            );
+            Err(refused(&what, "use --replace with --backup"))
+        } else if Summary::of(later) <= Summary::of(earlier) {
+            let what = format!("backup {} is not later than {}", later.id, earlier.id);
+            Err(refused(&what, advice))
+        } else {
+            Ok(())
         }
-        let Some(live) = &self.live else {
+    }
+
+    /// Checks the kind of the live bucket, and chooses its defaults.
+    fn check_live(&mut self, options: &RestoreOptions) -> Result<(), Error> {
+        let (saved, Some(live)) = (&self.saved, &self.live) else {
             return Ok(());
         };
         if (live.properties.kind, live.properties.is_strong()) != (saved.kind, saved.is_strong) {
             return Err(refused(
-                &format!("bucket {name} exists with another kind"),
+                &format!("bucket {} exists with another kind", self.name),
                 "restore it under another name with --bucket and --into",
             ));
         }
-        if options.mode == Mode::Empty && client.bucket(name).keys().try_next().await?.is_some() {
-            return Err(refused(
-                &format!("bucket {name} has keys"),
-                "choose --missing, --replace or --undo, or another name with --into; --replace \
-                 also completes an interrupted restore",
-            ));
-        }
+        let other = options.mode.other().and_then(|it| it.bucket(&saved.name));
         let is_whole = options.selection.as_ref().is_none_or(|it| it.key.is_none());
         let is_wanted = |at: usize| match &options.mode {
             Mode::Missing => false,
             Mode::Empty | Mode::Replace { .. } => true,
-            Mode::Undo(_) => later
+            Mode::Undo(_) | Mode::Since(_) => other
                 .and_then(|it| it.settings.get(at))
                 .is_some_and(|it| has(live, *it)),
         };
         let settings = saved.settings.iter().enumerate();
         let settings = settings.filter(|&(at, it)| is_whole && is_wanted(at) && !has(live, *it));
         self.settings = settings.map(|(_, it)| *it).collect();
+        let latest = BucketSetting::Siblings(Siblings::Latest);
+        let is_changed = |it: &BucketSetting| matches!(it, BucketSetting::Siblings(_));
+        if has(live, latest) && !self.settings.iter().any(is_changed) {
+            // Its keys will show one of their saved siblings.
+            Arc::make_mut(&mut self.saved).settings.push(latest);
+        }
         Ok(())
+    }
+
+    /// Reads the notes of the live bucket. With `filling`, it must be empty, or have this note of
+    /// an interrupted restore.
+    pub(super) async fn read_notes(
+        &mut self,
+        (client, notes): (&Client, &Notes<'_>),
+        filling: Option<Note>,
+    ) -> Result<(), Error> {
+        self.notes = notes.read(&self.name).await?.unwrap_or_default();
+        let Some(filling) = filling else {
+            return Ok(());
+        };
+        self.is_empty = !self.notes.contains(&filling);
+        let first_key = async |_| client.bucket(&self.name).keys().try_next().await;
+        if self.is_empty && persist(first_key).await?.is_some() {
+            return Err(refused(
+                &format!("bucket {} has keys", self.name),
+                "choose --missing, --replace, --undo or --since, or another name with --into",
+            ));
+        }
+        Ok(())
+    }
+
+    pub(super) fn exists(&self) -> bool {
+        self.live.is_some()
     }
 
     /// Describes what [`prepare`](Self::prepare) changes.
@@ -179,3 +207,6 @@ fn has(live: &BucketDetails, setting: BucketSetting) -> bool {
 fn refused(what: &str, advice: &str) -> Error {
     Error::Refused(format!("{what}; nothing was written: {advice}"))
 }
+
+const UNDO_ADVICE: &str = "--backup names the one before the mistake, and --undo the one after it";
+const SINCE_ADVICE: &str = "--since names the one that was restored, and --backup a later one";

@@ -10,12 +10,14 @@ use clap::Args;
 use serde_json::json;
 
 use super::repository::{RepositoryOptions, named};
-use super::time;
+use super::{lacks, time};
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::progress_bar;
 use crate::text::{bytes_json, escape, group_digits};
-use backup::{BackupId, Event, Manifest, Mode, Outcome, Repository, RestoreOptions, Selection};
+use backup::{
+    BackupId, Event, Manifest, Mode, Outcome, Reason, Repository, RestoreOptions, Selection,
+};
 use starling::{Client, Key};
 
 /// The options of `restore`.
@@ -26,7 +28,8 @@ pub struct Options {
     /// The backup to restore; by default the newest one, or with --undo the one before that.
     #[arg(long, value_name = "NAME")]
     backup: Option<BackupId>,
-    /// Restore the last backup that had ended at this time in UTC, such as 2026-12-27T06:45:00Z.
+    /// Restore the last backup that had ended at this time, such as 2026-12-27T06:45:00Z or
+    /// 2026-12-27T15:45+09:00. A date means the end of that day in this machine's zone.
     #[arg(long, value_name = "TIME", value_parser = time::parse, conflicts_with = "backup")]
     at: Option<u64>,
     /// Restore only this bucket.
@@ -41,19 +44,23 @@ pub struct Options {
     /// Restore only the key with this sort key.
     #[arg(long, value_name = "TEXT", requires = "only_key")]
     sort: Option<String>,
-    /// Write the keys that do not exist.
+    /// Write the keys that do not exist, except flags.
     #[arg(long, group = "mode")]
     missing: bool,
     /// Write the keys that differ. What was written to them since the backup is lost.
     #[arg(long, group = "mode")]
     replace: bool,
     /// With --replace, also delete the keys that the backup lacks.
-    #[arg(long, requires = "replace", conflicts_with_all = ["missing", "undo"])]
+    #[arg(long, requires = "replace", conflicts_with_all = ["missing", "undo", "since"])]
     delete_extra: bool,
     /// Take back what changed between the backup and this later one. Keys that have changed again
     /// since then stay as they are.
     #[arg(long, value_name = "NAME", group = "mode")]
     undo: Option<BackupId>,
+    /// Write what changed between this earlier backup and the backup. Keys that do not equal the
+    /// earlier one stay as they are.
+    #[arg(long, value_name = "NAME", group = "mode")]
+    since: Option<BackupId>,
     /// Raise live bounded counters, although what was sold can then be sold again.
     #[arg(long)]
     allow_oversell: bool,
@@ -63,43 +70,39 @@ pub struct Options {
     /// Print what would change, and write nothing.
     #[arg(long)]
     dry_run: bool,
-    /// Where --missing and --undo note half-written keys, for the next run after an interruption.
-    #[arg(long, value_name = "FILE", default_value = "restore.starling-progress")]
-    progress: PathBuf,
+    /// Has no effect: the cluster keeps the progress.
+    #[arg(long, value_name = "FILE", hide = true)]
+    progress: Option<PathBuf>,
 }
 
 impl Options {
     async fn backup(&self, repository: &Repository, output: Output) -> anyhow::Result<Manifest> {
-        let before_undo = self.undo.map(BackupId::began_ms);
-        let backup = match self.backup {
-            Some(id) => named(repository, id).await?,
-            None => match repository
-                .backup_before(self.at.or(before_undo).unwrap_or(u64::MAX))
-                .await
-            {
-                Err(error) if error.is_damage() => {
-                    bail!("{error}; nothing was written: choose another one with --backup")
-                }
-                found => found?,
-            },
+        let found = match (self.backup, self.at) {
+            (Some(id), _) => Ok(named(repository, id).await?),
+            (None, Some(time_ms)) => repository.backup_before(time_ms).await,
+            (None, None) => repository.newest(self.undo).await,
         };
-        if backup.unreadable > 0 {
-            output.note(format_args!(
-                "warning: backup {} lacks {} parts of keys",
-                backup.id, backup.unreadable
-            ));
+        let backup = match found {
+            Err(error) if error.is_damage() => {
+                bail!("{error}; nothing was written: choose another one with --backup")
+            }
+            found => found?,
+        };
+        if let Some(lacks) = lacks(&backup) {
+            output.note(format_args!("warning: backup {} {lacks}", backup.id));
         }
         Ok(backup)
     }
 
     async fn wanted(&self, repository: &Repository) -> anyhow::Result<RestoreOptions> {
-        let mode = match self.undo {
-            Some(later) => Mode::Undo(Box::new(named(repository, later).await?)),
-            None if self.missing => Mode::Missing,
-            None if self.replace => Mode::Replace {
+        let mode = match (self.undo, self.since) {
+            (Some(later), _) => Mode::Undo(Box::new(named(repository, later).await?)),
+            (_, Some(earlier)) => Mode::Since(Box::new(named(repository, earlier).await?)),
+            _ if self.missing => Mode::Missing,
+            _ if self.replace => Mode::Replace {
                 deletes_extra: self.delete_extra,
             },
-            None => Mode::Empty,
+            _ => Mode::Empty,
         };
         let sort = self.sort.clone().map(String::into_bytes);
         let key = self.only_key.clone().map(String::into_bytes);
@@ -114,7 +117,6 @@ impl Options {
             allows_oversell: self.allow_oversell,
             skips_damage: self.skip_damaged,
             is_dry_run: self.dry_run,
-            progress_file: self.progress.clone(),
         })
     }
 
@@ -122,7 +124,7 @@ impl Options {
     fn shows(&self, outcome: &Outcome) -> bool {
         match outcome {
             Outcome::Failed(_) => true,
-            Outcome::Kept => !self.missing,
+            Outcome::Kept(_) => !self.missing,
             outcome => self.dry_run && outcome.writes(),
         }
     }
@@ -135,12 +137,13 @@ pub async fn run(client: &Client, options: &Options, output: Output) -> anyhow::
     let backup = options.backup(&repository, output).await?;
     let bar = progress_bar::draw(None, "{bar:30} {pos}/{len} partitions, {eta} left");
     let counts = RefCell::new(BTreeMap::from(NAMES.map(|name| (name, 0))));
-    let has_skipped = Cell::new(false);
+    let (has_skipped, has_flags) = (Cell::new(false), Cell::new(false));
     let observer = |event: Event<'_>| match event {
         Event::Bucket(change) => output.note(format_args!(
             "{} {change}",
             if options.dry_run { "would" } else { "will" }
         )),
+        Event::Notice(text) => bar.suspend(|| output.note(format_args!("note: {text}"))),
         Event::Read(done, all) => {
             bar.set_length(all as u64);
             bar.set_position(done as u64);
@@ -152,6 +155,9 @@ pub async fn run(client: &Client, options: &Options, output: Output) -> anyhow::
         Event::Writing => {}
         Event::Key(bucket, key, outcome) => {
             *counts.borrow_mut().entry(name_of(outcome)).or_default() += 1;
+            if *outcome == Outcome::Kept(Reason::Flag) && !has_flags.replace(true) {
+                bar.suspend(|| output.note(FLAGS_STAY));
+            }
             if options.shows(outcome) {
                 // A closed output must not interrupt the writes. The summary reports it.
                 bar.suspend(|| print_key(bucket, key, outcome, output)).ok();
@@ -165,10 +171,10 @@ pub async fn run(client: &Client, options: &Options, output: Output) -> anyhow::
         Err(refused @ backup::Error::Refused(_)) => return Err(refused.into()),
         Err(error) if error.is_damage() => bail!(
             "{error}; the restore has stopped after {}: choose another --backup, or add \
-             --skip-damaged, and --replace if there is no other mode",
+             --skip-damaged",
             summary(&counts)
         ),
-        result => result.with_context(|| stopped(options, backup.id, &counts))?,
+        result => result.with_context(|| stopped(backup.id, &counts))?,
     }
     let exit = finish(options, backup.id, &counts, output)?;
     Ok(if has_skipped.get() {
@@ -186,12 +192,12 @@ fn finish(
 ) -> anyhow::Result<Exit> {
     if counts.values().all(|&count| count == 0)
         && options.only_key.is_some()
-        && options.undo.is_none()
+        && options.undo.or(options.since).is_none()
     {
         bail!(
             "backup {id} does not have this key; no key was written: try an older one with --backup"
         );
-    } else if NAMES[..3].iter().all(|&name| counts[name] == 0) {
+    } else if NAMES[..3].iter().all(|&name| counts[name] == 0) && options.since.is_none() {
         output.note(
             "note: no key changes; if this backup is from after the mistake, choose an older one \
              with --backup",
@@ -219,15 +225,10 @@ fn finish(
     })
 }
 
-fn stopped(options: &Options, id: BackupId, counts: &BTreeMap<&str, u64>) -> String {
-    let has_mode = options.missing || options.replace || options.undo.is_some();
-    let again = if has_mode {
-        "the same command"
-    } else {
-        "the same command with --replace"
-    };
+fn stopped(id: BackupId, counts: &BTreeMap<&str, u64>) -> String {
     format!(
-        "the restore of backup {id} has stopped after {}; {again} continues it",
+        "the restore of backup {id} has stopped after {}; the same command continues it, with \
+         --backup {id} if there is a newer one by then",
         summary(counts)
     )
 }
@@ -247,7 +248,7 @@ fn summary(counts: &BTreeMap<&str, u64>) -> String {
 fn print_key(bucket: &str, key: &Key, outcome: &Outcome, output: Output) -> io::Result<()> {
     let reason = match outcome {
         Outcome::Failed(reason) => Some(&reason[..]),
-        Outcome::Kept => Some("it has changed since"),
+        Outcome::Kept(_) => Some("it has changed since"),
         _ => None,
     };
     let name = name_of(outcome);
@@ -277,9 +278,11 @@ fn name_of(outcome: &Outcome) -> &'static str {
         Outcome::Replaced => 1,
         Outcome::Deleted => 2,
         Outcome::Equal => 3,
-        Outcome::Kept => 4,
+        Outcome::Kept(_) => 4,
         Outcome::Failed(_) => 5,
     }]
 }
 
 const NAMES: [&str; 6] = ["created", "replaced", "deleted", "equal", "kept", "failed"];
+const FLAGS_STAY: &str = "note: flags that are off stay off, because they cannot be told from \
+                          deleted ones: --undo or --replace switches them on";

@@ -183,6 +183,7 @@ pub const SOMETIMES: &[&str] = &[
     "a request succeeded beside a lasting fault",
     "a request was denied",
     "a reset counter share was removed",
+    "a restored key did not fit into a message",
     "a restored key was checked",
     "a row was damaged",
     "a row was lost silently",

@@ -18,9 +18,6 @@ pub(crate) enum OpenFault {
     ProposersDuel,
     /// Strong keys wait while a step of a ring change replaces half of their owners.
     VotesWaitForTransfers,
-    /// A key that does not fit into a message is restored without a context, so its values stay
-    /// beside the saved ones, and some of its writes are refused.
-    LargeKeysNotRestored,
     /// The sweep removes an expired version without an event. A delete there does not find it, and
     /// owners whose clocks are minutes behind still show it.
     SweepLeavesNoEvent,
@@ -34,7 +31,6 @@ impl OpenFault {
                 let has_short_window = plan.has(Feature::ShortRetryWindow);
                 plan.has(Feature::WrongClocks) || (has_short_window && plan.has_wrong_clocks())
             }
-            Self::LargeKeysNotRestored => plan.has(Feature::SmallMessages),
             Self::SweepLeavesNoEvent => plan.has_wrong_clocks(),
             Self::ProposersDuel | Self::VotesWaitForTransfers => true,
         }

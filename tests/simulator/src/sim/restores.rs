@@ -10,7 +10,6 @@ use serde_bytes::ByteBuf;
 use super::backups::Backup;
 use super::buckets::{bucket_of, vnode_of};
 use super::ledger::TestKey;
-use super::open_faults::OpenFault;
 use super::queue::{Instant, MS};
 use super::regions::region_of;
 use super::requests::{Caller, milliseconds};
@@ -18,9 +17,10 @@ use super::simulation::Simulation;
 use super::snapshots::{contents_read, whole_read};
 use super::wall_ms;
 use crate::invariants::Observation;
-use backup::{KeyRestore, KeyRules, Outcome, RestoreStep, RestoreWrite};
+use backup::{KeyRestore, KeyRules, Outcome, Overwrites, RestoreStep, RestoreWrite};
 use wire::{
-    BackupBucket, Content, FailureKind, Kind, Mutation, NO_TTL, OperationId, Request, Response,
+    BackupBucket, Content, FailureKind, KeySurvey, Kind, LoadRequest, Mutation, NO_TTL,
+    NotesChange, OperationId, Request, Response, RestoreAction, RestoreRequest, RestoreResponse,
     Scope, State, WriteItem, WriteRequest,
 };
 
@@ -40,7 +40,8 @@ pub(crate) struct Job {
     began: (u64, Instant),
     /// The contents that the step has read so far, and where it goes on.
     read: (Vec<Content>, Option<ByteBuf>),
-    context: ByteBuf,
+    /// It also keeps the context of a whole read.
+    survey: KeySurvey,
 }
 
 impl Restores {
@@ -57,23 +58,49 @@ impl Job {
     /// Returns the request of its step.
     fn request(&self, now: Instant, timeout: Instant) -> Request {
         let bucket = copy_of(self.subject.kind);
+        let key = self.subject.key.clone();
+        let ask = |action| {
+            Request::Restore(RestoreRequest {
+                bucket: bucket.clone(),
+                action,
+                timeout_ms: milliseconds(timeout),
+            })
+        };
         match &self.step {
             RestoreStep::ReadContext => Request::Read(whole_read(&bucket, &self.subject)),
+            RestoreStep::Survey => ask(RestoreAction::Survey(key, self.survey.clone())),
+            RestoreStep::Begin => ask(RestoreAction::WriteNotes(NotesChange {
+                add: vec![ByteBuf::from([&[0; 9], &key.partition[..]].concat())],
+                remove: Vec::new(),
+                ttl_ms: 1_000,
+                operation: self.operation(),
+                scope: Scope::Local,
+            })),
             RestoreStep::Write(write) if write.continues_list => {
                 let mut read = whole_read(&bucket, &self.subject);
                 (read.path, read.kind) = (write.edits[0].path.clone(), Kind::List);
                 Request::Read(read)
             }
-            RestoreStep::Write(write) => Request::Write(self.write(write, now, timeout)),
-            RestoreStep::ReadContents | RestoreStep::Begin | RestoreStep::Done(_) => {
+            RestoreStep::Write(write) => Request::Load(LoadRequest {
+                first: self.write(write, now, timeout),
+                others: Vec::new(),
+            }),
+            RestoreStep::ReadContents | RestoreStep::Done(_) => {
                 contents_read(&bucket, &self.subject, self.read.1.clone())
             }
         }
     }
 
+    fn operation(&self) -> OperationId {
+        OperationId {
+            client: (4, 0),
+            sequence: self.began.0,
+        }
+    }
+
     fn write(&self, write: &RestoreWrite, now: Instant, timeout: Instant) -> WriteRequest {
-        let (key, (sequence, began)) = (&self.subject.key, self.began);
-        let context = write.has_context.then(|| self.context.clone());
+        let (key, (_, began)) = (&self.subject.key, self.began);
+        let context = write.has_context.then(|| self.survey.context.clone());
         let ttl_ms = write
             .expires_ms
             .map(|it| it.saturating_sub(wall_ms(began)).max(1));
@@ -84,12 +111,9 @@ impl Job {
                 sort: key.sort.clone(),
                 edits: write.edits.clone(),
                 context: context.unwrap_or_default(),
-                only_if_current: false,
+                only_if_current: write.only_if_missing,
             }],
-            operation: OperationId {
-                client: (4, 0),
-                sequence,
-            },
+            operation: self.operation(),
             age_ms: (now - began).div_ceil(MS),
             ttl_ms: ttl_ms.or(Some(NO_TTL)),
             w: None,
@@ -124,8 +148,15 @@ impl Job {
                 false
             }
             (Response::Read(read), _) => {
-                self.context = read.context;
+                self.survey.context = read.context;
                 true
+            }
+            (Response::Restore(RestoreResponse::Surveyed(survey)), _) => {
+                self.survey = survey;
+                if self.survey.next.is_none() {
+                    self.machine.handle_survey(self.survey.has_remains);
+                }
+                self.survey.next.is_none()
             }
             _ => true,
         }
@@ -143,6 +174,11 @@ impl Simulation {
             };
             let rules = KeyRules {
                 allows_oversell: true,
+                // Before the end, some restores continue an interrupted one, and leave notes.
+                overwrites: match is_checked || self.chance(0.7) {
+                    true => Overwrites::Any,
+                    false => Overwrites::Unwritten,
+                },
                 ..KeyRules::default()
             };
             let contents = [saved.clone(), Vec::new()];
@@ -156,7 +192,7 @@ impl Simulation {
                 is_checked,
                 began,
                 read: (Vec::new(), None),
-                context: ByteBuf::new(),
+                survey: KeySurvey::default(),
             });
         }
         if was_idle {
@@ -191,12 +227,15 @@ impl Simulation {
         };
         let mut pause = 0;
         let is_step_done = match response {
-            // A key that does not fit into a message has no context.
             Some(Response::Failed(failure)) if failure.kind == FailureKind::TooLarge => {
-                job.is_checked &= !OpenFault::LargeKeysNotRestored.may_show(self);
-                if !matches!(job.step, RestoreStep::ReadContext) {
-                    return self.give_up_restore(&job, &failure.message);
+                self.coverage
+                    .count("a restored key did not fit into a message");
+                match job.step {
+                    RestoreStep::Write(_) => return self.give_up_restore(&job, &failure.message),
+                    RestoreStep::Done(_) => job.is_checked = false,
+                    _ => job.machine.handle_too_large(&job.step),
                 }
+                job.read = (Vec::new(), None);
                 true
             }
             Some(Response::Failed(failure)) if !may_pass(failure.kind, job.is_checked) => {

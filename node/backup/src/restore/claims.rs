@@ -1,0 +1,163 @@
+//! One restore at a time writes a bucket: two would each add to its counters and lists.
+//!
+//! A restore adds a claim to the notes, and then reads them, both at a majority. Of two that do so,
+//! at least one sees the other, and withdraws. The holder renews its claim before it writes. One
+//! that is not renewed for a while may be removed, which its holder sees at the next renewal. Only
+//! steady clocks count.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep};
+
+use super::Event;
+use super::notes::{Note, Notes};
+use crate::clock;
+use crate::error::Error;
+use protocol::mutant;
+
+/// The claim on one bucket.
+pub(super) struct Claim {
+    bucket: String,
+    holder: u128,
+    /// How often it was renewed, and when the last renewal began.
+    renewed: Mutex<(u32, Instant)>,
+}
+
+/// The claims of other restores, each with its bucket.
+type Others<'a> = BTreeSet<(&'a str, Note)>;
+
+/// Claims all these buckets or none. Waits while a restore that has one may have been interrupted.
+pub(super) async fn acquire(
+    notes: &Notes<'_>,
+    buckets: &[&str],
+    observer: &dyn Fn(Event<'_>),
+) -> Result<Vec<Claim>, Error> {
+    let mut abandoned = Others::new();
+    loop {
+        let (holder, began) = (u128::from(random()?), clock::now());
+        let own = [Note::Claim(holder, 0)];
+        each(buckets, async |bucket| {
+            let stale = abandoned.iter().filter(|(of, _)| *of == bucket);
+            notes
+                .write(bucket, &own, &Vec::from_iter(stale.map(|it| it.1)))
+                .await
+        })
+        .await?;
+        let mut others = read(notes, buckets).await?;
+        others.retain(|(_, note)| !own.contains(note));
+        if others.is_empty() {
+            let claim = |bucket: &&str| Claim {
+                bucket: (*bucket).to_owned(),
+                holder,
+                renewed: Mutex::new((0, began)),
+            };
+            return Ok(buckets.iter().map(claim).collect());
+        }
+        each(buckets, async |bucket| notes.write(bucket, &[], &own).await).await?;
+        observer(Event::Notice(WAITING));
+        abandoned = await_end(notes, buckets, others).await?;
+    }
+}
+
+/// Waits until the other claims are gone, or returns those that were abandoned.
+async fn await_end<'a>(
+    notes: &Notes<'_>,
+    buckets: &[&'a str],
+    mut seen: Others<'a>,
+) -> Result<Others<'a>, Error> {
+    let mut since = clock::now();
+    loop {
+        // Two that have withdrawn must not meet again.
+        sleep(Duration::from_millis(50 + random()? % 400)).await;
+        let (asked_at, others) = (clock::now(), read(notes, buckets).await?);
+        let mut new = others.difference(&seen).peekable();
+        if new.peek().is_some() {
+            since = clock::now();
+        }
+        if let Some((bucket, _)) = new.find(|(_, note)| matches!(note, Note::Claim(_, 1..))) {
+            return Err(Error::Refused(format!(
+                "another restore is writing bucket {bucket}; this one has written no key: wait for \
+                 its end"
+            )));
+        } else if others.is_empty() || asked_at >= since + ABANDONED_AFTER {
+            return Ok(others);
+        }
+        seen = others;
+    }
+}
+
+impl Claim {
+    /// Makes sure that the claim outlasts a write which is sent now.
+    pub(super) async fn renew_if_due(&self, notes: &Notes<'_>) -> Result<(), Error> {
+        mutant!(ClaimNotRenewed => return Ok(()));
+        let mut renewed = self.renewed.lock().await;
+        let mut oldest = RENEW_EVERY;
+        while renewed.1.elapsed() >= oldest {
+            *renewed = self.renew(notes, renewed.0).await?;
+            // A renewal that was slower still leaves too little time.
+            oldest = 2 * RENEW_EVERY;
+        }
+        Ok(())
+    }
+
+    async fn renew(&self, notes: &Notes<'_>, count: u32) -> Result<(u32, Instant), Error> {
+        let began = clock::now();
+        let note = |count| Note::Claim(self.holder, count);
+        let older = Vec::from_iter(count.checked_sub(1).map(note));
+        notes
+            .write(&self.bucket, &[note(count + 1)], &older)
+            .await?;
+        // Whoever takes over removes the last note first, and then looks for a new one.
+        if notes
+            .read(&self.bucket)
+            .await?
+            .is_some_and(|all| !all.contains(&note(count)))
+        {
+            notes.write(&self.bucket, &[], &[note(count + 1)]).await?;
+            return Err(Error::Refused(format!(
+                "bucket {} was emptied, or another restore has taken it over; this one has stopped",
+                self.bucket
+            )));
+        }
+        Ok((count + 1, began))
+    }
+
+    /// Ends the claim, and removes some other notes with it.
+    pub(super) async fn release(&self, notes: &Notes<'_>, others: &[Note]) -> Result<(), Error> {
+        let count = self.renewed.lock().await.0;
+        let own = (count.saturating_sub(1)..=count).map(|it| Note::Claim(self.holder, it));
+        let all: Vec<_> = own.chain(others.iter().copied()).collect();
+        notes.write(&self.bucket, &[], &all).await
+    }
+}
+
+async fn read<'a>(notes: &Notes<'_>, buckets: &[&'a str]) -> Result<Others<'a>, Error> {
+    let all = each(buckets, async |bucket| {
+        let all = notes.read(bucket).await?.into_iter().flatten();
+        let claims = all.filter(|it| matches!(it, Note::Claim(..)));
+        Ok(Vec::from_iter(claims.map(|it| (bucket, it))))
+    });
+    Ok(all.await?.into_iter().flatten().collect())
+}
+
+async fn each<'a, T>(
+    buckets: &[&'a str],
+    ask: impl AsyncFn(&'a str) -> Result<T, Error>,
+) -> Result<Vec<T>, Error> {
+    let answers = stream::iter(buckets).map(|bucket| ask(bucket));
+    answers.buffer_unordered(64).try_collect().await
+}
+
+fn random() -> Result<u64, Error> {
+    getrandom::u64().map_err(|error| Error::Storage(error.to_string()))
+}
+
+const RENEW_EVERY: Duration = Duration::from_secs(2);
+/// How long a write may take.
+pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The last write under a claim has long ended by then.
+const ABANDONED_AFTER: Duration = Duration::from_secs(12);
+const WAITING: &str = "another restore has claimed a bucket; waiting to see whether it still runs";

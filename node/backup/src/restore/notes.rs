@@ -1,0 +1,148 @@
+//! The notes that restores leave in the cluster, beside each bucket: who is writing it, and what an
+//! interrupted restore has done. So the same command continues on any machine.
+
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde_bytes::ByteBuf;
+
+use super::Event;
+use crate::error::{Error, is_of_older_node, may_pass, persist};
+use starling::wire::{NotesChange, RestoreAction, RestoreResponse};
+use starling::{Client, Scope};
+
+/// One note. On the wire it is a letter, a number of 16 bytes and one of 4.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Note {
+    /// A restore with this random number writes the bucket, and has renewed its claim so often.
+    Claim(u128, u32),
+    /// The restore with this hash has found the bucket empty, and has not ended.
+    Filling(u128),
+    /// It has finished so many partitions. Only its first bucket has this note.
+    Finished(u128, u32),
+    /// The key with this hash needs several writes, and may be half written.
+    Begun(u128),
+}
+
+/// Reads and writes notes.
+pub(super) struct Notes<'a> {
+    client: &'a Client,
+    observer: &'a dyn Fn(Event<'_>),
+    /// Whether no node of version 0.1.0 has been met. Those keep no notes.
+    are_kept: Cell<bool>,
+    scope: Cell<Scope>,
+}
+
+impl Note {
+    fn encode(self) -> ByteBuf {
+        let (letter, id, count) = match self {
+            Self::Claim(holder, renewals) => (b'c', holder, renewals),
+            Self::Filling(restore) => (b'f', restore, 0),
+            Self::Finished(restore, partitions) => (b'p', restore, partitions),
+            Self::Begun(key) => (b'k', key, 0),
+        };
+        ByteBuf::from([&[letter][..], &id.to_be_bytes(), &count.to_be_bytes()].concat())
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let (&[letter, id @ ..], count) = bytes.split_first_chunk::<17>()?;
+        let (id, count) = (
+            u128::from_be_bytes(id),
+            u32::from_be_bytes(count.try_into().ok()?),
+        );
+        match letter {
+            b'c' => Some(Self::Claim(id, count)),
+            b'f' => Some(Self::Filling(id)),
+            b'p' => Some(Self::Finished(id, count)),
+            b'k' => Some(Self::Begun(id)),
+            _ => None,
+        }
+    }
+}
+
+impl<'a> Notes<'a> {
+    pub(super) fn new(client: &'a Client, observer: &'a dyn Fn(Event<'_>)) -> Self {
+        let has_regions = client.topology().all_regions().has_regions();
+        Self {
+            client,
+            observer,
+            are_kept: Cell::new(true),
+            scope: Cell::new(if has_regions {
+                Scope::Each
+            } else {
+                Scope::Local
+            }),
+        }
+    }
+
+    /// Returns the notes of a bucket. `None` if the nodes keep none.
+    pub(super) async fn read(&self, bucket: &str) -> Result<Option<BTreeSet<Note>>, Error> {
+        let read = |_| {
+            self.client
+                .ask_for_restore(bucket, RestoreAction::ReadNotes)
+        };
+        Ok(match self.unless_older(persist(read)).await? {
+            Some(RestoreResponse::Notes(all)) => {
+                Some(all.iter().filter_map(|it| Note::decode(it)).collect())
+            }
+            _ => None,
+        })
+    }
+
+    /// Adds and removes notes at once, in every region that can be reached.
+    pub(super) async fn write(
+        &self,
+        bucket: &str,
+        add: &[Note],
+        remove: &[Note],
+    ) -> Result<(), Error> {
+        let operation = self.client.next_operation();
+        let encode = |notes: &[Note]| notes.iter().copied().map(Note::encode).collect();
+        let write = async |_: Duration| {
+            let scope = self.scope.get();
+            let change = NotesChange {
+                add: encode(add),
+                remove: encode(remove),
+                ttl_ms: TTL_MS,
+                operation,
+                scope,
+            };
+            let written = self
+                .client
+                .ask_for_restore(bucket, RestoreAction::WriteNotes(change))
+                .await;
+            if written.as_ref().is_err_and(may_pass) && !self.scope.replace(Scope::Local).is_local()
+            {
+                (self.observer)(Event::Notice(WITHOUT_REGION));
+            }
+            written
+        };
+        self.unless_older(persist(write)).await.map(drop)
+    }
+
+    async fn unless_older<T>(
+        &self,
+        request: impl Future<Output = Result<T, Error>>,
+    ) -> Result<Option<T>, Error> {
+        if !self.are_kept.get() {
+            return Ok(None);
+        }
+        match request.await {
+            Err(Error::Cluster(error)) if is_of_older_node(&error) => {
+                if self.are_kept.replace(false) {
+                    (self.observer)(Event::Notice(OLDER_NODES));
+                }
+                Ok(None)
+            }
+            answer => answer.map(Some),
+        }
+    }
+}
+
+/// For how long an interrupted restore can be continued.
+const TTL_MS: u64 = 30 * 24 * 3_600 * 1_000;
+const OLDER_NODES: &str = "a node runs version 0.1.0, which keeps no track of restores: run only \
+                           one at a time, and continue an interrupted one with --replace";
+const WITHOUT_REGION: &str = "a region cannot be reached, so a restore that runs there would not \
+                              be noticed";

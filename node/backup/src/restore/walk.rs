@@ -1,0 +1,270 @@
+//! Goes through the keys of a backup, partition by partition, and starts the work for each.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::future::{LocalBoxFuture, try_join};
+use futures_util::{TryStreamExt, stream};
+use tokio::sync::mpsc;
+
+use super::job::Job;
+use super::loads::Loads;
+use super::notes::Note;
+use super::saved::SavedKeys;
+use super::{Event, KeyProgress, KeyRestore, KeyRules, Mode, Overwrites, Restore};
+use crate::clock;
+use crate::error::Error;
+use crate::repository::Layer;
+use protocol::mutant;
+use ring::{BucketId, QBits, Token};
+use starling::Key;
+use starling::wire::Content;
+
+type Work<'a> = LocalBoxFuture<'a, Result<(), Error>>;
+
+/// How far a restore has come.
+struct Walk<'a> {
+    /// The layers of each partition, in the backup and in the other one.
+    partitions: Vec<[&'a [Layer]; 2]>,
+    /// How many of them it has read.
+    done: usize,
+    /// How many of them an interrupted restore has finished.
+    finished_before: usize,
+    /// The hashes of the keys of the backup, if all others are to be deleted.
+    seen: Option<BTreeSet<u128>>,
+}
+
+impl Restore<'_> {
+    /// Checks that the objects exist, unless the damaged ones are to be skipped.
+    pub(super) async fn check_objects(&self) -> Result<(), Error> {
+        if self.options.skips_damage {
+            return Ok(());
+        }
+        let inventory = self.repository.inventory().await?;
+        let layers = self.partitions().into_iter().flatten().flatten();
+        layers.flatten().try_for_each(|it| inventory.check(it))
+    }
+
+    /// Restores all keys. Now and then it lets the work end, and notes how far it has come.
+    pub(super) async fn write_all(&self) -> Result<(), Error> {
+        let notes = self.targets.iter().take(1).flat_map(|it| &it.notes);
+        let finished = notes.filter_map(|note| match *note {
+            Note::Finished(id, count) if id == self.id() && self.is_continued() => Some(count),
+            _ => None,
+        });
+        let mut noted = finished.max().unwrap_or(0);
+        let deletes_extra = matches!(
+            self.options.mode,
+            Mode::Replace {
+                deletes_extra: true
+            }
+        );
+        let mut walk = Walk {
+            partitions: self.partitions(),
+            done: 0,
+            finished_before: noted as usize,
+            seen: deletes_extra.then(BTreeSet::new),
+        };
+        while walk.done < walk.partitions.len() {
+            run(async |work| self.read_some(&mut walk, work).await).await?;
+            let done = u32::try_from(walk.done).unwrap_or(0);
+            if self.filling().is_some() && !self.options.is_dry_run && done > noted {
+                let [new, old] = [done, noted].map(|it| [Note::Finished(self.id(), it)]);
+                self.notes.write(&self.targets[0].name, &new, &old).await?;
+                noted = done;
+            }
+        }
+        match &walk.seen {
+            Some(seen) => run(async |work| self.delete_extra(seen, work).await).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the layers of each partition that has keys to restore.
+    fn partitions(&self) -> Vec<[&[Layer]; 2]> {
+        let bits = QBits::new(self.backup.partition_bits).ok();
+        let only = self
+            .token()
+            .zip(bits)
+            .map(|(token, bits)| bits.partition(token).0);
+        let counts: BTreeSet<_> = self.targets.iter().map(|it| it.saved.n).collect();
+        let all = self.backup.partitions.iter();
+        all.filter(|it| counts.contains(&it.n) && only.is_none_or(|only| only == it.number))
+            .map(|it| {
+                let other = self.options.mode.other();
+                let other = other.and_then(|other| other.partition(it.n, it.number));
+                [&it.layers[..], other.map_or(&[][..], |it| &it.layers)]
+            })
+            .collect()
+    }
+
+    /// Reads the next partitions, and sends the work for their keys.
+    async fn read_some<'a>(
+        &'a self,
+        walk: &mut Walk<'_>,
+        work: mpsc::Sender<Work<'a>>,
+    ) -> Result<(), Error> {
+        let ids = [Some(self.backup), self.options.mode.other()].map(|manifest| {
+            let targets = self.targets.iter().enumerate();
+            let ids =
+                targets.filter_map(|(at, it)| Some((manifest?.bucket(&it.saved.name)?.id, at)));
+            ids.collect::<BTreeMap<_, _>>()
+        });
+        let (mut loads, began) = (Loads::default(), clock::now());
+        while let Some(mut layers) = walk.partitions.get(walk.done).copied()
+            && began.elapsed() < NOTE_EVERY
+        {
+            if layers[0] == layers[1] && ids[0] == ids[1] {
+                // Nothing has changed between the two backups.
+                layers = [&[], &[]];
+            }
+            let token = self.token().map(|it| it.0);
+            let [mut keys, mut other] =
+                [0, 1].map(|at| SavedKeys::new(self.repository, layers[at], &ids[at], token));
+            while let Some(saved) = self.unless_damaged(keys.next(&mut other).await)? {
+                let (contents, is_finished) = (
+                    [saved.contents, saved.other],
+                    walk.done < walk.finished_before,
+                );
+                let job = self.job(saved.target, saved.key, contents, is_finished);
+                if !self.selects(&job.key) || !job.machine.is_needed() {
+                    continue;
+                }
+                if let Some(seen) = &mut walk.seen {
+                    seen.insert(self.hash(job.at, &job.key));
+                }
+                if let Some(next) = self.work(job, &mut loads) {
+                    // If the receiver is gone, its error ends the restore.
+                    work.send(next).await.ok();
+                }
+            }
+            walk.done += 1;
+            (self.observer)(Event::Read(walk.done, walk.partitions.len()));
+        }
+        for load in loads.into_rest() {
+            work.send(Box::pin(load.send())).await.ok();
+        }
+        Ok(())
+    }
+
+    async fn delete_extra<'a>(
+        &'a self,
+        seen: &BTreeSet<u128>,
+        work: mpsc::Sender<Work<'a>>,
+    ) -> Result<(), Error> {
+        for (at, target) in self
+            .targets
+            .iter()
+            .enumerate()
+            .filter(|(_, it)| it.exists())
+        {
+            let mut keys = self.client.bucket(&target.name).keys();
+            while let Some(key) = keys.try_next().await? {
+                if self.selects(&key) && !seen.contains(&self.hash(at, &key)) {
+                    let job = self.job(at, key, Default::default(), false);
+                    work.send(Box::pin(job.run())).await.ok();
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn unless_damaged<T>(&self, read: Result<Option<T>, Error>) -> Result<Option<T>, Error> {
+        match read {
+            Err(error) if error.is_damage() && self.options.skips_damage => {
+                (self.observer)(Event::Skipped(&error));
+                Ok(None)
+            }
+            read => read,
+        }
+    }
+
+    /// Returns the job for a key with its contents in the backup, and in the other one.
+    fn job(&self, at: usize, key: Key, contents: [Vec<Content>; 2], is_finished: bool) -> Job<'_> {
+        let (target, options) = (&self.targets[at], self.options);
+        // Most restores find no such note, and need not compute the hash.
+        let has_begun = matches!(target.notes.last(), Some(Note::Begun(_)));
+        let is_begun = || {
+            mutant!(BegunKeySkipped => return false);
+            has_begun && target.notes.contains(&Note::Begun(self.hash(at, &key)))
+        };
+        let rules = KeyRules {
+            overwrites: match options.mode {
+                Mode::Empty => Overwrites::Unwritten,
+                Mode::Missing => Overwrites::Missing,
+                Mode::Replace { .. } => Overwrites::Any,
+                Mode::Undo(_) | Mode::Since(_) => Overwrites::Expected,
+            },
+            progress: match is_begun() {
+                true => KeyProgress::Begun,
+                false if is_finished => KeyProgress::Finished,
+                false => KeyProgress::Unknown,
+            },
+            is_new: target.is_empty,
+            may_be_lacking: !self.backup.is_complete(),
+            allows_oversell: options.allows_oversell || self.follows_elsewhere(at),
+            is_dry_run: options.is_dry_run,
+        };
+        Job {
+            restore: self,
+            at,
+            key,
+            machine: KeyRestore::new(&target.saved, contents, rules, self.time.now_ms()),
+        }
+    }
+
+    /// Returns whether a copy of a bucket follows its original. Stock that equals the earlier
+    /// backup has not been sold there.
+    fn follows_elsewhere(&self, at: usize) -> bool {
+        matches!(self.options.mode, Mode::Since(_)) && {
+            let (map, target) = (self.client.topology(), &self.targets[at]);
+            let formings = self.backup.forming.zip(map.forming());
+            target.name != target.saved.name
+                || self.backup.cluster != map.cluster()
+                || formings.is_some_and(|(saved, live)| saved != live)
+        }
+    }
+
+    /// Returns the work for a key: its own, a load that it has filled, or none yet.
+    fn work<'a>(&self, job: Job<'a>, loads: &mut Loads<'a>) -> Option<Work<'a>> {
+        let Some(step) = job.machine.only_write().filter(Loads::takes) else {
+            return Some(Box::pin(job.run()));
+        };
+        let map = self.client.topology();
+        let bucket = BucketId::of_name(&self.targets[job.at].name);
+        let token = map.ring().token(bucket, &job.key.partition);
+        let load = loads.add(map.ring().partition(token).0, job, step)?;
+        Some(Box::pin(load.send()))
+    }
+
+    /// Returns the token that the selected keys had in the cluster of the backup.
+    fn token(&self) -> Option<Token> {
+        let selection = self.options.selection.as_ref()?;
+        let bucket = BucketId::of_name(&selection.bucket);
+        Some(Token::of(
+            self.backup.cluster,
+            bucket,
+            selection.key.as_ref()?,
+        ))
+    }
+
+    fn selects(&self, key: &Key) -> bool {
+        let is =
+            |wanted: &Option<Vec<u8>>, found: &[u8]| wanted.as_ref().is_none_or(|it| it == found);
+        let selection = self.options.selection.as_ref();
+        selection.is_none_or(|it| is(&it.key, &key.partition) && is(&it.sort, &key.sort))
+    }
+}
+
+/// Does all the work that `find` sends, while that goes on.
+async fn run<'a>(
+    find: impl AsyncFnOnce(mpsc::Sender<Work<'a>>) -> Result<(), Error>,
+) -> Result<(), Error> {
+    let (sender, receiver) = mpsc::channel(KEYS_AT_ONCE);
+    let work = stream::unfold(receiver, async |mut it| Some((Ok(it.recv().await?), it)));
+    let writing = work.try_buffer_unordered(KEYS_AT_ONCE).try_collect::<()>();
+    try_join(find(sender), writing).await.map(drop)
+}
+
+const KEYS_AT_ONCE: usize = 64;
+const NOTE_EVERY: Duration = Duration::from_secs(2);
