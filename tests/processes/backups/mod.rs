@@ -5,6 +5,7 @@ mod contents;
 mod disaster;
 mod guards;
 mod modes;
+mod moves;
 mod repository;
 mod s3;
 

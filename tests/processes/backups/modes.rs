@@ -5,6 +5,7 @@ use anyhow::ensure;
 use super::contents::{dump, expect, fill, fill_more, write};
 use super::{back_up, run, single_node};
 use crate::access::everywhere;
+use starling::wire::{Edit, Mutation};
 use starling::{Kind, Right};
 use starling_tests::cluster::Cluster;
 
@@ -178,5 +179,77 @@ async fn the_right_backup_is_enough_and_no_other_is() -> anyhow::Result<()> {
             .await?
             .expect(code, &[says])?;
     }
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn missing_brings_back_nothing_that_was_switched_off_or_removed() -> anyhow::Result<()> {
+    let cluster = single_node(1).await?;
+    let lines = [
+        "bucket create on --kind flag",
+        "bucket create off --kind disable-flag",
+        "bucket create admins --kind remove-set",
+        "flag on on k",
+        "flag on off k",
+        "sadd admins removed eve",
+        "sadd admins deleted ada",
+        "backup create r",
+        "flag off on k",
+        "flag off off k",
+        "srem admins removed eve",
+        "delete admins deleted",
+    ];
+    run(&cluster, &lines).await?;
+    let said = cluster.run_line("restore r --missing").await?;
+    said.expect(0, &["1 created, 3 kept", "flags that are off stay off"])?;
+    cluster
+        .run_line("smembers admins deleted")
+        .await?
+        .expect(0, &["ada"])?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn keys_beyond_every_limit_of_one_request_are_undone() -> anyhow::Result<()> {
+    let cluster = single_node(1).await?;
+    let client = cluster.client().await?;
+    let grow = async |bucket: &str, kind, bytes| {
+        for batch in 0..11 {
+            let names =
+                (0..1_000).map(|it| format!("{:bytes$}", batch * 1_000 + it).into_bytes().into());
+            let edits = match kind {
+                Kind::Set => vec![Edit::of_key(kind, Mutation::Add(names.collect()))],
+                _ => Vec::from_iter(names.map(|name| Edit {
+                    path: vec![name],
+                    ..Edit::of_key(kind, Mutation::Increment(1))
+                })),
+            };
+            client.bucket(bucket).change_all("k", edits).await?;
+        }
+        anyhow::Ok(())
+    };
+    let lines = [
+        "bucket create sets --kind set",
+        "bucket create maps --kind map",
+        "bucket create values",
+        "put values k a",
+        "put values k b",
+        "put values k c",
+        "bucket set values --siblings 1",
+        "backup create r",
+        "delete values k",
+    ];
+    run(&cluster, &lines).await?;
+    grow("sets", Kind::Set, 900).await?;
+    grow("maps", Kind::Counter, 5).await?;
+    let (after, _) = back_up(&cluster, "r").await?;
+    let said = cluster
+        .run_line(&format!("restore r --undo {after}"))
+        .await?;
+    said.expect(0, &["1 created, 2 deleted"])?;
+    let again = cluster
+        .run_line(&format!("restore r --undo {after}"))
+        .await?;
+    again.expect(0, &[": 3 equal"])?;
     cluster.finish()
 }
