@@ -79,7 +79,11 @@ pub async fn restore(
     }
     // After a failure the claims stay, so that the next restore outwaits the writes in flight.
     restore.write_all().await?;
-    restore.release(restore.filling().is_some()).await
+    let is_whole = options.selection.as_ref().is_none_or(|it| it.key.is_none());
+    let replaces = matches!(options.mode, Mode::Replace { .. });
+    restore
+        .release(options.mode == Mode::Empty || (replaces && is_whole))
+        .await
 }
 
 impl Restore<'_> {
