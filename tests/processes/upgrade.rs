@@ -37,6 +37,7 @@ async fn a_rolling_upgrade_and_its_reversal_lose_nothing() -> anyhow::Result<()>
     for (bucket, kind) in BUCKETS {
         make_bucket(&cluster, &client, bucket, *kind).await?;
     }
+    back_up(&cluster, [&old, &new, &old], format).await?;
 
     let shared = Arc::new(Shared::new(""));
     let mut sessions = JoinSet::new();
@@ -65,6 +66,7 @@ async fn a_rolling_upgrade_and_its_reversal_lose_nothing() -> anyhow::Result<()>
         }
     }
     finish_and_enforce(&mut cluster, &old, format).await?;
+    back_up(&cluster, [&new, &old, &new], format).await?;
     shared.attempts_more(ATTEMPTS, MAX_WAIT).await;
     shared.stop();
     while let Some(ended) = sessions.join_next().await {
@@ -124,6 +126,20 @@ async fn finish_and_enforce(cluster: &mut Cluster, old: &Path, format: u64) -> a
     node.set_binary(None)?;
     node.start()?;
     cluster.wait_ready().await
+}
+
+/// Each command continues the repository of the other without a flag. Backups came with format 3.
+async fn back_up(cluster: &Cluster, commands: [&Path; 3], format: u64) -> anyhow::Result<()> {
+    for command in commands.into_iter().filter(|_| format >= 3) {
+        let mut command = Command::new(command);
+        command.env("STARLING_URL", cluster.url());
+        command
+            .args(["backup", "create"])
+            .arg(cluster.directory().join("backups"));
+        let output = command.output().await?;
+        ensure!(output.status.success(), "{output:?}");
+    }
+    Ok(())
 }
 
 /// Returns the format that a cluster has turned on.

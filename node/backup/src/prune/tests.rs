@@ -16,7 +16,7 @@ use object_store::{
     ObjectStore, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
 };
 
-use super::{DAY_MS, Retention, prune};
+use super::{DAY_MS, Retention, discard, prune};
 use crate::repository::{BackupId, Chunk, Folder, Manifest, Partition, Repository};
 use crate::verify::verify;
 use protocol::mutants::{Mutant, assert_catches};
@@ -266,4 +266,17 @@ async fn a_slow_line_gets_more_time_and_a_broken_one_does_not_hang() {
         let repository = Repository::of(ThrottledStore::new(InMemory::new(), config));
         assert_eq!(repository.put("a", b"x").await.is_ok(), succeeds);
     }
+}
+
+#[tokio::test]
+async fn a_discarded_run_leaves_only_what_a_later_one_relies_on() {
+    let repository = Repository::of(InMemory::new());
+    let failed = add(&repository, Folder::Running, 1, None).await;
+    repository.put_chunk(failed.id, &[]).await.unwrap();
+    let later = add(&repository, Folder::Running, 2, Some(&failed)).await;
+    discard(&repository, failed.id).await.unwrap();
+    let mut left = repository.inventory().await.unwrap();
+    assert_eq!(left.0.len(), 2);
+    left.remove(&later);
+    assert!(left.0.is_empty());
 }

@@ -148,3 +148,24 @@ const TIMEOUTS: [Duration; 3] = [
 ];
 const FULL_KINDS: [io::ErrorKind; 2] = [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded];
 const FULL_CODES: [&str; 2] = ["StorageFull)", "QuotaExceeded)"];
+
+#[cfg(test)]
+mod tests {
+    use object_store::memory::InMemory;
+
+    use super::{Error, Storage, io};
+
+    #[derive(Debug, thiserror::Error)]
+    #[error("error sending request")]
+    struct Terse(#[source] io::Error);
+
+    #[test]
+    fn an_error_keeps_its_cause_and_shows_no_secret() {
+        let mut storage = Storage::new("r".to_owned(), InMemory::new());
+        storage.secrets.push("key".to_owned());
+        let said = storage.failed(&Terse(io::Error::other("no route for key")));
+        assert!(said.to_string().ends_with("request: no route for (hidden)"));
+        let full = storage.failed(&Terse(io::ErrorKind::StorageFull.into()));
+        assert!(matches!(full, Error::Full(_)));
+    }
+}
