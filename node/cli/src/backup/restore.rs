@@ -91,6 +91,11 @@ impl Options {
         if let Some(lacks) = lacks(&backup) {
             output.note(format_args!("warning: backup {} {lacks}", backup.id));
         }
+        if let Some(larger) = backup.larger_backups().last() {
+            output.note(format_args!(
+                "note: the earlier backup {larger} is more than twice as large as the one after it"
+            ));
+        }
         Ok(backup)
     }
 
