@@ -121,12 +121,8 @@ async fn a_lost_region_is_omitted_from_a_backup_and_removed() -> anyhow::Result<
     check_far_seed(&cluster).await?;
     back_up_without_west(&cluster).await?;
     remove_west(&cluster, &east).await?;
-    succeed(
-        &cluster,
-        "restore copies --bucket jobs --into kept",
-        "1 created",
-    )
-    .await?;
+    let restore = "restore copies --bucket jobs --into kept";
+    succeed(&cluster, restore, "1 created").await?;
     cluster.finish()
 }
 

@@ -32,11 +32,7 @@ async fn a_rolling_upgrade_and_its_reversal_lose_nothing() -> anyhow::Result<()>
     })
     .await?;
     let format = format_of(&cluster).await?;
-    let client = cluster.client().await?;
-    client.create_bucket("commands").await?;
-    for (bucket, kind) in BUCKETS {
-        make_bucket(&cluster, &client, bucket, *kind).await?;
-    }
+    let client = make_buckets(&cluster).await?;
     back_up(&cluster, [&old, &new, &old], format).await?;
 
     let shared = Arc::new(Shared::new(""));
@@ -126,6 +122,15 @@ async fn finish_and_enforce(cluster: &mut Cluster, old: &Path, format: u64) -> a
     node.set_binary(None)?;
     node.start()?;
     cluster.wait_ready().await
+}
+
+async fn make_buckets(cluster: &Cluster) -> anyhow::Result<starling::Client> {
+    let client = cluster.client().await?;
+    client.create_bucket("commands").await?;
+    for (bucket, kind) in BUCKETS {
+        make_bucket(cluster, &client, bucket, *kind).await?;
+    }
+    Ok(client)
 }
 
 /// Each command continues the repository of the other without a flag. Backups came with format 3.

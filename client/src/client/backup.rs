@@ -57,8 +57,8 @@ impl Client {
         })
     }
 
-    /// Writes keys that lie in one partition of the ring, as one operation. The timeout of its first
-    /// write holds for the whole call; 0 stands for the default.
+    /// Writes keys that lie in one partition of the ring, as one operation. The timeout of its
+    /// first write holds for the whole call; 0 stands for the default.
     ///
     /// # Errors
     /// As for a write.

@@ -180,14 +180,7 @@ fn name(request: &Request) -> &'static str {
         Request::Ring(RingRequest::AcceptLoss) => "`ring accept-loss`",
         Request::ShowBucket { .. } => "`bucket show`: the defaults",
         Request::Sample(_) => "`bucket show`: the size",
-        Request::ChangeBucket { change, .. } => match change {
-            BucketChange::Set(_) => "`bucket set`",
-            BucketChange::RaiseTerm(_) => "`restore`: versions of strong keys",
-            BucketChange::Empty(_) | BucketChange::EmptyAcceptingMissingOwners(_) => {
-                "`bucket empty`"
-            }
-            BucketChange::Drop(_) | BucketChange::DropAcceptingMissingOwners(_) => "`bucket drop`",
-        },
+        Request::ChangeBucket { change, .. } => title_of_bucket_change(change),
         Request::Status => "status of the cluster",
         Request::NodeStatus => "status of a node",
         Request::MemberInfo { .. } => "`node info`",
@@ -206,6 +199,15 @@ fn name(request: &Request) -> &'static str {
         Request::Access(AccessRequest::Check { .. }) => "`access check reader ...`",
         Request::Access(AccessRequest::Change(change)) => title_of_change(change),
         Request::FinishUpgrade => "`upgrade finish`",
+    }
+}
+
+fn title_of_bucket_change(change: &BucketChange) -> &'static str {
+    match change {
+        BucketChange::Set(_) => "`bucket set`",
+        BucketChange::RaiseTerm(_) => "`restore`: versions of strong keys",
+        BucketChange::Empty(_) | BucketChange::EmptyAcceptingMissingOwners(_) => "`bucket empty`",
+        BucketChange::Drop(_) | BucketChange::DropAcceptingMissingOwners(_) => "`bucket drop`",
     }
 }
 

@@ -24,9 +24,11 @@ pub(super) async fn publish(
         return Ok(false);
     }
     manifest.chunks().try_for_each(|it| inventory.check(it))?;
-    if let Err(error) = repository.put_manifest(Folder::Backups, manifest).await {
-        // Perhaps only the answer was lost.
-        repository.backup(manifest.id).await.map_err(|_| error)?;
+    // After a failure, perhaps only the answer was lost.
+    if let Err(error) = repository.put_manifest(Folder::Backups, manifest).await
+        && repository.backup(manifest.id).await.is_err()
+    {
+        return Err(error);
     }
     // The backup exists now, so no failure may say otherwise.
     match is_overtaken().await {

@@ -49,7 +49,7 @@ pub(super) fn compare(manifest: &mut Manifest, previous: &Manifest) -> Option<St
         .filter(|(_, until_ms)| *until_ms > manifest.id.0);
     manifest.larger = held.copied().collect();
     let both = of_backup(manifest).zip(of_backup(previous));
-    let (now, before) = both.unwrap_or((manifest.bytes(), previous.bytes()));
+    let (now, before) = both.unwrap_or_else(|| (manifest.bytes(), previous.bytes()));
     if now >= before.div_ceil(2) {
         return None;
     }

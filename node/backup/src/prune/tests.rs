@@ -217,7 +217,7 @@ async fn a_name_from_the_future_ages_like_any_other() {
     for day in 1..4 {
         add(&repository, Folder::Backups, day * DAY_MS, None).await;
         change(&repository, day * DAY_MS, |it| {
-            it.rank = Some(BackupId(future + day))
+            it.rank = Some(BackupId(future + day));
         })
         .await;
     }

@@ -43,7 +43,7 @@ impl AwsSettings {
         let environment: Section = own.map(|(name, it)| (plain(name), it.clone())).collect();
         let named = environment
             .get("profile")
-            .or(environment.get("default_profile"));
+            .or_else(|| environment.get("default_profile"));
         let profile = named.map_or("default", String::as_str).to_owned();
         let shared = |variable: &str, usual: &str| match environment.get(variable) {
             Some(path) if Path::new(path).exists() => read_sections(Path::new(path)),
@@ -104,7 +104,7 @@ impl AwsSettings {
             // A pod may have the variable AWS_ROLE_ARN beside its keys.
             let assumes_role = has("role_arn") && !is_web && at == self.sources.len() - 1;
             let other = OTHER_KINDS.into_iter().find(|it| has(it));
-            if let Some(kind) = other.or(assumes_role.then_some("role_arn")) {
+            if let Some(kind) = other.or_else(|| assumes_role.then_some("role_arn")) {
                 return Err(refused(
                     &format!(
                         "profile {} uses {kind}, which Starling does not support",

@@ -1,6 +1,7 @@
 //! The client for a repository in S3.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::path::Path as FilePath;
 use std::time::Duration;
 use std::{env, fs};
@@ -15,13 +16,16 @@ use super::location::Credentials;
 use super::storage::Storage;
 use crate::error::Error;
 
+/// Settings as the library names them.
+type Config<'a> = Vec<(Key, &'a str)>;
+
 /// Opens the objects below a prefix.
 pub(super) async fn open(
     name: &str,
     (bucket, prefix): (&str, &str),
     credentials: &Credentials,
 ) -> Result<Storage, Error> {
-    let text = |(name, value): (std::ffi::OsString, std::ffi::OsString)| {
+    let text = |(name, value): (OsString, OsString)| {
         Some((
             name.into_string().ok()?,
             value.to_string_lossy().into_owned(),
@@ -140,7 +144,7 @@ fn read_authorities(file: &FilePath) -> Result<Vec<Certificate>, Box<dyn std::er
         .ok_or("it has no certificate")?)
 }
 
-fn identity(settings: &AwsSettings) -> Result<Vec<(Key, &str)>, Error> {
+fn identity(settings: &AwsSettings) -> Result<Config<'_>, Error> {
     let all = match settings.identity()? {
         None => Vec::new(),
         Some(Identity::Keys { id, secret, token }) => vec![
@@ -161,7 +165,7 @@ fn identity(settings: &AwsSettings) -> Result<Vec<(Key, &str)>, Error> {
         .collect())
 }
 
-fn address(settings: &AwsSettings) -> Result<Vec<(Key, &str)>, Error> {
+fn address(settings: &AwsSettings) -> Result<Config<'_>, Error> {
     let endpoint = settings.endpoint("s3");
     let is_url = |url: &str| {
         (url.starts_with("http://") || url.starts_with("https://")) && !url.contains('@')

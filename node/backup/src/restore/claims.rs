@@ -110,7 +110,7 @@ impl Claim {
         notes
             .write(&self.bucket, &[note(count + 1)], &older)
             .await?;
-        // Whoever takes over removes the last note first, and then looks for a new one.
+        // A restore that takes over removes the last note first, and then looks for a new one.
         if notes
             .read(&self.bucket)
             .await?

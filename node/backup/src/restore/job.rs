@@ -75,7 +75,7 @@ impl Job<'_> {
                 }
                 read => match self.read(&read, &mut seen).await {
                     Err(error) if error.is(ErrorKind::TooLarge) => {
-                        self.machine.handle_too_large(&read)
+                        self.machine.handle_too_large(&read);
                     }
                     Err(Error::Cluster(error)) if is_of_older_node(&error) => {
                         self.machine.handle_no_survey();

@@ -5,7 +5,7 @@ use chrono::{DateTime, Local, NaiveDate, NaiveDateTime, Offset, SecondsFormat, T
 /// Returns the milliseconds since the Unix epoch.
 pub(super) fn parse(text: &str) -> Result<u64, String> {
     let ms = parse_in(text, &Local)?;
-    u64::try_from(ms).map_err(|_| "expected a time after 1970".to_owned())
+    Ok(u64::try_from(ms).ok().ok_or("expected a time after 1970")?)
 }
 
 /// A date means the end of that day in `zone`. A time without an offset could mean that zone or
@@ -26,7 +26,9 @@ fn parse_in(text: &str, zone: &impl TimeZone) -> Result<i64, String> {
         .and_then(|it: NaiveDate| it.and_hms_milli_opt(23, 59, 59, 999))
     {
         let local = zone.from_local_datetime(&end).latest();
-        return Ok(local.map_or(end.and_utc().timestamp_millis(), |it| it.timestamp_millis()));
+        return Ok(local
+            .map_or_else(|| end.and_utc(), |it| it.to_utc())
+            .timestamp_millis());
     }
     let bare = |format| NaiveDateTime::parse_from_str(&text, format).ok();
     let time = FORMATS.into_iter().find_map(bare).ok_or(EXPECTED)?;

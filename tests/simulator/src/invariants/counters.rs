@@ -106,8 +106,8 @@ impl Counter<'_> {
             rest -= digit * weight;
             let times = digit * i128::from(amount.signum());
             let expected = self.expected(index, clock, ledger);
-            let may_count_twice = OpenFault::AgedByWallClocks.is_possible(&ledger.plan);
-            if !expected.contains(&times) && !(may_count_twice && times > 1) {
+            let is_known = times > 1 && OpenFault::AgedByWallClocks.is_possible(&ledger.plan);
+            if !expected.contains(&times) && !is_known {
                 let id = operation.id;
                 let dots = self.events(ledger).filter(|e| e.operation == Some(index));
                 let dots: Vec<String> = dots.map(|entry| entry.event.dot.to_string()).collect();
