@@ -1,8 +1,8 @@
 //! Mutation tests: random runs must catch deliberate bugs, and every invariant must catch one.
 //!
 //! For each bug, the seeds whose plans have some features run until one violates its invariant. The
-//! same seed must pass without the bug. The search begins with the seed that caught the bug last
-//! time: if it has become long, enter the seed that is printed. The other bugs are caught by the
+//! same seed must pass without the bug. The search begins with a seed that is known to catch
+//! it: if it has become long, enter the seed that is printed. The other bugs are caught by the
 //! models, and by the tests next to their code. `STARLING_MUTANTS=a,b` chooses some by name.
 
 use std::sync::Mutex;

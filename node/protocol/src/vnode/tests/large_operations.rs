@@ -21,6 +21,8 @@ fn with_large_map() -> (Owner, Context) {
     let mut written = owner.run(&command(1, puts.to_vec())).unwrap();
     // Each step reads one row.
     owner.limits.rows_per_operation = FIELDS.len();
+    // Without room for a clear, a delete goes row by row.
+    owner.limits.clears = 0;
     (owner, written.contexts.remove(0))
 }
 
@@ -88,6 +90,7 @@ fn the_rows_of_all_steps_count_towards_the_limit() {
 #[test]
 fn a_few_large_values_are_removed_by_one_clear() {
     let (mut owner, _) = with_large_map();
+    owner.limits.clears = 1;
     let clear = command(2, vec![edit(&[], Action::Clear(None))]);
     assert_eq!(changes(&owner.run(&clear).unwrap()).len(), 1);
     assert_eq!(visible_bytes(&owner), 0);
