@@ -230,7 +230,10 @@ impl Owner<'_, '_> {
         next: &mut Next,
     ) -> Result<(), Halt> {
         let (now, is_ready) = (self.now(), self.is_ready());
-        let is_forwarded = matches!(job.origin, Origin::Peer(..));
+        let (is_forwarded, proposer) = match job.origin {
+            Origin::Peer(peer, _) => (true, self.proposer_for(peer)),
+            Origin::Client(_) | Origin::Chore => (false, self.other_proposer()),
+        };
         if let Some(term) = term.filter(|_| is_ready) {
             job.step = match self.decide(job, term)? {
                 Attempt::Round(round, answer) => {
@@ -244,9 +247,7 @@ impl Owner<'_, '_> {
                     Step::Queued
                 }
             };
-        } else if is_forwarded && !matches!(self.state.role, Role::Claiming(_)) {
-            job.step = Step::Done(Err(StrongError::NotProposer));
-        } else if let Some(proposer) = self.other_proposer() {
+        } else if let Some(proposer) = proposer {
             let left = job.until.since(now).min(self.config.call_timeout);
             let left_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX);
             let forward = StrongCall::Forward {
@@ -262,6 +263,8 @@ impl Owner<'_, '_> {
             );
             (job.step, job.may_be_applied) = (Step::Forwarded { call, overdue_at }, true);
             next.wake(overdue_at);
+        } else if is_forwarded && !matches!(self.state.role, Role::Claiming(_)) {
+            job.step = Step::Done(Err(StrongError::NotProposer));
         } else if !is_ready && now.since(job.since) >= self.state.view.patience {
             let has_room = self.config.limits.room.takes_writes();
             job.step = Step::Done(Err(if has_room {

@@ -8,7 +8,7 @@
 //!   takeover   Survey ──> pull ──> claim the next term ──> Vote ──> pull what the voters have
 //!   write      apply it to the top proposal, write the result with the next ballot ──> Vote
 //!   read       Vote for the top proposal; one of an earlier term is proposed again first
-//!   elsewhere  Forward to the proposer; take over if that fails
+//!   elsewhere  Forward to the proposer, or through a relay; take over if that fails
 //! ```
 //!
 //! A quorum is this node and a majority of every live list of owners. Votes wait for the sync in

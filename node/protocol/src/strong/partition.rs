@@ -29,10 +29,12 @@ pub(super) struct Partition {
     incarnation: Option<u64>,
     pub(super) role: Role,
     /// The proposer that was heard last, and when. The greatest claim is no guide to it: that may
-    /// be a loser's.
+    /// be a loser's. The time is zero for one that another owner has named, and for a relay.
     pub(super) heard: Option<(NodeId, Time)>,
     /// A proposer that has not carried out a forwarded command, and was not heard since.
     pub(super) suspect: Option<NodeId>,
+    /// Until then this node, which has taken over before, tries a relay before it does so again.
+    pub(super) relays_until: Time,
     /// From when on the first owner takes the term back from another proposer.
     pub(super) returns_at: Time,
     /// The commands in progress, in the order of their arrival.
@@ -88,6 +90,7 @@ impl Partition {
             role: Role::Follower,
             heard: None,
             suspect: None,
+            relays_until: Time::default(),
             returns_at: now.after(RETURN_AFTER),
             jobs: BTreeMap::new(),
             last_job: 0,

@@ -1,8 +1,9 @@
 //! How an owner becomes the proposer of a partition.
 //!
 //! It surveys the others first, and claims a term only if a quorum is not busy with another
-//! proposer. So two owners that cannot talk to each other do not depose each other in turn. That is
-//! only for progress: safety rests on the votes for the claim.
+//! proposer. An owner that cannot reach the proposer sends its commands through one that can, the
+//! **relay**. So two owners that cannot talk to each other do not depose each other in turn. That
+//! is only for progress: safety rests on the votes for the claim.
 
 use std::time::Duration;
 
@@ -107,6 +108,14 @@ impl Owner<'_, '_> {
         (is_follower && is_trusted).then_some(node)
     }
 
+    /// Returns the node to forward a peer's command to. It has to be one that this node has heard
+    /// itself: then terms grow along the way, which cannot be a circle.
+    pub(super) fn proposer_for(&self, peer: NodeId) -> Option<NodeId> {
+        let is_heard = self.state.heard.is_some_and(|(_, at)| at > Time::default());
+        self.other_proposer()
+            .filter(|&node| is_heard && node != peer)
+    }
+
     /// Continues a takeover, or begins one if commands wait for it. Returns whether this node has
     /// just become the proposer.
     pub(super) fn take_over(&mut self, has_commands: bool, next: &mut Next) -> Result<bool, Halt> {
@@ -158,6 +167,15 @@ impl Owner<'_, '_> {
             next.wake(poll.next_due());
             return Ok(Role::Surveying(survey));
         }
+        // A proposer that is idle just now would take the term back with its next command.
+        if !survey.insists
+            && self.now() < std::mem::take(&mut self.state.relays_until)
+            && let Some((relay, _)) = poll.answers().next()
+        {
+            self.state.heard = Some((relay, Time::default()));
+            next.wake(self.now());
+            return Ok(Role::Follower);
+        }
         // An owner that is far behind would stop the partition for as long as it pulls.
         if !self.has_fetched(poll, |it| &it.clock, next)? {
             return Ok(Role::Surveying(survey));
@@ -172,7 +190,7 @@ impl Owner<'_, '_> {
         let change = self.change(|vnode, hlc, stage| {
             vnode.overwrite(hlc, &row, Some(claim.encode()), None, stage)
         })?;
-        self.state.heard = None;
+        (self.state.heard, self.state.suspect) = (None, None);
         let round = self.new_round(claim.term, row, None, Some(change));
         let until = self.now().after(ATTEMPT);
         self.claim(
@@ -200,6 +218,7 @@ impl Owner<'_, '_> {
         }
         *self.takeovers += 1;
         self.state.returns_at = self.now().after(RETURN_AFTER);
+        self.state.relays_until = self.state.returns_at;
         Ok(Role::Proposer(Term {
             claim: *claim,
             sequence: 0,
@@ -264,7 +283,11 @@ impl Owner<'_, '_> {
         if proposer == from {
             self.state.suspect.take_if(|suspect| *suspect == from);
         }
-        self.state.heard = Some((proposer, Time::default()));
+        if self.other_proposer().is_none() {
+            let is_suspected = self.state.suspect == Some(proposer);
+            let next = if is_suspected { from } else { proposer };
+            self.state.heard = Some((next, Time::default()));
+        }
         None
     }
 }

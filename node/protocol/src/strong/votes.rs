@@ -52,7 +52,8 @@ impl Owner<'_, '_> {
                 .state
                 .heard
                 .filter(|&(_, at)| now.since(at) < self.state.view.patience);
-            recent.map(|(proposer, _)| proposer)
+            let proposer = recent.map(|(proposer, _)| proposer);
+            proposer.filter(|&node| self.state.suspect != Some(node))
         };
         let standing = self.read(|vnode, stage| {
             let durable = vnode.owners().durable();

@@ -4,7 +4,6 @@
 use super::features::Feature;
 use super::plan::Plan;
 use super::simulation::Simulation;
-use protocol::quorum::majority;
 
 /// A fault that is not fixed yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -12,10 +11,6 @@ pub(crate) enum OpenFault {
     /// Records of operations and tombstones age by the wall clocks. If most of those are wrong by
     /// more than the retry window, a retry can count twice, and a tombstone stays too long.
     AgedByWallClocks,
-    /// Two owners that cannot talk to each other depose each other as proposers, and each takeover
-    /// starts the time of every lease again. So do owners in two regions, when only a bare
-    /// majority can be reached.
-    ProposersDuel,
     /// Strong keys wait while a step of a ring change replaces half of their owners.
     VotesWaitForTransfers,
     /// The sweep removes an expired version without an event. A delete there does not find it, and
@@ -32,22 +27,15 @@ impl OpenFault {
                 plan.has(Feature::WrongClocks) || (has_short_window && plan.has_wrong_clocks())
             }
             Self::SweepLeavesNoEvent => plan.has_wrong_clocks(),
-            Self::ProposersDuel | Self::VotesWaitForTransfers => true,
+            Self::VotesWaitForTransfers => true,
         }
     }
 
     /// Returns whether it may show now.
     pub(crate) fn may_show(self, run: &Simulation) -> bool {
-        let (plan, nodes) = (&run.plan, 0..run.nodes.len());
         match self {
-            Self::ProposersDuel => nodes.clone().any(|between| {
-                let sides = nodes.clone().filter(|&it| run.can_talk(between, it));
-                let is_cut = |one| sides.clone().any(|other| !run.can_talk(one, other));
-                let is_bare = sides.clone().count() <= majority(nodes.len());
-                sides.clone().any(is_cut) || (plan.regions > 1 && is_bare)
-            }),
             Self::VotesWaitForTransfers => run.rings.iter().any(|it| it.ring.layouts().count() > 1),
-            _ => self.is_possible(plan),
+            _ => self.is_possible(&run.plan),
         }
     }
 }

@@ -132,7 +132,7 @@ impl Simulation {
                 .filter(|&&owner| self.counts_for(probe, owner));
             counting.count() >= majority(owners.len().max(vnode.n.into()))
         });
-        let is_excused = is_strong && self.are_strong_keys_excused();
+        let is_excused = is_strong && OpenFault::VotesWaitForTransfers.may_show(self);
         is_owner && self.counts_for(probe, node) && has_quorums && !is_excused
     }
 
@@ -154,10 +154,6 @@ impl Simulation {
 
     fn reaches(&self, node: usize, other: usize) -> bool {
         self.can_talk(node, other) && self.state_of(other).is_some() && !self.is_removed(other)
-    }
-
-    fn are_strong_keys_excused(&self) -> bool {
-        OpenFault::ProposersDuel.may_show(self) || OpenFault::VotesWaitForTransfers.may_show(self)
     }
 
     /// Returns what `status` says, if all running nodes agree on the ring.
