@@ -179,7 +179,7 @@ pub enum Mutant {
     PurgedEarly,
     /// The version of a strong key is the one before it plus one.
     VersionsCounted,
-    /// A new proposer expires leases by the clock readings of the one before.
+    /// An owner counts the leases of other proposers from the start of its own clock.
     ForeignReadingsKept,
     /// A cursor stands for all events up to the highest one of each actor.
     HighestCounterSeen,

@@ -1,7 +1,6 @@
 //! The queue of a lease. Its first contender holds the lease, or is next.
 
-use super::decode_u32;
-use crate::mutants::mutant;
+use super::{Ballot, decode_u32};
 use crdt::OpId;
 use crdt::codec::{DecodeError, Decoder, Encoder};
 use wire::LeaseHolder;
@@ -20,16 +19,9 @@ pub(crate) struct Contender {
     pub(crate) id: OpId,
     pub(crate) ttl_ms: u32,
     pub(crate) note: String,
-    /// When it was heard last, by the steady clock of the proposer. It means nothing to another.
-    pub(crate) heard_ms: u64,
-}
-
-impl Contender {
-    /// Returns the first millisecond in which its time to live has certainly passed.
-    pub(crate) fn expires_ms(&self) -> u64 {
-        mutant!(LeaseNeverExpires => return u64::MAX);
-        self.heard_ms.saturating_add(u64::from(self.ttl_ms) + 1)
-    }
+    /// A number that changes whenever it is heard: the ballot of that proposal, or a reading of the
+    /// proposer's clock if that runs release d30d32a.
+    pub(crate) renewal: u64,
 }
 
 impl Queue {
@@ -48,9 +40,11 @@ impl Queue {
     }
 
     /// Notes that a contender was heard. Returns whether it is in the queue.
-    pub(crate) fn refresh(&mut self, id: OpId, now_ms: u64) -> bool {
+    pub(crate) fn renew(&mut self, id: OpId, ballot: Ballot) -> bool {
         let found = self.0.iter_mut().find(|contender| contender.id == id);
-        found.map(|contender| contender.heard_ms = now_ms).is_some()
+        found
+            .map(|contender| contender.renewal = ballot.0)
+            .is_some()
     }
 
     pub(super) fn encode(&self, encoder: &mut Encoder) {
@@ -59,7 +53,7 @@ impl Queue {
             contender.id.encode(encoder);
             encoder.varint(contender.ttl_ms.into());
             encoder.bytes(contender.note.as_bytes());
-            encoder.varint(contender.heard_ms);
+            encoder.varint(contender.renewal);
         }
     }
 
@@ -70,7 +64,7 @@ impl Queue {
                 id: OpId::decode(decoder)?,
                 ttl_ms: decode_u32(decoder, field)?,
                 note: String::from_utf8_lossy(decoder.bytes(field)?).into_owned(),
-                heard_ms: decoder.varint(field)?,
+                renewal: decoder.varint(field)?,
             })
         });
         contenders.collect::<Result<_, _>>().map(Self)

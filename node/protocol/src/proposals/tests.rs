@@ -12,7 +12,7 @@ fn a_proposal_is_decoded_from_its_bytes_and_from_no_part_of_them() {
         },
         ttl_ms: 15_000,
         note: "host-a".to_owned(),
-        heard_ms: 99,
+        renewal: 99,
     };
     let lease = Content::Lease(Queue(vec![contender]));
     for content in [

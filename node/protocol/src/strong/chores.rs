@@ -28,7 +28,7 @@ use crate::time::Time;
 use crdt::dots::DotSet;
 use crdt::{Hlc, OpId};
 use ring::NodeId;
-use wire::{Durability, LeaseAction, StrongAction};
+use wire::{Durability, StrongAction};
 
 /// How far the chores of a partition are.
 #[derive(Debug, Default)]
@@ -233,15 +233,12 @@ impl Owner<'_, '_> {
         Ok(())
     }
 
-    /// Looks at the next marks: removes old tombstones, and has abandoned leases expired.
+    /// Looks at the next marks: removes old tombstones.
     fn purge(&mut self, settled: Settled, from: &[u8]) -> Result<(), Halt> {
         let marks = self.next_marks(from, MARKS_PER_STEP)?;
         for mark in &marks {
-            let (row, top) = self.read(|vnode, stage| {
-                let row = RowKey::decode(vacant::row_of_mark(mark))
-                    .map_err(|error| SourceError::corrupt(mark, error))?;
-                vnode.top(&row, stage).map(|top| (row, top))
-            })?;
+            let row = self.row_of_mark(mark)?;
+            let top = self.read(|vnode, stage| vnode.top(&row, stage))?;
             match top.map(
                 |Top {
                      dot,
@@ -259,9 +256,8 @@ impl Owner<'_, '_> {
                 None | Some((.., Content::Value(_))) => {
                     self.batch.stage.delete(Table::Meta, mark.clone());
                 }
-                Some((_, true, _, Content::Lease(_))) => {
-                    self.add_chore(row.prefix(), StrongAction::Lease(LeaseAction::Show));
-                }
+                // One that was never chosen may have come without a vote.
+                Some((.., Content::Lease(_))) => self.observe_lease(&row)?,
                 Some((dot, true, ballot, Content::None))
                     if settled.dots.contains(dot) && ballot.term() <= settled.term =>
                 {
@@ -282,7 +278,12 @@ impl Owner<'_, '_> {
         age_ms > self.config.limits.retry_window.record_life_ms()
     }
 
-    fn next_marks(&mut self, from: &[u8], limit: usize) -> Result<Vec<Vec<u8>>, Halt> {
+    pub(super) fn row_of_mark(&mut self, mark: &[u8]) -> Result<RowKey, Halt> {
+        let row = RowKey::decode(vacant::row_of_mark(mark));
+        self.read(|_, _| row.map_err(|error| SourceError::corrupt(mark, error)))
+    }
+
+    pub(super) fn next_marks(&mut self, from: &[u8], limit: usize) -> Result<Vec<Vec<u8>>, Halt> {
         let (first, to) = vacant::marks_of_vnode(self.id, self.vnodes.topology.bits());
         let marks = self.read(|_, stage| stage.range(Table::Meta, from.max(&first), &to, limit))?;
         Ok(marks.into_iter().map(|(mark, _)| mark).collect())
@@ -309,7 +310,7 @@ impl Owner<'_, '_> {
     }
 
     /// Has the proposer read a key.
-    fn add_chore(&mut self, prefix: KeyPrefix, action: StrongAction) {
+    pub(super) fn add_chore(&mut self, prefix: KeyPrefix, action: StrongAction) {
         let operation = OpId {
             client: 0,
             sequence: 0,
@@ -337,4 +338,4 @@ fn has_heard_all(poll: &Standings, is_voter: bool) -> bool {
 }
 
 /// The marks that a purge looks at in one batch.
-const MARKS_PER_STEP: usize = 64;
+pub(super) const MARKS_PER_STEP: usize = 64;

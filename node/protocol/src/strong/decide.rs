@@ -1,7 +1,5 @@
 //! What a command does to the top proposal of its key, and what its answer is if a quorum votes.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use serde_bytes::ByteBuf;
 
@@ -10,11 +8,11 @@ use super::partition::{Halt, Owner};
 use super::takeover::Term;
 use super::votes::Round;
 use crate::event::{Effect, Operation};
+use crate::keys::RowKey;
 use crate::messages::{Refusal, StrongCommand, StrongError};
 use crate::mutants::mutant;
 use crate::proposals::{Ballot, Contender, Content, Decision, MAX_CONTENDERS, Proposal, Queue};
 use crate::retries::Record;
-use crate::time::Time;
 use crdt::OpId;
 use wire::{LeaseAction, Precondition, StrongAction, StrongResponse};
 
@@ -72,8 +70,18 @@ impl Owner<'_, '_> {
                 self.write(command, record, write, &mut draft)
             }
             StrongAction::Lease(action) => {
-                let takeover = (top_term != number).then_some(term.since);
-                draft.change_lease(action, job.command.operation, self.now(), takeover)
+                let (seen_at, now) = (self.time_of_sighting(), self.now());
+                let leases = &mut self.state.leases;
+                leases.observe(&row, &draft.proposal.content, seen_at);
+                let joins = matches!(action, LeaseAction::Acquire { .. });
+                match joins && !leases.has_room_for(&row) {
+                    true => Err(StrongError::Refused(Refusal::Overloaded)),
+                    false => draft.change_lease(
+                        action,
+                        job.command.operation,
+                        &leases.expired(&row, now),
+                    ),
+                }
             }
         };
         let answer =
@@ -81,7 +89,9 @@ impl Owner<'_, '_> {
                 Ok(answer) => answer,
                 Err(error) => return Ok(Attempt::Refused(error)),
             };
-        self.wake_waiters(job, &draft.proposal);
+        if matches!(job.command.action, StrongAction::Lease(_)) {
+            self.note_lease(job, &row, &draft.proposal.content);
+        }
         let (id, digest) = (job.command.operation, job.command.digest);
         let operation = draft.decision.map(|it| Operation {
             id,
@@ -144,14 +154,16 @@ impl Owner<'_, '_> {
             .ok_or(StrongError::Refused(Refusal::Overloaded))
     }
 
-    /// Wakes the waiter whose turn it is, and tells a new waiter when a contender may expire.
-    fn wake_waiters(&mut self, job: &mut Job, proposal: &Proposal) {
-        let Content::Lease(queue) = &proposal.content else {
+    /// Notes a lease's next proposal. Wakes the waiter whose turn it is, and tells a new waiter
+    /// when a contender may expire.
+    fn note_lease(&mut self, job: &mut Job, row: &RowKey, content: &Content) {
+        let now = self.now();
+        self.state.leases.observe(row, content, now);
+        job.wakes_at = self.state.leases.next_expiry(row);
+        let Content::Lease(queue) = content else {
             return;
         };
-        let expiry = queue.0.iter().map(Contender::expires_ms).min();
-        job.wakes_at = expiry.map_or(Time::NEVER, |ms| Time::at(Duration::from_millis(ms)));
-        let (now, jobs) = (self.now(), self.state.jobs.values_mut());
+        let jobs = self.state.jobs.values_mut();
         for first in jobs.filter(|other| Some(other.command.operation) == queue.first()) {
             first.wakes_at = now;
         }
@@ -187,13 +199,12 @@ impl Draft {
         decision
     }
 
-    /// Changes a lease. `takeover` is when this term began, if the lease is from an earlier one.
+    /// Changes a lease, and removes the contenders that have expired.
     fn change_lease(
         &mut self,
         action: &LeaseAction,
         id: OpId,
-        now: Time,
-        takeover: Option<Time>,
+        expired: &[OpId],
     ) -> Result<StrongResponse, StrongError> {
         let Proposal {
             ballot,
@@ -205,17 +216,14 @@ impl Draft {
             Content::Lease(queue) => queue,
             Content::None | Content::Value(_) => Queue::default(),
         };
-        let (first, length, now_ms) = (queue.first(), queue.0.len(), milliseconds(now));
-        if let Some(since) = takeover {
-            hear_all(&mut queue, since);
-        }
+        let (first, length) = (queue.first(), queue.0.len());
         let is_released = |it: &Contender| *action == LeaseAction::Release && it.id == id;
         queue
             .0
-            .retain(|it| now_ms < it.expires_ms() && !is_released(it));
+            .retain(|it| !expired.contains(&it.id) && !is_released(it));
         self.is_new |= queue.0.len() < length;
         let is_heard = match action {
-            LeaseAction::Acquire { .. } | LeaseAction::Renew if queue.refresh(id, now_ms) => true,
+            LeaseAction::Acquire { .. } | LeaseAction::Renew if queue.renew(id, *ballot) => true,
             LeaseAction::Acquire {
                 ttl_ms,
                 note,
@@ -230,7 +238,7 @@ impl Draft {
                     id,
                     ttl_ms: *ttl_ms,
                     note: note.clone(),
-                    heard_ms: now_ms,
+                    renewal: ballot.0,
                 });
                 true
             }
@@ -254,15 +262,6 @@ impl Draft {
             Content::Lease(queue)
         };
         Ok(StrongResponse::Lease { holder, is_own })
-    }
-}
-
-/// Counts all contenders as heard when a term began. Each renewal that an earlier proposer has
-/// acknowledged was sent before that.
-fn hear_all(queue: &mut Queue, since: Time) {
-    mutant!(ForeignReadingsKept => return);
-    for contender in &mut queue.0 {
-        contender.heard_ms = milliseconds(since);
     }
 }
 
@@ -302,8 +301,4 @@ fn written(
         version,
         is_repeated,
     }
-}
-
-fn milliseconds(time: Time) -> u64 {
-    u64::try_from(time.since_start().as_millis()).unwrap_or(u64::MAX)
 }

@@ -131,6 +131,7 @@ impl Owner<'_, '_> {
                         matches!(job.step, Step::Parked(_)) && job.wakes_at <= self.now()
                     });
             if !self.take_over(has_commands, next)? && !has_woken {
+                next.wake(self.state.leases.next_timer());
                 return Ok(());
             }
         }

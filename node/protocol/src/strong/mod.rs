@@ -20,6 +20,7 @@
 mod chores;
 mod decide;
 mod jobs;
+mod leases;
 mod partition;
 mod poll;
 mod takeover;

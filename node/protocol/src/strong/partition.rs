@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::chores::Chores;
 use super::jobs::Job;
+use super::leases::Leases;
 use super::poll::{Poll, View};
 use super::takeover::Role;
 use super::votes::HeldVote;
@@ -42,6 +43,7 @@ pub(super) struct Partition {
     pub(super) last_job: u64,
     pub(super) votes: Vec<HeldVote>,
     pub(super) chores: Chores,
+    pub(super) leases: Leases,
     /// When the next pull may begin; never while one is under way.
     next_pull: Time,
     pub(super) timer: Time,
@@ -96,6 +98,7 @@ impl Partition {
             last_job: 0,
             votes: Vec::new(),
             chores: Chores::default(),
+            leases: Leases::default(),
             next_pull: now,
             timer: Time::NEVER,
         }
@@ -104,6 +107,7 @@ impl Partition {
     pub(super) fn with_view(mut self, view: View) -> Self {
         if view.digest != self.view.digest {
             self.chores = Chores::default();
+            self.leases.rescan();
         }
         self.chores.hurry();
         self.view = Arc::new(view);
@@ -114,6 +118,7 @@ impl Partition {
     pub(super) fn take_waiting(&mut self) -> Vec<Pending> {
         (self.incarnation, self.role) = (None, Role::Follower);
         (self.chores, self.next_pull) = (Chores::default(), Time::default());
+        self.leases.rescan();
         let jobs = std::mem::take(&mut self.jobs).into_values();
         let votes = self.votes.drain(..).map(|vote| vote.waiting());
         jobs.filter_map(|job| job.origin.waiting())
@@ -132,6 +137,7 @@ impl Owner<'_, '_> {
         let driven = self.attach().and_then(|()| {
             self.release_votes(&mut next)?;
             self.do_chores(&mut next)?;
+            self.expire_leases(&mut next)?;
             self.advance_jobs(&mut next)
         });
         match driven {

@@ -93,6 +93,13 @@ impl View {
         self.owners.read().contains(self.here)
     }
 
+    /// Returns a part of a duration that is another for each owner.
+    pub(super) fn share_of(&self, whole: Duration) -> Duration {
+        let before = self.others.iter().filter(|&&node| node < self.here).count();
+        let count = |owners: usize| u32::try_from(owners).unwrap_or(u32::MAX);
+        whole / count(self.others.len() + 1) * count(before)
+    }
+
     /// Is this node the owner that clients ask first?
     pub(super) fn is_first(&self) -> bool {
         self.owners.read().first() == self.here

@@ -33,9 +33,19 @@ pub(super) enum Role {
 #[derive(Debug)]
 pub(super) struct Survey {
     poll: Standings,
-    /// The first owner takes the term back, although the others are busy.
-    insists: bool,
+    reason: Reason,
     until: Time,
+}
+
+/// Why an owner wants the term.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Reason {
+    /// It has commands, and no proposer carries them out. Only this reason yields to a busy one.
+    Commands,
+    /// It is the first owner, and takes the term back.
+    Return,
+    /// No proposer has ended a lease that has expired.
+    Lease,
 }
 
 /// A claim that waits for its votes.
@@ -52,7 +62,6 @@ pub(super) struct Term {
     pub(super) claim: Claim,
     /// The number of its proposals so far.
     sequence: u32,
-    pub(super) since: Time,
 }
 
 impl Owner<'_, '_> {
@@ -122,7 +131,14 @@ impl Owner<'_, '_> {
         let (now, view) = (self.now(), self.state.view.digest);
         let may_propose = self.is_ready() && self.state.view.serves();
         let is_needed = has_commands && self.other_proposer().is_none();
-        let insists = has_commands && self.state.view.is_first() && self.state.returns_at <= now;
+        let returns = has_commands && self.state.view.is_first() && self.state.returns_at <= now;
+        let reason = if self.state.leases.are_overdue() {
+            Some(Reason::Lease)
+        } else if is_needed {
+            Some(Reason::Commands)
+        } else {
+            returns.then_some(Reason::Return)
+        };
         self.state.role = match std::mem::take(&mut self.state.role) {
             role @ Role::Proposer(_) => {
                 self.state.role = role;
@@ -133,28 +149,30 @@ impl Owner<'_, '_> {
                 self.claim(it, next)?
             }
             Role::Surveying(it)
-                if it.poll.view.digest == view && now < it.until && (is_needed || it.insists) =>
+                if it.poll.view.digest == view
+                    && now < it.until
+                    && (reason == Some(it.reason) || it.reason == Reason::Return) =>
             {
                 self.survey(it, next)?
             }
-            Role::Follower | Role::Surveying(_) | Role::Claiming(_) if is_needed || insists => {
-                let insists = !is_needed;
-                if insists {
-                    self.state.returns_at = now.after(RETURN_AFTER);
-                }
-                let (poll, until) = (Poll::new(&self.state.view), now.after(ATTEMPT));
-                self.survey(
-                    Survey {
-                        poll,
-                        insists,
-                        until,
-                    },
-                    next,
-                )?
-            }
-            Role::Follower | Role::Surveying(_) | Role::Claiming(_) => Role::Follower,
+            Role::Follower | Role::Surveying(_) | Role::Claiming(_) => match reason {
+                Some(reason) => self.begin_survey_for(reason, next)?,
+                None => Role::Follower,
+            },
         };
         Ok(matches!(self.state.role, Role::Proposer(_)))
+    }
+
+    fn begin_survey_for(&mut self, reason: Reason, next: &mut Next) -> Result<Role, Halt> {
+        if reason == Reason::Return {
+            self.state.returns_at = self.now().after(RETURN_AFTER);
+        }
+        let survey = Survey {
+            poll: Poll::new(&self.state.view),
+            reason,
+            until: self.now().after(ATTEMPT),
+        };
+        self.survey(survey, next)
     }
 
     fn survey(&mut self, mut survey: Survey, next: &mut Next) -> Result<Role, Halt> {
@@ -168,7 +186,7 @@ impl Owner<'_, '_> {
             return Ok(Role::Surveying(survey));
         }
         // A proposer that is idle just now would take the term back with its next command.
-        if !survey.insists
+        if survey.reason == Reason::Commands
             && self.now() < std::mem::take(&mut self.state.relays_until)
             && let Some((relay, _)) = poll.answers().next()
         {
@@ -179,6 +197,13 @@ impl Owner<'_, '_> {
         // An owner that is far behind would stop the partition for as long as it pulls.
         if !self.has_fetched(poll, |it| &it.clock, next)? {
             return Ok(Role::Surveying(survey));
+        }
+        if survey.reason == Reason::Lease {
+            self.observe_overdue_leases()?;
+            if !self.state.leases.are_overdue() {
+                next.wake(self.now());
+                return Ok(Role::Follower);
+            }
         }
         let own = self.read(|vnode, stage| vnode.promised(|_| true, stage))?;
         let promised = poll
@@ -191,6 +216,8 @@ impl Owner<'_, '_> {
             vnode.overwrite(hlc, &row, Some(claim.encode()), None, stage)
         })?;
         (self.state.heard, self.state.suspect) = (None, None);
+        // If the claim loses, the winner gets time to end the leases.
+        self.state.leases.forget_overdue();
         let round = self.new_round(claim.term, row, None, Some(change));
         let until = self.now().after(ATTEMPT);
         self.claim(
@@ -217,12 +244,12 @@ impl Owner<'_, '_> {
             return Ok(Role::Claiming(candidacy));
         }
         *self.takeovers += 1;
+        self.hurry_leases();
         self.state.returns_at = self.now().after(RETURN_AFTER);
         self.state.relays_until = self.state.returns_at;
         Ok(Role::Proposer(Term {
             claim: *claim,
             sequence: 0,
-            since: self.now(),
         }))
     }
 
@@ -243,7 +270,7 @@ impl Owner<'_, '_> {
     ) {
         match std::mem::take(&mut self.state.role) {
             Role::Surveying(mut survey) if survey.poll.awaits(call) => {
-                let willing = self.willing(call.0, reply, survey.insists);
+                let willing = self.willing(call.0, reply, survey.reason != Reason::Commands);
                 survey
                     .poll
                     .handle(call, willing, self.now().after(ASK_AGAIN));
@@ -293,4 +320,4 @@ impl Owner<'_, '_> {
 }
 
 /// How long a survey or a claim may take before the takeover begins again.
-const ATTEMPT: Duration = Duration::from_secs(2);
+pub(super) const ATTEMPT: Duration = Duration::from_secs(2);

@@ -96,6 +96,7 @@ impl Owner<'_, '_> {
         }
         self.hear(from, vote.term);
         stored?;
+        self.observe_lease(&vote.row)?;
         if !self.is_ready() || !self.state.view.is(vote.view) {
             return Ok(Some(StrongReply::Abstained));
         }

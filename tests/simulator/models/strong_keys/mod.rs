@@ -31,6 +31,14 @@ fn keys_are_served_while_a_majority_of_their_owners_is_there() {
 #[test]
 fn two_owners_that_cannot_talk_do_not_depose_each_other_in_turn() {
     assert_eq!(Player::play(&trace("duel")), Ok(()));
+    assert_eq!(Player::play(&trace("relay")), Ok(()));
+}
+
+#[test]
+fn a_dead_holders_lease_ends_whatever_happens_to_its_proposer() {
+    for name in ["takeovers", "unasked", "orphaned", "restless", "inherited"] {
+        assert_eq!(Player::play(&trace(name)), Ok(()), "{name}");
+    }
 }
 
 #[test]

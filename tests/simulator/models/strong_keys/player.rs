@@ -29,6 +29,8 @@ pub struct Player {
     unanswered: Option<Attempt>,
     /// Whether the last attempt that the client has waited for was answered.
     has_succeeded: bool,
+    /// Whether its answer has granted the lease.
+    is_granted: bool,
     backup: Option<Image>,
 }
 
@@ -60,6 +62,7 @@ impl Player {
             sequence: 0,
             unanswered: None,
             has_succeeded: false,
+            is_granted: false,
             backup: None,
         };
         let first = ["put A", "ok"]
@@ -106,6 +109,7 @@ impl Player {
             }
             ["ok"] => return require(self.has_succeeded, "the attempt has failed"),
             ["fails"] => return require(!self.has_succeeded, "the attempt has succeeded"),
+            ["granted"] => return require(self.is_granted, "the lease is not free"),
             ["vacant"] => {
                 return require(
                     ALL.iter().all(|&at| self.is_vacant(at)),
@@ -184,6 +188,7 @@ impl Player {
     fn receive(&mut self, attempt: &Attempt) -> Result<(), String> {
         let answer = self.cluster.await_strong(attempt.ticket);
         self.has_succeeded = answer.is_ok();
+        self.is_granted = answer.as_ref().is_ok_and(|it| it.own_token().is_some());
         match (answer, attempt.operation) {
             (Ok(response), Some(operation)) => {
                 if let StrongResponse::Entry { version, .. }

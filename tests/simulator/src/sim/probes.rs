@@ -58,9 +58,7 @@ impl Probe {
             key,
             tries_left: match wish {
                 _ if bucket == NEW_BUCKET && wish != Wish::Create => 1,
-                // Each takeover may start the time of the lease again.
-                Wish::Lease => 8,
-                Wish::Read | Wish::Write | Wish::Strong | Wish::Create => 3,
+                Wish::Read | Wish::Write | Wish::Strong | Wish::Lease | Wish::Create => 3,
             },
             has_succeeded: false,
             last_failure: String::new(),
