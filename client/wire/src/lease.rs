@@ -18,6 +18,8 @@ pub struct LeaseWaiter {
     until: Option<Duration>,
     /// When it sent its last request.
     sent: Duration,
+    /// Since when its requests have failed.
+    fails_since: Option<Duration>,
 }
 
 /// What an answer means to a waiter.
@@ -51,6 +53,7 @@ impl LeaseWaiter {
             note,
             until: (!wait.is_zero()).then(|| now.saturating_add(wait)),
             sent: now,
+            fails_since: None,
         }
     }
 
@@ -69,7 +72,8 @@ impl LeaseWaiter {
 
     /// Handles the answer to the last request: the fencing token, if the lease is this client's.
     #[must_use]
-    pub fn handle_answer(&self, now: Duration, token: Option<u64>) -> LeaseTurn {
+    pub fn handle_answer(&mut self, now: Duration, token: Option<u64>) -> LeaseTurn {
+        self.fails_since = None;
         match token {
             // After a slow answer, too little would be left for a renewal.
             Some(_) if now.saturating_sub(self.sent) > part(self.ttl, 2) => LeaseTurn::Waiting,
@@ -80,9 +84,18 @@ impl LeaseWaiter {
                 sent: self.sent,
                 pause: part(self.ttl, 3),
             }),
-            None if self.until.is_some_and(|until| now < until) => LeaseTurn::Waiting,
+            // After a failover, a request that waits is answered without a try for the lease.
+            None if self.until.is_some_and(|until| self.sent < until) => LeaseTurn::Waiting,
             None => LeaseTurn::GivenUp,
         }
+    }
+
+    /// Handles a request that has failed, and may succeed later. Returns the pause before the next
+    /// one; `None` if the waiter gives up.
+    pub fn handle_failure(&mut self, now: Duration) -> Option<Duration> {
+        let failing = now.saturating_sub(*self.fails_since.get_or_insert(now));
+        let has_time = self.until.is_some_and(|until| now < until);
+        (has_time && failing < LONGEST_OUTAGE).then_some(RETRY_AFTER)
     }
 }
 
@@ -159,4 +172,24 @@ fn milliseconds(duration: Duration) -> u32 {
 
 /// The longest that a node holds back the answer to a waiter.
 const LONGEST_WAIT: Duration = Duration::from_secs(3);
+/// How long the requests of a waiter may fail in a row.
+const LONGEST_OUTAGE: Duration = Duration::from_secs(15);
 const RETRY_AFTER: Duration = Duration::from_millis(100);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_waiter_gives_up_only_after_an_outage_or_at_the_end_of_its_wait() {
+        let at = Duration::from_secs;
+        let mut waiter = LeaseWaiter::new(at(0), at(1), String::new(), at(100));
+        assert!(waiter.handle_failure(at(20)).is_some());
+        assert!(waiter.handle_failure(at(34)).is_some());
+        assert!(waiter.clone().handle_failure(at(35)).is_none());
+        let turn = waiter.handle_answer(at(36), None);
+        assert!(matches!(turn, LeaseTurn::Waiting));
+        assert!(waiter.handle_failure(at(99)).is_some());
+        assert!(waiter.handle_failure(at(100)).is_none());
+    }
+}

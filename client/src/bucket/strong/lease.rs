@@ -95,7 +95,8 @@ impl LeaseRequest {
     /// zero it takes only a free lease, and does not join the queue.
     ///
     /// # Errors
-    /// If a majority of the owners does not answer in time, or 128 clients wait already.
+    /// If no majority of the owners answers for 15 seconds or until the wait is over, or if 128
+    /// clients wait already.
     pub async fn wait_at_most(self, wait: Duration) -> Result<Option<Lease>, Error> {
         let Self { target, ttl, note } = self;
         let (clock, id) = (target.client.clock(), target.client.next_operation());
@@ -109,7 +110,14 @@ impl LeaseRequest {
         loop {
             let acquire = waiter.request(clock.uptime());
             let timeout = timeout.saturating_add(acquire.wait());
-            let token = place.contender.ask(acquire).timeout(timeout).await?;
+            let token = match place.contender.ask(acquire).timeout(timeout).await {
+                Ok(token) => token,
+                Err(error) => {
+                    let pause = waiter.handle_failure(clock.uptime());
+                    tokio::time::sleep(pause.filter(|_| error.is_retryable()).ok_or(error)?).await;
+                    continue;
+                }
+            };
             match waiter.handle_answer(clock.uptime(), token) {
                 LeaseTurn::Held(tenure) => return Ok(Some(Lease::new(place, tenure))),
                 LeaseTurn::Waiting => {}

@@ -23,7 +23,7 @@ use crate::mutants::mutant;
 use crate::replication::Errand;
 use crate::time::Time;
 use ring::NodeId;
-use wire::StrongResponse;
+use wire::{LeaseAction, StrongAction, StrongResponse};
 
 /// A command in progress.
 #[derive(Debug)]
@@ -230,6 +230,11 @@ impl Owner<'_, '_> {
         term: Option<Term>,
         next: &mut Next,
     ) -> Result<(), Halt> {
+        // The waiter may have released its place since the first attempt, and must not join again.
+        // If it is still there, it asks anew.
+        if job.may_be_applied && !job.command.action.wait().is_zero() {
+            job.command.action = StrongAction::Lease(LeaseAction::Renew);
+        }
         let (now, is_ready) = (self.now(), self.is_ready());
         let (is_forwarded, proposer) = match job.origin {
             Origin::Peer(peer, _) => (true, self.proposer_for(peer)),

@@ -42,6 +42,11 @@ fn a_dead_holders_lease_ends_whatever_happens_to_its_proposer() {
 }
 
 #[test]
+fn a_waiter_that_gave_up_does_not_come_back() {
+    assert_eq!(Player::play(&trace("left")), Ok(()));
+}
+
+#[test]
 fn deleted_keys_and_abandoned_leases_leave_nothing_behind() {
     assert_eq!(Player::play(&trace("purge")), Ok(()));
 }

@@ -125,6 +125,12 @@ impl Player {
                 let attempt = self.send(self.unanswered.clone().expect("an attempt"), at);
                 return self.receive(&attempt);
             }
+            ["leave", at] => {
+                let waiter = self.unanswered.clone().expect("an attempt");
+                let action = StrongAction::Lease(LeaseAction::Release);
+                let attempt = self.send(Attempt { action, ..waiter }, at);
+                return self.receive(&attempt);
+            }
             [verb, at] => return self.begin(verb, at),
             _ => panic!("unknown step {words:?}"),
         }
@@ -135,17 +141,21 @@ impl Player {
         self.sequence += 1;
         let value = Some(self.sequence.to_string().into_bytes().into());
         let write = |value, condition| StrongAction::Write { value, condition };
+        let acquire = |wait_ms| {
+            StrongAction::Lease(LeaseAction::Acquire {
+                ttl_ms: TTL_MS,
+                note: String::new(),
+                wait_ms,
+            })
+        };
         let action = match verb.trim_end_matches(['!', '&']) {
             "get" => StrongAction::Get,
             "put" => write(value, Precondition::None),
             "create" => write(value, Precondition::Absent),
             "cas" => write(value, Precondition::Version(self.version)),
             "del" => write(None, Precondition::None),
-            "lock" => StrongAction::Lease(LeaseAction::Acquire {
-                ttl_ms: TTL_MS,
-                note: String::new(),
-                wait_ms: None,
-            }),
+            "lock" => acquire(None),
+            "queue" => acquire(Some(TTL_MS)),
             _ => panic!("unknown step {verb}"),
         };
         let is_lease = matches!(action, StrongAction::Lease(_));
@@ -201,7 +211,7 @@ impl Player {
             (Ok(response), None) => {
                 let now = self.cluster.now().time.since_start();
                 let ttl = Duration::from_millis(TTL_MS.into());
-                let waiter = LeaseWaiter::new(attempt.sent, ttl, String::new(), Duration::ZERO);
+                let mut waiter = LeaseWaiter::new(attempt.sent, ttl, String::new(), Duration::ZERO);
                 if let LeaseTurn::Held(tenure) = waiter.handle_answer(now, response.own_token()) {
                     // The client's clock is as slow as the guarantee allows.
                     let until = now + tenure.time_left(now).unwrap_or_default() * 100 / 98;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::features::Feature;
-use super::queue::{Instant, MS, SECOND};
+use super::queue::{Instant, SECOND};
 use super::requests::{Caller, milliseconds};
 use super::simulation::Simulation;
 use wire::{
@@ -84,7 +84,7 @@ impl Simulation {
         };
         let state = std::mem::take(&mut self.contenders[client].state);
         let (state, pause) = match (state, answer) {
-            (ContenderState::Waiting(waiter), Some(token)) => {
+            (ContenderState::Waiting(mut waiter), Some(token)) => {
                 match waiter.handle_answer(now, token) {
                     LeaseTurn::Held(tenure) => {
                         self.coverage.count("a lease was acquired");
@@ -103,7 +103,10 @@ impl Simulation {
                 self.coverage.add("a lease was renewed", is_renewed.into());
                 self.hold(client, tenure)
             }
-            (ContenderState::Waiting(waiter), None) => (ContenderState::Waiting(waiter), 50 * MS),
+            (ContenderState::Waiting(mut waiter), None) => match waiter.handle_failure(now) {
+                Some(pause) => (ContenderState::Waiting(waiter), true_time(pause)),
+                None => (ContenderState::Releasing, 0),
+            },
             (ContenderState::Idle | ContenderState::Releasing, _) => {
                 (ContenderState::Idle, self.up_to(SECOND))
             }
