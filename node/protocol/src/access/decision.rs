@@ -8,9 +8,9 @@ use smallvec::SmallVec;
 use super::AccessRules;
 use ring::Roles;
 use wire::{
-    ANONYMOUS, AccessRequest, BucketChange, KeyId, Precondition, Quota, Request, RestoreAction,
-    RestoreRequest, Right, RingRequest, Role, SessionWork, StrongAction, StrongRequest,
-    WriteRequest, validate_bucket_name,
+    ANONYMOUS, AccessRequest, BucketChange, KeyId, LeaseAction, Precondition, Quota, Request,
+    RestoreAction, RestoreRequest, Right, RingRequest, Role, SessionWork, StrongAction,
+    StrongRequest, WriteRequest, validate_bucket_name,
 };
 
 /// Who has sent a request, by the certificate of its connection.
@@ -112,7 +112,9 @@ impl Policy<'_> {
             (None, Some(lack)) => Verdict::Tolerated(lack),
         };
         let quota = match &requester.role {
-            Role::Client(name) if !matches!(need, Need::Routing) => self.rules.quota(name),
+            Role::Client(name) if !matches!(need, Need::Routing) && !keeps_lease(request) => {
+                self.rules.quota(name)
+            }
             Role::Client(_) | Role::Admin(_) | Role::Node(_) => None,
         };
         let is_administrative = match need {
@@ -189,6 +191,17 @@ impl Policy<'_> {
             }
         }
     }
+}
+
+/// Does it renew or release a lease? A quota must slow a program down, not cost it its lease.
+fn keeps_lease(request: &Request) -> bool {
+    let Request::Strong(StrongRequest { action, .. }) = request else {
+        return false;
+    };
+    matches!(
+        action,
+        StrongAction::Lease(LeaseAction::Renew | LeaseAction::Release)
+    )
 }
 
 /// Returns what a request does, and what it needs.

@@ -7,11 +7,15 @@ use proptest::collection::vec;
 use proptest::prelude::{Strategy, any, prop_assert_eq, proptest};
 
 use super::{
-    AccessRules, Lack, MAX_AUDITED_OF_CLIENT, MAX_RULES, Policy, Quotas, Refusals, RuleError,
+    AccessRules, Lack, MAX_AUDITED_OF_CLIENT, MAX_RULES, Policy, Quotas, Refusals, Requester,
+    RuleError,
 };
 use crate::time::Time;
 use ring::{NodeId, Roles};
-use wire::{AccessChange, BucketPattern, Grant, Quota, Right, Role};
+use wire::{
+    AccessChange, BucketPattern, Grant, Key, LeaseAction, OperationId, Quota, Request, Right, Role,
+    StrongAction, StrongRequest,
+};
 
 fn of_shop(rights: &[Right], buckets: &[&str]) -> Grant {
     Grant {
@@ -229,6 +233,39 @@ fn a_clients_own_quota_replaces_that_of_every_client() {
     }
     let expected = [Some(quota(0, 9)), None, Some(quota(5, 0))];
     assert_eq!(["a", "b", "c"].map(|name| rules.quota(name)), expected);
+}
+
+#[test]
+fn no_quota_holds_up_the_renewal_or_release_of_a_lease() {
+    let (mut rules, roles) = (AccessRules::default(), Roles::new());
+    let change = AccessChange::Limit {
+        client: "*".to_owned(),
+        quota: Some(quota(1, 0)),
+    };
+    assert_eq!(rules.apply(&change, NodeId(1), 0), Ok(true));
+    let policy = Policy {
+        rules: &rules,
+        roles: &roles,
+    };
+    let has_quota = |action| {
+        let request = Request::Strong(StrongRequest {
+            bucket: "jobs".to_owned(),
+            key: Key::new("nightly", ""),
+            action: StrongAction::Lease(action),
+            operation: OperationId {
+                client: (1, 0),
+                sequence: 1,
+            },
+            age_ms: 0,
+            timeout_ms: 1_000,
+        });
+        policy
+            .decide(&Requester::anonymous(), &request)
+            .quota
+            .is_some()
+    };
+    let actions = [LeaseAction::Renew, LeaseAction::Release, LeaseAction::Show];
+    assert_eq!(actions.map(has_quota), [false, false, true]);
 }
 
 #[test]
