@@ -1,4 +1,4 @@
-//! Leases in programs, and `starling lock`.
+//! Leases in programs, and `starling lock` without a terminal.
 
 use std::fs;
 use std::time::Duration;

@@ -1,6 +1,7 @@
 //! Strong keys and leases on real nodes.
 
 mod commands;
+mod job_control;
 mod leases;
 
 use std::time::Duration;

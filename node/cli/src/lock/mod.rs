@@ -1,22 +1,23 @@
 //! `starling lock`: runs a command while it holds a lease.
 
+mod job;
+
 use std::ffi::OsString;
-use std::io::{self, IsTerminal};
+use std::io;
 use std::os::unix::process::ExitStatusExt;
-use std::process::{ExitCode, ExitStatus, Stdio};
+use std::process::{ExitCode, ExitStatus};
 use std::time::Duration;
 
-use anyhow::Context;
 use clap::Args;
 use futures_util::future::select_all;
-use tokio::io::AsyncWriteExt;
-use tokio::process::{Child, Command};
+use nix::sys::signal::Signal::{SIGTSTP, SIGTTIN, SIGTTOU};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::exit::{Exit, UnavailableError};
 use crate::output::Output;
 use crate::sigterm;
 use crate::text::escape;
+use job::Job;
 use starling::{Client, Error, Lease, parse_duration};
 
 /// The lease to hold, and the command to run.
@@ -41,7 +42,7 @@ pub struct LockOptions {
     command: Vec<OsString>,
 }
 
-/// The signals that ask this process to end.
+/// Signals that are handled alike.
 struct Signals(Vec<Signal>);
 
 /// Waits for the lease, and runs the command. Returns its exit code.
@@ -51,7 +52,7 @@ pub async fn run(
     output: Output,
 ) -> anyhow::Result<ExitCode> {
     let (bucket, name) = (client.strong(&options.bucket), &options.name);
-    let mut signals = Signals::new()?;
+    let mut signals = Signals::of_termination()?;
     let request = bucket.lease(name).ttl(options.ttl).note(&options.note);
     let lease = tokio::select! {
         lease = request.wait_at_most(options.wait.unwrap_or(Duration::MAX)) => {
@@ -122,53 +123,58 @@ async fn supervise(
     lease: &Lease,
     signals: &mut Signals,
 ) -> anyhow::Result<Option<ExitStatus>> {
-    let mut watchdog = Command::new("/bin/sh")
-        .args(["-c", WATCHDOG])
-        .stdin(Stdio::piped())
-        .process_group(0)
-        .spawn()
-        .context("/bin/sh cannot be started; the command was not run")?;
-    let mut orders = watchdog.stdin.take().context("the watchdog has no pipe")?;
-    let mut child = start(command, lease, &watchdog)?;
+    let mut children = signal(SignalKind::child())?;
+    let mut stops = Signals::of_stops()?;
+    let mut job = Job::start(command, lease.fencing_token())?;
+    let mut is_terminated = false;
     let status = loop {
         tokio::select! {
             biased;
             () = lease.lost() => break None,
-            status = child.wait() => break Some(status?),
-            () = signals.next() => orders.write_all(b"TERM\n").await?,
+            status = job.wait() => break Some(status?),
+            () = signals.next() => {
+                job.terminate();
+                is_terminated = true;
+            }
+            () = stops.next() => {
+                job.suspend_with_this_process();
+                if lease.is_held() {
+                    job.resume();
+                }
+            }
+            _ = children.recv() => job.handle_stop(),
         }
     };
-    drop(orders);
-    // The command may have left the group.
-    child.kill().await.unwrap_or_default();
-    watchdog.wait().await?;
+    // A shell script dies at once, while the programs that it has started are still cleaning up.
+    if status.is_some_and(|it| is_terminated || it.signal().is_some()) {
+        if !is_terminated {
+            job.terminate();
+        }
+        tokio::select! {
+            () = lease.lost() => {}
+            () = signals.next() => {}
+            _ = tokio::time::timeout(GRACE, job.wait_for_group()) => {}
+        }
+    }
+    job.kill().await?;
     Ok(status)
 }
 
-fn start(command: &[OsString], lease: &Lease, watchdog: &Child) -> anyhow::Result<Child> {
-    let (program, arguments) = command.split_first().context("no command was given")?;
-    let group = watchdog.id().and_then(|id| i32::try_from(id).ok());
-    let mut command = Command::new(program);
-    command
-        .args(arguments)
-        .process_group(group.context("the watchdog has ended")?);
-    command.env("STARLING_FENCING_TOKEN", lease.fencing_token().to_string());
-    if io::stdin().is_terminal() {
-        // A process outside the terminal's foreground group is stopped when it reads from it.
-        command.stdin(Stdio::null());
-    }
-    command
-        .spawn()
-        .with_context(|| format!("{} cannot be started", program.display()))
-}
-
 impl Signals {
-    fn new() -> io::Result<Self> {
+    /// Returns the signals that ask this process to end.
+    fn of_termination() -> io::Result<Self> {
         let mut signals = vec![signal(SignalKind::interrupt())?, sigterm::listen()?];
         if !ignores_hangup() {
             signals.push(signal(SignalKind::hangup())?);
         }
         Ok(Self(signals))
+    }
+
+    /// Returns the signals that would stop this process, and leave its job running.
+    fn of_stops() -> io::Result<Self> {
+        let listen = |it| signal(SignalKind::from_raw(it as i32));
+        let signals = [SIGTSTP, SIGTTIN, SIGTTOU].into_iter().map(listen);
+        signals.collect::<Result<_, _>>().map(Self)
     }
 
     async fn next(&mut self) {
@@ -186,7 +192,5 @@ fn ignores_hangup() -> bool {
 
 /// The exit code that a shell reports after SIGKILL.
 const KILLED: u8 = 137;
-/// Leads the command's process group, sends it the signals that it reads, and kills it when its
-/// pipe closes. So the command also ends if this process is killed.
-const WATCHDOG: &str =
-    "trap '' TERM INT HUP; while read -r it; do kill -s $it 0; done; kill -s KILL 0";
+/// How long the other processes of a terminated command may take to end.
+const GRACE: Duration = Duration::from_secs(30);

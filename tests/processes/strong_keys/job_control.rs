@@ -1,0 +1,127 @@
+//! `starling lock` at a terminal, and under signals.
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::Stdio;
+
+use anyhow::{Context, ensure};
+use tokio::io::AsyncWriteExt;
+use tokio::process::{Child, Command};
+
+use super::{BUCKET, start};
+use starling_tests::cluster::{Cluster, PATIENCE, starling, until};
+
+/// An interactive shell on a pseudo-terminal, in the cluster's directory.
+struct Shell {
+    terminal: Child,
+    directory: PathBuf,
+}
+
+impl Shell {
+    fn open(cluster: &Cluster) -> anyhow::Result<Self> {
+        let terminal = Command::new("env")
+            .args([
+                "--default-signal",
+                "script",
+                "-qec",
+                "bash --norc -i",
+                "/dev/null",
+            ])
+            .current_dir(cluster.directory())
+            .env("HISTFILE", "/dev/null")
+            .env("STARLING", starling()?)
+            .env("STARLING_URL", cluster.url())
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .kill_on_drop(true)
+            .spawn()?;
+        let directory = cluster.directory().to_owned();
+        Ok(Self {
+            terminal,
+            directory,
+        })
+    }
+
+    async fn press(&mut self, keys: &str) -> anyhow::Result<()> {
+        let keyboard = self.terminal.stdin.as_mut().context("stdin is not piped")?;
+        Ok(keyboard.write_all(keys.as_bytes()).await?)
+    }
+
+    /// Runs a script under the lease.
+    async fn lock(&mut self, script: &str) -> anyhow::Result<()> {
+        fs::write(self.directory.join("job"), script)?;
+        self.press("\"$STARLING\" lock jobs nightly --ttl 5s -- sh job\n")
+            .await
+    }
+
+    /// Waits until a file has a whole line, and returns that.
+    async fn line_of(&self, file: &str) -> anyhow::Result<String> {
+        until(file, async || {
+            let text = fs::read_to_string(self.directory.join(file)).ok()?;
+            text.strip_suffix('\n').map(str::to_owned)
+        })
+        .await
+    }
+}
+
+/// Returns the state of a process, such as `T` if it is stopped.
+fn state_of(pid: &str) -> Option<char> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    stat.rsplit_once(") ")?.1.chars().next()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_job_reads_the_terminal_and_ends_at_ctrl_c() -> anyhow::Result<()> {
+    let (cluster, _client) = start().await?;
+    let mut shell = Shell::open(&cluster)?;
+    shell
+        .lock("echo $PPID >lock; read a; read b </dev/tty; echo $a $b >answers; exec sleep 600")
+        .await?;
+    let lock = shell.line_of("lock").await?;
+    shell.press("open\nsesame\n").await?;
+    ensure!(shell.line_of("answers").await? == "open sesame");
+    shell.press("\u{3}").await?;
+    until("the end", async || state_of(&lock).is_none().then_some(())).await?;
+    shell.press("echo $? >code\n").await?;
+    ensure!(shell.line_of("code").await? == "130");
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_suspended_job_never_runs_beside_the_next_holder() -> anyhow::Result<()> {
+    let (cluster, client) = start().await?;
+    // Ctrl-Z reaches the job if that has used the terminal, and otherwise `lock`.
+    for (name, prologue) in [("quiet", ""), ("asking", "stty sane")] {
+        let mut shell = Shell::open(&cluster)?;
+        shell
+            .lock(&format!(
+                "{prologue}\ntrap '' TSTP; echo $$ >{name}; exec sleep 600"
+            ))
+            .await?;
+        let job = shell.line_of(name).await?;
+        shell.press("\u{1a}").await?;
+        let next = client
+            .strong(BUCKET)
+            .lease("nightly")
+            .wait_at_most(PATIENCE)
+            .await?;
+        ensure!(state_of(&job) == Some('T'), "the {name} job runs");
+        shell.press(&format!("fg; echo $? >{name}.code\n")).await?;
+        ensure!(shell.line_of(&format!("{name}.code")).await? == "137");
+        next.context("the lease was not freed")?.release().await?;
+    }
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_worker_below_a_script_cleans_up_after_sigterm() -> anyhow::Result<()> {
+    let (cluster, _client) = start().await?;
+    let mut shell = Shell::open(&cluster)?;
+    let worker = "trap 'sleep 1; touch clean; exit' TERM; kill $1; while :; do sleep 0.1; done";
+    fs::write(cluster.directory().join("worker"), worker)?;
+    shell.lock("sh worker $PPID; echo done").await?;
+    shell.press("echo $? >code\n").await?;
+    ensure!(shell.line_of("code").await? == "143");
+    ensure!(cluster.directory().join("clean").exists());
+    cluster.finish()
+}
