@@ -208,6 +208,19 @@ async fn workers_share_a_bucket_and_continue_from_their_checkpoints() -> anyhow:
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_watch_from_now_has_its_checkpoint_before_the_program_sees_a_batch() -> anyhow::Result<()>
+{
+    let (cluster, client) = start().await?;
+    client.create_bucket("cursors").kind(Kind::Register).await?;
+    let (bucket, cursors) = (client.bucket(BUCKET), client.bucket("cursors"));
+    let mut watch = bucket.watch().from_now().checkpoints(&cursors, "job");
+    let first = next(&mut watch).await?;
+    let checkpoint = cursors.register(("job", first.partition().to_string()));
+    ensure!(checkpoint.read().await?.value().is_some());
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watch_ends_when_its_right_is_revoked_or_its_bucket_dropped() -> anyhow::Result<()> {
     let (cluster, admin) = start().await?;
     everywhere(|| admin.grant("reader", &[Right::Read], &[BUCKET])).await?;

@@ -57,6 +57,7 @@ impl Follower {
     async fn follow(&mut self, mut start: WatchStart) -> Result<(), Error> {
         let plan = Arc::clone(&self.plan);
         let mut checkpoint = Checkpoint::load(&plan, self.partition, &mut start).await?;
+        let mut is_from_now = start == WatchStart::Now;
         let mut machine = WatchFollower::new(start, plan.quorum, plan.options.keep);
         loop {
             let permit = if machine.is_caught_up() {
@@ -83,6 +84,12 @@ impl Follower {
             plan.handle_success(self.partition);
             let changes = self.batch(&machine, events);
             let cursor = changes.cursor.clone();
+            // The next start would skip what is written from here on. The first page has no events.
+            if let Some(checkpoint) = &mut checkpoint
+                && std::mem::take(&mut is_from_now)
+            {
+                checkpoint.save(&plan, cursor.clone()).await?;
+            }
             let Some(saving) = deliver(&self.sender, changes).await else {
                 return Ok(());
             };

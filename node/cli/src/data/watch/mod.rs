@@ -123,6 +123,8 @@ async fn follow(
         }
         if !has_caught_up && watch.is_caught_up() {
             has_caught_up = true;
+            // Without cursors, the next `--from-now` would skip what is written from here on.
+            cursors.save()?;
             print::caught_up(output)?;
         }
     }
