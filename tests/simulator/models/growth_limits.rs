@@ -119,7 +119,7 @@ fn deleted_keys_leave_no_data() {
     }
     partition.settle();
     let window = Limits::default().retry_window.record_life_ms();
-    let later = partition.now.milliseconds() + window + 1;
+    let later = std::time::Duration::from_millis(window + 1);
     for (owner, before) in partition.owners.iter_mut().zip(before) {
         assert_eq!(owner.stored(Table::Data), 1, "only the key that was kept");
         assert_eq!(owner.stored(Table::Dotlog), 0);

@@ -7,9 +7,11 @@
 //! It does not ask the other owners for news either, because they do not agree with it any more
 //! after a write or a restart. So they ask, and their fingerprints wake it.
 
+use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use crate::lifecycle::Vnodes;
+use crate::time::Time;
 use crate::vnode::{Limits, Vnode};
 use ring::VnodeId;
 
@@ -33,8 +35,9 @@ impl Vnodes {
     /// Lets a vnode sleep if it is quiet.
     pub(crate) fn sleep_if_quiet(&mut self, id: VnodeId, limits: &Limits) {
         if let Some(vnode) = self.get(&id).filter(|vnode| vnode.is_quiet()) {
-            let alarm = vnode.next_sweep_ms(limits).map(|at_ms| (at_ms, id));
-            self.alarms.extend(alarm);
+            let (watched, records) = (vnode.next_sweep_ms(), vnode.next_record_sweep(limits));
+            self.alarms.extend(watched.map(|at_ms| (at_ms, id)));
+            self.record_alarms.extend(records.map(|at| (at, id)));
             self.slots.sleep(id);
         }
     }
@@ -44,13 +47,17 @@ impl Vnodes {
         self.slots.values_mut().for_each(drop);
     }
 
-    /// Wakes the vnodes whose records may have expired at `passed_ms`.
-    pub(crate) fn wake_due(&mut self, passed_ms: u64) {
-        while let Some(&(at_ms, id)) = self.alarms.first()
-            && at_ms <= passed_ms
+    /// Wakes the vnodes whose alarms are due. `passed_ms` has passed by every wall clock.
+    pub(crate) fn wake_due(&mut self, now: Time, passed_ms: u64) {
+        while let Some(id) =
+            pop_due(&mut self.alarms, &passed_ms).or_else(|| pop_due(&mut self.record_alarms, &now))
         {
-            self.alarms.pop_first();
             self.slots.get_mut(&id);
         }
     }
+}
+
+fn pop_due<T: Ord>(alarms: &mut BTreeSet<(T, VnodeId)>, now: &T) -> Option<VnodeId> {
+    alarms.first().filter(|(at, _)| at <= now)?;
+    alarms.pop_first().map(|(_, id)| id)
 }

@@ -46,6 +46,8 @@ pub(crate) struct Vnodes {
     pass: Pass,
     /// When to wake quiet vnodes, in milliseconds since the Unix epoch.
     pub(super) alarms: BTreeSet<(u64, VnodeId)>,
+    /// The same for their records, which age by the steady clock.
+    pub(super) record_alarms: BTreeSet<(Time, VnodeId)>,
     /// How many vnodes have been put into quarantine since the node started.
     pub(super) quarantines: u64,
     /// The damage that failed the current batch.
@@ -73,6 +75,7 @@ impl Vnodes {
             random,
             pass: Pass::default(),
             alarms: BTreeSet::new(),
+            record_alarms: BTreeSet::new(),
             quarantines: 0,
             damage: None,
             read_error: None,

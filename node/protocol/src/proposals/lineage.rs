@@ -20,9 +20,11 @@ impl Lineage {
         all.any(|&(last, _)| last.term() == ballot.term() && ballot <= last)
     }
 
-    /// Forgets the terms that ended before this time: no retry of their writes is accepted.
-    pub(crate) fn forget_before(&mut self, ms: u64) {
-        self.0.retain(|&(_, at_ms)| at_ms >= ms);
+    /// Forgets the terms before `term`, of which no write can be retried. Those that have ended
+    /// after `ms` stay while there is room: their records may still be on their way.
+    pub(crate) fn forget_before(&mut self, term: u32, ms: u64) {
+        let has_room = self.0.len() < MAX_TERMS / 2;
+        (self.0).retain(|&(last, at_ms)| last.term() >= term || (has_room && at_ms >= ms));
     }
 
     /// Adds a new proposal. Returns false if the key was written in too many terms lately.

@@ -19,7 +19,7 @@ use std::fmt;
 use bytes::Bytes;
 
 use crdt::codec::{DecodeError, Decoder, Encoder};
-use crdt::{Dot, Hlc, Row};
+use crdt::{Dot, Row};
 pub use lease::MAX_CONTENDERS;
 pub(crate) use lease::{Contender, Queue};
 pub(crate) use lineage::Lineage;
@@ -153,7 +153,6 @@ impl Decision {
 #[derive(Debug)]
 pub(crate) struct Top {
     pub(crate) dot: Dot,
-    pub(crate) stamp: Hlc,
     pub(crate) proposal: Proposal,
 }
 
@@ -161,16 +160,12 @@ impl Top {
     pub(crate) fn of(row: &Row) -> Result<Option<Self>, DecodeError> {
         let mut top: Option<Self> = None;
         for (&dot, version) in row.versions() {
-            let (proposal, stamp) = (Proposal::decode(&version.body)?, version.hlc);
+            let proposal = Proposal::decode(&version.body)?;
             if top
                 .as_ref()
                 .is_none_or(|top| top.proposal.ballot < proposal.ballot)
             {
-                top = Some(Self {
-                    dot,
-                    stamp,
-                    proposal,
-                });
+                top = Some(Self { dot, proposal });
             }
         }
         Ok(top)

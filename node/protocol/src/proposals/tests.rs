@@ -46,7 +46,11 @@ fn a_lineage_has_the_ballots_up_to_the_last_one_of_each_term_until_they_are_old(
     let asked = [(1, 1), (1, 4), (1, 5), (2, 1), (3, 2)];
     let found = |lineage: &Lineage| asked.map(|(term, at)| lineage.contains(Ballot::new(term, at)));
     assert_eq!(found(&lineage), [true, true, false, false, true]);
-    lineage.forget_before(21);
+    for (term, ms) in [(1, 21), (4, 20)] {
+        lineage.forget_before(term, ms);
+        assert_eq!(found(&lineage), [true, true, false, false, true]);
+    }
+    lineage.forget_before(4, 21);
     assert_eq!(found(&lineage), [false, false, false, false, true]);
     assert!(
         !(4..2_000).all(|term| lineage.push(Ballot::new(term, 1), 30)),

@@ -43,6 +43,8 @@ pub(super) struct Housekeeping {
     is_in_parts: bool,
     /// The vnode that was searched last for expired versions.
     expired_in: Option<VnodeId>,
+    /// The same among the watched ones.
+    searched_in: Option<VnodeId>,
     /// That search has removed some, so the next one does not wait for the next sweep.
     is_expiring: bool,
     allowance: Allowance,
@@ -163,7 +165,8 @@ impl Replica {
         // The more requests a batch has, the more events follow, and the longer it takes anyway.
         let most = STEP_ENTRIES.max(2 * self.pending.len());
         let left = self.housekeeping.begin_step();
-        self.vnodes.wake_due(passed_ms);
+        let now = batch.now.time;
+        self.vnodes.wake_due(now, passed_ms);
         // Each vnode counts as an entry, so the step ends before it needs more of them.
         let ids = self.vnodes.awake_from(left).take(most).map(Vnode::id);
         for id in ids.collect::<Vec<_>>() {
@@ -172,7 +175,7 @@ impl Replica {
             let cleaned =
                 self.vnodes
                     .change(id, &self.config.limits, batch, |vnode, _, stage| {
-                        let mut cleaned = clean(vnode, hlc, passed_ms, limits, stage)?;
+                        let mut cleaned = clean(vnode, hlc, (now, passed_ms), limits, stage)?;
                         if may_even_out {
                             cleaned.add(vnode.even_out_rights(hlc, &reachable, stage)?);
                             cleaned.has_more |= vnode.has_uneven_rights();
@@ -207,21 +210,46 @@ impl Replica {
         Ok(last)
     }
 
-    /// Removes expired versions from one vnode.
+    /// Removes expired versions from the next vnode, and from more of those that are watched.
     fn remove_expired(
         &mut self,
         limits: &Limits,
         batch: &mut Batch<'_>,
     ) -> Result<(), SourceError> {
         self.housekeeping.is_expiring = false;
-        let last = self.housekeeping.expired_in;
-        let vnodes = self.vnodes.values().filter(|vnode| vnode.may_expire());
-        // The first one behind the last one, or the first one of all.
-        let next = vnodes.map(Vnode::id).min_by_key(|id| Some(*id) <= last);
-        let Some(id) = next else {
-            return Ok(());
-        };
-        self.housekeeping.expired_in = Some(id);
+        let next = self.in_turn(Vnode::may_expire, self.housekeeping.expired_in);
+        let mut rows = 0;
+        if let Some(&id) = next.first() {
+            self.housekeeping.expired_in = Some(id);
+            rows += self.remove_expired_in(id, limits, batch)?;
+        }
+        for id in self.in_turn(Vnode::may_expire_unnoticed, self.housekeeping.searched_in) {
+            if rows >= 2 * limits.rows_at_once {
+                break;
+            }
+            self.housekeeping.searched_in = Some(id);
+            rows += self
+                .remove_expired_in(id, limits, batch)?
+                .max(ROWS_PER_SEEK);
+        }
+        Ok(())
+    }
+
+    /// Returns some vnodes, beginning behind the one that had the last turn.
+    fn in_turn(&self, is_wanted: fn(&Vnode) -> bool, last: Option<VnodeId>) -> Vec<VnodeId> {
+        let wanted = self.vnodes.values().filter(|vnode| is_wanted(vnode));
+        let mut ids: Vec<VnodeId> = wanted.map(Vnode::id).collect();
+        ids.sort_unstable_by_key(|&id| (Some(id) <= last, id));
+        ids
+    }
+
+    /// Takes a step of the sweep in one vnode. Returns how many rows it has read.
+    fn remove_expired_in(
+        &mut self,
+        id: VnodeId,
+        limits: &Limits,
+        batch: &mut Batch<'_>,
+    ) -> Result<usize, SourceError> {
         let now_ms = self.hlc.passed_ms();
         let vnode = self.vnodes.get_mut(&id);
         let removed = vnode.map_or(Ok(0), |vnode| {
@@ -235,7 +263,7 @@ impl Replica {
             self.housekeeping.is_expiring = true;
             batch.touched.push(id);
         }
-        Ok(())
+        Ok(self.vnodes.get(&id).map_or(0, Vnode::rows_swept))
     }
 }
 
@@ -262,11 +290,11 @@ impl Cleaned {
 }
 
 /// Does the housekeeping of one vnode, except for expired versions. New events get the stamp `hlc`;
-/// records are removed that had expired at `passed_ms`.
+/// `passed_ms` has passed by every wall clock.
 fn clean(
     vnode: &mut Vnode,
     hlc: Hlc,
-    passed_ms: u64,
+    (now, passed_ms): (Time, u64),
     limits: &Limits,
     stage: &mut Stage<'_>,
 ) -> Result<Cleaned, SourceError> {
@@ -287,8 +315,9 @@ fn clean(
     made.extend(vnode.remove_expired_watched(hlc, passed_ms, stage)?);
     made.extend(vnode.expire_journals(hlc, passed_ms, stage)?);
     let (mut expired, mut swept) = (0, 0);
-    if vnode.may_sweep_records(passed_ms, limits) {
-        expired = vnode.sweep_records(passed_ms, limits, stage)?;
+    vnode.age_records(now, limits);
+    if vnode.next_record_sweep(limits).is_some_and(|at| at <= now) {
+        expired = vnode.sweep_records(now, limits, stage)?;
         swept = RECORDS_PER_SWEEP;
     }
     let is_marked = vnode.update_catch_up_mark(stage);
@@ -318,6 +347,8 @@ const BUSY_ROUND: Duration = Duration::from_millis(20);
 const NEXT_STEP: Duration = Duration::from_millis(2);
 /// Entries after which a step ends, with the current vnode: about half a millisecond.
 const STEP_ENTRIES: usize = 64;
+/// To begin the sweep of a vnode takes about as long as to read so many rows.
+const ROWS_PER_SEEK: usize = 16;
 
 #[cfg(test)]
 mod tests {

@@ -4,6 +4,7 @@
 //! ```text
 //!   record          what is known of one operation, and the dots under which it was applied
 //!   records         the records of a vnode, from which a retry is recognised
+//!     ages          when they expire
 //!     newest        operations that certainly have none
 //!   duplicates      operations that two coordinators applied, each unaware of the other
 //!     increments    count once: the others are cancelled
@@ -12,6 +13,7 @@
 //!   window          how long an operation may be retried
 //! ```
 
+mod ages;
 mod aliases;
 mod duplicates;
 mod increments;

@@ -7,10 +7,10 @@
 //! A write that finds nothing to change leaves no record, and its id stays unused. Sent again, it
 //! is carried out if there is something to change by then.
 //!
-//! A record is kept for two retry windows, counted from the coordinator's stamp, and then until a
-//! pass over the records finds it. It is kept longer while an increment of the operation still
-//! counts twice, and while one that this node made in a bounded counter may have a copy that is not
-//! known here. A retry after that is not recognised.
+//! A record is kept for two retry windows, counted from when this vnode learnt of it or started,
+//! and then until a pass over the records finds it. It is kept longer while an increment of the
+//! operation still counts twice, and while one that this node made in a bounded counter may have a
+//! copy that is not known here. A retry after that is not recognised.
 
 use std::borrow::Cow;
 use std::ops::ControlFlow;
@@ -21,14 +21,17 @@ use crate::keys::{
 };
 use crate::messages::KeyedRecord;
 use crate::mutants::mutant;
+use crate::retries::ages::Ages;
 use crate::retries::duplicates::Duplicates;
 #[cfg(feature = "mutants")]
 use crate::retries::late_records::LateRecords;
 use crate::retries::newest::Newest;
 use crate::retries::{Record, RetryWindow};
 use crate::storage::{Source, SourceError, Stage, Table};
-use crdt::OpId;
+use crate::time::Time;
 use crdt::codec::{DecodeError, Decoder};
+use crdt::dots::DotSet;
+use crdt::{Dot, OpId};
 use ring::VnodeId;
 
 /// The records of a vnode's operations. The store holds them; this is what a vnode remembers.
@@ -48,9 +51,22 @@ pub(crate) struct Records {
     /// Where the pass over the records continues; empty when none is under way.
     sweep_from: Vec<u8>,
     /// When the last pass ended.
-    swept_ms: u64,
+    swept: Option<Time>,
+    ages: Ages,
+    /// What the last pass has found, and what the one under way has found so far.
+    found: Findings,
+    finding: Findings,
     #[cfg(feature = "mutants")]
     pub(super) late: LateRecords,
+}
+
+/// What a pass learns about the records, beside which have expired.
+#[derive(Debug, Default)]
+struct Findings {
+    /// The dots of records that have come without their events. They have to age too.
+    strays: DotSet,
+    /// The least term in which a strong write that may still be retried was proposed.
+    least_term: u32,
 }
 
 /// An operation and its record.
@@ -73,7 +89,10 @@ impl Records {
             newest: Newest::default(),
             next_newest: Newest::default(),
             sweep_from: Vec::new(),
-            swept_ms: 0,
+            swept: None,
+            ages: Ages::default(),
+            found: Findings::default(),
+            finding: Findings::default(),
             #[cfg(feature = "mutants")]
             late: LateRecords::default(),
         };
@@ -257,6 +276,8 @@ impl Records {
     fn stage(&mut self, id: OpId, record: &Record, stage: &mut Stage<'_>) {
         self.newest.note(id);
         self.next_newest.note(id);
+        self.found.note_terms(record);
+        self.finding.note_terms(record);
         mutant!(RecordOutsideBatch => return self.late.put(id, record));
         stage.put(Table::Records, record_key(self.vnode, id), record.encode());
     }
@@ -270,19 +291,30 @@ impl Records {
         has_duplicates
     }
 
-    /// Is it time to look for expired records?
-    pub(crate) fn is_sweep_due(&self, now_ms: u64, window: RetryWindow) -> bool {
-        self.next_sweep_ms(window).is_some_and(|at| at <= now_ms)
+    /// Notes which events the vnode has now.
+    pub(crate) fn age(&mut self, seen: &DotSet, now: Time, window: RetryWindow) {
+        let mut dots = Cow::Borrowed(seen);
+        if !self.found.strays.is_empty() {
+            dots.to_mut().join(&self.found.strays);
+        }
+        self.ages.note(&dots, now, window.record_life());
     }
 
-    /// Returns when to look for them next; `None` without records.
-    pub(crate) fn next_sweep_ms(&self, window: RetryWindow) -> Option<u64> {
-        let next_pass_ms = self.swept_ms.saturating_add(window.sweep_pause_ms());
-        (self.count > 0).then_some(if self.sweep_from.is_empty() {
-            next_pass_ms
-        } else {
-            0
-        })
+    /// Is this event so old that its operation cannot be retried any more?
+    pub(crate) fn is_old(&self, dot: Dot, now: Time, window: RetryWindow) -> bool {
+        self.ages.is_old(dot, now, window.record_life())
+    }
+
+    /// Returns a term before which no strong write was proposed that may still be retried.
+    pub(crate) fn least_term(&self) -> u32 {
+        self.found.least_term
+    }
+
+    /// Returns when to look for expired records next; `None` without records.
+    pub(crate) fn next_sweep(&self, window: RetryWindow) -> Option<Time> {
+        let last = self.swept.filter(|_| self.sweep_from.is_empty());
+        let next = last.map(|at| at.after(window.sweep_pause()));
+        (self.count > 0).then(|| next.unwrap_or_default())
     }
 
     /// Is no pass under way, and no duplicate left to cancel?
@@ -291,15 +323,20 @@ impl Records {
     }
 
     /// Looks at the next [`RECORDS_PER_SWEEP`] records, and returns those that have expired and of
-    /// which nothing counts twice. `now_ms` is a time that has passed on every node.
+    /// which nothing counts twice.
     pub(crate) fn next_expired(
         &mut self,
-        now_ms: u64,
+        seen: &DotSet,
+        now: Time,
         window: RetryWindow,
         stage: &Stage<'_>,
     ) -> Result<Vec<Recorded>, SourceError> {
         if self.sweep_from.is_empty() {
             (self.next_newest, self.passed) = (Newest::default(), 0);
+            self.finding = Findings {
+                strays: DotSet::default(),
+                least_term: u32::MAX,
+            };
         }
         let first = vnode_prefix(self.vnode).to_vec();
         let (from, to) = (first.max(self.sweep_from.clone()), vnode_end(self.vnode));
@@ -308,14 +345,21 @@ impl Records {
         for (key, value) in step.entries.iter() {
             let (id, record) = decode(key, value)?;
             self.next_newest.note(id);
-            if window.has_record_expired(record.hlc, now_ms) && !self.duplicates.is_open(id) {
+            let firsts = || record.applied.spans().map(|(first, _)| first);
+            if !firsts().any(|dot| seen.contains(dot)) {
+                firsts().for_each(|dot| self.finding.strays.insert(dot));
+            }
+            if !firsts().any(|dot| self.is_old(dot, now, window)) {
+                self.finding.note_terms(&record);
+            } else if !self.duplicates.is_open(id) {
                 expired.push((id, record));
             }
         }
         self.passed += step.entries.len() as u64;
         if step.next.is_none() {
             self.count = self.passed;
-            self.swept_ms = now_ms;
+            self.swept = Some(now);
+            self.found = std::mem::take(&mut self.finding);
             self.newest = std::mem::take(&mut self.next_newest);
         }
         self.sweep_from = step.next.unwrap_or_default();
@@ -335,6 +379,13 @@ impl Records {
             }
         }
         self.duplicates.remove(&gone);
+    }
+}
+
+impl Findings {
+    fn note_terms(&mut self, record: &Record) {
+        let terms = record.decisions.iter().map(|it| it.ballot.term());
+        self.least_term = terms.fold(self.least_term, u32::min);
     }
 }
 

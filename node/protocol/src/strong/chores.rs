@@ -21,12 +21,13 @@ use crate::keys::{KeyPrefix, RowKey, successor};
 use crate::marks::vacant;
 use crate::messages::{PeerReply, StrongCall, StrongCommand, StrongReply};
 use crate::mutants::mutant;
-use crate::proposals::{Content, Top, Voting};
+use crate::proposals::{Content, Voting};
 use crate::replication::Errand;
 use crate::storage::{SourceError, Table};
 use crate::time::Time;
+use crate::vnode::Vnode;
 use crdt::dots::DotSet;
-use crdt::{Hlc, OpId};
+use crdt::{Dot, OpId};
 use ring::NodeId;
 use wire::{Durability, StrongAction};
 
@@ -239,27 +240,16 @@ impl Owner<'_, '_> {
         for mark in &marks {
             let row = self.row_of_mark(mark)?;
             let top = self.read(|vnode, stage| vnode.top(&row, stage))?;
-            match top.map(
-                |Top {
-                     dot,
-                     stamp,
-                     proposal,
-                 }| {
-                    (
-                        dot,
-                        self.has_outlived_retries(stamp),
-                        proposal.ballot,
-                        proposal.content,
-                    )
-                },
-            ) {
+            match top.map(|it| (it.dot, it.proposal.ballot, it.proposal.content)) {
                 None | Some((.., Content::Value(_))) => {
                     self.batch.stage.delete(Table::Meta, mark.clone());
                 }
                 // One that was never chosen may have come without a vote.
                 Some((.., Content::Lease(_))) => self.observe_lease(&row)?,
-                Some((dot, true, ballot, Content::None))
-                    if settled.dots.contains(dot) && ballot.term() <= settled.term =>
+                Some((dot, ballot, Content::None))
+                    if self.has_outlived_retries(dot)
+                        && settled.dots.contains(dot)
+                        && ballot.term() <= settled.term =>
                 {
                     self.remove(&row)?;
                 }
@@ -272,10 +262,10 @@ impl Owner<'_, '_> {
     }
 
     /// Can no write be retried that this proposal has in its lineage?
-    fn has_outlived_retries(&self, stamp: Hlc) -> bool {
+    fn has_outlived_retries(&self, dot: Dot) -> bool {
         mutant!(PurgedEarly => return true);
-        let age_ms = self.hlc.passed_ms().saturating_sub(stamp.milliseconds());
-        age_ms > self.config.limits.retry_window.record_life_ms()
+        let is_old = |it: &Vnode| it.has_outlived_retries(dot, self.now(), &self.config.limits);
+        self.vnode().is_ok_and(is_old)
     }
 
     pub(super) fn row_of_mark(&mut self, mark: &[u8]) -> Result<RowKey, Halt> {

@@ -13,6 +13,7 @@ use crate::messages::{Refusal, StrongCommand, StrongError};
 use crate::mutants::mutant;
 use crate::proposals::{Ballot, Contender, Content, Decision, MAX_CONTENDERS, Proposal, Queue};
 use crate::retries::Record;
+use crate::vnode::Vnode;
 use crdt::OpId;
 use wire::{LeaseAction, Precondition, StrongAction, StrongResponse};
 
@@ -69,20 +70,7 @@ impl Owner<'_, '_> {
                 let record = self.read(|vnode, stage| vnode.record(command.operation, stage))?;
                 self.write(command, record, write, &mut draft)
             }
-            StrongAction::Lease(action) => {
-                let (seen_at, now) = (self.time_of_sighting(), self.now());
-                let leases = &mut self.state.leases;
-                leases.observe(&row, &draft.proposal.content, seen_at);
-                let joins = matches!(action, LeaseAction::Acquire { .. });
-                match joins && !leases.has_room_for(&row) {
-                    true => Err(StrongError::Refused(Refusal::Overloaded)),
-                    false => draft.change_lease(
-                        action,
-                        job.command.operation,
-                        &leases.expired(&row, now),
-                    ),
-                }
-            }
+            StrongAction::Lease(action) => self.lease(&job.command, action, &mut draft),
         };
         let answer =
             match answer.and_then(|answer| self.extend_lineage(&mut draft).map(|()| answer)) {
@@ -142,13 +130,30 @@ impl Owner<'_, '_> {
             .ok_or(StrongError::DiskFull)
     }
 
+    /// Decides a command about a lease, whose contenders may have expired.
+    fn lease(
+        &mut self,
+        command: &StrongCommand,
+        action: &LeaseAction,
+        draft: &mut Draft,
+    ) -> Result<StrongResponse, StrongError> {
+        let (row, seen_at, now) = (command.row(), self.time_of_sighting(), self.now());
+        let leases = &mut self.state.leases;
+        leases.observe(&row, &draft.proposal.content, seen_at);
+        if matches!(action, LeaseAction::Acquire { .. }) && !leases.has_room_for(&row) {
+            return Err(StrongError::Refused(Refusal::Overloaded));
+        }
+        draft.change_lease(action, command.operation, &leases.expired(&row, now))
+    }
+
     /// Makes a recorded write an ancestor of all later proposals of its key.
     fn extend_lineage(&self, draft: &mut Draft) -> Result<(), StrongError> {
         let life_ms = self.config.limits.retry_window.record_life_ms();
         let Proposal {
             ballot, lineage, ..
         } = &mut draft.proposal;
-        lineage.forget_before(self.hlc.passed_ms().saturating_sub(life_ms));
+        let retried = self.vnode().map_or(0, Vnode::least_retried_term);
+        lineage.forget_before(retried, self.hlc.passed_ms().saturating_sub(life_ms));
         let fits = draft.decision.is_none() || lineage.push(*ballot, self.batch.now.wall_ms);
         fits.then_some(())
             .ok_or(StrongError::Refused(Refusal::Overloaded))

@@ -82,7 +82,7 @@ impl Leases {
         };
         let sighting = |contender: &Contender| {
             let seen = before.sightings.iter().find(|it| it.is_of(contender));
-            seen.copied().unwrap_or(Sighting {
+            seen.copied().unwrap_or_else(|| Sighting {
                 id: contender.id,
                 renewal: contender.renewal,
                 ttl: Duration::from_millis(contender.ttl_ms.into()),

@@ -53,6 +53,9 @@ impl Vnode {
             self.rows.expiry.expect(key, row);
         } else if let Some(bucket) = key.subscribed_bucket() {
             mutant!(SubscriptionNotSpread => if !wrong::is_by(row, self.actor) { return });
+            if self.journals.get(bucket).is_none() {
+                self.rows.expiry.search_watched();
+            }
             self.journals
                 .handle_subscriptions(bucket, row, &self.clock, stage);
         }

@@ -12,12 +12,13 @@
 //! whole sweep found nothing that expires is left alone until such a version is written.
 //!
 //! Watchers learn only of events. So in a bucket with a journal, an event removes what has expired.
-//! The vnode remembers the rows that expire next, and the sweep finds the others.
+//! The vnode remembers the rows that expire next, and the sweep finds the others. While it may
+//! find any, it goes through as many vnodes at a time as its bound allows.
 
 use std::collections::BTreeSet;
 
 use crate::journal::Journals;
-use crate::keys::{Bounds, RowKey};
+use crate::keys::{ALL_BUCKETS, Bounds, RowKey};
 use crate::messages::Change;
 use crate::mutants::mutant;
 use crate::storage::{SourceError, Stage, Table, decode_row};
@@ -35,6 +36,10 @@ pub(super) struct ExpirySweep {
     is_needed: bool,
     /// The rows of watched buckets that expire next, each with its time. Some were renewed since.
     watched: BTreeSet<(u64, RowKey)>,
+    /// So many more sweeps have to end before `watched` is known to have all such rows.
+    sweeps_wanted: u8,
+    /// How many rows the last step has read.
+    rows_read: usize,
 }
 
 impl Default for ExpirySweep {
@@ -45,6 +50,8 @@ impl Default for ExpirySweep {
             has_found: false,
             is_needed: true,
             watched: BTreeSet::new(),
+            sweeps_wanted: 1,
+            rows_read: 0,
         }
     }
 }
@@ -68,8 +75,15 @@ impl ExpirySweep {
         self.watched.insert((at_ms, key.clone()));
         if self.watched.len() > MAX_WATCHED {
             self.watched.pop_last();
+            self.search_watched();
         }
         Some(at_ms)
+    }
+
+    /// Notes that rows of watched buckets may expire which are not remembered. The sweep that is
+    /// under way may have passed them.
+    pub(super) fn search_watched(&mut self) {
+        self.sweeps_wanted = 2;
     }
 
     /// Has every row looked at again, also those that this sweep has passed.
@@ -89,7 +103,7 @@ impl ExpirySweep {
     ) -> Result<usize, SourceError> {
         let from = self.next.clone().max(start);
         let step = stage.step(Table::Data, &from, &end, rows)?;
-        self.next = Vec::new();
+        (self.next, self.rows_read) = (Vec::new(), step.entries.len());
         let before_ms = now_ms.saturating_sub(GRACE_MS);
         let mut changed = 0;
         for (key, stored) in step.entries.iter() {
@@ -120,6 +134,7 @@ impl ExpirySweep {
             self.next = next;
         } else {
             self.is_needed = std::mem::take(&mut self.has_found);
+            self.sweeps_wanted = self.sweeps_wanted.saturating_sub(1);
         }
         Ok(changed)
     }
@@ -130,6 +145,17 @@ impl Vnode {
     #[must_use]
     pub fn may_expire(&self) -> bool {
         self.rows.expiry.is_needed
+    }
+
+    /// May a watcher wait for an expiry that only the sweep can find?
+    pub(crate) fn may_expire_unnoticed(&self) -> bool {
+        let is_watched = self.journals.iter().any(|it| it.bucket() != ALL_BUCKETS);
+        self.may_expire() && self.rows.expiry.sweeps_wanted > 0 && is_watched
+    }
+
+    /// Returns how many rows the last step of the sweep has read.
+    pub(crate) fn rows_swept(&self) -> usize {
+        self.rows.expiry.rows_read
     }
 
     /// Removes expired versions from the next rows. `now_ms` is a time that has passed by every

@@ -10,10 +10,11 @@ use crate::messages::{Change, KeyedRecord};
 use crate::mutants::mutant;
 use crate::retries::{Cancellation, Increment, Record, RowChange, duplicate_increments};
 use crate::storage::{SourceError, Stage};
+use crate::time::Time;
 use crate::vnode::write::share_of;
 use crate::vnode::{Limits, Vnode};
 use crdt::kinds::{Leaf, counter};
-use crdt::{Hlc, OpId, Row};
+use crdt::{Dot, Hlc, OpId, Row};
 
 impl Vnode {
     /// How many operation records the vnode has.
@@ -183,35 +184,49 @@ impl Vnode {
             .map(Some)
     }
 
-    /// Is it time to look for expired records?
-    #[must_use]
-    pub fn may_sweep_records(&self, now_ms: u64, limits: &Limits) -> bool {
-        self.records.is_sweep_due(now_ms, limits.retry_window)
+    /// Notes that the vnode has its events at this time. Their records age from then on.
+    pub fn age_records(&mut self, now: Time, limits: &Limits) {
+        (self.records).age(self.clock.dots(), now, limits.retry_window);
     }
 
-    /// Returns when that is the case next, or something of a watched bucket is due, in milliseconds
-    /// since the Unix epoch.
-    pub(crate) fn next_sweep_ms(&self, limits: &Limits) -> Option<u64> {
+    /// Is this event so old that its operation cannot be retried any more?
+    pub(crate) fn has_outlived_retries(&self, dot: Dot, now: Time, limits: &Limits) -> bool {
+        self.records.is_old(dot, now, limits.retry_window)
+    }
+
+    /// Returns a term before which no strong write was proposed that may still be retried.
+    pub(crate) fn least_retried_term(&self) -> u32 {
+        self.records.least_term()
+    }
+
+    /// Returns when to look for expired records next; `None` without records.
+    pub(crate) fn next_record_sweep(&self, limits: &Limits) -> Option<Time> {
+        self.records.next_sweep(limits.retry_window)
+    }
+
+    /// Returns when something of a watched bucket is due next, in milliseconds since the Unix epoch.
+    pub(crate) fn next_sweep_ms(&self) -> Option<u64> {
         let journals = self.journals.iter().map(Journal::next_due_ms);
-        let records = self.records.next_sweep_ms(limits.retry_window);
-        journals.chain(records).chain(self.next_expiry_ms()).min()
+        journals.chain(self.next_expiry_ms()).min()
     }
 
     /// Looks at the next records and removes those that have expired. A record stays while an owner
     /// may lack one of its events: that owner may hold the same operation under other dots, and
     /// count it twice. It goes all the same beyond half of the limit for records, and after a cut.
-    /// `now_ms` is a time that has passed on every node. Returns how many it removed.
+    /// Returns how many it removed.
     ///
     /// # Errors
     /// When the store cannot be read.
     pub fn sweep_records(
         &mut self,
-        now_ms: u64,
+        now: Time,
         limits: &Limits,
         stage: &mut Stage<'_>,
     ) -> Result<usize, SourceError> {
         let window = limits.retry_window;
-        let mut expired = self.records.next_expired(now_ms, window, stage)?;
+        let mut expired = self
+            .records
+            .next_expired(self.clock.dots(), now, window, stage)?;
         let clocks = self.clocks();
         let has_room = self.records.count() < limits.records / 2;
         expired.retain(|(_, record)| {

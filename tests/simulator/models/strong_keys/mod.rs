@@ -47,6 +47,12 @@ fn a_waiter_that_gave_up_does_not_come_back() {
 }
 
 #[test]
+fn a_wrong_clock_neither_ends_a_record_early_nor_keeps_it() {
+    assert_eq!(Player::play(&trace("jump")), Ok(()));
+    assert_eq!(Player::play(&trace("future")), Ok(()));
+}
+
+#[test]
 fn deleted_keys_and_abandoned_leases_leave_nothing_behind() {
     assert_eq!(Player::play(&trace("purge")), Ok(()));
 }

@@ -92,6 +92,10 @@ impl Player {
             ["wipe", at] => cluster.replace_disk(node(at)),
             ["stall", at] => cluster.stall_disk(node(at)),
             ["older", at] => cluster.add_uptime(node(at), Duration::from_secs(600)),
+            ["clock", at, minutes] => {
+                let ahead_ms = minutes.parse::<i64>().expect("a number") * 60_000;
+                nodes(at).for_each(|at| cluster.set_clock(at, ahead_ms));
+            }
             ["backup", at] => self.backup = Image::of(cluster.engine(node(at))).ok(),
             ["restore", at] => cluster.restore(node(at), self.backup.as_ref().expect("a backup")),
             ["pull", at, from] => cluster.pull_strong(node(at), node(from), KEY),

@@ -147,10 +147,12 @@ impl VnodeOnDisk {
         swept.expect("the disk has no errors")
     }
 
-    /// Removes some of the operation records whose retry window has passed. Returns their number.
-    pub fn sweep_records(&mut self, now_ms: u64) -> usize {
+    /// Removes some of the operation records, `after` the first call. Returns their number.
+    pub fn sweep_records(&mut self, after: Duration) -> usize {
         let limits = Limits::default();
-        let swept = self.commit(|vnode, stage| vnode.sweep_records(now_ms, &limits, stage));
+        self.vnode.age_records(Time::default(), &limits);
+        let swept =
+            self.commit(|vnode, stage| vnode.sweep_records(Time::at(after), &limits, stage));
         swept.expect("the disk has no errors")
     }
 

@@ -18,7 +18,6 @@ use std::ops::RangeInclusive;
 use super::Observation;
 use crate::sim::Feature;
 use crate::sim::ledger::{Ledger, LedgerEntry};
-use crate::sim::open_faults::OpenFault;
 use crdt::kinds::Leaf;
 use crdt::kinds::counter::{self, Share};
 use crdt::kinds::map::Path;
@@ -106,8 +105,7 @@ impl Counter<'_> {
             rest -= digit * weight;
             let times = digit * i128::from(amount.signum());
             let expected = self.expected(index, clock, ledger);
-            let is_known = times > 1 && OpenFault::AgedByWallClocks.is_possible(&ledger.plan);
-            if !expected.contains(&times) && !is_known {
+            if !expected.contains(&times) {
                 let id = operation.id;
                 let dots = self.events(ledger).filter(|e| e.operation == Some(index));
                 let dots: Vec<String> = dots.map(|entry| entry.event.dot.to_string()).collect();

@@ -2,7 +2,6 @@
 
 use super::features::Feature;
 use super::node::wall_ms;
-use super::open_faults::OpenFault;
 use super::queue::{Instant, MS, SECOND};
 use super::simulation::{RunPhase, Simulation};
 use super::trace::Trace;
@@ -158,8 +157,7 @@ impl Simulation {
                 }
             }
         }
-        let may_stay = OpenFault::AgedByWallClocks.may_show(self);
-        if self.plan.has(Feature::ShortRetryWindow) && !may_stay {
+        if self.plan.has(Feature::ShortRetryWindow) {
             resting.iter().try_for_each(no_tombstones)?;
         }
         for resting in &resting {

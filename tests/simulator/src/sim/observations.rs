@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::clients::Attempt;
-use super::open_faults::OpenFault;
 use super::simulation::Simulation;
 use crate::invariants::{AnsweredRead, Committed, Observation, ReadQuorum, quorum_reads};
 use protocol::coordinator::ReadDone;
@@ -31,10 +30,6 @@ impl Simulation {
             };
             if let Some(attempt) = self.attempts.get(ticket) {
                 let is_known = known.contains(ticket);
-                if is_known && !written.repeated && OpenFault::AgedByWallClocks.may_show(self) {
-                    // A write that counts twice spoils every later check.
-                    self.ledger.plan.focus = Some("nothing");
-                }
                 let entered = Observation::WriteHandled {
                     node,
                     operation: attempt.operation,

@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::features::Feature;
 use super::ledger::Crash;
-use super::open_faults::OpenFault;
 use super::probes::{NEW_BUCKET, Probe, Wish};
 use super::queue::SECOND;
 use super::regions::{region_of, zone_of};
@@ -132,8 +131,7 @@ impl Simulation {
                 .filter(|&&owner| self.counts_for(probe, owner));
             counting.count() >= majority(owners.len().max(vnode.n.into()))
         });
-        let is_excused = is_strong && OpenFault::VotesWaitForTransfers.may_show(self);
-        is_owner && self.counts_for(probe, node) && has_quorums && !is_excused
+        is_owner && self.counts_for(probe, node) && has_quorums
     }
 
     /// Returns whether an owner takes part in a probe.
@@ -255,7 +253,7 @@ impl Simulation {
         let has_bucket = probes
             .clone()
             .all(|it| self.generation_at(it.node, it.bucket).is_some());
-        if regions.is_empty() || !has_bucket || (is_strong && self.are_strong_keys_excused()) {
+        if regions.is_empty() || !has_bucket {
             return;
         }
         let succeeds = regions.into_iter().all(|region| {

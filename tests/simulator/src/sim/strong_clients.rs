@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 
 use super::features::Feature;
-use super::open_faults::OpenFault;
 use super::queue::{Instant, MS, SECOND};
 use super::requests::{Caller, milliseconds};
 use super::simulation::Simulation;
@@ -164,9 +163,7 @@ impl Simulation {
 
     fn keep_or_give_up(&mut self, task: Task) -> Option<Task> {
         let age_ms = (self.queue.now() - task.began) / MS;
-        let may_be_forgotten = task.may_be_applied && OpenFault::AgedByWallClocks.may_show(self);
-        let is_late = self.retry_window().has_passed(age_ms) || may_be_forgotten;
-        let is_late = is_late && !task.action.is_read();
+        let is_late = self.retry_window().has_passed(age_ms) && !task.action.is_read();
         let is_dropped = self.ledger.dropped.contains(&task.generation);
         if !task.may_be_applied && self.has_faults() && self.chance(0.1) {
             self.coverage.count("a strong operation was not applied");

@@ -196,10 +196,7 @@ fn a_record_is_kept_while_an_increment_counts_twice() {
         owner.write(1, &Context::default(), increment).unwrap();
     }
     pull_all(&mut owners);
-    let long_after = 100 * 60 * 1_000;
-    let sweep = |owner: &mut Owner| {
-        owner.commit(|vnode, stage, limits| vnode.sweep_records(long_after, limits, stage).unwrap())
-    };
+    let sweep = |owner: &mut Owner| owner.sweep_records_after(100);
     assert_eq!(sweep(&mut owners[0]), 0);
     exchange_clocks(&mut owners);
     assert_eq!(owners[0].cancel_duplicates().len(), 1);

@@ -242,13 +242,11 @@ fn a_duplicate_in_a_removed_share_needs_no_cancellation_and_keeps_no_record() {
     pull_all(&mut owners);
     reset(&mut owners[2], 2).unwrap();
     assert_eq!(rest(&mut owners), 2);
-    let long_after = 100 * 60 * 1_000;
     for owner in &mut owners {
         assert_eq!(owner.stored(Table::Data), 0);
         assert!(owner.cancel_duplicates().is_empty());
-        let sweep =
-            owner.commit(|vnode, stage, limits| vnode.sweep_records(long_after, limits, stage));
-        assert_eq!((sweep, owner.vnode.records()), (Ok(2), 0));
+        let sweep = owner.sweep_records_after(100);
+        assert_eq!((sweep, owner.vnode.records()), (2, 0));
     }
 }
 

@@ -49,8 +49,7 @@ fn pull_one(owners: &mut [Owner; 3], (asking, from): (usize, usize), change: &Ch
 /// Long after the retry window: cancels what counts twice, and then removes all expired records.
 fn sweep(owner: &mut Owner) {
     owner.cancel_duplicates();
-    let long_after = 60 * 60 * 1_000;
-    owner.commit(|vnode, stage, limits| vnode.sweep_records(long_after, limits, stage).unwrap());
+    owner.sweep_records_after(60);
 }
 
 fn all_available(owners: &mut [Owner; 3]) -> u64 {

@@ -184,6 +184,15 @@ impl Owner {
         self.commit(|vnode, stage, limits| vnode.cancel_duplicates(at, limits, stage).unwrap())
     }
 
+    /// Looks for expired records when all are so old. Returns how many it has removed.
+    fn sweep_records_after(&mut self, minutes: u64) -> usize {
+        let now = Time::at(std::time::Duration::from_secs(60 * minutes));
+        self.commit(|vnode, stage, limits| {
+            vnode.age_records(Time::default(), limits);
+            vnode.sweep_records(now, limits, stage).unwrap()
+        })
+    }
+
     /// Pulls everything that `from` has and this vnode lacks.
     fn pull(&mut self, from: &Self) {
         let want = from.vnode.clock().missing_from(self.vnode.clock());

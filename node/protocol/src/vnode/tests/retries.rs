@@ -266,9 +266,8 @@ fn an_operation_is_recognised_after_hours_if_an_owner_was_away_with_a_copy() {
     // The second coordinator fails before anybody hears of its copy.
     let (first, others) = owners.split_at_mut(1);
     others[1].pull(&first[0]);
-    let hours = 10 * 3_600 * 1_000;
     for owner in &mut owners {
-        owner.commit(|vnode, stage, limits| vnode.sweep_records(hours, limits, stage).unwrap());
+        owner.sweep_records_after(600);
     }
     for _ in 0..3 {
         pull_all(&mut owners);
@@ -287,7 +286,7 @@ fn an_operation_is_recognised_after_a_pass_that_keeps_its_record() {
     for op in [1, 3, 2] {
         owner.write(op, &none, put("value")).unwrap();
     }
-    owner.commit(|vnode, stage, limits| vnode.sweep_records(1, limits, stage).unwrap());
+    owner.sweep_records_after(0);
     for op in 1..=3 {
         assert!(owner.write(op, &none, put("value")).unwrap().repeated);
     }

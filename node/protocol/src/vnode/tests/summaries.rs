@@ -68,7 +68,7 @@ fn retries_are_recognised_after_it_and_the_first_pass_counts_the_records() {
     increment(&mut owner, 1_005..1_006);
     assert_eq!((owner.counter(), owner.vnode.records()), (1_010, 1_000));
     for op in [0, 2_000] {
-        owner.commit(|vnode, stage, limits| vnode.sweep_records(0, limits, stage).unwrap());
+        owner.sweep_records_after(0);
         increment(&mut owner, op..op + 1);
     }
     assert_eq!(owner.vnode.records(), 1_012);
