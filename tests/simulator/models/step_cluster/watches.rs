@@ -355,6 +355,28 @@ fn an_expiry_arrives_within_seconds_also_after_a_restart() {
 }
 
 #[test]
+fn the_event_log_does_not_continue_a_cursor_whose_subscription_has_ended() {
+    let (mut cluster, [a, _, c], mut watcher) = watched(Watcher {
+        keep_ms: 1_000,
+        ..Watcher::new()
+    });
+    cluster.cut(c);
+    let expiring = Command {
+        ttl_ms: Some(200_000),
+        ..put(1)
+    };
+    cluster.write_at(a, expiring, false).unwrap();
+    assert_eq!(watcher.follow(&mut cluster, a), Ok(1));
+    cluster.advance(150);
+    cluster
+        .nodes::<3>()
+        .into_iter()
+        .for_each(|it| cluster.restart(it));
+    cluster.advance(150);
+    assert_ne!(watcher.follow(&mut cluster, a), Ok(1));
+}
+
+#[test]
 fn a_waiting_poll_is_woken_only_by_its_keys_and_keeps_no_vnode_awake() {
     let (mut cluster, [a, ..], mut watcher) = watched(Watcher::new());
     let key = cluster.prefix("k");

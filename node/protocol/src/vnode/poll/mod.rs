@@ -3,7 +3,8 @@
 
 mod page;
 
-use crate::journal::Journal;
+use crate::event::Event;
+use crate::keys::ALL_BUCKETS;
 use crate::messages::{
     ChangePage, ChangedRow, ChangedRows, Poll, PollAnswer, Position, Shape, Start,
 };
@@ -12,6 +13,7 @@ use crate::storage::{SourceError, Stage};
 use crate::vnode::{Limits, Vnode};
 use crdt::dots::DotSet;
 use page::PageReader;
+use ring::BucketId;
 
 impl Vnode {
     /// Returns the next page for a watcher, or why this vnode has none.
@@ -34,11 +36,11 @@ impl Vnode {
             position.scan = page.scan(rows)?;
             mutant!(ClockAfterSnapshot => position.unseen = DotSet::default());
         } else if !position.unseen.is_empty() {
-            let journal = self.journals.get(poll.scope.bucket);
-            let changed = match self.changed_rows(journal, &position.unseen, limits, stage)? {
-                Ok(changed) => changed,
-                Err(answer) => return Ok(answer),
-            };
+            let changed =
+                match self.changed_rows(poll.scope.bucket, &position.unseen, limits, stage)? {
+                    Ok(changed) => changed,
+                    Err(answer) => return Ok(answer),
+                };
             let (sent, scan) = page.add_changes(&changed)?;
             (position.unseen, position.scan) = (position.unseen.difference(&sent), scan);
         }
@@ -97,30 +99,37 @@ impl Vnode {
     }
 
     /// Returns the rows of the first of these events. The event log stands in for the journal where
-    /// that has begun too late.
+    /// that has begun too late, unless a subscription has ended in between.
     fn changed_rows(
         &self,
-        journal: Option<&Journal>,
+        bucket: BucketId,
         events: &DotSet,
         limits: &Limits,
         stage: &Stage<'_>,
     ) -> Result<Result<ChangedRows, PollAnswer>, SourceError> {
-        let limit = 2 * limits.rows_per_page;
+        let (journal, limit) = (self.journals.get(bucket), 2 * limits.rows_per_page);
         let unknown =
             journal.map_or_else(|| events.clone(), |it| events.intersection(it.unknown()));
         if let Some(journal) = journal.filter(|_| unknown.is_empty()) {
             return journal.read(events.clone(), limit, stage).map(Ok);
         }
+        let lacking = |dots: &DotSet| match journal.is_some_and(|it| it.wanted().covers(dots)) {
+            true => PollAnswer::Behind,
+            false => PollAnswer::Gap,
+        };
         let trimmed = unknown.intersection(self.log.unlogged().dots());
         if !trimmed.is_empty() {
-            let may_come = journal.is_some_and(|it| it.wanted().covers(&trimmed));
-            return Ok(Err(if may_come {
-                PollAnswer::Behind
-            } else {
-                PollAnswer::Gap
-            }));
+            return Ok(Err(lacking(&trimmed)));
         }
         let logged = self.log.search(&unknown, &self.clock, limit, stage)?.events;
+        // Without a subscription, versions expire without events. Backups do not need those.
+        let is_watch =
+            |event: &&Event| event.row.subscribed_bucket() == Some(bucket) && bucket != ALL_BUCKETS;
+        for event in logged.iter().filter(is_watch) {
+            if !stage.row(&event.row)?.versions().contains_key(&event.dot) {
+                return Ok(Err(lacking(&unknown)));
+            }
+        }
         let events = unknown.up_to(logged.last().map(|event| event.dot));
         let entries = logged.into_iter().map(|it| ChangedRow {
             dot: it.dot,
