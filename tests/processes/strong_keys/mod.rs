@@ -119,6 +119,23 @@ async fn without_a_majority_the_error_says_whether_a_write_may_take_effect() -> 
 
 /// The history lacks an acknowledged write, so the checker of the chaos test must reject it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn commands_say_beforehand_which_strong_keys_will_wait() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(Options::default()).await?;
+    cluster.node(2).kill()?;
+    wait_for_status(&cluster, 2, "").await?;
+    let created = cluster
+        .run_line("bucket create jobs --kind strong --n 2")
+        .await?;
+    created.expect(0, &["fail until it is back"])?;
+    cluster.node(2).start()?;
+    wait_for_status(&cluster, 0, "").await?;
+    let leave = format!("ring leave {}", cluster.node(0).name());
+    let plan = cluster.run_line(&leave).await?;
+    plan.expect(0, &["can fail until their data is copied"])?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn after_two_lost_disks_keys_wait_until_an_operator_accepts_the_loss() -> anyhow::Result<()> {
     let (mut cluster, client) = start().await?;
     let registers = Registers::new(BUCKET);

@@ -12,9 +12,11 @@ use clap::{Args, Subcommand};
 use super::confirmation::{explain_older_node, report_change};
 use super::exit::{Exit, UsageError};
 use super::output::Output;
+use crate::report::ClusterReport;
+use crate::text::escape;
 use defaults::DefaultOptions;
 pub use kind::BucketKind;
-use ring::ReplicaCount;
+use ring::{NodeId, ReplicaCount};
 pub use show::to_json;
 use starling::{
     AdminRequest, BucketDetails, BucketProperties, BucketSetting, Client, Confirmation, NewBucket,
@@ -107,6 +109,7 @@ impl BucketCommand {
                     .await?;
                 note_kept_defaults(client, &bucket.name, &settings, output).await;
                 note_weaknesses(client, &bucket, output);
+                note_missing_voters(client, &bucket, output).await;
                 show::list(&[bucket], output)
             }
             Self::List => {
@@ -263,6 +266,29 @@ async fn note_kept_defaults(client: &Client, name: &str, wanted: &[BucketSetting
     for setting in wanted.iter().filter(|setting| !is_in_effect(setting)) {
         output.note(format_args!(
             "note: the bucket exists and did not get {setting}; `starling bucket set` changes it"
+        ));
+    }
+}
+
+/// Says so if the first strong bucket with its n waits for nodes. Its owners vote only when all have
+/// met: one that has lost its disk must not pass for a new one.
+async fn note_missing_voters(client: &Client, bucket: &BucketProperties, output: Output) {
+    let is_alike =
+        |it: &&BucketProperties| it.is_strong() && it.n == bucket.n && it.name != bucket.name;
+    if !bucket.is_strong() || client.topology().buckets().any(|it| is_alike(&it)) {
+        return;
+    }
+    let Ok(cluster) = ClusterReport::collect(client).await else {
+        return output
+            .note("note: its keys can be used when all their owners have been up together");
+    };
+    let members = cluster.members().iter();
+    let down = members.filter(|it| !it.reachable && cluster.owns_data(NodeId(it.node)));
+    for member in down {
+        output.note(format_args!(
+            "warning: the strong keys that {} owns fail until it is back, because their owners \
+             vote only after all have met once: start it, or replace it with `starling ring replace`",
+            escape(member.name.as_bytes())
         ));
     }
 }

@@ -104,6 +104,12 @@ impl ClusterReport {
         &self.status.members
     }
 
+    /// Returns whether a node owns partitions in some live layout.
+    pub(crate) fn owns_data(&self, node: NodeId) -> bool {
+        let mut owners = self.ring.layouts().flat_map(|it| it.owning_nodes());
+        owners.any(|it| it == node)
+    }
+
     /// Whether all nodes answer, and no replica lacks a write that another has.
     pub fn is_equal(&self) -> bool {
         let mut members = self

@@ -4,7 +4,7 @@
 use anyhow::{anyhow, bail};
 
 use super::view::RingView;
-use super::{ApplyOption, plan, transfers};
+use super::{ApplyOption, plan, risk, transfers};
 use crate::exit::{Exit, UsageError};
 use crate::output::Output;
 use crate::report::ClusterReport;
@@ -116,6 +116,10 @@ impl<'a> Change<'a> {
                 "{} hands over its data before it is removed: keep it running until then",
                 self.view.name(NodeId(node))
             ));
+        }
+        let (from, to) = (self.view.ring.oldest(), self.view.target(false)?);
+        for warning in risk::of_strong_keys(from, &to, self.view.buckets) {
+            output.note(warning);
         }
         output.note("the ring is changing; `starling ring transfers` shows the progress");
         Ok(Exit::Done)

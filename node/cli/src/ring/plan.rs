@@ -136,15 +136,25 @@ impl Plan<'_> {
                 self.duration_text(),
             ))?;
         }
+        self.print_risks(output)?;
+        output.line(format_args!("next: {}", self.next()))?;
+        Ok(())
+    }
+
+    fn print_risks(&self, output: Output) -> anyhow::Result<()> {
         output.line(self.risk_now())?;
         if let Some(risk) = self.risk_afterwards() {
             output.line(risk)?;
+        }
+        for warning in
+            risk::of_strong_keys(self.view.ring.oldest(), &self.target, self.view.buckets)
+        {
+            output.line(output.styled(Style::Warning, warning))?;
         }
         if !self.harms.is_empty() {
             let refusal = format!("this plan will be refused. {}", self.harms);
             output.line(output.styled(Style::Error, refusal))?;
         }
-        output.line(format_args!("next: {}", self.next()))?;
         Ok(())
     }
 

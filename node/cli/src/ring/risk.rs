@@ -1,8 +1,9 @@
-//! What the failure of a zone would cost, as `ring plan` reports it.
+//! What `ring plan` says about risks: what the failure of a zone would cost, and which keys wait.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::health::BucketGroup;
+use protocol::quorum::majority;
 use ring::change::Loss;
 use ring::{Layout, NodeId, Zone};
 
@@ -31,6 +32,33 @@ pub(super) fn describe(
     } else {
         format!("if one more zone fails {when}, {}", risks.join("; "))
     }
+}
+
+/// Says which strong keys wait on the way from one layout to another. They need a majority of their
+/// new owners too, and those vote only when they have their data.
+pub(super) fn of_strong_keys(from: &Layout, to: &Layout, buckets: &[BucketGroup]) -> Vec<String> {
+    let warning = |group: &BucketGroup| {
+        let spare_votes = to.q_bits().partitions().filter_map(|partition| {
+            let (old, new) = (
+                from.owners(group.n, partition)?,
+                to.owners(group.n, partition)?,
+            );
+            let kept = new.iter().filter(|&node| old.contains(node)).count();
+            (kept < new.len()).then(|| kept.checked_sub(majority(new.len())))
+        });
+        match spare_votes.min()? {
+            None => Some(format!(
+                "warning: strong keys and leases of {group} can fail until their data is copied, \
+                 because half of their owners or more are new"
+            )),
+            Some(0) => Some(format!(
+                "note: while their data is copied, strong keys of {group} need all owners that stay"
+            )),
+            Some(_) => None,
+        }
+    };
+    let strong = buckets.iter().filter(|group| group.is_strong);
+    strong.filter_map(warning).collect()
 }
 
 /// Merges the groups that have the same n, and so the same owners. Without buckets, returns a group

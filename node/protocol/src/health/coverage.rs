@@ -198,9 +198,11 @@ impl Quorums {
         } else {
             Quorum::Read(r)
         };
-        if owners.read().iter().all(counts) && !lacks_owners(r, owners, vnode) {
+        let has_quorum = owners.count(quorum, counts) >= r;
+        let is_whole = owners.read().iter().all(counts) && !lacks_owners(r, owners, vnode);
+        if is_whole && (has_quorum || !group.is_strong) {
             PartitionState::Complete
-        } else if owners.count(quorum, counts) >= r {
+        } else if has_quorum {
             PartitionState::BelowN
         } else {
             PartitionState::BelowQuorum

@@ -144,8 +144,8 @@ impl Problem {
                 cut_vnodes,
             } => long_event_log(owner, *percent, *cut_vnodes),
             Self::RecoversVotes(vnodes) => format!(
-                "{vnodes} vnodes do not vote on strong keys until they have heard all other \
-                 owners; other buckets are not affected"
+                "{vnodes} vnodes do not vote on strong keys until they have their data and have \
+                 heard all other owners; other buckets are not affected"
             ),
             Self::LacksVoters(vnodes) => format!(
                 "{vnodes} vnodes refuse strong keys, because most of their owners have lost data \

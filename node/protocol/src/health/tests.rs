@@ -135,6 +135,23 @@ fn a_joining_node_counts_for_writes_before_anybody_reads_from_it() {
 }
 
 #[test]
+fn strong_keys_are_unavailable_while_half_of_their_new_owners_do_not_vote() {
+    let ring = changing(ring_of(1), 2, NodeState::Normal);
+    let mut all = reports(&[1, 2], 2);
+    impair(&mut all, 2, 0, Impairment::CatchingUp);
+    let mut groups = buckets(&[3]);
+    assert_eq!(
+        Assessment::of(&ring, &groups, &all).verdict,
+        Verdict::Healthy
+    );
+    groups[0].is_strong = true;
+    assert_eq!(
+        Assessment::of(&ring, &groups, &all).verdict,
+        Verdict::Unavailable
+    );
+}
+
+#[test]
 fn a_cluster_that_has_shrunk_below_three_copies_is_degraded_and_a_small_one_is_not() {
     let mut ring = changing(ring_of(3), 3, NodeState::Draining);
     ring.forget_before(ring.newest().id());
