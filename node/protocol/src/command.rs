@@ -57,6 +57,9 @@ pub struct Target {
     /// removal without any context is *blind*, and removes what this vnode and the owners in
     /// [`Command::heard`] have seen.
     pub has_context: bool,
+    /// The maxima, minima and sketches that the context covers have been removed, whether this
+    /// vnode has heard of that or not. So an offer is not compared with them.
+    pub follows_removal: bool,
     /// Write only if the context covers everything that the key shows here.
     pub only_if_current: bool,
     /// What becomes of values that were written concurrently.
@@ -105,6 +108,7 @@ impl Command {
             prefix,
             context,
             has_context: false,
+            follows_removal: false,
             only_if_current: false,
             siblings: Siblings::default(),
             edits: vec![edit],

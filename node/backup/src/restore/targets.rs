@@ -108,7 +108,8 @@ impl Target {
         if (live.properties.kind, live.properties.is_strong()) != (saved.kind, saved.is_strong) {
             return Err(refused(
                 &format!("bucket {} exists with another kind", self.name),
-                "restore it under another name with --bucket and --into",
+                "drop it if it was created with the wrong --kind, or restore under another name \
+                 with --bucket and --into",
             ));
         }
         let other = options.mode.other().and_then(|it| it.bucket(&saved.name));

@@ -142,7 +142,7 @@ pub async fn run(client: &Client, options: &Options, output: Output) -> anyhow::
     let backup = options.backup(&repository, output).await?;
     let bar = progress_bar::draw(None, "{bar:30} {pos}/{len} partitions, {eta} left");
     let counts = RefCell::new(BTreeMap::from(NAMES.map(|name| (name, 0))));
-    let (has_skipped, has_flags) = (Cell::new(false), Cell::new(false));
+    let [has_skipped, has_flags, has_kept] = [false; 3].map(Cell::new);
     let observer = |event: Event<'_>| match event {
         Event::Bucket(change) => output.note(format_args!(
             "{} {change}",
@@ -162,6 +162,12 @@ pub async fn run(client: &Client, options: &Options, output: Output) -> anyhow::
             *counts.borrow_mut().entry(name_of(outcome)).or_default() += 1;
             if *outcome == Outcome::Kept(Reason::Flag) && !has_flags.replace(true) {
                 bar.suspend(|| output.note(FLAGS_STAY));
+            }
+            if *outcome == Outcome::Kept(Reason::Changed)
+                && options.shows(outcome)
+                && !has_kept.replace(true)
+            {
+                bar.suspend(|| output.note(KEPT_KEYS));
             }
             if options.shows(outcome) {
                 // A closed output must not interrupt the writes. The summary reports it.
@@ -289,5 +295,7 @@ fn name_of(outcome: &Outcome) -> &'static str {
 }
 
 const NAMES: [&str; 6] = ["created", "replaced", "deleted", "equal", "kept", "failed"];
+const KEPT_KEYS: &str = "note: a key that is `kept` may lack what the backup has: restore it with \
+                         --only-key and --into to compare, or with --replace to overwrite it";
 const FLAGS_STAY: &str = "note: flags that are off stay off, because they cannot be told from \
                           deleted ones: --undo or --replace switches them on";

@@ -53,12 +53,15 @@ impl ClientApi {
                 prefix: location.prefix,
                 context: Context::default(),
                 has_context: false,
+                follows_removal: false,
                 only_if_current,
                 siblings: location.bucket.siblings,
             });
         }
-        // A backup may have more siblings than its bucket allows by now.
         for target in &mut command.targets {
+            // A restore has just deleted what it cannot lower, perhaps through another owner.
+            target.follows_removal = true;
+            // A backup may have more siblings than its bucket allows by now.
             if let Siblings::Keep(at_most) = &mut target.siblings {
                 *at_most = NonZeroU8::MAX;
             }

@@ -177,6 +177,7 @@ fn write_notes(
         prefix: notes_of(location),
         context: Context::default(),
         has_context: false,
+        follows_removal: false,
         only_if_current: false,
         siblings: Siblings::default(),
         edits: edits.map(edit).collect(),

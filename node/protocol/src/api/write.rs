@@ -67,6 +67,7 @@ impl ClientApi {
                 prefix: location.prefix_of(&write.partition, &item.sort),
                 context,
                 has_context: !item.context.is_empty(),
+                follows_removal: false,
                 only_if_current: item.only_if_current,
                 siblings: location.bucket.siblings,
                 edits: edits(&location, item, operation)?,

@@ -30,6 +30,7 @@ impl RetriedOperation {
             prefix: prefix(key),
             context,
             has_context: false,
+            follows_removal: false,
             only_if_current: false,
             siblings: Siblings::default(),
             edits,

@@ -12,6 +12,7 @@ mod clear;
 mod disagreement;
 mod size;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
@@ -255,7 +256,11 @@ impl<'a> Planner<'a> {
     ) -> Checked<()> {
         let row = self.row(key)?;
         let apply = key.leaf().rules().apply;
-        let made = match apply(&row, update) {
+        let mut compared = Cow::Borrowed(&row);
+        if target.follows_removal && [Leaf::Max, Leaf::Min, Leaf::Sketch].contains(&key.leaf()) {
+            compared.to_mut().hide(target.context.dots());
+        }
+        let made = match apply(&compared, update) {
             Ok(None) if !self.vnode.owners.hold_durably(&row) => apply(&planned(&row), update),
             made => made,
         };

@@ -202,6 +202,23 @@ fn an_update_that_changes_nothing_is_not_written_once_every_owner_holds_the_row(
 }
 
 #[test]
+fn a_restore_lowers_a_maximum_at_an_owner_that_has_not_heard_of_its_delete() {
+    let mut owners = NODES.map(Owner::new);
+    let offer = |to| Action::one(Leaf::Max, Update::Offer(to));
+    let mut read = owners[0].write(1, &Context::default(), offer(9)).unwrap();
+    pull_all(&mut owners);
+    crate::vnode::tests::exchange_clocks(&mut owners);
+    let context = read.contexts.remove(0);
+    owners[0].write(2, &context, Action::Clear(None)).unwrap();
+    let mut lower = command(3, vec![edit(&[], offer(5))]);
+    (lower.targets[0].context, lower.targets[0].follows_removal) = (context, true);
+    owners[1].run(&lower).unwrap();
+    pull_all(&mut owners);
+    let row = owners[2].row(&key().row(Leaf::Max, b""));
+    assert_eq!(extremum::max(&row), Ok(Some(5)));
+}
+
+#[test]
 fn an_update_of_another_kind_is_refused() {
     let mut owner = Owner::new(NodeId(1));
     let none = Context::default();
