@@ -28,6 +28,15 @@ impl Incarnations {
         }
         true
     }
+
+    /// Records an incarnation that has run after the latest one was heard. It counts as ended if its
+    /// first comparison has overtaken that of its predecessor.
+    pub(super) fn correct(&mut self, running: u64) {
+        if let Some(at) = self.ended.iter().position(|&it| it == running) {
+            self.ended.remove(at);
+            self.observe(running);
+        }
+    }
 }
 
 /// Ended incarnations of one peer that are remembered. Messages of older ones do not arrive any

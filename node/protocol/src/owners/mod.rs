@@ -221,6 +221,9 @@ impl Owners {
         let Some(view) = view.filter(|view| !view.is_outdated(Some(incarnation))) else {
             return false;
         };
+        if view.asked == view.incarnations.latest() {
+            view.incarnations.correct(incarnation);
+        }
         // Events that were missing before keep their time: the new ones are still on their way, the
         // old ones are due.
         view.missing = view.missing.difference(clock.dots());

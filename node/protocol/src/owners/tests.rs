@@ -51,6 +51,19 @@ fn difference(seen: &[u64], durable: &[u64]) -> Difference {
 }
 
 #[test]
+fn an_incarnation_that_has_overtaken_its_predecessor_does_not_stay_ended() {
+    let (mut owners, here) = (owners(false), clock(&[1]));
+    owners.observe_incarnation(PEER, 7);
+    owners.begin_comparison(PEER);
+    owners.observe_incarnation(PEER, 6);
+    owners.handle_difference(at(0), PEER, difference(&[1, 2], &[]), &here);
+    assert!(owners.has_restarted(PEER, 7), "that answer may be older");
+    owners.begin_comparison(PEER);
+    owners.handle_difference(at(0), PEER, difference(&[1, 2], &[]), &here);
+    assert!(!owners.has_restarted(PEER, 7) && owners.has_restarted(PEER, 6));
+}
+
+#[test]
 fn events_are_pulled_once_they_have_been_missing_for_a_while() {
     let (mut owners, here) = (owners(false), clock(&[1]));
     owners.handle_difference(at(0), PEER, difference(&[1, 2], &[]), &here);
