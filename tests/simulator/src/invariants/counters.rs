@@ -148,8 +148,10 @@ impl Counter<'_> {
             has_later && !is_reset(dot)
         });
         let carried = i128::try_from(carried.count()).unwrap_or(i128::MAX);
-        // The manual lets each attempt count if logs are cut for more than two retry windows.
-        if ledger.has_cuts && ledger.plan.has(Feature::ShortRetryWindow) && dots.len() > 1 {
+        // The manual lets each attempt count if logs are cut, or a stand-in keeps one, for more
+        // than two retry windows.
+        let are_apart = ledger.has_cuts || ledger.plan.has(Feature::SloppyWrites);
+        if are_apart && ledger.plan.has(Feature::ShortRetryWindow) && dots.len() > 1 {
             return 0..=dots.len() as i128 + carried;
         }
         match (dots.len(), dots.iter().filter(is_reset).count()) {

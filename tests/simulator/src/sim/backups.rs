@@ -108,8 +108,7 @@ impl Simulation {
             return;
         }
         if self.backups.run.is_none() && self.is_reading_changes() && self.restores.is_idle() {
-            let mut counts = self.plan.counts();
-            counts.extend(self.plan.has_votes().then_some(self.plan.n));
+            let counts = self.plan.counts();
             let partitions = (0..bits().partition_count()).map(PartitionId);
             let left = partitions
                 .flat_map(|partition| counts.iter().map(move |&n| VnodeId { n, partition }));

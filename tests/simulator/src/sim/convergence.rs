@@ -53,7 +53,9 @@ impl Simulation {
             TIMEOUT
         };
         // A new region copies its journals two events at a time, over long links.
-        if has(Feature::SmallMessages) && has(Feature::Regions) && has(Feature::RingChanges) {
+        let has_small_pages =
+            has(Feature::SmallMessages) || (has(Feature::Clears) && has(Feature::Watchers));
+        if has_small_pages && has(Feature::Regions) && has(Feature::RingChanges) {
             timeout += 4 * TIMEOUT;
         }
         let (mut to_lose, mut lost) = (has(Feature::Scrubs), 0);

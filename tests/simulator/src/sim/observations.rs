@@ -99,7 +99,8 @@ impl Simulation {
             self.coverage.count("a read showed siblings");
         }
         let (subject, r) = (operation.subject, operation.quorum);
-        let is_monotonic = operation.is_monotonic;
+        // A removed node may not know that. What only it has is lost, and it lacks later writes.
+        let is_monotonic = operation.is_monotonic && !self.is_removed(attempt.node);
         let answered = AnsweredRead {
             subject,
             quorum: ReadQuorum {
@@ -121,8 +122,7 @@ impl Simulation {
         self.coverage.add("a quorum read was checked", binding);
         self.coverage.add("a session read was checked", sessions);
         self.ledger.check(&Observation::Read(answered));
-        // A removed node may not know that, and what only it has is lost.
-        if is_monotonic && !self.is_removed(attempt.node) {
+        if is_monotonic {
             self.record_monotonic_read(attempt, subject, done);
         }
     }

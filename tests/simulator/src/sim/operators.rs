@@ -79,6 +79,9 @@ impl Simulation {
     fn create_bucket(&mut self, node: usize, name: String) {
         let kind = [Kind::Value, Kind::Set][self.random.usize(..2)];
         let n = ReplicaCount::new(self.random.u8(1..=3)).ok();
+        // With votes the operator accepts no loss, so a lost node must have no last copy.
+        let is_safe = |n: &ReplicaCount| u8::from(*n) > 1 || !self.plan.has_votes();
+        let n = n.filter(is_safe);
         let n = n.filter(|_| self.chance(0.1)).unwrap_or(self.plan.n);
         let (properties, asked_at) = (BucketProperties::new(kind, n), self.queue.now());
         self.command(node, &creation(name.clone(), properties), |state| {

@@ -133,7 +133,8 @@ impl Plan {
 
     /// Returns each n that the ledger's keys have.
     pub(crate) fn counts(&self) -> Vec<ReplicaCount> {
-        let counts = BTreeSet::from_iter(self.buckets.iter().map(|(_, n)| *n));
+        let mut counts = BTreeSet::from_iter(self.buckets.iter().map(|(_, n)| *n));
+        counts.extend(self.has_votes().then_some(self.n));
         counts.into_iter().collect()
     }
 
