@@ -179,7 +179,7 @@ pub enum Mutant {
     PurgedEarly,
     /// The version of a strong key is the one before it plus one.
     VersionsCounted,
-    /// An owner counts the leases of other proposers from the start of its own clock.
+    /// A new proposer counts the leases of the one before from the start of its own clock.
     ForeignReadingsKept,
     /// A cursor stands for all events up to the highest one of each actor.
     HighestCounterSeen,

@@ -137,9 +137,13 @@ impl Owner<'_, '_> {
         action: &LeaseAction,
         draft: &mut Draft,
     ) -> Result<StrongResponse, StrongError> {
-        let (row, seen_at, now) = (command.row(), self.time_of_sighting(), self.now());
+        let (row, now) = (command.row(), self.now());
         let leases = &mut self.state.leases;
-        leases.observe(&row, &draft.proposal.content, seen_at);
+        mutant!(ForeignReadingsKept => if draft.is_new {
+            leases.observe(&row, &Content::None, now);
+            leases.observe(&row, &draft.proposal.content, crate::time::Time::default());
+        });
+        leases.observe(&row, &draft.proposal.content, now);
         if matches!(action, LeaseAction::Acquire { .. }) && !leases.has_room_for(&row) {
             return Err(StrongError::Refused(Refusal::Overloaded));
         }

@@ -159,15 +159,9 @@ impl Owner<'_, '_> {
         let is_dropped = self.vnodes.dropped().has_key(row.as_bytes());
         let top = self.read(|vnode, stage| vnode.top(row, stage))?;
         let content = top.filter(|_| !is_dropped).map(|it| it.proposal.content);
-        let now = self.time_of_sighting();
+        let now = self.now();
         (self.state.leases).observe(row, &content.unwrap_or_default(), now);
         Ok(())
-    }
-
-    /// Returns from when a renewal counts that this owner finds in its rows.
-    pub(super) fn time_of_sighting(&self) -> Time {
-        mutant!(ForeignReadingsKept => return Time::default());
-        self.now()
     }
 
     /// Sees to it that the leases which have expired are ended.

@@ -356,10 +356,13 @@ fn an_expiry_arrives_within_seconds_also_after_a_restart() {
 
 #[test]
 fn the_event_log_does_not_continue_a_cursor_whose_subscription_has_ended() {
-    let (mut cluster, [a, _, c], mut watcher) = watched(Watcher {
+    let mut cluster = StepCluster::new(3, 3, config());
+    let mut watcher = Watcher {
         keep_ms: 1_000,
         ..Watcher::new()
-    });
+    };
+    let [a, _, c] = cluster.nodes();
+    cluster.advance(3);
     cluster.cut(c);
     let expiring = Command {
         ttl_ms: Some(200_000),
