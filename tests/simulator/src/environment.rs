@@ -10,5 +10,5 @@ use std::env;
 pub fn number(variable: &str) -> Option<u64> {
     let set = env::var(variable).ok()?;
     let parsed = set.parse();
-    Some(parsed.unwrap_or_else(|_| panic!("{variable} must be a number, not {set:?}")))
+    Some(parsed.unwrap_or_else(|_| panic!("{variable} must be a decimal number, not {set:?}")))
 }

@@ -98,9 +98,12 @@ impl Simulation {
         if done.rows.values().any(|row| row.versions().len() > 1) {
             self.coverage.count("a read showed siblings");
         }
-        let (subject, r) = (operation.subject, operation.quorum);
-        // A removed node may not know that. What only it has is lost, and it lacks later writes.
-        let is_monotonic = operation.is_monotonic && !self.is_removed(attempt.node);
+        // A removed node may not know that. What only it has is lost, and it lacks later writes:
+        // its own answer counts for nothing.
+        let is_removed = self.is_removed(attempt.node);
+        let is_alone = is_removed && operation.quorum == 1;
+        let (subject, r) = (operation.subject, operation.quorum - u8::from(is_alone));
+        let is_monotonic = operation.is_monotonic && !is_removed;
         let answered = AnsweredRead {
             subject,
             quorum: ReadQuorum {
