@@ -161,7 +161,15 @@ impl Owner<'_, '_> {
         }
         match std::mem::take(&mut job.step) {
             Step::Done(result) => self.answer(&job, result),
-            _ if job.until <= self.now() => self.answer(&job, Err(StrongError::NoMajority)),
+            step if job.until <= self.now() => {
+                // A proposer without a quorum would keep out an owner that has one.
+                let silence = self.now().since(job.since.max(self.state.decided_at));
+                if matches!(step, Step::Voting(..)) && silence >= self.state.view.patience / 2 {
+                    self.step_down(None);
+                    next.wake(self.now());
+                }
+                self.answer(&job, Err(StrongError::NoMajority));
+            }
             step @ (Step::Queued | Step::Forwarded { .. } | Step::Voting(..) | Step::Parked(_)) => {
                 next.wake(job.until);
                 self.state.jobs.insert(number, Job { step, ..job });

@@ -210,6 +210,9 @@ impl Owner<'_, '_> {
             .vnode()
             .is_ok_and(|vnode| vnode.owners().durable().dots().covers(&vote.dots));
         next.awaits_sync |= !is_durable;
+        if poll.has_quorum() {
+            self.state.decided_at = self.now();
+        }
         is_durable && poll.has_quorum()
     }
 
