@@ -110,8 +110,8 @@ enum Command {
     /// Waits for its turn, and passes the fencing token in `STARLING_FENCING_TOKEN`. The command's
     /// process group is killed when the lease is lost, or when this process dies. Processes that
     /// leave the group survive, such as those of `setsid`, or of `timeout` without `--foreground`.
-    /// SIGINT, SIGTERM and SIGHUP are passed on as SIGTERM. A command that reads from the terminal,
-    /// such as a password prompt, hangs.
+    /// SIGINT, SIGTERM and SIGHUP are passed on as SIGTERM. Ctrl-Z stops the command and the
+    /// renewals. Processes that outlast the command by 5 seconds are terminated.
     ///
     /// The exit code is that of the command, or 137 if the lease was lost. If the command was not
     /// run, it is 3 without a majority, 4 when --wait has run out, and otherwise 1.

@@ -125,3 +125,29 @@ async fn a_worker_below_a_script_cleans_up_after_sigterm() -> anyhow::Result<()>
     ensure!(cluster.directory().join("clean").exists());
     cluster.finish()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_process_may_finish_the_output_of_a_command_that_has_ended() -> anyhow::Result<()> {
+    let (cluster, _client) = start().await?;
+    let mut shell = Shell::open(&cluster)?;
+    shell.lock("(sleep 1; touch written) & sleep 600 &").await?;
+    shell.press("echo $? >code\n").await?;
+    ensure!(shell.line_of("code").await? == "0");
+    ensure!(cluster.directory().join("written").exists());
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn another_command_of_the_pipeline_gets_the_terminal_back() -> anyhow::Result<()> {
+    let (cluster, _client) = start().await?;
+    let mut shell = Shell::open(&cluster)?;
+    let job = "sh -c 'stty sane; echo asked; until test -e paged; do sleep 0.1; done'";
+    let pager = "sh -c 'read a; read b </dev/tty; echo $a $b >paged'";
+    shell
+        .press(&format!(
+            "\"$STARLING\" lock jobs nightly -- {job} | {pager}\nmore\n"
+        ))
+        .await?;
+    ensure!(shell.line_of("paged").await? == "asked more");
+    cluster.finish()
+}

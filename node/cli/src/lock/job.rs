@@ -102,6 +102,17 @@ impl Job {
         }
     }
 
+    /// Reacts if the terminal has stopped another command of this process's pipeline.
+    pub(super) fn yield_terminal(&mut self) {
+        let signal = if self.terminal.is_some() {
+            SIGCONT
+        } else {
+            SIGTSTP
+        };
+        self.take_terminal_back();
+        killpg(getpgrp(), signal).unwrap_or_default();
+    }
+
     /// Kills all processes that are left.
     pub(super) async fn kill(mut self) -> io::Result<()> {
         self.signal(SIGKILL);

@@ -12,6 +12,7 @@ use clap::Args;
 use futures_util::future::select_all;
 use nix::sys::signal::Signal::{SIGTSTP, SIGTTIN, SIGTTOU};
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::time::timeout;
 
 use crate::exit::{Exit, UnavailableError};
 use crate::output::Output;
@@ -79,7 +80,7 @@ pub async fn run(
         ));
         return Ok(Exit::Conflict.into());
     };
-    let Some(ended) = supervise(&options.command, &lease, &mut signals)
+    let Some(ended) = supervise(&options.command, &lease, &mut signals, output)
         .await
         .transpose()
     else {
@@ -122,9 +123,11 @@ async fn supervise(
     command: &[OsString],
     lease: &Lease,
     signals: &mut Signals,
+    output: Output,
 ) -> anyhow::Result<Option<ExitStatus>> {
     let mut children = signal(SignalKind::child())?;
-    let mut stops = Signals::of_stops()?;
+    // These would stop this process, and leave its job running.
+    let (mut stops, mut requests) = (Signals::of(&[SIGTSTP])?, Signals::of(&[SIGTTIN, SIGTTOU])?);
     let mut job = Job::start(command, lease.fencing_token())?;
     let mut is_terminated = false;
     let status = loop {
@@ -142,18 +145,27 @@ async fn supervise(
                     job.resume();
                 }
             }
+            () = requests.next() => job.yield_terminal(),
             _ = children.recv() => job.handle_stop(),
         }
     };
-    // A shell script dies at once, while the programs that it has started are still cleaning up.
-    if status.is_some_and(|it| is_terminated || it.signal().is_some()) {
-        if !is_terminated {
-            job.terminate();
-        }
+    if let Some(status) = status {
+        let is_interrupted = is_terminated || status.signal().is_some();
+        let end_others = async {
+            // They may still be writing the command's output, as in `tee >(gzip)`.
+            if !is_interrupted && timeout(LINGER, job.wait_for_group()).await.is_err() {
+                output.note("the command has left processes running; they are terminated");
+            }
+            if !is_terminated {
+                job.terminate();
+            }
+            // A shell script dies at once, while the programs that it has started still clean up.
+            timeout(GRACE, job.wait_for_group()).await
+        };
         tokio::select! {
             () = lease.lost() => {}
             () = signals.next() => {}
-            _ = tokio::time::timeout(GRACE, job.wait_for_group()) => {}
+            _ = end_others => {}
         }
     }
     job.kill().await?;
@@ -170,10 +182,10 @@ impl Signals {
         Ok(Self(signals))
     }
 
-    /// Returns the signals that would stop this process, and leave its job running.
-    fn of_stops() -> io::Result<Self> {
-        let listen = |it| signal(SignalKind::from_raw(it as i32));
-        let signals = [SIGTSTP, SIGTTIN, SIGTTOU].into_iter().map(listen);
+    fn of(signals: &[nix::sys::signal::Signal]) -> io::Result<Self> {
+        let signals = signals
+            .iter()
+            .map(|&it| signal(SignalKind::from_raw(it as i32)));
         signals.collect::<Result<_, _>>().map(Self)
     }
 
@@ -194,3 +206,5 @@ fn ignores_hangup() -> bool {
 const KILLED: u8 = 137;
 /// How long the other processes of a terminated command may take to end.
 const GRACE: Duration = Duration::from_secs(30);
+/// How long those of a command that has ended by itself may go on before they are terminated.
+const LINGER: Duration = Duration::from_secs(5);
