@@ -8,7 +8,7 @@ use protocol::access::{MAX_AUDITED, MAX_AUDITED_OF_CLIENT, MAX_REVOKED_KEYS, MAX
 use protocol::api::MAX_TTL_MS;
 use protocol::cluster::{MAX_BUCKETS, MAX_STATE, REMEMBERED_REQUESTS};
 use protocol::coordinator::{MAX_POLLS, MAX_POLLS_OF_CLIENT, MAX_STRONG_OPERATIONS};
-use protocol::proposals::MAX_CONTENDERS;
+use protocol::proposals::{MAX_CONTENDERS, MAX_LEASES};
 use protocol::replica::ReplicaConfig;
 use ring::{MAX_MEMBERS, MAX_REGIONS, QBits, ReplicaCount};
 use runtime::config::Config;
@@ -157,6 +157,11 @@ fn strong_keys() -> Vec<Row> {
             "clients that hold or wait for one lease",
             count(MAX_CONTENDERS),
             "",
+        ),
+        (
+            "leases that are held in one partition of the ring",
+            count(MAX_LEASES),
+            "`Overloaded`",
         ),
         (
             "requests in flight at a shard, waiters included",

@@ -20,8 +20,8 @@ use bytes::Bytes;
 
 use crdt::codec::{DecodeError, Decoder, Encoder};
 use crdt::{Dot, Row};
-pub use lease::MAX_CONTENDERS;
 pub(crate) use lease::{Contender, Queue};
+pub use lease::{MAX_CONTENDERS, MAX_LEASES};
 pub(crate) use lineage::Lineage;
 pub(crate) use loss::term_above;
 pub use loss::{AcceptedLoss, Voting};

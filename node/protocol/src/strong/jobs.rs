@@ -159,12 +159,13 @@ impl Owner<'_, '_> {
         if is_proposed {
             self.continue_job(number, &mut job, term, next);
         }
+        let is_voting = matches!(job.step, Step::Voting(..));
         match std::mem::take(&mut job.step) {
             Step::Done(result) => self.answer(&job, result),
-            step if job.until <= self.now() => {
+            _ if job.until <= self.now() => {
                 // A proposer without a quorum would keep out an owner that has one.
                 let silence = self.now().since(job.since.max(self.state.decided_at));
-                if matches!(step, Step::Voting(..)) && silence >= self.state.view.patience / 2 {
+                if is_voting && silence >= self.state.view.patience / 2 {
                     self.step_down(None);
                     next.wake(self.now());
                 }

@@ -15,7 +15,7 @@ use super::partition::{Halt, Next, Owner};
 use super::takeover::ATTEMPT;
 use crate::keys::{RowKey, StrongRow, successor};
 use crate::mutants::mutant;
-use crate::proposals::{Contender, Content};
+use crate::proposals::{Contender, Content, MAX_LEASES};
 use crate::time::Time;
 use crdt::OpId;
 use wire::{LeaseAction, StrongAction};
@@ -233,6 +233,3 @@ impl Owner<'_, '_> {
         Ok(())
     }
 }
-
-/// The most leases of one partition that are held at the same time.
-const MAX_LEASES: usize = 100_000;
