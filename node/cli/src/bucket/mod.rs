@@ -270,8 +270,8 @@ async fn note_kept_defaults(client: &Client, name: &str, wanted: &[BucketSetting
     }
 }
 
-/// Says so if the first strong bucket with its n waits for nodes. Its owners vote only when all have
-/// met: one that has lost its disk must not pass for a new one.
+/// Says so if the first strong bucket with its n waits for nodes. Its owners vote only when all
+/// have met: one that has lost its disk must not pass for a new one.
 async fn note_missing_voters(client: &Client, bucket: &BucketProperties, output: Output) {
     let is_alike =
         |it: &&BucketProperties| it.is_strong() && it.n == bucket.n && it.name != bucket.name;
@@ -287,7 +287,7 @@ async fn note_missing_voters(client: &Client, bucket: &BucketProperties, output:
     for member in down {
         output.note(format_args!(
             "warning: the strong keys that {} owns fail until it is back, because their owners \
-             vote only after all have met once: start it, or replace it with `starling ring replace`",
+             vote only after all have met once: start it, or see `starling ring replace`",
             escape(member.name.as_bytes())
         ));
     }

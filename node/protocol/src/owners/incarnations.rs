@@ -29,8 +29,8 @@ impl Incarnations {
         true
     }
 
-    /// Records an incarnation that has run after the latest one was heard. It counts as ended if its
-    /// first comparison has overtaken that of its predecessor.
+    /// Records an incarnation that has run after the latest one was heard. It counts as ended if
+    /// its first comparison has overtaken that of its predecessor.
     pub(super) fn correct(&mut self, running: u64) {
         if let Some(at) = self.ended.iter().position(|&it| it == running) {
             self.ended.remove(at);

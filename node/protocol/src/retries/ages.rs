@@ -2,7 +2,7 @@
 //!
 //! The stamp of an event cannot tell: the clock that made it, or all clocks, may be wrong. So the
 //! vnode keeps a few copies of its dots, each with the time at which it was taken. They are not
-//! stored, because a steady clock begins anew at a restart. Every age then begins anew, too.
+//! stored, because a steady clock restarts with the process. All ages are zero then.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! When leases expire. Readings of one steady clock mean nothing to another node, so none is stored.
+//! When leases expire. One node's steady clock means nothing to another, so no time is stored.
 //!
 //! Every renewal marks its contender with a new number, and each owner counts the time to live from
 //! when it first **saw** that number. That is after the client has sent the renewal, so no owner

@@ -204,7 +204,7 @@ impl Vnode {
         self.records.next_sweep(limits.retry_window)
     }
 
-    /// Returns when something of a watched bucket is due next, in milliseconds since the Unix epoch.
+    /// Returns when something of a watched bucket is due, in milliseconds since the Unix epoch.
     pub(crate) fn next_sweep_ms(&self) -> Option<u64> {
         let journals = self.journals.iter().map(Journal::next_due_ms);
         journals.chain(self.next_expiry_ms()).min()

@@ -35,7 +35,7 @@ fn two_owners_that_cannot_talk_do_not_depose_each_other_in_turn() {
 }
 
 #[test]
-fn a_dead_holders_lease_ends_whatever_happens_to_its_proposer() {
+fn a_silent_holders_lease_ends_whatever_happens_to_its_proposer() {
     for name in ["takeovers", "unasked", "orphaned", "restless", "inherited"] {
         assert_eq!(Player::play(&trace(name)), Ok(()), "{name}");
     }
