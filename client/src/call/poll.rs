@@ -24,7 +24,25 @@ pub(super) struct PollLanes {
 
 /// One connection to each node. Each of its users has one poll in flight at most.
 #[derive(Debug)]
-pub(crate) struct PollLane(Arc<Connections>);
+pub(crate) struct PollLane {
+    connections: Arc<Connections>,
+    patience: Mutex<Patience>,
+}
+
+/// How long a node may take for a poll beside its wait. It grows while polls are slow: a busy node
+/// would otherwise send each page several times, always too late.
+#[derive(Debug, Clone, Copy)]
+struct Patience(Duration);
+
+impl Patience {
+    /// Notes how long a poll took beside its wait, whether it was answered or not.
+    fn observe(&mut self, took: Duration) {
+        let wanted = took
+            .saturating_mul(4)
+            .max(self.0.saturating_sub(self.0 / 8));
+        self.0 = wanted.clamp(LEAST_PATIENCE, MOST_PATIENCE);
+    }
+}
 
 impl PollLanes {
     pub(super) fn new(config: &EndpointConfig) -> Self {
@@ -39,7 +57,7 @@ impl PollLanes {
     pub(super) async fn close(&self) {
         let lanes = lock(&self.lanes).take().unwrap_or_default();
         for lane in lanes.iter().filter_map(Weak::upgrade) {
-            lane.0.close().await;
+            lane.connections.close().await;
         }
     }
 }
@@ -59,7 +77,10 @@ impl ClientCore {
         let connections = Connections::new(&self.poll_lanes.config);
         let connections =
             connections.map_err(|error| Error::local(ErrorKind::Setup, error.to_string()))?;
-        let lane = Arc::new(PollLane(Arc::new(connections)));
+        let lane = Arc::new(PollLane {
+            connections: Arc::new(connections),
+            patience: Mutex::new(Patience(LEAST_PATIENCE)),
+        });
         lanes.push(Arc::downgrade(&lane));
         Ok(lane)
     }
@@ -80,19 +101,25 @@ impl ClientCore {
         node: NodeId,
         poll: WatchRequest,
     ) -> Result<WatchResponse, Error> {
-        let timeout = Duration::from_millis(poll.wait_ms.into()) + PATIENCE;
+        let (wait, began) = (
+            Duration::from_millis(poll.wait_ms.into()),
+            self.clock.uptime(),
+        );
+        let timeout = wait + lock(&lane.patience).0;
         let mut request = Request::Watch(poll);
         set_times(&mut request, timeout, None);
         let map = self.map();
-        let (cause, code, message) = match lane.0.connection(&map, node, CONNECT).await {
-            Ok(connection) => match self
-                .transmit(node, &connection, &request, Envelope::default(), timeout)
-                .await
-            {
-                Ok(Response::Watch(response)) => return Ok(response),
-                Ok(_) => return Err(Error::unexpected(node, Outcome::NotApplied)),
-                Err(error) => (error.report.cause, error.code, error.message),
-            },
+        let (cause, code, message) = match lane.connections.connection(&map, node, CONNECT).await {
+            Ok(connection) => {
+                let sent = self.transmit(node, &connection, &request, Envelope::default(), timeout);
+                let answer = sent.await;
+                lock(&lane.patience).observe(self.clock.uptime().saturating_sub(began + wait));
+                match answer {
+                    Ok(Response::Watch(response)) => return Ok(response),
+                    Ok(_) => return Err(Error::unexpected(node, Outcome::NotApplied)),
+                    Err(error) => (error.report.cause, error.code, error.message),
+                }
+            }
             Err(error) => (error.cause, None, error.message),
         };
         if lock(&self.poll_lanes.lanes).is_none() {
@@ -116,6 +143,20 @@ fn closed() -> Error {
 
 /// A node stops reading a connection that has twice as many unanswered requests.
 const POLLS_PER_LANE: usize = 4_096;
-/// How long a node may take for a poll beside its wait.
-const PATIENCE: Duration = Duration::from_secs(3);
+const LEAST_PATIENCE: Duration = Duration::from_secs(3);
+const MOST_PATIENCE: Duration = Duration::from_secs(30);
 const CONNECT: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use super::{Duration, LEAST_PATIENCE, MOST_PATIENCE, Patience};
+
+    #[test]
+    fn patience_grows_with_slow_polls_and_shrinks_with_fast_ones() {
+        let mut patience = Patience(LEAST_PATIENCE);
+        (0..2).for_each(|_| patience.observe(patience.0));
+        assert_eq!(patience.0, MOST_PATIENCE);
+        (0..20).for_each(|_| patience.observe(Duration::ZERO));
+        assert_eq!(patience.0, LEAST_PATIENCE);
+    }
+}
