@@ -71,7 +71,7 @@ pub struct Options {
     #[arg(long)]
     dry_run: bool,
     /// Has no effect: the cluster keeps the progress.
-    #[arg(long, value_name = "FILE", hide = true)]
+    #[arg(long, value_name = "FILE")]
     progress: Option<PathBuf>,
 }
 
