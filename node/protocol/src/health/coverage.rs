@@ -174,12 +174,36 @@ impl Quorums {
             let Some(owners) = owners.filter(|owners| owners.read().contains(node)) else {
                 continue;
             };
-            reads = reads.max(self.read(reach, &owners, vnode, group));
+            reads = reads.max(
+                match group.is_strong && !self.condition(node).counts_for(group, vnode) {
+                    true => self.forwarded_read(reach, &owners, vnode, group),
+                    false => self.read(reach, &owners, vnode, group),
+                },
+            );
             if self.condition(node).is_writable(vnode) {
                 writes = writes.max(self.write(reach, &owners, vnode, group));
             }
         }
         reads.min(writes)
+    }
+
+    /// An owner that does not vote cannot propose, however many voters it reaches. One of them must
+    /// have a quorum itself.
+    fn forwarded_read(
+        &self,
+        reach: &Reach,
+        owners: &LiveOwners,
+        vnode: VnodeId,
+        group: &BucketGroup,
+    ) -> PartitionState {
+        let votes = |node: &NodeId| {
+            reach.nodes.contains(node) && self.condition(*node).counts_for(group, vnode)
+        };
+        let proposers = owners.read().iter().filter(votes);
+        // One that is drained still proposes. It is taken to reach the same nodes.
+        let reaches = proposers.map(|node| self.coordinators.get(&node).unwrap_or(reach));
+        let states = reaches.map(|reach| self.read(reach, owners, vnode, group));
+        states.max().unwrap_or(PartitionState::BelowQuorum)
     }
 
     fn read(

@@ -152,6 +152,21 @@ fn strong_keys_are_unavailable_while_half_of_their_new_owners_do_not_vote() {
 }
 
 #[test]
+fn strong_keys_are_unavailable_if_only_an_owner_without_a_vote_reaches_the_voters() {
+    let mut all = reports(&[1, 2, 3], 3);
+    for (node, index) in [(1, 1), (2, 0)] {
+        let members = &mut all.get_mut(&node).unwrap().status.members;
+        members[index].reachable = false;
+    }
+    let mut groups = buckets(&[3]);
+    groups[0].is_strong = true;
+    let verdict = |all: &MemberReports| Assessment::of(&ring_of(3), &groups, all).verdict;
+    assert_eq!(verdict(&all), Verdict::Degraded);
+    impair(&mut all, 3, 0, Impairment::RecoversVotes);
+    assert_eq!(verdict(&all), Verdict::Unavailable);
+}
+
+#[test]
 fn a_cluster_that_has_shrunk_below_three_copies_is_degraded_and_a_small_one_is_not() {
     let mut ring = changing(ring_of(3), 3, NodeState::Draining);
     ring.forget_before(ring.newest().id());
