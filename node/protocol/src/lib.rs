@@ -12,53 +12,22 @@
 //!                     other owners' Replicas ─────────
 //! ```
 //!
-//! The modules form layers. None imports from a later layer, and there is no cycle within one.
+//! Each folder is a layer, and imports only from those before it: `base`, `partition`, `node`,
+//! `coordinator`, `service`. Its `mod.rs` lists its modules. Other crates use the modules without
+//! their layers.
 
 #![deny(clippy::expect_used, clippy::wildcard_enum_match_arm)]
 
-// Time, keys, messages, and the store as an argument.
-pub mod disk_space;
-pub mod event;
-pub mod keys;
-pub mod marks;
-pub mod messages;
-pub mod mutants;
-pub mod proposals;
-pub mod storage;
-pub mod time;
-
-// One vnode, and its parts.
-mod command;
-mod counters;
-pub mod journal;
-mod owners;
-pub mod retries;
-mod transfer;
-pub mod vnode;
-
-// All vnodes of a node.
-pub mod batch;
-pub mod lifecycle;
-pub mod repair;
-pub mod replica;
-mod replication;
-mod rights_queue;
-pub mod shards;
-pub mod strong;
-pub mod watches;
-
-// Operations across their owners.
+mod base;
 pub mod coordinator;
-pub mod quorum;
+pub mod mutants;
+mod node;
+mod partition;
+mod service;
 
-// The cluster as a whole, and its clients.
-pub mod access;
-#[expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "most requests concern a few kinds of data, and refuse all others alike"
-)]
-pub mod api;
-pub mod archives;
-pub mod cluster;
-pub mod control;
-pub mod health;
+pub use base::{
+    archives, disk_space, event, keys, marks, messages, proposals, quorum, storage, time,
+};
+pub use node::{batch, lifecycle, repair, replica, shards, strong, watches};
+pub use partition::{journal, retries, vnode};
+pub use service::{access, api, cluster, control, health};

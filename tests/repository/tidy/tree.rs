@@ -247,8 +247,8 @@ const DATA_TYPES: &str = "docs/data-types.md";
 /// The folders of the tests that show them.
 const SEMANTICS: [&str; 3] = [
     "crdt/tests/semantics",
-    "node/protocol/src/vnode/tests",
-    "node/protocol/src/api/tests",
+    "node/protocol/src/partition/vnode/tests",
+    "node/protocol/src/service/api/tests",
 ];
 
 const FAMILY: &[&str] = &[

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use crate::base::keys::RowKey;
+use crate::base::marks::samples;
+use crate::base::messages::{RowsRead, Selection};
 use crate::coordinator::join::{Joined, JoinedRows, join_listings};
 use crate::coordinator::map_fields::share_names;
 use crate::coordinator::read_repair::{dots, dots_of};
 use crate::coordinator::{ReadDone, ReadOperation};
-use crate::keys::RowKey;
-use crate::marks::samples;
-use crate::messages::{RowsRead, Selection};
 use crdt::dots::DotSet;
 use crdt::{Context, Dot};
 use ring::NodeId;

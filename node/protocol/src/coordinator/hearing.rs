@@ -15,16 +15,16 @@
 
 use std::collections::BTreeMap;
 
-use crate::batch::Input;
-use crate::command::{Heard, Rejected};
+use crate::base::command::{Heard, Rejected};
+use crate::base::keys::bucket_of;
+use crate::base::messages::{ReadRows, RowsRead, Selection};
+use crate::base::quorum::{LiveOwners, Quorum};
+use crate::base::time::Time;
 use crate::coordinator::node_set::NodeSet;
 use crate::coordinator::outbox::Outbox;
 use crate::coordinator::{OperationError, WriteOperation};
-use crate::keys::bucket_of;
-use crate::messages::{ReadRows, RowsRead, Selection};
 use crate::mutants::mutant;
-use crate::quorum::{LiveOwners, Quorum};
-use crate::time::Time;
+use crate::node::batch::Input;
 use crdt::dots::DotSet;
 use ring::{LayoutId, NodeId};
 

@@ -9,7 +9,8 @@
 
 use std::time::Duration;
 
-use crate::batch::{Held, Input, WriteError};
+use crate::base::messages::{PeerRequest, Refusal, RowsRead};
+use crate::base::time::{Moment, Time};
 use crate::coordinator::clocks_first::ClocksFirst;
 use crate::coordinator::hearing::Hearing;
 use crate::coordinator::inspect::Inspect;
@@ -19,9 +20,8 @@ use crate::coordinator::read::Read;
 use crate::coordinator::read_repair::Stale;
 use crate::coordinator::write::Write;
 use crate::coordinator::{OperationError, OperationResult};
-use crate::messages::{PeerRequest, Refusal, RowsRead};
-use crate::time::{Moment, Time};
-use crate::vnode::Written;
+use crate::node::batch::{Held, Input, WriteError};
+use crate::partition::vnode::Written;
 use ring::{LayoutId, NodeId};
 
 /// An operation in flight.

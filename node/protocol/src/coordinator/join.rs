@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::keys::RowKey;
-use crate::messages::{KeyedRow, RowsRead};
-use crate::vnode::clears::Clears;
+use crate::base::keys::RowKey;
+use crate::base::messages::{KeyedRow, RowsRead};
+use crate::partition::vnode::clears::Clears;
 use crdt::kinds::Leaf;
 use crdt::{Context, Row};
 
@@ -127,8 +127,8 @@ mod tests {
     use bytes::Bytes;
 
     use super::{RowsRead, join_listings};
-    use crate::keys::{KeyPrefix, RowKey};
-    use crate::messages::KeyedRow;
+    use crate::base::keys::{KeyPrefix, RowKey};
+    use crate::base::messages::KeyedRow;
     use crdt::dots::DotSet;
     use crdt::kinds::Leaf;
     use crdt::{Actor, Clock, Context, Dot, Hlc, Row, Version};

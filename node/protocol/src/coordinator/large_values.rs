@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::base::messages::RowsRead;
 use crate::coordinator::join::Joined;
-use crate::messages::RowsRead;
 use crate::mutants::mutant;
 use crdt::Dot;
 use crdt::dots::DotSet;

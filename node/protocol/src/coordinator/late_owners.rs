@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use crate::time::Time;
+use crate::base::time::Time;
 use ring::NodeId;
 
 /// The owners that are asked again.

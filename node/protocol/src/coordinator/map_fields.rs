@@ -6,9 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::keys::RowKey;
-use crate::marks::fields::name_of;
-use crate::messages::{KeyedRow, RowsRead};
+use crate::base::keys::RowKey;
+use crate::base::marks::fields::name_of;
+use crate::base::messages::{KeyedRow, RowsRead};
 use crdt::Row;
 use ring::NodeId;
 
@@ -58,9 +58,9 @@ mod tests {
     use bytes::Bytes;
 
     use super::share_names;
+    use crate::base::keys::{KeyPrefix, RowKey};
+    use crate::base::messages::{KeyedRow, RowsRead};
     use crate::coordinator::join::Joined;
-    use crate::keys::{KeyPrefix, RowKey};
-    use crate::messages::{KeyedRow, RowsRead};
     use crdt::dots::DotSet;
     use crdt::kinds::Leaf;
     use crdt::kinds::map::Path;

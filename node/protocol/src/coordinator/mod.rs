@@ -1,8 +1,8 @@
-//! Coordinates the reads and writes of clients: which replicas are asked, which answers count, and
-//! what the client gets.
+//! Layer 4 coordinates the reads and writes of clients: which replicas are asked, which answers
+//! count, and what the client gets.
 //!
 //! The event loop hands in the clients' operations ([`Coordinator::handle_operation`]), the outputs
-//! of this node's [`Replica`](crate::replica::Replica) and the replies of peers. Then it
+//! of this node's [`Replica`](crate::node::replica::Replica) and the replies of peers. Then it
 //! carries out what [`Coordinator::poll_effect`] returns. The operations in flight lie in a table,
 //! so none of them needs a task or a lock.
 
@@ -40,11 +40,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rustc_hash::FxHashMap;
 
-use crate::batch::Output;
-use crate::messages::{PeerReply, RowsRead, StrongError, StrongFailure};
+use crate::base::messages::{PeerReply, RowsRead, StrongError, StrongFailure};
+use crate::base::quorum::Quorum;
+use crate::base::time::{Moment, Time};
 use crate::mutants::mutant;
-use crate::quorum::Quorum;
-use crate::time::{Moment, Time};
+use crate::node::batch::Output;
 use admission::Admission;
 use clocks_first::ClocksFirst;
 use in_flight::InFlight;
@@ -58,7 +58,7 @@ use ring::{NodeId, Ring};
 use session::MissingEvents;
 use strong::StrongOperations;
 
-pub use crate::quorum::{LiveOwners, majority};
+pub use crate::base::quorum::{LiveOwners, majority};
 pub use config::CoordinatorConfig;
 pub use join::context_of_reader;
 pub use operation::{

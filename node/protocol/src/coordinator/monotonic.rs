@@ -20,13 +20,13 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use crate::batch::{Held, Input};
+use crate::base::messages::{Again, PeerRequest, RowsRead};
+use crate::base::quorum::{LiveOwners, Quorum};
+use crate::base::time::{Moment, Time};
 use crate::coordinator::outbox::Outbox;
 use crate::coordinator::{OperationError, ReadDone, ReadOperation};
-use crate::messages::{Again, PeerRequest, RowsRead};
 use crate::mutants::mutant;
-use crate::quorum::{LiveOwners, Quorum};
-use crate::time::{Moment, Time};
+use crate::node::batch::{Held, Input};
 use crdt::Dot;
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use serde_bytes::ByteBuf;
 
-use crate::keys::{KeyPrefix, RowKey};
-use crate::messages::{
+use crate::base::keys::{KeyPrefix, RowKey};
+use crate::base::messages::{
     Poll, PollAnswer, ReadRows, Refusal, RowsRead, Selection, StrongCommand, StrongFailure,
 };
-use crate::quorum::Quorum;
-use crate::time::Time;
-use crate::vnode::{Command, Rejected};
+use crate::base::quorum::Quorum;
+use crate::base::time::Time;
+use crate::partition::vnode::{Command, Rejected};
 use crdt::dots::DotSet;
 use crdt::{Context, Row};
 use ring::{NodeId, VnodeId};

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use rustc_hash::FxHashMap;
 
-use crate::batch::Input;
+use crate::base::messages::{PeerReply, PeerRequest, ReadRows, Selection};
+use crate::base::time::Time;
 use crate::coordinator::OperationResult;
-use crate::messages::{PeerReply, PeerRequest, ReadRows, Selection};
-use crate::time::Time;
+use crate::node::batch::Input;
 use crdt::dots::Archive;
 use ring::latency::{LatencyTracker, PeerRank};
 use ring::{NodeId, VnodeId};

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use super::operation::{OperationError, OperationResult, PollOperation};
 use super::outbox::Outbox;
-use crate::batch::Input;
-use crate::messages::PollAnswer;
+use crate::base::messages::PollAnswer;
+use crate::node::batch::Input;
 
 /// The most polls in flight at one shard. They have a limit of their own, because most of them
 /// wait.

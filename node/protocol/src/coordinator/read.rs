@@ -9,17 +9,17 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
 use std::time::Duration;
 
+use crate::base::keys::KeyPrefix;
+use crate::base::messages::{ReadRows, RowsRead};
+use crate::base::quorum::{LiveOwners, Quorum};
+use crate::base::time::Time;
 use crate::coordinator::answer::answer;
 use crate::coordinator::monotonic::Unconfirmed;
 use crate::coordinator::node_set::NodeSet;
 use crate::coordinator::read_repair::{Stale, repairs};
 use crate::coordinator::session::MissingEvents;
 use crate::coordinator::{OperationError, ReadDone, ReadOperation, large_values};
-use crate::keys::KeyPrefix;
-use crate::messages::{ReadRows, RowsRead};
 use crate::mutants::mutant;
-use crate::quorum::{LiveOwners, Quorum};
-use crate::time::Time;
 use ring::latency::LatencyTracker;
 use ring::{LayoutId, NodeId, VnodeId};
 

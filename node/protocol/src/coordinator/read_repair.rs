@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use crate::base::keys::RowKey;
+use crate::base::messages::RowsRead;
 use crate::coordinator::join::Joined;
-use crate::keys::RowKey;
-use crate::messages::RowsRead;
 use crdt::{Dot, Row};
 use ring::NodeId;
 

@@ -6,10 +6,10 @@
 //! answers with the owners that have it. If those are too few, or take too long, this node sends
 //! the write to the others itself.
 
+use crate::base::messages::{PeerRequest, Relay, Replicate};
+use crate::base::quorum::{LiveOwners, Quorum};
+use crate::base::time::Time;
 use crate::coordinator::outbox::Outbox;
-use crate::messages::{PeerRequest, Relay, Replicate};
-use crate::quorum::{LiveOwners, Quorum};
-use crate::time::Time;
 use ring::NodeId;
 
 /// The other regions of one write.

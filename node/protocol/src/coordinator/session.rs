@@ -12,12 +12,12 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use crate::batch::Held;
+use crate::base::quorum::LiveOwners;
+use crate::base::time::Time;
 use crate::coordinator::OperationError;
 use crate::coordinator::outbox::Outbox;
 use crate::mutants::mutant;
-use crate::quorum::LiveOwners;
-use crate::time::Time;
+use crate::node::batch::Held;
 use crdt::dots::DotSet;
 use ring::NodeId;
 

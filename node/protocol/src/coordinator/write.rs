@@ -7,7 +7,8 @@
 //! owners hold. So a put without a context becomes a sibling, and a removal without a context is
 //! refused, as are conditional writes and removals of whole collections.
 
-use crate::batch::{Held, Input, WriteError};
+use crate::base::messages::{Again, Kept, PeerRequest, Refusal, Replicate, RowsRead};
+use crate::base::time::Time;
 use crate::coordinator::join::Joined;
 use crate::coordinator::late_owners::LateOwners;
 use crate::coordinator::outbox::Outbox;
@@ -18,9 +19,8 @@ use crate::coordinator::routes::{
 use crate::coordinator::session::{CatchUp, MissingEvents};
 use crate::coordinator::stand_ins::StandIns;
 use crate::coordinator::{OperationError, Tally, WriteDone, WriteOperation};
-use crate::messages::{Again, Kept, PeerRequest, Refusal, Replicate, RowsRead};
-use crate::time::Time;
-use crate::vnode::{Command, Sending, Written};
+use crate::node::batch::{Held, Input, WriteError};
+use crate::partition::vnode::{Command, Sending, Written};
 use crdt::Context;
 use crdt::dots::DotSet;
 use ring::{LayoutId, NodeId};

@@ -8,14 +8,14 @@ mod sessions;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use crate::batch::{Input, Output};
+use crate::base::keys::KeyPrefix;
+use crate::base::messages::{KeyedRow, PeerReply, PeerRequest, Refusal, RowsRead, Selection};
+use crate::base::time::{Moment, Time};
 use crate::coordinator::{
     ClientOperation, Coordinator, CoordinatorConfig, Effect, OperationError, OperationResult,
     ReadOperation,
 };
-use crate::keys::KeyPrefix;
-use crate::messages::{KeyedRow, PeerReply, PeerRequest, Refusal, RowsRead, Selection};
-use crate::time::{Moment, Time};
+use crate::node::batch::{Input, Output};
 use crdt::Clock;
 use crdt::dots::DotSet;
 use ring::{

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use crate::batch::{Held, Output};
+use crate::base::keys::KeyPrefix;
+use crate::base::messages::{KeyedRow, PeerReply};
 use crate::coordinator::OperationError;
 use crate::coordinator::tests::{HERE, Harness, OTHERS, Pull, Serving, moment};
-use crate::keys::KeyPrefix;
-use crate::messages::{KeyedRow, PeerReply};
+use crate::node::batch::{Held, Output};
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::{Actor, Clock, Context, Dot, Hlc, Row, Version};

@@ -1,0 +1,396 @@
+//! What a vnode is asked to write, and what it answers.
+
+use bytes::Bytes;
+
+use crate::base::keys::{KeyPrefix, RowKey};
+use crate::base::messages::{Change, RowsRead, Selection};
+use crdt::dots::DotSet;
+use crdt::kinds::Leaf;
+use crdt::kinds::map::Path;
+use crdt::kinds::rules::{Duplicates, RowLayout, Update};
+use crdt::{Actor, Context, Dot, OpId};
+use ring::NodeId;
+use wire::Siblings;
+
+/// A client's write. The server has checked it and decoded its contexts. All of it is applied in
+/// one atomic batch.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Command {
+    /// The keys to change. Each key is there once, and all belong to this vnode.
+    pub targets: Vec<Target>,
+    /// The id of the operation, the same in every retry.
+    pub operation: OpId,
+    /// Another id that an earlier attempt may be recorded under, around the end of an upgrade.
+    pub other_id: Option<OpId>,
+    /// A hash of everything that was asked for.
+    pub digest: u32,
+    /// Milliseconds since the first try.
+    pub age_ms: u64,
+    /// The time to live of what is written, in milliseconds, from the first try on; `None` for
+    /// ever.
+    pub ttl_ms: Option<u64>,
+    /// The rows to answer with, as this vnode shows them right after the write.
+    pub read_back: Option<Box<Selection>>,
+    /// What the owners had that the coordinator asked before a removal. `None` if it asked none.
+    pub heard: Option<Box<Heard>>,
+}
+
+/// The clocks of the owners that a coordinator has heard before a removal, its own included.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Heard {
+    /// The events that any of them has.
+    pub by_any: DotSet,
+    /// The events that all of them have.
+    pub by_all: DotSet,
+    /// Every owner was heard, so an event that none of them has is lost.
+    pub is_everyone: bool,
+}
+
+/// A key to change.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Target {
+    /// The key.
+    pub prefix: KeyPrefix,
+    /// What the client has seen of it.
+    pub context: Context,
+    /// The client sent a context, perhaps an empty one: it has seen that there is nothing. A
+    /// removal without any context is *blind*, and removes what this vnode and the owners in
+    /// [`Command::heard`] have seen.
+    pub has_context: bool,
+    /// The maxima, minima and sketches that the context covers have been removed, whether this
+    /// vnode has heard of that or not. So an offer is not compared with them.
+    pub follows_removal: bool,
+    /// Write only if the context covers everything that the key shows here.
+    pub only_if_current: bool,
+    /// What becomes of values that were written concurrently.
+    pub siblings: Siblings,
+    /// The changes, in order.
+    pub edits: Vec<FieldEdit>,
+}
+
+/// A change of one field of a map, or of the key itself if the path is empty.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FieldEdit {
+    /// The field.
+    pub path: Path,
+    /// The change.
+    pub action: Action,
+}
+
+/// A change of a field.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Action {
+    /// Writes a value over the versions that the context covers.
+    Put(Bytes),
+    /// Adds to a counter.
+    Increment(i64),
+    /// Adds to a bounded counter, or spends from it if the amount is negative.
+    Bounded(i64),
+    /// Updates rows of one leaf of the field.
+    Update(Leaf, Vec<PartUpdate>),
+    /// Removes one leaf of the field, or with `None` the field and all below it: the versions that
+    /// the context covers, or without a context those that were seen. Counters are reset.
+    Clear(Option<Leaf>),
+}
+
+/// The part of a row, and the update of the row.
+pub type PartUpdate = (Bytes, Update);
+
+impl Command {
+    /// Returns a command with one change of a key that is not a map, without a time to live.
+    #[must_use]
+    pub fn single(prefix: KeyPrefix, action: Action, context: Context, operation: OpId) -> Self {
+        let edit = FieldEdit {
+            path: Path::root(),
+            action,
+        };
+        let target = Target {
+            prefix,
+            context,
+            has_context: false,
+            follows_removal: false,
+            only_if_current: false,
+            siblings: Siblings::default(),
+            edits: vec![edit],
+        };
+        Self {
+            targets: vec![target],
+            operation,
+            other_id: None,
+            digest: 0,
+            age_ms: 0,
+            ttl_ms: None,
+            read_back: None,
+            heard: None,
+        }
+    }
+
+    /// Does it write versions, so that the store grows? Removals do not, except those from a
+    /// remove-wins set and turning off a flag that prefers off.
+    #[must_use]
+    pub fn grows(&self) -> bool {
+        let mut edits = self.targets.iter().flat_map(|target| &target.edits);
+        edits.any(|edit| edit.action.grows())
+    }
+
+    /// Does it remove what the owners have, and not what a context names?
+    pub(crate) fn removes_blindly(&self) -> bool {
+        self.targets.iter().any(|target| {
+            let mut edits = target.edits.iter();
+            edits.any(|edit| target.removes_blindly(&edit.action))
+        })
+    }
+
+    /// Returns the keys from which it removes rows that it does not name.
+    pub(crate) fn targets_of_ranges(&self) -> impl Iterator<Item = &Target> {
+        let has_range =
+            |target: &&Target| target.edits.iter().any(|edit| edit.action.is_of_range());
+        self.targets.iter().filter(has_range)
+    }
+
+    /// What is left of the time to live. A retry expires when its first try would have.
+    pub(crate) fn remaining_ttl_ms(&self) -> Option<u64> {
+        self.ttl_ms.map(|ttl| ttl.saturating_sub(self.age_ms))
+    }
+
+    /// Returns the rows in which it writes versions that carry the operation's id.
+    pub(crate) fn rows_with_id(&self) -> Vec<RowKey> {
+        let has_id = |leaf: Leaf, update: &Update| {
+            leaf.rules().duplicates == Duplicates::Aliases && leaf.rules().writes(update)
+        };
+        let mut rows = Vec::new();
+        self.visit_rows(has_id, |_, row| rows.push(row));
+        rows
+    }
+
+    /// Visits the rows to which it writes values, and those that it updates in a way that
+    /// `includes` accepts.
+    pub(crate) fn visit_rows(
+        &self,
+        includes: impl Fn(Leaf, &Update) -> bool,
+        mut visit: impl FnMut(&Target, RowKey),
+    ) {
+        for target in &self.targets {
+            for FieldEdit { path, action } in &target.edits {
+                let row = |leaf, part: &[u8]| target.prefix.row_at(path, leaf, part);
+                match action {
+                    Action::Put(_) => visit(target, row(Leaf::Value, &[])),
+                    Action::Update(leaf, updates) => {
+                        let included = updates.iter().filter(|(_, update)| includes(*leaf, update));
+                        included.for_each(|(part, _)| visit(target, row(*leaf, part)));
+                    }
+                    Action::Increment(_) | Action::Bounded(_) | Action::Clear(_) => {}
+                }
+            }
+        }
+    }
+}
+
+impl Target {
+    /// About how many bytes it holds.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        let payloads = self.edits.iter().map(|edit| edit.action.size());
+        self.prefix.as_bytes().len() + payloads.sum::<usize>()
+    }
+
+    /// Is it certain that a put overwrites the version with this dot?
+    pub(crate) fn put_overwrites(&self, dot: Dot, is_retry: bool) -> bool {
+        // What a retry leaves standing depends on the size of the bodies.
+        !is_retry && (self.siblings == Siblings::Latest || self.context.contains(dot))
+    }
+
+    /// Did the client send no context at all?
+    pub(crate) fn is_blind(&self) -> bool {
+        self.context.is_empty() && !self.has_context
+    }
+
+    /// Does an action remove what the owners have of this key? A conditional write does not: it is
+    /// checked against this vnode alone.
+    pub(crate) fn removes_blindly(&self, action: &Action) -> bool {
+        let removes = match action {
+            Action::Clear(_) => self.is_blind(),
+            // All updates of an action are of one sort.
+            Action::Update(leaf, updates) => updates.first().is_some_and(|(_, update)| {
+                match update {
+                    // Where a removal wins, it is a version that the opposite update removes.
+                    Update::Add | Update::Switch(true) => leaf.rules().vetoes,
+                    Update::Remove => leaf.rules().vetoes || self.is_blind(),
+                    Update::Switch(false) => true,
+                    Update::Assign(_)
+                    | Update::Insert(_)
+                    | Update::Offer(_)
+                    | Update::Observe(_) => false,
+                }
+            }),
+            Action::Put(_) | Action::Increment(_) | Action::Bounded(_) => false,
+        };
+        removes && !self.only_if_current
+    }
+}
+
+impl Action {
+    /// Returns the update of the only row of a leaf.
+    #[must_use]
+    pub fn one(leaf: Leaf, update: Update) -> Self {
+        Self::Update(leaf, vec![(Bytes::new(), update)])
+    }
+
+    /// Returns the same update of several rows of a leaf.
+    #[must_use]
+    pub fn each(leaf: Leaf, parts: Vec<Bytes>, update: &Update) -> Self {
+        let updates = parts.into_iter().map(|part| (part, update.clone()));
+        Self::Update(leaf, updates.collect())
+    }
+
+    /// Does the kind of the leaf have such an update? All updates of an action are of one sort.
+    #[must_use]
+    pub fn is_of_kind(&self) -> bool {
+        match self {
+            Self::Update(leaf, updates) => {
+                let first = updates.first();
+                first.is_none_or(|(_, update)| leaf.rules().takes(update))
+            }
+            Self::Put(_) | Self::Increment(_) | Self::Bounded(_) | Self::Clear(_) => true,
+        }
+    }
+
+    /// Does it remove a range of rows, of which it cannot name any?
+    pub(crate) fn is_of_range(&self) -> bool {
+        let has_one_row = |leaf: Leaf| matches!(leaf.rules().rows, RowLayout::One);
+        matches!(self, Self::Clear(leaf) if !leaf.is_some_and(has_one_row))
+    }
+
+    fn size(&self) -> usize {
+        match self {
+            Self::Put(value) => value.len(),
+            Self::Update(_, updates) => {
+                let sizes = updates
+                    .iter()
+                    .map(|(part, update)| part.len() + update.size());
+                sizes.sum()
+            }
+            Self::Increment(_) | Self::Bounded(_) | Self::Clear(_) => 0,
+        }
+    }
+
+    fn grows(&self) -> bool {
+        match self {
+            Self::Put(_) | Self::Increment(_) | Self::Bounded(_) => true,
+            Self::Update(leaf, updates) => {
+                let rules = leaf.rules();
+                updates.iter().any(|(_, update)| rules.writes(update))
+            }
+            Self::Clear(_) => false,
+        }
+    }
+}
+
+/// A write that this vnode has applied.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Written {
+    /// What the other owners must store.
+    pub sending: Sending,
+    /// For each key the client's context and the exact dots of the write.
+    pub contexts: Vec<Context>,
+    /// The operation had been applied before: this is a retry, and it counts once.
+    pub repeated: bool,
+    /// The rows of [`Command::read_back`]. `None` too if they cannot be read.
+    pub rows: Option<Box<RowsRead>>,
+}
+
+/// What a coordinator sends to the other owners.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Sending {
+    /// New deltas.
+    Changes(Vec<Change>),
+    /// The question whether they hold these events of a repeated operation.
+    Again(DotSet),
+    /// Nothing: every owner held the repeated operation durably, so it is trimmed. These owners are
+    /// known to hold it still. Another one may have lost its disk and has to catch up first.
+    Held(Vec<NodeId>),
+    /// Nothing: there was nothing to change, and every owner holds durably what is there.
+    Nothing,
+}
+
+/// Why a vnode refused a write. Nothing was changed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Rejected {
+    /// The row has as many siblings as it may: the client has to read them and write over them.
+    TooManySiblings {
+        /// The limit.
+        limit: usize,
+    },
+    /// The operation changes more rows than one batch may.
+    TooManyRows {
+        /// The limit.
+        limit: usize,
+    },
+    /// The operation would write more bytes of other values again than one batch may.
+    RewritesTooMuch {
+        /// The limit in bytes.
+        limit: usize,
+    },
+    /// The first try was too long ago to know whether it was applied.
+    TooLate {
+        /// The retry window in milliseconds.
+        window_ms: u64,
+    },
+    /// A full sync has brought a row of an earlier attempt, and may not have brought the others.
+    StillCopying,
+    /// The operation id was used for another change.
+    OperationReused,
+    /// The counter would leave the range of 64 bits.
+    CounterOverflow,
+    /// The vnode keeps too many operation records: the client may retry when the oldest have
+    /// expired.
+    TooManyRecords {
+        /// The limit.
+        limit: u64,
+    },
+    /// The key shows something here that the context does not cover.
+    NotCurrent,
+    /// The owners differ in a way that a removal cannot bridge here. It would leave something.
+    OwnersDiffer,
+    /// The kind has no such change.
+    NotOfKind,
+    /// There is too little free disk space: see [`Room`](crate::base::disk_space::Room).
+    DiskFull,
+    /// This node holds too few rights of a bounded counter to spend that much now.
+    Insufficient {
+        /// The amount to spend.
+        asked: u64,
+        /// The amount that this node may spend now.
+        available: u64,
+        /// The value of the counter as this node knows it.
+        value: u64,
+    },
+    /// This node holds too few rights, and the owners with the missing rights are unreachable. So
+    /// may be owners that must first confirm what was added.
+    OutOfReach {
+        /// The amount to spend.
+        asked: u64,
+        /// The value of the counter as this node knows it.
+        value: u64,
+        /// The part of it that unreachable owners hold.
+        away: u64,
+        /// One of these owners.
+        waits_for: NodeId,
+    },
+    /// This node may have lost what it did with a bounded counter. It first has to hear from this
+    /// owner, and take over what that owner has seen.
+    NotWhole {
+        /// An owner that it waits for.
+        waits_for: NodeId,
+    },
+}
+
+/// Stands for the dot that a planned version does not have yet. No actor has this name: the numbers
+/// of nodes and the nonces are random.
+pub(crate) const PENDING: Dot = Dot {
+    actor: Actor {
+        node: u64::MAX,
+        nonce: u64::MAX,
+    },
+    counter: u64::MAX,
+};

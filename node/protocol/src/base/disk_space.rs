@@ -1,0 +1,213 @@
+//! Decides from the free space of the disk which writes a node accepts.
+//!
+//! RocksDB accepts no more writes after it failed to write its log. So a node stops growing while
+//! there is still space for deletes and compaction.
+//!
+//! ```text
+//!   free space      0 ........ 1/4 ........ 1/2 ........ reserve ....... 5/4 ..........
+//!   falling      |---- Spent ----|------------ Scarce ------|-------- Ample -----------
+//!   rising       |--------- Spent ----------|-------- Scarce ---------|----- Ample ----
+//! ```
+//!
+//! The thresholds differ by direction (hysteresis), so that a disk near a threshold does not switch
+//! the node back and forth.
+
+use crate::base::storage::Budget;
+
+/// How much free space there is.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Room {
+    /// Every write is accepted.
+    #[default]
+    Ample,
+    /// Writes that grow the store are refused. Reads, deletes and pulls by other owners continue.
+    Scarce,
+    /// Every write is refused, also the retry of one that is stored: the node can promise nothing.
+    /// Reads and pulls by other owners continue.
+    Spent,
+}
+
+/// Turns measurements of the free space into a [`Room`].
+#[derive(Debug, Clone)]
+pub struct RoomGauge {
+    reserve: u64,
+    room: Room,
+}
+
+/// What housekeeping may write until the disk is measured again.
+///
+/// To remove a small row, the store first writes about as much as the row takes. So the purge of a
+/// large collection could fill the disk before any of its space returns.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Allowance {
+    /// `None` without a disk.
+    bytes: Option<usize>,
+}
+
+impl Allowance {
+    /// The allowance of one of this many shards, if `free` bytes are free.
+    pub(crate) fn of(free: u64, shards: usize) -> Self {
+        let bytes = usize::try_from(free / 16).unwrap_or(usize::MAX) / shards.max(1);
+        Self { bytes: Some(bytes) }
+    }
+
+    /// How many of these rows a step may read; 0 if it has to wait.
+    pub(crate) fn rows(self, rows: usize) -> usize {
+        self.bytes
+            .map_or(rows, |bytes| rows.min(Budget::entries_in(bytes)))
+    }
+
+    pub(crate) fn spend(&mut self, bytes: usize) {
+        self.bytes = self.bytes.map(|left| left.saturating_sub(bytes));
+    }
+}
+
+impl Room {
+    /// Whether writes that grow the store are accepted.
+    #[must_use]
+    pub fn takes_growth(self) -> bool {
+        self == Self::Ample
+    }
+
+    /// Whether any write is accepted.
+    #[must_use]
+    pub fn takes_writes(self) -> bool {
+        self != Self::Spent
+    }
+
+    /// Whether a write is accepted that does, or does not, grow the store.
+    #[must_use]
+    pub fn takes(self, grows: bool) -> bool {
+        match self {
+            Self::Ample => true,
+            Self::Scarce => !grows,
+            Self::Spent => false,
+        }
+    }
+}
+
+impl RoomGauge {
+    /// The smallest reserve in bytes: 16 MiB, which RocksDB needs to open the store again.
+    pub const LEAST: u64 = 16 << 20;
+
+    /// A gauge for a disk of which `reserve` bytes must stay free, and at least
+    /// [`RoomGauge::LEAST`]. Before the first measurement there is ample space.
+    #[must_use]
+    pub fn new(reserve: u64) -> Self {
+        Self {
+            reserve: reserve.max(Self::LEAST),
+            room: Room::Ample,
+        }
+    }
+
+    /// Takes a measurement: `free` bytes are free.
+    pub fn handle_free(&mut self, free: u64) -> Room {
+        let reserve = self.reserve;
+        let (ample, spent) = match self.room {
+            Room::Ample => (reserve, reserve / 4),
+            Room::Scarce => (reserve.saturating_add(reserve / 4), reserve / 4),
+            Room::Spent => (reserve.saturating_add(reserve / 4), reserve / 2),
+        };
+        self.room = if free >= ample {
+            Room::Ample
+        } else if free >= spent {
+            Room::Scarce
+        } else {
+            Room::Spent
+        };
+        self.room
+    }
+
+    /// Whether a store that has met a full disk may be opened again with `free` bytes, for which it
+    /// copies its logs to files. It must not wait for ample space: that may take the deletes and
+    /// compactions that it does only once it is open.
+    #[must_use]
+    pub fn allows_reopening(&self, free: u64, log_bytes: u64) -> bool {
+        self.room.takes_writes() && free >= log_bytes.saturating_add(Self::LEAST / 4)
+    }
+
+    /// The result of the last measurement.
+    #[must_use]
+    pub fn room(&self) -> Room {
+        self.room
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Allowance, Room, RoomGauge};
+
+    const RESERVE: u64 = 100 << 20;
+
+    /// What a gauge says of each of these, in hundredths of the reserve.
+    fn said(free: &[u64]) -> Vec<Room> {
+        let mut gauge = RoomGauge::new(RESERVE);
+        let percent = |&free: &u64| gauge.handle_free(free << 20);
+        free.iter().map(percent).collect()
+    }
+
+    #[test]
+    fn growth_ends_below_the_reserve_and_all_writes_below_a_quarter_of_it() {
+        use Room::{Ample, Scarce, Spent};
+
+        assert_eq!(RoomGauge::new(RESERVE).room(), Ample);
+        assert_eq!(
+            said(&[1_000, 100, 99, 25, 24, 0]),
+            [Ample, Ample, Scarce, Scarce, Spent, Spent]
+        );
+        assert_eq!(said(&[0]), [Spent], "from one measurement to the next");
+    }
+
+    #[test]
+    fn a_disk_at_the_edge_does_not_turn_the_node_on_and_off() {
+        use Room::{Ample, Scarce, Spent};
+
+        assert_eq!(said(&[99, 100, 101, 124]), [Scarce; 4]);
+        assert_eq!(said(&[99, 125, 100, 124]), [Scarce, Ample, Ample, Ample]);
+        assert_eq!(
+            said(&[24, 25, 49, 50, 25]),
+            [Spent, Spent, Spent, Scarce, Scarce]
+        );
+        assert_eq!(said(&[0, 200]), [Spent, Ample]);
+    }
+
+    #[test]
+    fn a_store_is_opened_again_as_soon_as_it_can_take_deletes() {
+        let allows = |free: u64, logs: u64| {
+            let mut gauge = RoomGauge::new(RESERVE);
+            gauge.handle_free(free << 20);
+            gauge.allows_reopening(free << 20, logs << 20)
+        };
+        assert!(allows(30, 20));
+        assert!(!allows(30, 30), "its logs do not fit");
+        assert!(!allows(20, 0), "it would refuse all writes");
+    }
+
+    #[test]
+    fn housekeeping_writes_only_a_small_part_of_the_free_space_at_a_time() {
+        assert_eq!(Allowance::default().rows(4_096), 4_096);
+        assert_eq!(Allowance::of(1 << 30, 2).rows(4_096), 4_096);
+        let mut allowance = Allowance::of(16 << 20, 1);
+        assert_eq!(allowance.rows(4_096), 512);
+        allowance.spend(1 << 20);
+        assert_eq!(allowance.rows(4_096), 0);
+    }
+
+    #[test]
+    fn what_does_not_grow_is_taken_until_nothing_is() {
+        let taken = |room: Room| (room.takes(true), room.takes(false));
+        assert_eq!(taken(Room::Ample), (true, true));
+        assert_eq!(taken(Room::Scarce), (false, true));
+        assert_eq!(taken(Room::Spent), (false, false));
+    }
+
+    #[test]
+    fn the_reserve_is_never_so_small_that_a_store_cannot_be_opened_again() {
+        let mut gauge = RoomGauge::new(0);
+        assert_eq!(gauge.handle_free(RoomGauge::LEAST - 1), Room::Scarce);
+        assert_eq!(
+            RoomGauge::new(u64::MAX).handle_free(u64::MAX - 1),
+            Room::Scarce
+        );
+    }
+}

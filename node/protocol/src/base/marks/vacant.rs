@@ -1,0 +1,34 @@
+//! Finds the tombstones and leases among the rows of strong keys, which a purge has to look at.
+//!
+//! ```text
+//!   "vacant" | row key
+//! ```
+//!
+//! A mark stays when its key gets a value again, so that other writes cost nothing more. The purge
+//! removes such marks.
+
+use crate::base::keys::{Bounds, RowKey, StrongRow, data_range};
+use crate::base::proposals::has_value;
+use crdt::Row;
+use ring::{QBits, VnodeId};
+
+/// Returns the `meta` key of a row's mark, and whether it is to be set or removed. `None` if the
+/// mark stays as it is.
+pub(crate) fn change_of(key: &RowKey, row: &Row) -> Option<(Vec<u8>, bool)> {
+    key.strong().filter(|&it| it != StrongRow::Term)?;
+    let is_set = !row.versions().values().all(|it| has_value(&it.body));
+    (is_set || row.versions().is_empty()).then(|| ([VACANT, key.as_bytes()].concat(), is_set))
+}
+
+/// Returns the range of the marks of a vnode.
+pub(crate) fn marks_of_vnode(id: VnodeId, bits: QBits) -> Bounds {
+    let (from, to) = data_range(id, bits);
+    ([VACANT, &from].concat(), [VACANT, &to].concat())
+}
+
+/// Returns the key of the row to which a mark belongs.
+pub(crate) fn row_of_mark(mark: &[u8]) -> &[u8] {
+    mark.strip_prefix(VACANT).unwrap_or_default()
+}
+
+const VACANT: &[u8] = b"vacant";

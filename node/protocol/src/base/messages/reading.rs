@@ -1,0 +1,138 @@
+//! Read requests between replicas, and their answers.
+
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+
+use crate::base::keys::{KeyPrefix, RowKey, bucket_of, token_of};
+use crate::base::messages::{KeyedRow, encoded};
+use crdt::Clock;
+use crdt::dots::DotSet;
+use ring::{BucketId, Token, VnodeId};
+use wire::Durability;
+
+/// Which rows to read.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Selection {
+    /// All rows of the key.
+    Key(#[serde(with = "encoded")] KeyPrefix),
+    /// One row.
+    Row(#[serde(with = "encoded")] RowKey),
+    /// The rows of a range of keys.
+    Range(Range),
+    /// The keys of one bucket in a range. For each, the first row with a version, without its
+    /// value.
+    Keys {
+        /// The bucket.
+        bucket: BucketId,
+        /// The range. Its limit counts the rows that are read.
+        range: Range,
+    },
+    /// The rows of a set or a list. If there are more than the limit of the range, a sample of
+    /// them: see [`samples`](crate::base::marks::samples).
+    Sample(Range),
+    /// For each field of a map, a few rows that tell whether it exists. If there are more fields
+    /// than the limit of the range, a sample of them: see
+    /// [`fields`](crate::base::marks::fields).
+    Names {
+        /// All rows of the map and its fields.
+        range: Range,
+        /// The length of the path to the map.
+        depth: u8,
+    },
+}
+
+impl Selection {
+    /// Returns a selection of no rows, for a read of the clock alone. It lies in the bucket, so an
+    /// owner refuses it too if that is dropped.
+    #[must_use]
+    pub fn nothing_of(bucket: Option<BucketId>) -> Self {
+        let start = |bucket| KeyPrefix::new(0, Token(0), bucket, b"", b"");
+        let start = bucket.map(start);
+        let start = ByteBuf::from(start.as_ref().map(KeyPrefix::as_bytes).unwrap_or_default());
+        Self::Range(Range {
+            from: start.clone(),
+            to: start,
+            reverse: false,
+            limit: None,
+        })
+    }
+
+    /// Returns whether it can select no row.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        matches!(self, Self::Range(range) if range.from == range.to)
+    }
+
+    /// Returns the bucket of the rows. `None` for a range that spans buckets.
+    #[must_use]
+    pub fn bucket(&self) -> Option<BucketId> {
+        match self {
+            Self::Key(prefix) => bucket_of(prefix.as_bytes()),
+            Self::Row(key) => key.bucket(),
+            Self::Keys { bucket, .. } => Some(*bucket),
+            Self::Range(range) | Self::Sample(range) | Self::Names { range, .. } => {
+                let place = |key: &[u8]| token_of(key).zip(bucket_of(key));
+                let first = place(&range.from).filter(|&it| Some(it) == place(&range.to));
+                first.map(|(_, bucket)| bucket)
+            }
+        }
+    }
+}
+
+/// A range of row keys, in order.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Range {
+    /// The first key in the range.
+    pub from: ByteBuf,
+    /// The first key after the range.
+    pub to: ByteBuf,
+    /// Reads from the end to the beginning.
+    pub reverse: bool,
+    /// The most rows to return. `None` returns all, and refuses an answer above the limit of a
+    /// message.
+    pub limit: Option<u32>,
+}
+
+/// Reads rows of a vnode.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReadRows {
+    /// The vnode.
+    pub vnode: VnodeId,
+    /// Which rows.
+    pub selection: Selection,
+    /// Answer with the whole clock instead of its contiguous part, for `starling inspect`.
+    pub whole_clock: bool,
+    /// Answer only when everything in the answer is so durable; `None` does not wait.
+    #[serde(default)]
+    pub durable: Option<Durability>,
+    /// Leave out values longer than this many bytes, because another owner sends them. Versions
+    /// with equal dots are equal. `None` leaves out nothing.
+    #[serde(default)]
+    pub bodies_up_to: Option<u32>,
+    /// The name of an archive that the sender has, and that the answer may leave out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive: Option<u64>,
+}
+
+/// Rows and the clock that belongs to them, read atomically.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RowsRead {
+    /// The stored rows.
+    pub rows: Vec<KeyedRow>,
+    /// The contiguous part of the clock, or the whole clock if requested.
+    #[serde(with = "encoded")]
+    pub clock: Clock,
+    /// The vnode is catching up, so the answer must not count towards r.
+    pub catching_up: bool,
+    /// The last key that the answer covers; `None` if it is complete.
+    pub until: Option<ByteBuf>,
+    /// If the answer is a sample: it has all rows whose hash is below this. In a map, that is the
+    /// hash of the field's name.
+    pub sampled: Option<u64>,
+    /// The versions whose values were left out. They have an empty value in the rows.
+    #[serde(default, with = "encoded")]
+    pub left_out: DotSet,
+    /// The name of the archive that was left out of the clock.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive: Option<u64>,
+}

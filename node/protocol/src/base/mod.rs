@@ -1,0 +1,24 @@
+//! Layer 1: what all other layers build on.
+//!
+//! | module | job |
+//! |---|---|
+//! | [`time`] | instants, which are arguments everywhere |
+//! | [`keys`], [`marks`] | keys in the store; entries that index some rows |
+//! | [`storage`], [`disk_space`] | the store as an argument; what a nearly full disk still takes |
+//! | [`event`], [`command`] | what changes a row; what a coordinator asks a vnode to write |
+//! | [`messages`] | messages between replicas |
+//! | [`archives`] | the old part of a clock under a name |
+//! | [`proposals`] | what the rows of strong keys hold: claims, proposals, queues of leases |
+//! | [`quorum`] | the rule by which reads, writes, votes and `status` count owners |
+
+pub mod archives;
+pub(crate) mod command;
+pub mod disk_space;
+pub mod event;
+pub mod keys;
+pub mod marks;
+pub mod messages;
+pub mod proposals;
+pub mod quorum;
+pub mod storage;
+pub mod time;

@@ -1,0 +1,66 @@
+//! A batch of a [`Replica`](crate::node::replica::Replica): what goes in, what comes out, and what
+//! is gathered in between.
+
+mod deadlines;
+mod io;
+mod pending;
+mod read_ahead;
+
+use crate::base::storage::{ReadAhead, Source, Stage};
+use crate::base::time::Moment;
+use crate::mutants::mutant;
+pub use io::{Commit, Held, Input, Output, StrongScope, WriteError};
+pub(crate) use pending::Pending;
+use ring::VnodeId;
+use wire::Durability;
+
+/// The current batch, until it is written.
+pub(crate) struct Batch<'a> {
+    pub(crate) now: Moment,
+    pub(crate) stage: Stage<'a>,
+    pub(crate) barrier: Durability,
+    /// A sync in the background is due.
+    pub(crate) sync: bool,
+    pub(crate) outputs: Vec<Output>,
+    pub(crate) touched: Vec<VnodeId>,
+    pub(crate) read_ahead: Vec<ReadAhead>,
+    /// The bytes of the rows that writes return.
+    pub(crate) read_back_bytes: usize,
+}
+
+impl<'a> Batch<'a> {
+    /// Begins a batch for this many inputs.
+    pub(crate) fn new(now: Moment, inputs: usize, source: &'a dyn Source) -> Self {
+        Self {
+            now,
+            stage: Stage::new(source),
+            barrier: Durability::Memory,
+            sync: false,
+            outputs: Vec::with_capacity(inputs),
+            touched: Vec::with_capacity(inputs),
+            read_ahead: Vec::new(),
+            read_back_bytes: 0,
+        }
+    }
+
+    /// Returns what to write and to send.
+    pub(crate) fn finish(mut self) -> Commit {
+        self.touched.sort_unstable();
+        self.touched.dedup();
+        let barrier = self.required_barrier();
+        Commit {
+            changes: self.stage.into_changes(),
+            barrier,
+            outputs: self.outputs,
+            touched: self.touched,
+            sync: self.sync && barrier < Durability::Synced,
+            read_ahead: self.read_ahead,
+        }
+    }
+
+    /// Returns how durable the batch must be before its outputs are sent.
+    fn required_barrier(&self) -> Durability {
+        mutant!(AckBeforeWrite => return Durability::Memory);
+        self.barrier
+    }
+}

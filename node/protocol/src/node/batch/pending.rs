@@ -1,0 +1,80 @@
+//! Who waits for the current batch, and what they are told if it fails.
+
+use crate::base::messages::{PeerReply, Refusal, StrongError, StrongFailure};
+use crate::node::batch::{Held, Input, Output, WriteError};
+use ring::NodeId;
+
+/// A request that is answered when the current batch is written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Pending {
+    /// A client's write, by its ticket.
+    Write(u64),
+    /// A client's read, by its ticket.
+    Read(u64),
+    /// An [`Input::Hold`], by its ticket, and the peer to pull from.
+    Hold(u64, Option<NodeId>),
+    /// A client's operation on a strong key, by its ticket.
+    Strong(u64),
+    /// A client's poll, by its ticket.
+    Poll(u64),
+    /// A peer's request, by its call.
+    Request(NodeId, u64),
+}
+
+impl Pending {
+    /// Returns who waits for the answer to an input, if anybody does.
+    pub(crate) fn of(input: &Input) -> Option<Self> {
+        match input {
+            Input::Write { ticket, .. } => Some(Self::Write(*ticket)),
+            Input::Read { ticket, .. } => Some(Self::Read(*ticket)),
+            Input::Hold { ticket, from, .. } => Some(Self::Hold(*ticket, *from)),
+            Input::Request { from, call, .. } => Some(Self::Request(*from, *call)),
+            Input::Strong { ticket, .. } => Some(Self::Strong(*ticket)),
+            Input::Poll { ticket, .. } => Some(Self::Poll(*ticket)),
+            Input::Reply { .. }
+            | Input::InterruptPolls
+            | Input::StrongScope(_)
+            | Input::Repair { .. }
+            | Input::Scrub
+            | Input::Unreadable(_)
+            | Input::Served(_)
+            | Input::Tick
+            | Input::Phase(_)
+            | Input::TransferLimit(_)
+            | Input::Dropped(_)
+            | Input::GateOpened
+            | Input::Topology { .. } => None,
+        }
+    }
+
+    /// Returns the answer if the batch has failed.
+    pub(crate) fn refused(self, refusal: Refusal) -> Output {
+        match self {
+            Self::Write(ticket) => Output::Written {
+                ticket,
+                result: Err(WriteError::Refused(refusal)),
+            },
+            Self::Read(ticket) => Output::RowsRead {
+                ticket,
+                result: Err(refusal),
+            },
+            Self::Hold(ticket, from) => Output::Held {
+                ticket,
+                held: Held::refused(from),
+            },
+            Self::Strong(ticket) => Output::Decided {
+                ticket,
+                result: Err(StrongFailure::uncertain(StrongError::Refused(refusal))),
+            },
+            Self::Poll(ticket) => Output::Polled {
+                ticket,
+                result: Err(refusal),
+            },
+            Self::Request(to, call) => Output::Answer {
+                to,
+                call,
+                reply: PeerReply::Refused(refusal),
+            },
+        }
+    }
+}

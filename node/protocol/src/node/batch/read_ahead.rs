@@ -1,0 +1,200 @@
+//! What an input will make the replica read, so that its driver can read it ahead.
+
+use crate::base::keys::{data_range, successor};
+use crate::base::messages::{Cursor, PeerRequest, StrongCall, Sync};
+use crate::base::storage::{Keys, Overwrites, ReadAhead, Table};
+use crate::node::batch::Input;
+use crdt::kinds::Leaf;
+use ring::QBits;
+
+impl Input {
+    /// Calls `visit` with the keys of the rows that are changed, as far as they are known without
+    /// the store, and with what is overwritten in each.
+    pub fn visit_written_rows(&self, mut visit: impl FnMut(&[u8], &Overwrites<'_>)) {
+        if let Self::Write { command, .. } = self {
+            command.visit_rows(
+                |_, _| true,
+                |target, row| {
+                    let is_put = row.leaf() == Leaf::Value;
+                    let overwrites = |dot| is_put && target.put_overwrites(dot, command.age_ms > 0);
+                    visit(row.as_bytes(), &overwrites);
+                },
+            );
+        } else if let Self::Request { request, .. } = self
+            && let Some(replicate) = request.as_replicate()
+        {
+            for change in &replicate.changes {
+                visit(change.event.row.as_bytes(), &|dot| change.overwrites(dot));
+            }
+        } else if let Self::Strong { command, .. } = self {
+            visit(command.row().as_bytes(), &|_| false);
+        } else if let Self::Request {
+            request: PeerRequest::Strong(_, call),
+            ..
+        } = self
+        {
+            match &**call {
+                StrongCall::Forward { command, .. } => visit(command.row().as_bytes(), &|_| false),
+                StrongCall::Vote(vote) if vote.delta.is_some() => {
+                    visit(vote.row.as_bytes(), &|_| false);
+                }
+                StrongCall::Vote(_) | StrongCall::Survey(_) => {}
+            }
+        }
+    }
+
+    /// Returns the range of rows that another owner copies or compares.
+    #[must_use]
+    pub fn range_to_read(&self, bits: QBits) -> Option<ReadAhead> {
+        let Self::Request { request, .. } = self else {
+            return None;
+        };
+        let (keys, entries) = if let PeerRequest::Sync(sync) = request {
+            (next_rows(sync, bits)?, ROWS_OF_PAGE)
+        } else if let PeerRequest::Examine(examine) = request {
+            let (first, last) = (examine.bounds.first()?, examine.bounds.last()?);
+            (first.to_vec()..last.to_vec(), usize::MAX)
+        } else {
+            return None;
+        };
+        Some(ReadAhead {
+            table: Table::Data,
+            keys,
+            entries,
+        })
+    }
+}
+
+fn next_rows(sync: &Sync, bits: QBits) -> Option<Keys> {
+    let (start, end) = data_range(sync.vnode, bits);
+    match &sync.from {
+        Cursor::Rows => Some(start..end),
+        Cursor::RowsAfter(after) => Some(successor(after).max(start)..end),
+        Cursor::Records | Cursor::RecordsAfter(_) => None,
+    }
+}
+
+/// Rows that another owner copies at a time, usually less while clients use this node.
+const ROWS_OF_PAGE: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use bytes::Bytes;
+    use serde_bytes::ByteBuf;
+
+    use super::{Input, PeerRequest, QBits, ReadAhead, Sync, Table, data_range};
+    use crate::base::keys::{KeyPrefix, RowKey};
+    use crate::base::messages::{Cursor, Examine};
+    use crate::base::storage::{KeyRange, Visit};
+    use crate::base::storage::{Source, SourceError};
+    use crate::base::time::Time;
+    use crate::partition::vnode::{Action, Command};
+    use crdt::kinds::Leaf;
+    use crdt::{Clock, Context, OpId};
+    use ring::{BucketId, NodeId, PartitionId, ReplicaCount, Token, VnodeId};
+    use wire::Durability;
+
+    const VNODE: VnodeId = VnodeId {
+        n: ReplicaCount::DEFAULT,
+        partition: PartitionId(1),
+    };
+
+    fn row(token: u64) -> RowKey {
+        KeyPrefix::new(3, Token(token), BucketId(1), b"k", b"").row(Leaf::Value, b"")
+    }
+
+    fn range_of(request: PeerRequest) -> Option<ReadAhead> {
+        let input = Input::Request {
+            from: NodeId(1),
+            call: 1,
+            request,
+            until: Time::NEVER,
+        };
+        input.range_to_read(QBits::new(4).expect("a number of partitions"))
+    }
+
+    #[test]
+    fn a_write_names_the_row_that_it_reads() {
+        let operation = OpId {
+            client: 1,
+            sequence: 1,
+        };
+        let action = Action::Put(Bytes::from_static(b"value"));
+        let prefix = row(7).prefix();
+        let input = Input::Write {
+            ticket: 1,
+            vnode: VNODE,
+            command: Command::single(prefix, action, Context::default(), operation),
+            durability: Durability::Wal,
+            stands_in: false,
+            until: Time::NEVER,
+        };
+        let mut rows = Vec::new();
+        input.visit_written_rows(|row, _| rows.push(row.to_vec()));
+        assert_eq!(rows, [row(7).as_bytes()]);
+    }
+
+    #[test]
+    fn a_page_is_read_from_its_first_row_on_and_a_comparison_as_a_whole() {
+        let bits = QBits::new(4).expect("a number of partitions");
+        let (start, end) = data_range(VNODE, bits);
+        let page = |from| {
+            range_of(PeerRequest::Sync(Sync {
+                vnode: VNODE,
+                incarnation: 1,
+                from,
+                have: Clock::default(),
+            }))
+        };
+        let keys = page(Cursor::Rows).map(|read| read.keys);
+        assert_eq!(keys, Some(start.clone()..end.clone()));
+        let after = row(u64::MAX / 16 + 7);
+        let keys = page(Cursor::RowsAfter(ByteBuf::from(after.as_bytes())));
+        let keys = keys.map(|read| read.keys).expect("there may be more rows");
+        assert!(&keys.start[..] > after.as_bytes() && keys.end == end);
+        assert_eq!(page(Cursor::Records), None);
+        let bounds = [&start, &keys.start, &end].map(|key| ByteBuf::from(key.clone()));
+        let compared = range_of(PeerRequest::Examine(Examine {
+            vnode: VNODE,
+            bounds: bounds.to_vec(),
+        }));
+        assert_eq!(compared.map(|read| read.keys), Some(start..end));
+    }
+
+    /// Has entries of a kilobyte without end, and counts those that are read.
+    struct Endless(Cell<usize>);
+
+    impl Source for Endless {
+        fn get(&self, _: Table, _: &[u8]) -> Result<Option<Vec<u8>>, SourceError> {
+            Ok(None)
+        }
+
+        fn scan_range(
+            &self,
+            _: Table,
+            _: KeyRange<'_>,
+            visit: &mut Visit<'_>,
+        ) -> Result<(), SourceError> {
+            while visit(b"", &[0; 1_024]).is_continue() {
+                self.0.set(self.0.get() + 1);
+            }
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn what_is_read_ahead_is_bounded() {
+        for (entries, read) in [(64, 64), (usize::MAX, 1_024)] {
+            let source = Endless(Cell::new(1));
+            let ahead = ReadAhead {
+                table: Table::Data,
+                keys: Vec::new()..vec![1],
+                entries,
+            };
+            assert_eq!(ahead.run(&source), Ok(()));
+            assert_eq!(source.0.get(), read);
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! When to retry what has failed, and from when on a failure counts as permanent.
+//!
+//! Most read errors pass: a disk, or the path to it, may fail for a moment. What cannot be read for
+//! ten seconds counts as damaged. Time alone does not decide that, since a process that was
+//! suspended knows nothing of the time in between: a few attempts must have failed too.
+//!
+//! ```text
+//!   reads      . . . . . . . . . . . . . . . . . . . . |        .                   .     ...
+//!              every 0.5 s for ten seconds     permanent        as long again, up to a minute
+//!   restarts   . . .   .       .               .                               .          ...
+//!              as long again from the start, up to a minute
+//! ```
+//!
+//! Restarts are rarer because each of them adds an actor to the vnode's clock forever.
+
+use std::time::Duration;
+
+use crate::base::storage::PERMANENT_AFTER;
+use crate::base::time::Time;
+
+/// Failed attempts in a row.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Backoff {
+    first: Time,
+    /// The last attempt that was counted.
+    last: Time,
+    /// 0 while nothing has failed.
+    attempts: u32,
+}
+
+impl Backoff {
+    /// Counts a failed read or a restart, unless it follows sooner than reads are retried: failures
+    /// that come together are one failure.
+    pub(crate) fn count(&mut self, now: Time) {
+        if now < self.next_read() {
+            return;
+        }
+        if self.attempts == 0 {
+            self.first = now;
+        }
+        self.last = now;
+        self.attempts = self.attempts.saturating_add(1);
+    }
+
+    /// Returns when to read again.
+    pub(crate) fn next_read(&self) -> Time {
+        let pause = if self.is_permanent() {
+            self.age().min(LONGEST_PAUSE)
+        } else {
+            SHORTEST_PAUSE
+        };
+        self.after(pause)
+    }
+
+    /// Returns when the vnode may restart again.
+    pub(crate) fn next_restart(&self) -> Time {
+        self.after(self.age().clamp(SHORTEST_PAUSE, LONGEST_PAUSE))
+    }
+
+    /// Has it failed for so long that it counts as damaged?
+    pub(crate) fn is_permanent(&self) -> bool {
+        self.attempts >= FEWEST_ATTEMPTS && self.age() >= PERMANENT_AFTER
+    }
+
+    /// Forgets failures if there has been none for ten minutes.
+    pub(crate) fn forgive(&mut self, now: Time) {
+        if now.since(self.last) >= FORGIVEN_AFTER {
+            *self = Self::default();
+        }
+    }
+
+    fn after(&self, pause: Duration) -> Time {
+        if self.attempts == 0 {
+            Time::default()
+        } else {
+            self.last.after(pause)
+        }
+    }
+
+    fn age(&self) -> Duration {
+        self.last.since(self.first)
+    }
+}
+
+const SHORTEST_PAUSE: Duration = Duration::from_millis(500);
+const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+/// Attempts that must have failed before a failure counts as permanent.
+const FEWEST_ATTEMPTS: u32 = 5;
+const FORGIVEN_AFTER: Duration = Duration::from_secs(600);
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::{Backoff, Time};
+
+    fn at(ms: u64) -> Time {
+        Time::at(Duration::from_millis(ms))
+    }
+
+    /// The milliseconds at which an attempt is made, if it is made as soon as it is due.
+    fn attempts(next: impl Fn(&Backoff) -> Time) -> Vec<u64> {
+        let (mut backoff, mut attempts) = (Backoff::default(), Vec::new());
+        for ms in (0..300_000).step_by(500) {
+            if at(ms) >= next(&backoff) {
+                backoff.count(at(ms));
+                attempts.push(ms);
+            }
+        }
+        attempts
+    }
+
+    #[test]
+    fn a_failure_is_permanent_after_ten_seconds_however_many_attempts_fail() {
+        let mut backoff = Backoff::default();
+        for ms in (7_000..17_000).step_by(20) {
+            backoff.count(at(ms));
+            assert!(!backoff.is_permanent(), "after {ms} ms");
+        }
+        backoff.count(at(17_000));
+        assert!(backoff.is_permanent());
+    }
+
+    #[test]
+    fn time_without_attempts_makes_no_failure_permanent() {
+        let mut backoff = Backoff::default();
+        backoff.count(at(0));
+        // The process was suspended in between.
+        backoff.count(at(60_000));
+        assert!(!backoff.is_permanent());
+    }
+
+    #[test]
+    fn a_disk_that_hangs_before_each_failure_is_tried_five_times() {
+        let mut backoff = Backoff::default();
+        for ms in [0, 30_000, 60_000, 90_000, 120_000] {
+            assert!(!backoff.is_permanent());
+            backoff.count(at(ms));
+        }
+        assert!(backoff.is_permanent());
+    }
+
+    #[test]
+    fn reads_are_retried_more_and_more_rarely_and_once_a_minute_for_ever() {
+        let attempts = attempts(Backoff::next_read).into_iter();
+        let later = attempts.skip_while(|ms| *ms < 10_000);
+        let expected = [10_000, 20_000, 40_000, 80_000, 140_000, 200_000, 260_000];
+        assert!(later.eq(expected));
+    }
+
+    #[test]
+    fn a_vnode_restarts_ten_times_in_two_minutes_at_most() {
+        let restarts = attempts(Backoff::next_restart);
+        let expected = [0, 500, 1_000, 2_000, 4_000, 8_000, 16_000, 32_000, 64_000];
+        assert_eq!(restarts[..9], expected);
+        assert_eq!(restarts[9..], [124_000, 184_000, 244_000]);
+    }
+
+    #[test]
+    fn failures_are_forgiven_after_ten_minutes_without_one() {
+        let mut backoff = Backoff::default();
+        for ms in [0, 1_000, 2_000] {
+            backoff.count(at(ms));
+        }
+        backoff.forgive(at(601_000));
+        assert!(backoff.next_restart() > at(2_000));
+        backoff.forgive(at(602_000));
+        assert_eq!(backoff, Backoff::default());
+    }
+}

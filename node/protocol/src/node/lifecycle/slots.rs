@@ -1,0 +1,341 @@
+//! The slots of vnodes: each one is serving, unreadable or damaged.
+//!
+//! Background work visits only the vnodes that are *awake*. Whatever may change a vnode wakes it,
+//! so no caller has to remember that.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+
+use crate::node::lifecycle::Backoff;
+use ring::VnodeId;
+
+/// A slot for each vnode of one kind: `T` is the vnode in use, `D` what is known of a damaged one.
+#[derive(Debug)]
+pub(crate) struct Slots<T, D> {
+    slots: BTreeMap<VnodeId, Slot<T, D>>,
+    /// The vnodes that could not be read. Usually there is none, and each batch looks for them.
+    unreadable: BTreeSet<VnodeId>,
+    awake: BTreeSet<VnodeId>,
+}
+
+/// One vnode, in use or not.
+#[derive(Debug)]
+struct Slot<T, D> {
+    state: State<T, D>,
+    backoff: Backoff,
+    /// It is in the set of those that are awake, which saves each write a search there.
+    is_awake: bool,
+}
+
+#[derive(Debug)]
+enum State<T, D> {
+    /// Reads and writes go to it. It is boxed since it outlives this state.
+    Serving(Box<T>),
+    Unreadable(Unreadable<T>),
+    Damaged(D),
+}
+
+/// A vnode of which something could not be read. It is out of use until it has restarted.
+#[derive(Debug)]
+pub struct Unreadable<T> {
+    reason: String,
+    /// The vnode as it was when it served last; `None` if it has not served since the node started.
+    before: Option<Box<T>>,
+}
+
+impl<T> Unreadable<T> {
+    /// Returns what could not be read.
+    #[must_use]
+    pub fn reason(&self) -> &str {
+        &self.reason
+    }
+
+    /// Has it served since the node started? If so, the scrub pass finds out whether the error is
+    /// permanent; if not, only the restart is retried.
+    #[must_use]
+    pub fn has_served(&self) -> bool {
+        self.before.is_some()
+    }
+}
+
+impl<T, D> Default for Slots<T, D> {
+    fn default() -> Self {
+        Self {
+            slots: BTreeMap::new(),
+            unreadable: BTreeSet::new(),
+            awake: BTreeSet::new(),
+        }
+    }
+}
+
+impl<T, D> Slots<T, D> {
+    /// Returns a vnode that serves.
+    pub(crate) fn get(&self, id: &VnodeId) -> Option<&T> {
+        self.slots.get(id)?.serving()
+    }
+
+    /// Returns a vnode that serves, and wakes it.
+    pub(crate) fn get_mut(&mut self, id: &VnodeId) -> Option<&mut T> {
+        let slot = self.slots.get_mut(id)?;
+        let State::Serving(vnode) = &mut slot.state else {
+            return None;
+        };
+        if !std::mem::replace(&mut slot.is_awake, true) {
+            self.awake.insert(*id);
+        }
+        Some(vnode)
+    }
+
+    /// Returns the vnodes that serve and are awake, from one on.
+    pub(crate) fn awake(&self, from: Bound<VnodeId>) -> impl Iterator<Item = &T> {
+        let ids = self.awake.range((from, Bound::Unbounded));
+        ids.filter_map(|id| self.get(id))
+    }
+
+    /// Visits the vnodes that are awake, and serve or have served.
+    pub(crate) fn visit_awake(&mut self, mut visit: impl FnMut(&mut T)) {
+        for id in &self.awake {
+            match self.slots.get_mut(id).map(|slot| &mut slot.state) {
+                Some(State::Serving(vnode)) => visit(vnode),
+                Some(State::Unreadable(it)) => it.before.iter_mut().for_each(|it| visit(it)),
+                Some(State::Damaged(_)) | None => {}
+            }
+        }
+    }
+
+    /// Leaves a vnode out of background work until it is woken.
+    pub(crate) fn sleep(&mut self, id: VnodeId) {
+        self.awake.remove(&id);
+        if let Some(slot) = self.slots.get_mut(&id) {
+            slot.is_awake = false;
+        }
+    }
+
+    /// Returns the ids of all vnodes that serve.
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &VnodeId> {
+        let slots = self.slots.iter();
+        slots.filter_map(|(id, slot)| slot.serving().map(|_| id))
+    }
+
+    /// Returns all vnodes that serve.
+    pub(crate) fn values(&self) -> impl Iterator<Item = &T> {
+        self.slots.values().filter_map(Slot::serving)
+    }
+
+    /// Returns all vnodes that serve, and wakes them.
+    pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut T> {
+        self.awake.extend(self.slots.keys());
+        let slots = self.slots.values_mut();
+        slots.filter_map(|slot| match &mut slot.state {
+            State::Serving(vnode) => Some(&mut **vnode),
+            State::Unreadable(_) | State::Damaged(_) => None,
+        })
+    }
+
+    /// Returns the vnode of the first slot from one on whose stored bytes can be checked: it
+    /// serves, or has served.
+    pub(crate) fn first_known(&self, from: Bound<VnodeId>) -> Option<(VnodeId, &T)> {
+        let mut slots = self.slots.range((from, Bound::Unbounded));
+        slots.find_map(|(&id, slot)| match &slot.state {
+            State::Serving(vnode) => Some((id, &**vnode)),
+            State::Unreadable(unreadable) => Some((id, unreadable.before.as_deref()?)),
+            State::Damaged(_) => None,
+        })
+    }
+
+    /// Returns the vnodes that could not be read.
+    pub(crate) fn unreadable(&self) -> impl Iterator<Item = (VnodeId, &Unreadable<T>)> {
+        let slots = self.unreadable_slots();
+        slots.filter_map(|(id, slot)| match &slot.state {
+            State::Unreadable(unreadable) => Some((id, unreadable)),
+            State::Serving(_) | State::Damaged(_) => None,
+        })
+    }
+
+    /// Returns the vnodes that could not be read, each with its failures.
+    pub(crate) fn retries(&self) -> impl Iterator<Item = (VnodeId, &Backoff)> {
+        self.unreadable_slots()
+            .map(|(id, slot)| (id, &slot.backoff))
+    }
+
+    fn unreadable_slots(&self) -> impl Iterator<Item = (VnodeId, &Slot<T, D>)> {
+        let ids = self.unreadable.iter();
+        ids.filter_map(|id| Some((*id, self.slots.get(id)?)))
+    }
+
+    /// Returns the damaged vnodes.
+    pub(crate) fn damaged(&self) -> impl Iterator<Item = (VnodeId, &D)> {
+        self.slots
+            .iter()
+            .filter_map(|(&id, slot)| match &slot.state {
+                State::Damaged(damaged) => Some((id, damaged)),
+                State::Serving(_) | State::Unreadable(_) => None,
+            })
+    }
+
+    /// Returns what is known of a damaged vnode, and the failures to empty it.
+    pub(crate) fn damaged_mut(&mut self, id: VnodeId) -> Option<(&mut D, &mut Backoff)> {
+        let slot = self.slots.get_mut(&id)?;
+        match &mut slot.state {
+            State::Damaged(damaged) => Some((damaged, &mut slot.backoff)),
+            State::Serving(_) | State::Unreadable(_) => None,
+        }
+    }
+
+    /// Is there a slot for this vnode, in use or not?
+    pub(crate) fn contains(&self, id: VnodeId) -> bool {
+        self.slots.contains_key(&id)
+    }
+
+    /// Returns what is known of a damaged vnode.
+    pub(crate) fn damage(&self, id: VnodeId) -> Option<&D> {
+        match &self.slots.get(&id)?.state {
+            State::Damaged(damaged) => Some(damaged),
+            State::Serving(_) | State::Unreadable(_) => None,
+        }
+    }
+
+    /// Returns every vnode that has a slot, in use or not.
+    pub(crate) fn ids(&self) -> impl Iterator<Item = VnodeId> {
+        self.slots.keys().copied()
+    }
+
+    /// Returns how many slots there are.
+    pub(crate) fn len(&self) -> usize {
+        self.slots.len()
+    }
+
+    /// Returns the failures of a vnode.
+    pub(crate) fn backoff(&mut self, id: VnodeId) -> Option<&mut Backoff> {
+        self.slots.get_mut(&id).map(|slot| &mut slot.backoff)
+    }
+
+    /// Puts a vnode to use. Its failures are remembered: it may fail again soon.
+    pub(crate) fn serve(&mut self, id: VnodeId, vnode: T) {
+        self.set(id, State::Serving(Box::new(vnode)));
+    }
+
+    /// Takes a vnode out of use until it can be read. `before` is the vnode that served last.
+    pub(crate) fn set_unreadable(&mut self, id: VnodeId, reason: String, before: Option<Box<T>>) {
+        self.set(id, State::Unreadable(Unreadable { reason, before }));
+    }
+
+    /// Takes a vnode out of use because it is damaged. From now on its failures are those to empty
+    /// it.
+    pub(crate) fn set_damaged(&mut self, id: VnodeId, damaged: D) {
+        self.slots.remove(&id);
+        self.set(id, State::Damaged(damaged));
+    }
+
+    /// Takes the vnode that served last out of its slot, so that it can be replaced.
+    pub(crate) fn take(&mut self, id: VnodeId) -> Option<Box<T>> {
+        let slot = self.slots.get_mut(&id)?;
+        let empty = State::Unreadable(Unreadable {
+            reason: String::new(),
+            before: None,
+        });
+        match std::mem::replace(&mut slot.state, empty) {
+            State::Serving(vnode) => {
+                self.unreadable.insert(id);
+                Some(vnode)
+            }
+            State::Unreadable(unreadable) => unreadable.before,
+            damaged @ State::Damaged(_) => {
+                slot.state = damaged;
+                None
+            }
+        }
+    }
+
+    /// Removes a slot.
+    pub(crate) fn remove(&mut self, id: VnodeId) {
+        self.slots.remove(&id);
+        self.unreadable.remove(&id);
+        self.awake.remove(&id);
+    }
+
+    fn set(&mut self, id: VnodeId, state: State<T, D>) {
+        let backoff = self.slots.remove(&id).map(|slot| slot.backoff);
+        let backoff = backoff.unwrap_or_default();
+        if let State::Unreadable(_) = state {
+            self.unreadable.insert(id);
+        } else {
+            self.unreadable.remove(&id);
+        }
+        let slot = Slot {
+            state,
+            backoff,
+            is_awake: true,
+        };
+        self.slots.insert(id, slot);
+        self.awake.insert(id);
+    }
+}
+
+impl<T, D> Slot<T, D> {
+    fn serving(&self) -> Option<&T> {
+        match &self.state {
+            State::Serving(vnode) => Some(vnode),
+            State::Unreadable(_) | State::Damaged(_) => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ops::Bound;
+    use std::time::Duration;
+
+    use super::{Slots, VnodeId};
+    use crate::base::time::Time;
+    use ring::{PartitionId, ReplicaCount};
+
+    const ID: VnodeId = VnodeId {
+        n: ReplicaCount::DEFAULT,
+        partition: PartitionId(0),
+    };
+
+    /// One vnode, the number 1, that has failed once.
+    fn slots() -> Slots<u32, &'static str> {
+        let mut slots = Slots::default();
+        slots.serve(ID, 1);
+        let now = Time::at(Duration::from_secs(1));
+        slots.backoff(ID).expect("there is a slot").count(now);
+        slots
+    }
+
+    #[test]
+    fn a_vnode_out_of_use_keeps_its_slot() {
+        let mut slots = slots();
+        let before = slots.take(ID);
+        slots.set_unreadable(ID, "a bad block".to_owned(), before);
+        assert_eq!((slots.get(&ID), slots.values().count()), (None, 0));
+        assert!(slots.contains(ID) && slots.unreadable().count() == 1);
+        slots.set_damaged(ID, "damaged");
+        assert_eq!(slots.get(&ID), None);
+        assert_eq!(slots.damage(ID), Some(&"damaged"));
+        assert_eq!((slots.len(), slots.unreadable().count()), (1, 0));
+    }
+
+    #[test]
+    fn only_a_vnode_that_has_served_can_be_checked_while_it_is_unreadable() {
+        let mut slots = slots();
+        let before = slots.take(ID);
+        slots.set_unreadable(ID, String::new(), before);
+        assert_eq!(slots.first_known(Bound::Unbounded), Some((ID, &1)));
+        slots.set_unreadable(ID, String::new(), None);
+        assert_eq!(slots.first_known(Bound::Unbounded), None);
+    }
+
+    #[test]
+    fn a_restarted_vnode_keeps_its_failures_and_a_damaged_one_does_not() {
+        let mut slots = slots();
+        let failed = *slots.backoff(ID).expect("there is a slot");
+        let before = slots.take(ID);
+        slots.set_unreadable(ID, String::new(), before);
+        slots.serve(ID, 2);
+        assert_eq!(slots.backoff(ID).copied(), Some(failed));
+        slots.set_damaged(ID, "damaged");
+        assert_ne!(slots.backoff(ID).copied(), Some(failed));
+    }
+}

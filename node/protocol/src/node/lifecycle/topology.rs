@@ -1,0 +1,260 @@
+//! Which vnodes this node owns, and who else owns them.
+
+use std::collections::BTreeSet;
+
+use crate::node::batch::StrongScope;
+use crate::node::shards::Shard;
+use crate::partition::vnode::Vnode;
+use ring::change::Phase;
+use ring::{NodeId, QBits, Ring, VnodeId};
+
+/// The ring as one node sees it.
+#[derive(Debug)]
+pub(crate) struct Topology {
+    node: NodeId,
+    shard: Shard,
+    bits: QBits,
+    /// `None` until the node has been told.
+    ring: Option<Ring>,
+    /// The nodes in other regions.
+    distant: BTreeSet<NodeId>,
+    phase: Phase,
+    /// All nodes have filled their new vnodes in the present change of the ring.
+    are_filled: bool,
+    pub(crate) strong: StrongScope,
+}
+
+impl Topology {
+    pub(crate) fn new(node: NodeId, shard: Shard) -> Self {
+        Self {
+            node,
+            shard,
+            bits: QBits::DEFAULT,
+            ring: None,
+            distant: BTreeSet::new(),
+            phase: Phase::Idle,
+            are_filled: false,
+            strong: StrongScope::default(),
+        }
+    }
+
+    /// Returns this node.
+    pub(crate) fn node(&self) -> NodeId {
+        self.node
+    }
+
+    /// Returns which of the node's vnodes are meant here.
+    pub(crate) fn shard(&self) -> Shard {
+        self.shard
+    }
+
+    /// Returns into how many partitions the ring is cut.
+    pub(crate) fn bits(&self) -> QBits {
+        self.bits
+    }
+
+    /// Returns the ring, once this node has been told.
+    pub(crate) fn ring(&self) -> Option<&Ring> {
+        self.ring.as_ref()
+    }
+
+    /// May a vnode have strong keys?
+    pub(crate) fn is_strong(&self, id: VnodeId) -> bool {
+        self.strong.counts.contains(&id.n)
+    }
+
+    /// Has this node been told who owns what?
+    pub(crate) fn is_known(&self) -> bool {
+        self.ring.is_some()
+    }
+
+    /// Returns the other nodes that own a vnode in any live layout. Removed ones do not
+    /// count.
+    pub(crate) fn other_owners(&self, id: VnodeId) -> Vec<NodeId> {
+        let others = self.all_owners(id).into_iter();
+        others.filter(|&node| node != self.node).collect()
+    }
+
+    /// Returns all nodes that own a vnode in any live layout. Removed ones do not count.
+    pub(crate) fn all_owners(&self, id: VnodeId) -> Vec<NodeId> {
+        let ring = self.ring.as_ref();
+        ring.map_or_else(Vec::new, |ring| ring.all_owners(id.n, id.partition))
+    }
+
+    /// Returns the nodes in other regions.
+    pub(crate) fn distant(&self) -> &BTreeSet<NodeId> {
+        &self.distant
+    }
+
+    /// Is a node in another region?
+    pub(crate) fn is_distant(&self, node: NodeId) -> bool {
+        self.distant.contains(&node)
+    }
+
+    /// Returns the owners of a vnode in each other region. None of the lists is empty.
+    pub(crate) fn distant_owners(&self, id: VnodeId) -> Vec<Vec<NodeId>> {
+        let ring = self.ring.as_ref();
+        ring.map_or_else(Vec::new, |ring| ring.distant_owners(self.node, id))
+    }
+
+    /// Returns the first owner of a vnode. `None` while the ring changes.
+    pub(crate) fn heir(&self, id: VnodeId) -> Option<NodeId> {
+        let ring = self.ring.as_ref()?;
+        let is_at_rest = ring.oldest() == ring.newest().id();
+        let owners = ring.owners(id.n, id.partition).filter(|_| is_at_rest)?;
+        Some(owners.first()).filter(|first| !ring.is_removed(*first))
+    }
+
+    /// Does any live layout give this node a vnode?
+    pub(crate) fn is_owner(&self, id: VnodeId) -> bool {
+        let live = self.ring.iter();
+        let mut lists = live.flat_map(|ring| ring.live_owners(id.n, id.partition));
+        lists.any(|(_, owners)| owners.contains(self.node))
+    }
+
+    /// Returns the other nodes that own a vnode in the newest layout.
+    pub(crate) fn new_owners(&self, id: VnodeId) -> Vec<NodeId> {
+        let Some(ring) = &self.ring else {
+            return Vec::new();
+        };
+        let owners = ring.newest().owners(id.n, id.partition);
+        let owners = owners.iter().flat_map(|list| list.iter());
+        let others = owners.filter(|&node| node != self.node && !ring.is_removed(node));
+        others.collect()
+    }
+
+    /// Is this node being given a vnode, and has to fill it? Whatever it still has of the vnode may
+    /// be old.
+    pub(crate) fn is_filling(&self, id: VnodeId) -> bool {
+        let is_changing = |ring: &Ring| ring.is_changing(id.n, id.partition);
+        matches!(self.phase, Phase::Fill(_))
+            && self.is_new_owner(id)
+            && self.ring.as_ref().is_some_and(is_changing)
+    }
+
+    /// Does a vnode fetch data that a change of the ring gives this node? It begins with that as
+    /// soon as the node knows the new layout, before the phase of filling.
+    pub(crate) fn is_receiving(&self, vnode: &Vnode) -> bool {
+        let id = vnode.id();
+        let is_given = |ring: &Ring| {
+            let owners = ring.owners(id.n, id.partition);
+            owners.is_some_and(|owners| !owners.contains(self.node)) && self.is_new_owner(id)
+        };
+        match vnode.filling() {
+            Some(_) => vnode.is_being_filled(),
+            None => vnode.is_catching_up() && self.ring.as_ref().is_some_and(is_given),
+        }
+    }
+
+    /// Returns why a vnode is filled.
+    pub(crate) fn need_for(&self, id: VnodeId) -> Need {
+        let lacks_one = |ring: &Ring| {
+            let mut lists = ring.live_owners(id.n, id.partition);
+            lists.any(|(_, owners)| owners.iter().any(|owner| ring.is_removed(owner)))
+        };
+        if self.ring.as_ref().is_some_and(lacks_one) {
+            Need::MissingCopy
+        } else {
+            Need::Balance
+        }
+    }
+
+    /// Does the ring change, and have all nodes filled their new vnodes? Then some wait to leave
+    /// theirs until everything in them is on the disks of the new owners.
+    pub(crate) fn is_handing_over(&self) -> bool {
+        let is_changing = |ring: &Ring| ring.oldest() != ring.newest().id();
+        self.are_filled && self.ring.as_ref().is_some_and(is_changing)
+    }
+
+    /// Is this node leaving a vnode? One that it left in an earlier step may still be on its disk.
+    pub(crate) fn is_leaving(&self, id: VnodeId) -> bool {
+        matches!(self.phase, Phase::Leave(_)) && !self.is_new_owner(id) && self.is_owner(id)
+    }
+
+    pub(crate) fn set_phase(&mut self, phase: Phase) {
+        self.phase = phase;
+        match phase {
+            Phase::Fill(_) => self.are_filled = false,
+            Phase::Leave(_) => self.are_filled = true,
+            // Before the phase of leaving or after it.
+            Phase::Idle => {}
+        }
+    }
+
+    fn is_new_owner(&self, id: VnodeId) -> bool {
+        let owners = |ring: &Ring| ring.newest().owners(id.n, id.partition);
+        let owners = self.ring.as_ref().and_then(owners);
+        owners.is_some_and(|owners| owners.contains(self.node))
+    }
+
+    pub(crate) fn set_ring(&mut self, ring: Ring) {
+        self.bits = ring.layout().q_bits();
+        self.distant = ring.distant_from(self.node);
+        self.ring = Some(ring);
+    }
+}
+
+/// Why a vnode is filled.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Need {
+    /// Its data moves from other owners, which keep their copies until then.
+    Balance,
+    /// An owner was removed, so the vnode has fewer copies than it should.
+    MissingCopy,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Need, NodeId, Phase, QBits, Ring, Shard, Topology, VnodeId};
+    use ring::{
+        ClusterId, Layout, NodeRole, NodeState, PartitionId, ReplicaCount, RingState, Roles, Zone,
+    };
+
+    /// Returns the ring while node 4 joins, and perhaps replaces node 3.
+    fn changing(is_third_removed: bool) -> Ring {
+        let role = NodeRole::first(NodeId(1), 1, Zone::default());
+        let roles = |nodes: u64| -> Roles {
+            let nodes = 1..=nodes;
+            nodes.map(|node| (NodeId(node), role.clone())).collect()
+        };
+        let first = Layout::first(roles(3), QBits::DEFAULT, ReplicaCount::DEFAULT).unwrap();
+        let mut state = RingState::new(first.clone());
+        let mut roles = roles(4);
+        if is_third_removed {
+            let state = NodeState::Removed;
+            roles.insert(NodeId(3), &NodeRole { state, ..role });
+        }
+        assert!(state.add(first.next(&roles).unwrap()));
+        state.ring(ClusterId(1), first.id())
+    }
+
+    #[test]
+    fn copies_are_missing_where_an_owner_was_removed() {
+        for (is_removed, need) in [(false, Need::Balance), (true, Need::MissingCopy)] {
+            let mut topology = Topology::new(NodeId(4), Shard::ONLY);
+            topology.set_ring(changing(is_removed));
+            let id = VnodeId {
+                n: ReplicaCount::DEFAULT,
+                partition: PartitionId(0),
+            };
+            assert_eq!(topology.need_for(id), need);
+        }
+    }
+
+    #[test]
+    fn nobody_waits_for_the_disk_of_a_node_while_vnodes_are_filled() {
+        let ring = changing(false);
+        let newest = ring.newest().id();
+        let mut topology = Topology::new(NodeId(1), Shard::ONLY);
+        topology.set_ring(ring);
+        for (phase, is_awaited) in [
+            (Phase::Fill(newest), false),
+            (Phase::Idle, false),
+            (Phase::Leave(newest), true),
+            (Phase::Idle, true),
+        ] {
+            topology.set_phase(phase);
+            assert_eq!(topology.is_handing_over(), is_awaited, "{phase:?}");
+        }
+    }
+}

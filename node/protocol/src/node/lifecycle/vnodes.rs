@@ -1,0 +1,429 @@
+//! The vnodes that this node owns: how they are read and changed, and what a read error costs.
+//!
+//! | what fails | what it costs |
+//! |---|---|
+//! | a read | the request is refused; nothing has changed, and the vnode goes on |
+//! | a change | the request is refused, and the vnode restarts: it remembers half of the change |
+//! | the restart | the vnode is out of use until it can be read |
+//!
+//! A disk usually fails for a moment or for a few blocks, so a restart follows at once. Each
+//! restart adds an actor to the vnode's clock forever: a vnode that keeps failing restarts more and
+//! more rarely ([`Backoff`](crate::node::lifecycle::backoff::Backoff)).
+//!
+//! While a vnode is out of use its bytes stay as they are, and peers are told that its store
+//! failed, not that it belongs to another node. The scrub pass finds out whether the error is
+//! permanent.
+
+use std::collections::BTreeSet;
+
+use crate::base::keys::{DroppedBuckets, damaged_key};
+use crate::base::messages::Refusal;
+use crate::base::storage::{ReadAhead, Source, SourceError, Stage, Table};
+use crate::base::time::Time;
+use crate::node::batch::{Batch, Output};
+use crate::node::lifecycle::Slots;
+use crate::node::lifecycle::quarantine::Quarantine;
+use crate::node::lifecycle::scrub_pass::Pass;
+use crate::node::lifecycle::slots::Unreadable;
+use crate::node::lifecycle::topology::Topology;
+use crate::node::shards::Shard;
+use crate::partition::vnode::{Limits, Vnode, VnodeSetup};
+use crdt::Clock;
+use ring::{NodeId, ReplicaCount, VnodeId};
+use wire::Durability;
+
+/// The vnodes that this node owns, in use or not.
+#[derive(Debug)]
+pub(crate) struct Vnodes {
+    pub(super) slots: Slots<Vnode, Quarantine>,
+    pub(crate) topology: Topology,
+    dropped: DroppedBuckets,
+    /// The last shutdown may have lost acknowledged writes: the machine crashed.
+    may_lack_writes: bool,
+    /// It was checked whether an earlier process has left vnodes that this node does not own.
+    pub(super) has_looked_for_leftovers: bool,
+    pub(super) random: fastrand::Rng,
+    pass: Pass,
+    /// When to wake quiet vnodes, in milliseconds since the Unix epoch.
+    pub(super) alarms: BTreeSet<(u64, VnodeId)>,
+    /// The same for their records, which age by the steady clock.
+    pub(super) record_alarms: BTreeSet<(Time, VnodeId)>,
+    /// How many vnodes have been put into quarantine since the node started.
+    pub(super) quarantines: u64,
+    /// The damage that failed the current batch.
+    pub(super) damage: Option<(VnodeId, String)>,
+    /// The last read error, until it is logged.
+    read_error: Option<String>,
+    /// The vnodes with strong keys that have started since this was last emptied.
+    pub(crate) started: Vec<VnodeId>,
+}
+
+impl Vnodes {
+    /// Creates a node without vnodes. The nonces of actors come from `random`.
+    pub(crate) fn new(
+        node: NodeId,
+        shard: Shard,
+        may_lack_writes: bool,
+        random: fastrand::Rng,
+    ) -> Self {
+        Self {
+            slots: Slots::default(),
+            topology: Topology::new(node, shard),
+            dropped: DroppedBuckets::default(),
+            may_lack_writes,
+            has_looked_for_leftovers: false,
+            random,
+            pass: Pass::default(),
+            alarms: BTreeSet::new(),
+            record_alarms: BTreeSet::new(),
+            quarantines: 0,
+            damage: None,
+            read_error: None,
+            started: Vec::new(),
+        }
+    }
+
+    /// Returns a vnode that serves.
+    pub(crate) fn get(&self, id: &VnodeId) -> Option<&Vnode> {
+        self.slots.get(id)
+    }
+
+    /// Returns a vnode that serves, and wakes it.
+    pub(crate) fn get_mut(&mut self, id: &VnodeId) -> Option<&mut Vnode> {
+        self.slots.get_mut(id)
+    }
+
+    /// Returns all vnodes that serve, in the order of their ids.
+    pub(crate) fn values(&self) -> impl Iterator<Item = &Vnode> {
+        self.slots.values()
+    }
+
+    /// Returns the ids of all vnodes that serve, in order.
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &VnodeId> {
+        self.slots.keys()
+    }
+
+    /// Returns every vnode that this node owns, in use or not.
+    pub(crate) fn owned(&self) -> impl Iterator<Item = VnodeId> {
+        self.slots.ids()
+    }
+
+    /// Returns how many vnodes this node owns, in use or not.
+    pub(crate) fn count(&self) -> usize {
+        self.slots.len()
+    }
+
+    /// Returns the vnodes that are out of use until they can be read.
+    pub(crate) fn unreadable(&self) -> impl Iterator<Item = (VnodeId, &Unreadable<Vnode>)> {
+        self.slots.unreadable()
+    }
+
+    /// Returns the buckets whose rows are deleted.
+    pub(crate) fn dropped(&self) -> &DroppedBuckets {
+        &self.dropped
+    }
+
+    /// Has all vnodes hide the rows of these buckets from now on, and delete them.
+    pub(crate) fn set_dropped(&mut self, dropped: DroppedBuckets, batch: &mut Batch<'_>) {
+        for id in self.keys().copied().collect::<Vec<_>>() {
+            if let Some(vnode) = self.slots.get_mut(&id) {
+                vnode.set_dropped(&dropped);
+                batch.touched.push(id);
+            }
+        }
+        self.dropped = dropped;
+    }
+
+    /// Tells the rest of the node which archives this batch has changed.
+    pub(crate) fn publish_archives(&mut self, batch: &mut Batch<'_>) {
+        for &vnode in &batch.touched {
+            if let Some(archives) = self.get_mut(&vnode).and_then(Vnode::take_archives) {
+                batch.outputs.push(Output::Archives { vnode, archives });
+            }
+        }
+    }
+
+    /// Returns the last read error, once.
+    pub(crate) fn take_read_error(&mut self) -> Option<String> {
+        self.read_error.take()
+    }
+
+    /// Returns why a vnode that does not serve does not: it is damaged, unreadable, or not owned.
+    pub(crate) fn refusal(&self, id: VnodeId) -> Refusal {
+        if !self.topology.is_owner(id) {
+            Refusal::NotOwner
+        } else if self.slots.damage(id).is_some() {
+            Refusal::Quarantined
+        } else if self.slots.contains(id) {
+            Refusal::Storage
+        } else {
+            Refusal::NotOwner
+        }
+    }
+
+    /// Lets a vnode change what is stored. If something cannot be read, none of its changes are
+    /// staged, the vnode restarts, and the request is refused with the inner error.
+    ///
+    /// # Errors
+    /// The vnode is damaged, which fails the batch.
+    pub(crate) fn change<T>(
+        &mut self,
+        id: VnodeId,
+        limits: &Limits,
+        batch: &mut Batch<'_>,
+        change: impl FnOnce(&mut Vnode, &Limits, &mut Stage<'_>) -> Result<T, SourceError>,
+    ) -> Result<Result<T, Refusal>, SourceError> {
+        let Some(vnode) = self.slots.get_mut(&id) else {
+            return Ok(Err(self.refusal(id)));
+        };
+        let (done, changes) = {
+            let mut own = Stage::new(&batch.stage);
+            let done = change(vnode, limits, &mut own);
+            (done, own.into_changes())
+        };
+        match done {
+            Ok(done) => {
+                batch.stage.take(changes);
+                Ok(Ok(done))
+            }
+            Err(error @ SourceError::Unreadable { .. }) => {
+                self.restart(id, &error, limits, batch);
+                Ok(Err(Refusal::Storage))
+            }
+            Err(error @ (SourceError::Corrupt { .. } | SourceError::Senseless { .. })) => {
+                Err(error.within(id))
+            }
+        }
+    }
+
+    /// Turns a read error of a vnode into a refusal. A read changes nothing, so the vnode
+    /// continues.
+    ///
+    /// # Errors
+    /// The vnode is damaged, which fails the batch.
+    pub(crate) fn checked<T>(
+        &mut self,
+        id: VnodeId,
+        read: Result<T, SourceError>,
+    ) -> Result<Result<T, Refusal>, SourceError> {
+        match read {
+            Ok(read) => Ok(Ok(read)),
+            Err(error @ SourceError::Unreadable { .. }) => {
+                self.read_error = Some(error.to_string());
+                self.suspect(id);
+                Ok(Err(Refusal::Storage))
+            }
+            Err(error @ (SourceError::Corrupt { .. } | SourceError::Senseless { .. })) => {
+                Err(error.within(id))
+            }
+        }
+    }
+
+    /// Has the scrub pass check a vnode soon: something of it could not be read.
+    pub(crate) fn suspect(&mut self, id: VnodeId) {
+        self.pass.suspect(id);
+    }
+
+    /// Lets the scrub pass check the next `rows` stored entries.
+    ///
+    /// # Errors
+    /// A vnode is damaged, which fails the batch.
+    pub(crate) fn verify(&mut self, rows: usize, batch: &Batch<'_>) -> Result<(), SourceError> {
+        let now = batch.now.time;
+        let error = self.pass.run(now, rows, &mut self.slots, &batch.stage)?;
+        self.read_error = error.or_else(|| self.read_error.take());
+        Ok(())
+    }
+
+    /// Returns what the scrub pass reads next.
+    pub(crate) fn next_to_verify(&self, rows: usize) -> Option<ReadAhead> {
+        self.pass.upcoming(rows, &self.slots)
+    }
+
+    /// Starts the vnodes that this node owns and does not have yet. Those of `new_counts` have
+    /// never acknowledged a write, so they have nothing to catch up on.
+    pub(crate) fn start_new(
+        &mut self,
+        owned: &BTreeSet<VnodeId>,
+        new_counts: &[ReplicaCount],
+        batch: &mut Batch<'_>,
+    ) {
+        for &id in owned {
+            // The same batch may have dropped the vnode.
+            if !self.slots.contains(id)
+                && let Some(mut vnode) = self.start(id, batch.now.time, &batch.stage)
+            {
+                if new_counts.contains(&id.n) && vnode.clock() == &Clock::default() {
+                    vnode.end_catch_up();
+                }
+                self.serve(vnode, batch);
+            }
+        }
+    }
+
+    /// Restarts every vnode from the store after a batch has failed: what the vnodes remember may
+    /// not be stored.
+    pub(crate) fn restart_all(&mut self, now: Time, source: &dyn Source) {
+        self.handle_failed_batch(source);
+        for id in self.keys().copied().collect::<Vec<_>>() {
+            if let Some(vnode) = self.start(id, now, source) {
+                self.slots.serve(id, vnode);
+            }
+        }
+    }
+
+    /// Restarts the vnodes that could not be read, if it is time to try that again.
+    pub(crate) fn restart_unreadable(&mut self, limits: &Limits, batch: &mut Batch<'_>) {
+        let now = batch.now.time;
+        if self.next_restart(limits).is_none_or(|next| now < next) {
+            return;
+        }
+        let retries = self.slots.retries();
+        let due = retries.filter(|(_, backoff)| backoff.next_restart() <= now);
+        for id in due.map(|(id, _)| id).collect::<Vec<_>>() {
+            if let Some(backoff) = self.slots.backoff(id) {
+                backoff.count(now);
+            }
+            match self.start(id, now, &batch.stage) {
+                Some(vnode) => self.serve(vnode, batch),
+                // Readers must not see a vnode any more that turns out to be damaged.
+                None => batch.touched.push(id),
+            }
+        }
+    }
+
+    /// Returns when to restart the next vnode that could not be read. A restart writes, so none
+    /// takes place while the disk is full.
+    pub(crate) fn next_restart(&self, limits: &Limits) -> Option<Time> {
+        let retries = self.slots.retries();
+        let next = retries.map(|(_, backoff)| backoff.next_restart()).min();
+        next.filter(|_| limits.room.takes_writes())
+    }
+
+    /// Returns what a vnode starts with: an actor that has never existed.
+    pub(crate) fn vnode_setup(&mut self, may_lack_writes: bool) -> VnodeSetup {
+        VnodeSetup {
+            node: self.topology.node(),
+            bits: self.topology.bits(),
+            nonce: self.random.u64(..),
+            may_lack_writes,
+        }
+    }
+
+    /// Restarts a vnode that has failed in the middle of a change.
+    fn restart(
+        &mut self,
+        id: VnodeId,
+        error: &SourceError,
+        limits: &Limits,
+        batch: &mut Batch<'_>,
+    ) {
+        if let Some(backoff) = self.slots.backoff(id) {
+            backoff.forgive(batch.now.time);
+        }
+        let before = self.slots.take(id);
+        self.set_unreadable(id, before, error);
+        self.restart_unreadable(limits, batch);
+    }
+
+    /// Starts a vnode from the store, in place of the one that served last. Returns `None` if it is
+    /// damaged or cannot be read; its slot says so then.
+    fn start(&mut self, id: VnodeId, now: Time, source: &dyn Source) -> Option<Vnode> {
+        let before = self.slots.take(id);
+        let is_catching_up = before.as_deref().is_some_and(Vnode::is_catching_up);
+        let loaded = self.load(id, self.may_lack_writes || is_catching_up, source);
+        match loaded {
+            Ok(loaded) => loaded.map(|mut vnode| {
+                if let Some(before) = before {
+                    vnode.handle_restart(&before);
+                }
+                vnode
+            }),
+            Err(error) => {
+                self.set_unreadable(id, before, &error);
+                if let Some(backoff) = self.slots.backoff(id) {
+                    backoff.count(now);
+                }
+                None
+            }
+        }
+    }
+
+    /// Loads a vnode. Puts it into quarantine if it is damaged, or was when the node stopped.
+    fn load(
+        &mut self,
+        id: VnodeId,
+        may_lack_writes: bool,
+        source: &dyn Source,
+    ) -> Result<Option<Vnode>, SourceError> {
+        if let Some(mark) = source.get(Table::Meta, &damaged_key(id))? {
+            self.resume_quarantine(id, &mark, source);
+            return Ok(None);
+        }
+        match self.recover(id, may_lack_writes, source) {
+            Ok(vnode) => Ok(Some(vnode)),
+            Err(error @ SourceError::Unreadable { .. }) => Err(error),
+            Err(error @ (SourceError::Corrupt { .. } | SourceError::Senseless { .. })) => {
+                self.quarantine(id, &error, source);
+                Ok(None)
+            }
+        }
+    }
+
+    /// Starts an emptied vnode.
+    pub(super) fn restart_empty(
+        &mut self,
+        id: VnodeId,
+        source: &dyn Source,
+    ) -> Result<Vnode, SourceError> {
+        self.recover(id, self.may_lack_writes, source)
+    }
+
+    fn recover(
+        &mut self,
+        id: VnodeId,
+        may_lack_writes: bool,
+        source: &dyn Source,
+    ) -> Result<Vnode, SourceError> {
+        let mut vnode = Vnode::recover(id, self.vnode_setup(may_lack_writes), source)?;
+        vnode.set_owners(self.topology.other_owners(id));
+        vnode.set_distant(self.topology.distant());
+        vnode.set_heir(self.topology.heir(id));
+        vnode.set_dropped(&self.dropped);
+        vnode.set_filling(self.topology.is_filling(id));
+        self.started
+            .extend(self.topology.is_strong(id).then_some(id));
+        Ok(vnode)
+    }
+
+    /// Puts a vnode to use from this batch on.
+    fn serve(&mut self, mut vnode: Vnode, batch: &mut Batch<'_>) {
+        let id = vnode.id();
+        if vnode.clock() == &Clock::default() {
+            vnode.checkpoint(&mut batch.stage);
+        }
+        if vnode.update_catch_up_mark(&mut batch.stage) {
+            // The mark must survive this process as surely as the writes whose loss it records.
+            batch.barrier = batch.barrier.max(Durability::Wal);
+        }
+        self.slots.serve(id, vnode);
+        batch.touched.push(id);
+    }
+
+    fn set_unreadable(&mut self, id: VnodeId, before: Option<Box<Vnode>>, error: &SourceError) {
+        let reason = error.to_string();
+        self.read_error = Some(reason.clone());
+        self.slots.set_unreadable(id, reason, before);
+        self.suspect(id);
+    }
+
+    /// Does a vnode with strong keys not vote yet?
+    pub(crate) fn recovers_votes(&self, vnode: &Vnode) -> bool {
+        self.topology.is_strong(vnode.id()) && !vnode.is_voter()
+    }
+
+    /// Returns the other nodes that own a vnode.
+    pub(crate) fn other_owners(&self, id: VnodeId) -> Vec<NodeId> {
+        self.topology.other_owners(id)
+    }
+}

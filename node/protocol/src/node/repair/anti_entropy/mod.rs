@@ -1,0 +1,442 @@
+//! Anti-entropy: the owners of a partition compare their clocks and pull the events that they lack.
+//!
+//! ```text
+//!   every second, per peer:    Compare(fingerprints)  ->  Differences(clocks that differ)
+//!   events missing for 200 ms: Pull(dots)             ->  Pulled(rows and their events)
+//!   events trimmed there:      Sync(cursor)           ->  Page(rows), ...
+//! ```
+//!
+//! So replicas become equal without anybody remembering what was sent to whom. Events that every
+//! owner holds durably are trimmed from the event log (`vnode/trim.rs`).
+//!
+//! A comparison leaves out the vnodes that agree with the peer (`lifecycle/quiet.rs`), except for a
+//! few that take turns. These find what a peer cannot tell: that its vnode is out of use, or that
+//! it cannot call this node.
+//!
+//! A backlog crosses the link between two regions once. The first reachable owner in a region pulls
+//! it, and the others pull it from that one. They cross the link themselves only when it has
+//! brought nothing across for five seconds.
+//!
+//! One comparison with a peer is under way at a time, one pull for a vnode, and a few pulls for a
+//! node. A call that fails is forgotten: the next comparison starts over.
+
+mod pull_order;
+
+use std::collections::BTreeSet;
+
+use crate::base::messages::{Difference, Differences, Fingerprint, Page, PeerRequest, Pulled};
+use crate::base::storage::SourceError;
+use crate::base::time::Time;
+use crate::mutants::mutant;
+use crate::node::batch::{Batch, Output};
+use crate::node::lifecycle::Vnodes;
+use crate::node::repair::ring_change::RingWork;
+use crate::node::replication::{
+    Call, Pace, Peers, Purpose, ReplicaConfig, Replication, Stamps, Unanswered,
+};
+use crate::partition::vnode::{Vnode, is_short};
+use crdt::Clock;
+use pull_order::{Candidate, PullOrder};
+use ring::{NodeId, VnodeId};
+use wire::Durability;
+
+/// What anti-entropy remembers between batches.
+#[derive(Debug)]
+pub(crate) struct Pulls {
+    /// Some vnode may lack what another owner has.
+    may_pull: bool,
+    order: PullOrder,
+    /// For the jitter of comparisons.
+    random: fastrand::Rng,
+}
+
+impl Pulls {
+    pub(crate) fn new(random: fastrand::Rng) -> Self {
+        Self {
+            may_pull: false,
+            order: PullOrder::default(),
+            random,
+        }
+    }
+
+    /// May some vnode lack what another owner has?
+    pub(crate) fn may_be_due(&self) -> bool {
+        self.may_pull
+    }
+}
+
+/// The parts of a replica that compare clocks and pull.
+pub(crate) struct AntiEntropy<'a> {
+    pub(crate) pulls: &'a mut Pulls,
+    pub(crate) pace: &'a mut Pace,
+    pub(crate) ring_work: &'a mut RingWork,
+    pub(crate) config: &'a ReplicaConfig,
+    pub(crate) hlc: &'a mut Stamps,
+    pub(crate) vnodes: &'a mut Vnodes,
+    pub(crate) peers: &'a mut Peers,
+}
+
+impl AntiEntropy<'_> {
+    /// Asks the peers to compare clocks for which it is time.
+    pub(crate) fn compare(&mut self, batch: &mut Batch<'_>) {
+        let now = batch.now.time;
+        let due: Vec<NodeId> = self
+            .peers
+            .iter()
+            .filter(|(_, peer)| peer.next_compare <= now)
+            .map(|(node, _)| node)
+            .collect();
+        if !due.is_empty() {
+            self.vnodes.visit_awake(|vnode| vnode.record_clock(now));
+        }
+        for peer in due {
+            let jitter = self.pulls.random.f64() / 2.0 + 0.75;
+            let next = now.after(self.config.compare_every.mul_f64(jitter));
+            let questions = self.vnodes.questions_to(peer);
+            let Some(state) = self.peers.get_mut(&peer) else {
+                continue;
+            };
+            state.next_compare = next;
+            if state.compares_since.is_some() {
+                continue;
+            }
+            state.rounds = state.rounds.wrapping_add(1);
+            let ids = to_compare(self.vnodes, peer, state.rounds).into_iter();
+            let fingerprints = ids.filter_map(|id| self.vnodes.get_mut(&id)?.fingerprint(peer));
+            let fingerprints: Vec<Fingerprint> = fingerprints.chain(questions).collect();
+            self.peers.ask_to_compare(peer, fingerprints, batch);
+        }
+        self.peers.compare_hurried(self.vnodes, batch);
+    }
+
+    /// Starts the pulls that are due, as many as may be under way.
+    pub(crate) fn pull(&mut self, batch: &mut Batch<'_>) {
+        self.pace.begin_look();
+        if !self.pulls.may_pull || !self.config.takes_growth() {
+            return;
+        }
+        let mut busy = self.peers.pulling();
+        let vnodes = self.vnodes.awake().filter(|vnode| vnode.may_pull());
+        let vnodes = vnodes.map(|vnode| Candidate {
+            id: vnode.id(),
+            is_being_filled: self.vnodes.topology.is_receiving(vnode),
+        });
+        let mut vnodes: Vec<Candidate> = vnodes.collect();
+        self.pulls.order.sort(&mut vnodes);
+        self.pulls.may_pull = !vnodes.is_empty();
+        let under_way = vnodes
+            .iter()
+            .filter(|vnode| vnode.is_being_filled && busy.contains(&vnode.id));
+        let most = self.pace.at_a_time(batch.now.time, self.config);
+        let mut may_fill = most.saturating_sub(under_way.count());
+        for vnode in vnodes {
+            if busy.len() >= self.config.pulls {
+                return;
+            }
+            if !busy.contains(&vnode.id)
+                && (!vnode.is_being_filled || may_fill > 0)
+                && let Some((peer, purpose, request)) = self.next_pull(vnode, batch.now.time)
+            {
+                self.peers.call(peer, purpose, request, batch);
+                busy.push(vnode.id);
+                self.pulls.order.handle_pull(vnode);
+                if vnode.is_being_filled {
+                    may_fill -= 1;
+                    self.pace.handle_asked(batch.now.time);
+                }
+            }
+        }
+    }
+
+    /// Returns the next page of a vnode's full sync, or else the pull that is due for it.
+    fn next_pull(&mut self, vnode: Candidate, now: Time) -> Option<(NodeId, Purpose, PeerRequest)> {
+        if vnode.is_being_filled && !self.pace.allows_more(now) {
+            return None;
+        }
+        let (id, relay) = (vnode.id, self.relay_of(vnode.id));
+        let vnode = self.vnodes.get_mut(&id)?;
+        if let Some((source, sync)) = vnode.next_page() {
+            return Some((source, Purpose::Page(id), PeerRequest::Sync(sync)));
+        }
+        let peers = vnode.peers().map(|(peer, view)| (peer, view.is_distant));
+        let mut peers: Vec<(NodeId, bool)> = peers.collect();
+        if !peers.is_empty() {
+            // Each vnode begins with another owner, so that all of them send.
+            let first = usize::try_from(id.partition.0).unwrap_or(0) % peers.len();
+            peers.rotate_left(first);
+        }
+        peers.sort_by_key(|&(_, is_distant)| is_distant);
+        peers.into_iter().find_map(|(peer, is_distant)| {
+            if let Some(relay) = relay.filter(|_| is_distant) {
+                let since = vnode
+                    .missing_since(peer)?
+                    .max(self.peers.last_pull_from_afar(relay));
+                if now.since(since) < self.config.patience {
+                    return None;
+                }
+            }
+            let pull = vnode.due_pull(now, peer, self.config.pull_delay)?;
+            Some((peer, Purpose::Pull(id), PeerRequest::Pull(pull)))
+        })
+    }
+
+    /// Returns the neighbour that pulls a vnode's events from other regions; `None` if this node
+    /// does.
+    fn relay_of(&self, id: VnodeId) -> Option<NodeId> {
+        mutant!(EveryOwnerPullsFromAfar => return None);
+        let (topology, here) = (&self.vnodes.topology, self.vnodes.topology.node());
+        if topology.distant().is_empty() {
+            return None;
+        }
+        let is_able = |&owner: &NodeId| {
+            owner == here || (!topology.is_distant(owner) && !self.peers.is_silent(owner))
+        };
+        let first = topology.all_owners(id).into_iter().find(is_able);
+        first.filter(|&owner| owner != here)
+    }
+
+    /// Handles the answer to a comparison. Vnodes that it does not mention have equal clocks.
+    pub(crate) fn handle_differences(
+        &mut self,
+        from: NodeId,
+        differences: Differences,
+        batch: &mut Batch<'_>,
+    ) {
+        self.pulls.may_pull = true;
+        self.update_far_behind(from, &differences.differing, batch);
+        let Some(peer) = self.peers.get_mut(&from) else {
+            return;
+        };
+        if let Some(asked) = peer.compares_since.take() {
+            let wall_ms = differences.wall_ms;
+            self.hlc.observe_wall_clock(asked, from, wall_ms);
+        }
+        if differences.pulls_from_afar {
+            peer.pulled_from_afar = batch.now.time;
+        }
+        peer.silent_since = None;
+        peer.cut_since = None;
+        let mut equal = std::mem::take(&mut peer.compared);
+        // A vnode that has restarted since has not asked.
+        equal.retain(|id, nonce| self.has_asked(*id, *nonce));
+        for id in differences.unknown {
+            let has_asked = equal.remove(&id).is_some();
+            match self.vnodes.get_mut(&id) {
+                Some(vnode) => vnode.handle_unknown(from),
+                None if has_asked => self.vnodes.handle_unused(id, from),
+                None => {}
+            }
+        }
+        for difference in differences.differing {
+            if equal.remove(&difference.vnode).is_none() {
+                continue;
+            }
+            match self.vnodes.get_mut(&difference.vnode) {
+                Some(vnode) => vnode.handle_difference(batch.now.time, from, difference),
+                None => {
+                    let Difference { vnode, durable, .. } = difference;
+                    self.vnodes.handle_durable(vnode, from, durable);
+                }
+            }
+        }
+        for id in equal.into_keys() {
+            match self.vnodes.get_mut(&id) {
+                Some(vnode) => vnode.handle_equal(from),
+                None => self.vnodes.handle_durable(id, from, Clock::default()),
+            }
+        }
+        self.ring_work.report(self.vnodes, batch);
+        self.peers.compare_hurried(self.vnodes, batch);
+    }
+
+    /// Was a vnode, in use or in quarantine, compared under this incarnation?
+    fn has_asked(&self, id: VnodeId, nonce: u64) -> bool {
+        let vnode = self.vnodes.get(&id);
+        vnode.is_some_and(|vnode| vnode.actor().nonce == nonce) || self.vnodes.has_asked(id, nonce)
+    }
+
+    /// Handles the answer to a pull: absorbs the rows, and begins a full sync if the peer has
+    /// trimmed some of the wanted events.
+    pub(crate) fn handle_pulled(
+        &mut self,
+        from: NodeId,
+        call: &Call,
+        pulled: &Pulled,
+        batch: &mut Batch<'_>,
+    ) -> Result<(), SourceError> {
+        let Some(vnode) = self.vnodes.get(&pulled.vnode) else {
+            return Ok(());
+        };
+        if vnode.actor().nonce != pulled.incarnation {
+            return Ok(());
+        }
+        let bundle = &pulled.bundle;
+        if vnode.is_bundle_outdated(from, bundle) || vnode.sends_too_early(from, bundle) {
+            if let Purpose::Pull(id) = call.purpose {
+                self.fail_pull(from, id);
+            }
+            return Ok(());
+        }
+        let id = pulled.vnode;
+        self.note_received(id, pulled.bundle.size(), call, batch);
+        let absorbed =
+            self.replication()
+                .absorb_bundle(id, &pulled.bundle, Durability::Memory, batch)?;
+        let vnode = self.vnodes.get_mut(&id).filter(|_| absorbed.is_ok());
+        if let (Purpose::Pull(_), Some(vnode)) = (&call.purpose, vnode) {
+            vnode.handle_pulled(from, pulled.more);
+            if vnode.needs_sync(from, &pulled.trimmed) {
+                vnode.begin_sync(from);
+            }
+        }
+        self.report_phase_after(id, batch);
+        Ok(())
+    }
+
+    /// Handles a page of a full sync.
+    pub(crate) fn handle_page(
+        &mut self,
+        from: NodeId,
+        call: &Call,
+        page: &Page,
+        batch: &mut Batch<'_>,
+    ) -> Result<(), SourceError> {
+        if let Some(vnode) = self.vnodes.get_mut(&page.vnode)
+            && vnode.is_bundle_outdated(from, &page.bundle)
+        {
+            vnode.interrupt_sync();
+            return Ok(());
+        }
+        self.pace.handle_page(batch.now.time);
+        if is_short(page, &self.config.limits) {
+            self.pace.handle_client(batch.now.time);
+        }
+        self.note_received(page.vnode, page.size(), call, batch);
+        let hlc = self
+            .hlc
+            .observe(page.bundle.events.iter().map(|event| event.hlc), batch.now);
+        let own_changes =
+            self.vnodes
+                .change(page.vnode, &self.config.limits, batch, |vnode, _, stage| {
+                    vnode.absorb_page(hlc, page, stage)
+                })?;
+        if let Ok(own_changes) = own_changes {
+            self.replication()
+                .entered(page.vnode, Durability::Memory, &own_changes, batch);
+        }
+        self.report_phase_after(page.vnode, batch);
+        Ok(())
+    }
+
+    /// Reports the phase of a ring change if this vnode was the last one that had to be filled.
+    fn report_phase_after(&mut self, id: VnodeId, batch: &mut Batch<'_>) {
+        if self.vnodes.get(&id).is_some_and(Vnode::is_filled) {
+            self.ring_work.report(self.vnodes, batch);
+        }
+    }
+
+    /// Notes data that another owner has sent in answer to a call. If that fills
+    /// a new vnode, it goes to the log at once, so that a kill of this process costs none of it.
+    fn note_received(&mut self, id: VnodeId, bytes: usize, call: &Call, batch: &mut Batch<'_>) {
+        let is_distant = self.vnodes.topology.is_distant(call.peer);
+        if bytes > 0 && is_distant {
+            self.peers.pulled_from_afar = Some(batch.now.time);
+        }
+        let is_receiving = |vnode: &Vnode| self.vnodes.topology.is_receiving(vnode);
+        if self.vnodes.get(&id).is_some_and(is_receiving) {
+            let need = self.vnodes.topology.need_for(id);
+            // Both nodes rest while a part is on a long link.
+            let begun = if is_distant {
+                batch.now.time
+            } else {
+                call.begun
+            };
+            self.pace
+                .handle_received(batch.now.time, begun, bytes, need);
+            batch.barrier = batch.barrier.max(Durability::Wal);
+        }
+    }
+
+    pub(crate) fn fail_pull(&mut self, peer: NodeId, id: VnodeId) {
+        if let Some(vnode) = self.vnodes.get_mut(&id) {
+            vnode.handle_pulled(peer, false);
+        }
+    }
+
+    /// Handles a comparison that a peer did not answer. When the peer has been unreachable for
+    /// long, vnodes that are catching up no longer wait for it. A peer that is merely slow is
+    /// waited for much longer: it may be the only one that holds some event, and most likely so
+    /// while it is busy.
+    pub(crate) fn handle_no_comparison(&mut self, peer: NodeId, unanswered: Unanswered, now: Time) {
+        let ReplicaConfig {
+            patience,
+            long_patience,
+            ..
+        } = *self.config;
+        let Some(state) = self.peers.get_mut(&peer) else {
+            return;
+        };
+        state.compares_since = None;
+        let silent_since = *state.silent_since.get_or_insert(now);
+        let is_unreachable = match unanswered {
+            Unanswered::Refused => {
+                state.silent_since = Some(now);
+                state.cut_since = None;
+                false
+            }
+            Unanswered::Cut => now.since(*state.cut_since.get_or_insert(now)) >= patience,
+            Unanswered::Late => {
+                state.cut_since = None;
+                now.since(silent_since) >= long_patience
+            }
+        };
+        if is_unreachable {
+            self.vnodes
+                .visit_awake(|vnode| vnode.handle_unreachable(peer));
+        }
+    }
+
+    /// Handles the clocks that a peer has told. If the set of vnodes in which it is far behind has
+    /// changed, an output says so.
+    fn update_far_behind(&mut self, peer: NodeId, differing: &[Difference], batch: &mut Batch<'_>) {
+        let is_far_behind = |difference: &&Difference| {
+            self.vnodes.get(&difference.vnode).is_some_and(|vnode| {
+                let whole = Difference::clone(difference).expanded(&**vnode.archives());
+                whole.is_some_and(|it| {
+                    vnode.clock().missing_from(&it.clock).len() >= self.config.far_behind
+                })
+            })
+        };
+        let far_behind = differing.iter().filter(is_far_behind);
+        let mut vnodes: BTreeSet<VnodeId> = far_behind.map(|difference| difference.vnode).collect();
+        if let Some(state) = self.peers.get_mut(&peer) {
+            // Vnodes that were not compared this time stay as they were.
+            let others = state.behind.iter();
+            vnodes.extend(others.filter(|id| !state.compared.contains_key(*id)));
+            if state.behind != vnodes {
+                state.behind.clone_from(&vnodes);
+                batch.outputs.push(Output::Behind { peer, vnodes });
+            }
+        }
+    }
+
+    fn replication(&mut self) -> Replication<'_> {
+        Replication {
+            config: self.config,
+            hlc: self.hlc,
+            vnodes: self.vnodes,
+            peers: self.peers,
+        }
+    }
+}
+
+/// Returns the vnodes whose clocks are compared with a peer in this round.
+fn to_compare(vnodes: &Vnodes, peer: NodeId, round: u32) -> BTreeSet<VnodeId> {
+    let differing = vnodes.awake().filter(|vnode| !vnode.agrees_with(peer));
+    let has_turn = |id: &VnodeId| id.partition.0.wrapping_add(round) % TURNS == TURNS - 1;
+    let in_turn = vnodes.keys().copied().filter(has_turn);
+    differing.map(Vnode::id).chain(in_turn).collect()
+}
+
+/// A quiet vnode is in one of this many comparisons.
+const TURNS: u32 = 64;

@@ -1,0 +1,191 @@
+//! Keeping writes for owners: what a stand-in accepts, and what it refuses.
+
+use crate::base::messages::{
+    Again, Bundle, Change, Kept, PeerRequest, Pull, PullKey, Pulled, Refusal, Replicate,
+};
+use crate::base::storage::{SourceError, Stage};
+use crate::node::batch::WriteError;
+use crate::node::repair::hints::Hints;
+use crate::node::repair::hints::store::{HintStore, StoreSetup, StoreSize};
+use crate::node::replication::HintConfig;
+use crate::partition::vnode::{Command, Limits, Written};
+use crdt::Hlc;
+use crdt::kinds::Leaf;
+use ring::VnodeId;
+
+/// What came of a request to keep something.
+#[derive(Debug)]
+pub(super) enum KeepResult {
+    /// It is stored. These are events that the hint store made because of it.
+    Kept(Vec<Change>),
+    /// The sender has something that is missing here: ask it for this.
+    Lacks(PeerRequest),
+    /// Nothing has changed.
+    Refused(Refusal),
+}
+
+impl Hints {
+    /// Keeps what a coordinator has sent.
+    pub(super) fn keep(
+        &mut self,
+        hlc: Hlc,
+        setup: StoreSetup,
+        kept: &Kept,
+        stage: &mut Stage<'_>,
+    ) -> KeepResult {
+        let id = setup.id;
+        let events = match kept {
+            Kept::Changes(replicate) => replicate.changes.len(),
+            Kept::Again(again) => usize::try_from(again.dots.len()).unwrap_or(usize::MAX),
+        };
+        let is_right = |change: &Change| change.event.row.leaf() == Leaf::Rights;
+        if let Kept::Changes(replicate) = kept
+            && replicate.changes.iter().any(is_right)
+        {
+            return KeepResult::Refused(Refusal::Malformed);
+        }
+        if let Err(refusal) = self.check_limits(id, events, hlc) {
+            return KeepResult::Refused(refusal);
+        }
+        let kept = self.store_kept(hlc, setup, kept, stage);
+        let kept = self.changed(id, kept);
+        kept.unwrap_or_else(KeepResult::Refused)
+    }
+
+    fn store_kept(
+        &mut self,
+        hlc: Hlc,
+        setup: StoreSetup,
+        kept: &Kept,
+        stage: &mut Stage<'_>,
+    ) -> Result<KeepResult, SourceError> {
+        let id = setup.id;
+        let Some(store) = self.open(hlc, setup, stage)? else {
+            return Ok(KeepResult::Refused(Refusal::Storage));
+        };
+        match kept {
+            Kept::Changes(Replicate { changes, .. }) => {
+                if let Some(prefix) = store.vnode.lacks_increments(changes) {
+                    return Ok(KeepResult::Lacks(PeerRequest::PullKey(PullKey {
+                        vnode: id,
+                        incarnation: store.vnode.actor().nonce,
+                        prefix,
+                        have: store.vnode.clock().clone(),
+                    })));
+                }
+                let received =
+                    store.change(stage, |vnode, stage| vnode.receive(hlc, changes, stage));
+                received.map(KeepResult::Kept)
+            }
+            Kept::Again(Again { dots, .. }) => {
+                let want = dots.difference(store.vnode.clock().dots());
+                if want.is_empty() {
+                    return Ok(KeepResult::Kept(Vec::new()));
+                }
+                Ok(KeepResult::Lacks(PeerRequest::Pull(Pull {
+                    vnode: id,
+                    incarnation: store.vnode.actor().nonce,
+                    want,
+                    have: store.vnode.clock().clone(),
+                })))
+            }
+        }
+    }
+
+    /// Stores the coordinator's answer to [`KeepResult::Lacks`]. An answer that does not hold
+    /// everything is refused: its rows would sum up increments that are still missing.
+    pub(super) fn complete(
+        &mut self,
+        hlc: Hlc,
+        pulled: &Pulled,
+        stage: &mut Stage<'_>,
+    ) -> KeepResult {
+        let Pulled { vnode, bundle, .. } = pulled;
+        if let Err(refusal) = self.check_limits(*vnode, bundle.events.len(), hlc) {
+            return KeepResult::Refused(refusal);
+        }
+        let store = self.stores.get_mut(vnode);
+        let same = store.filter(|store| store.vnode.actor().nonce == pulled.incarnation);
+        let Some(store) = same.filter(|_| !pulled.more && !has_rights(bundle)) else {
+            return KeepResult::Refused(Refusal::Behind);
+        };
+        let absorbed = store.change(stage, |vnode, stage| vnode.absorb(hlc, bundle, stage));
+        let absorbed = self.changed(*vnode, absorbed);
+        absorbed.map_or_else(KeepResult::Refused, KeepResult::Kept)
+    }
+
+    /// Accepts a client's write for which no owner can be reached, under the store's own actor.
+    ///
+    /// # Errors
+    /// The write was refused, and nothing of it is staged.
+    pub(super) fn write(
+        &mut self,
+        hlc: Hlc,
+        setup: StoreSetup,
+        command: &Command,
+        limits: &Limits,
+        stage: &mut Stage<'_>,
+    ) -> Result<Written, WriteError> {
+        let id = setup.id;
+        self.check_limits(id, 1, hlc).map_err(WriteError::Refused)?;
+        let written = self.open(hlc, setup, stage).and_then(|store| {
+            let written = store.map(|store| {
+                store.change(stage, |vnode, stage| {
+                    vnode.write(hlc, command, limits, stage)
+                })
+            });
+            written.transpose()
+        });
+        let written = self.changed(id, written).map_err(WriteError::Refused)?;
+        let written = written.ok_or(WriteError::Refused(Refusal::Storage))?;
+        written.map_err(WriteError::Rejected)
+    }
+
+    /// May this node keep so many more events now?
+    fn check_limits(&self, id: VnodeId, events: usize, now: Hlc) -> Result<(), Refusal> {
+        if self.stores.contains(id) && self.stores.get(&id).is_none() {
+            return Err(Refusal::Storage);
+        }
+        let HintConfig {
+            events: max_events,
+            bytes: max_bytes,
+            age_ms: max_age_ms,
+            ..
+        } = self.config;
+        let (kept, bytes) = self.total();
+        let stores = self.stores.values();
+        let oldest = stores.map(|store| store.size.since_ms).min();
+        let age_ms = oldest.map_or(0, |since| now.milliseconds().saturating_sub(since));
+        let kept = kept.saturating_add(u64::try_from(events).unwrap_or(u64::MAX));
+        if kept > max_events || bytes >= max_bytes || age_ms > max_age_ms {
+            return Err(Refusal::HintsFull);
+        }
+        Ok(())
+    }
+
+    /// Returns the hint store of a vnode, and creates it if there is none; `None` if it is out of
+    /// use. A store that was not found when the node started is found here.
+    fn open(
+        &mut self,
+        hlc: Hlc,
+        setup: StoreSetup,
+        stage: &mut Stage<'_>,
+    ) -> Result<Option<&mut HintStore>, SourceError> {
+        let id = setup.id;
+        if !self.stores.contains(id) {
+            let stored = StoreSize::of(id, stage)?;
+            let size = stored.unwrap_or_else(|| StoreSize::since(hlc.milliseconds()));
+            let mut store = HintStore::load(setup, size, stage)?;
+            if stored.is_none() {
+                store.create(stage)?;
+            }
+            self.stores.serve(id, store);
+        }
+        Ok(self.stores.get_mut(&id))
+    }
+}
+
+fn has_rights(bundle: &Bundle) -> bool {
+    let mut rows = bundle.rows.iter();
+    rows.any(|keyed| keyed.key.leaf() == Leaf::Rights)
+}

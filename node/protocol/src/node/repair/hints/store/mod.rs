@@ -1,0 +1,318 @@
+//! A hint store: a vnode whose entries all lie in the table of hints.
+//!
+//! ```text
+//!   hints    n u8 | partition u32 | 0                      when the store was created, u64 ms
+//!            n u8 | partition u32 | table u8 | key        rows 1, dotlog 2, records 3, meta 4
+//! ```
+//!
+//! All entries of a store are one range, which is deleted in one batch.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+
+use crate::base::keys::{dot_of_event_key, vnode_end, vnode_prefix};
+use crate::base::messages::Refusal;
+use crate::base::storage::{KeyRange, Source, SourceError, Stage, Table, Visit};
+use crate::partition::vnode::{Vnode, VnodeSetup};
+use crdt::Dot;
+use crdt::dots::DotSet;
+use ring::{NodeId, PartitionId, ReplicaCount, VnodeId};
+
+/// The writes that a stand-in keeps for the owners of one vnode.
+#[derive(Debug)]
+pub(super) struct HintStore {
+    pub(super) vnode: Vnode,
+    pub(super) size: StoreSize,
+    /// By owner, the events that it has acknowledged since it reported its clock last.
+    pub(super) acked: BTreeMap<NodeId, DotSet>,
+    /// By owner, the events that are on their way to it.
+    pub(super) in_flight: BTreeMap<NodeId, DotSet>,
+    /// Owners that have reported their clocks and may lack something.
+    pub(super) waiting: Vec<NodeId>,
+}
+
+/// What a hint store starts with.
+#[derive(Debug, Clone)]
+pub(crate) struct StoreSetup {
+    /// The vnode whose owners the hints are for.
+    pub(crate) id: VnodeId,
+    /// A new actor of this node.
+    pub(crate) vnode: VnodeSetup,
+    pub(crate) owners: Vec<NodeId>,
+}
+
+/// How much a hint store holds.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct StoreSize {
+    pub(super) events: u64,
+    pub(super) bytes: u64,
+    /// When the store was created, in milliseconds since the Unix epoch.
+    pub(super) since_ms: u64,
+}
+
+impl StoreSize {
+    /// Returns the size of an empty store.
+    pub(super) fn since(since_ms: u64) -> Self {
+        Self {
+            since_ms,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the size of a stored hint store; `None` if there is no such store.
+    pub(super) fn of(id: VnodeId, source: &dyn Source) -> Result<Option<Self>, SourceError> {
+        let mut size = None;
+        let (from, to) = (vnode_prefix(id), vnode_end(id));
+        source.try_scan(Table::Hints, &from, &to, &mut |key, value| {
+            let parsed = parse(key).ok_or_else(|| SourceError::corrupt(key, NOT_A_HINT));
+            let (_, table) = parsed?;
+            let size = size.get_or_insert_with(Self::default);
+            size.add(table, key, value);
+            if table.is_none()
+                && let Ok(since) = value.try_into()
+            {
+                size.since_ms = u64::from_be_bytes(since);
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok(size)
+    }
+
+    fn add(&mut self, table: Option<Table>, key: &[u8], value: &[u8]) {
+        self.events += u64::from(table == Some(Table::Dotlog));
+        self.bytes += u64::try_from(key.len() + value.len()).unwrap_or(u64::MAX);
+    }
+}
+
+impl HintStore {
+    /// Loads a hint store; an empty one if nothing is stored.
+    pub(super) fn load(
+        setup: StoreSetup,
+        size: StoreSize,
+        source: &dyn Source,
+    ) -> Result<Self, SourceError> {
+        let StoreSetup { id, vnode, owners } = setup;
+        let own = OwnTables { id, under: source };
+        let mut vnode = Vnode::recover(id, vnode, &own)?;
+        vnode.set_owners(owners);
+        Ok(Self {
+            vnode,
+            size,
+            acked: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
+            waiting: Vec::new(),
+        })
+    }
+
+    /// Records in the store that there is such a hint store.
+    pub(super) fn create(&mut self, stage: &mut Stage<'_>) -> Result<(), SourceError> {
+        let since = self.size.since_ms.to_be_bytes().to_vec();
+        stage.put(Table::Hints, key_of(self.vnode.id(), None, &[]), since);
+        self.change(stage, |vnode, stage| {
+            vnode.checkpoint(stage);
+            Ok(())
+        })
+    }
+
+    /// Deletes all entries. The rows may be large, so they are not read.
+    pub(super) fn delete(&self, stage: &mut Stage<'_>) -> Result<(), SourceError> {
+        let id = self.vnode.id();
+        // The head comes before the rows, and all other entries after them.
+        let mut keys = vec![key_of(id, None, &[])];
+        let rows = key_of(id, Some(Table::Data), &[])..key_of(id, Some(Table::Dotlog), &[]);
+        stage.scan(Table::Hints, &rows.end, &vnode_end(id), &mut |key, _| {
+            keys.push(key.to_vec());
+            ControlFlow::Continue(())
+        })?;
+        stage.delete_range(Table::Hints, rows);
+        for key in keys {
+            stage.delete(Table::Hints, key);
+        }
+        Ok(())
+    }
+
+    /// Lets the vnode change what is stored. If that fails, nothing is staged.
+    pub(super) fn change<T>(
+        &mut self,
+        stage: &mut Stage<'_>,
+        change: impl FnOnce(&mut Vnode, &mut Stage<'_>) -> Result<T, SourceError>,
+    ) -> Result<T, SourceError> {
+        let id = self.vnode.id();
+        let (done, changes) = {
+            let own = OwnTables { id, under: stage };
+            let mut own = Stage::new(&own);
+            let done = change(&mut self.vnode, &mut own)?;
+            (done, own.into_changes())
+        };
+        for (table, key, value) in changes.iter() {
+            let at = key_of(id, Some(table), key);
+            match value {
+                Some(value) => {
+                    self.size.add(Some(table), &at, value);
+                    stage.put(Table::Hints, at, value.to_vec());
+                }
+                None => stage.delete(Table::Hints, at),
+            }
+        }
+        Ok(done)
+    }
+
+    /// Lets the vnode read what is stored.
+    pub(super) fn read<T>(
+        &self,
+        stage: &Stage<'_>,
+        read: impl FnOnce(&Vnode, &Stage<'_>) -> Result<T, SourceError>,
+    ) -> Result<T, SourceError> {
+        let id = self.vnode.id();
+        let own = OwnTables { id, under: stage };
+        read(&self.vnode, &Stage::new(&own))
+    }
+}
+
+/// Returns the hint stores of this node, and an error if some may be missing. An entry that cannot
+/// be read hides the store that begins with it, and no other one.
+pub(super) fn list(source: &dyn Source) -> (Vec<VnodeId>, Option<SourceError>) {
+    let (mut found, mut failed) = (Vec::new(), None);
+    let mut from = 0;
+    while from < END {
+        match first_from(source, from) {
+            Ok(None) => break,
+            Ok(Some(key)) => {
+                match parse(&key) {
+                    Some((id, _)) => found.push(id),
+                    None => failed = Some(SourceError::corrupt(&key, NOT_A_HINT)),
+                }
+                from = number_of(&key) + 1;
+            }
+            Err(error) => {
+                failed = Some(error);
+                from = readable_after(source, from);
+            }
+        }
+    }
+    (found, failed)
+}
+
+/// Returns the first key of the store with this number or a greater one.
+fn first_from(source: &dyn Source, number: u64) -> Result<Option<Vec<u8>>, SourceError> {
+    let mut first = None;
+    let (from, to) = (prefix_of(number), prefix_of(END));
+    source.scan(Table::Hints, &from, &to, &mut |key, _| {
+        first = Some(key.to_vec());
+        ControlFlow::Break(())
+    })?;
+    Ok(first)
+}
+
+/// Returns the first number behind an unreadable entry. A scan from any number up to that entry
+/// meets the entry first, so a binary search finds its end.
+fn readable_after(source: &dyn Source, unreadable: u64) -> u64 {
+    let (mut unreadable, mut readable) = (unreadable, END);
+    while unreadable + 1 < readable {
+        let half = unreadable.midpoint(readable);
+        match first_from(source, half) {
+            Ok(_) => readable = half,
+            Err(_) => unreadable = half,
+        }
+    }
+    readable
+}
+
+/// Returns a vnode's prefix as a number, which is in the order of the keys.
+fn number_of(key: &[u8]) -> u64 {
+    let bytes = key.iter().copied().chain([0; PREFIX]).take(PREFIX);
+    bytes.fold(0, |number, byte| number << 8 | u64::from(byte))
+}
+
+fn prefix_of(number: u64) -> Vec<u8> {
+    let bytes = number.to_be_bytes();
+    bytes.into_iter().skip(bytes.len() - PREFIX).collect()
+}
+
+/// The table of hints as the vnode of one store sees it: with all tables of its own.
+struct OwnTables<'a> {
+    id: VnodeId,
+    under: &'a dyn Source,
+}
+
+impl Source for OwnTables<'_> {
+    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, SourceError> {
+        let key = key_of(self.id, Some(table), key);
+        self.under.get(Table::Hints, &key)
+    }
+
+    fn scan_range(
+        &self,
+        table: Table,
+        range: KeyRange<'_>,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), SourceError> {
+        let at = |key: &[u8]| key_of(self.id, Some(table), key);
+        let (from, to) = (&at(range.from)[..], &at(range.to)[..]);
+        let mut inner = |key: &[u8], value: &[u8]| visit(key.get(HEAD..).unwrap_or(&[]), value);
+        let range = KeyRange { from, to, ..range };
+        self.under.scan_range(Table::Hints, range, &mut inner)
+    }
+}
+
+/// Returns the key of a store's entry; without a table that of its head.
+fn key_of(id: VnodeId, table: Option<Table>, key: &[u8]) -> Vec<u8> {
+    let code = match table {
+        None => 0,
+        Some(Table::Data) => 1,
+        Some(Table::Dotlog) => 2,
+        Some(Table::Records) => 3,
+        Some(Table::Meta) => 4,
+        // A vnode has no hints of its own.
+        Some(Table::Hints) => 5,
+    };
+    [&vnode_prefix(id)[..], &[code], key].concat()
+}
+
+/// Returns the store and the table that an entry belongs to.
+fn parse(key: &[u8]) -> Option<(VnodeId, Option<Table>)> {
+    let (&n, rest) = key.split_first()?;
+    let (partition, rest) = rest.split_first_chunk()?;
+    let id = VnodeId {
+        n: ReplicaCount::new(n).ok()?,
+        partition: PartitionId(u32::from_be_bytes(*partition)),
+    };
+    let table = match rest.first()? {
+        0 => None,
+        1 => Some(Table::Data),
+        2 => Some(Table::Dotlog),
+        3 => Some(Table::Records),
+        4 => Some(Table::Meta),
+        _ => return None,
+    };
+    Some((id, table))
+}
+
+/// Returns the event behind a key of the table of hints, if the key is that of an event. Tests that
+/// watch what a stand-in keeps and drops use it.
+///
+/// # Errors
+/// The key does not belong to this table.
+pub fn kept_dot(key: &[u8]) -> Result<Option<KeptDot>, Refusal> {
+    let (id, table) = parse(key).ok_or(Refusal::Malformed)?;
+    if table != Some(Table::Dotlog) {
+        return Ok(None);
+    }
+    let dot = dot_of_event_key(key.get(HEAD..).unwrap_or(&[]));
+    dot.map(|dot| Some((id, dot)))
+        .map_err(|_unreadable| Refusal::Malformed)
+}
+
+/// An event that a stand-in keeps, and the vnode whose owners it is for.
+pub type KeptDot = (VnodeId, Dot);
+
+/// Bytes before the key of the vnode's own table.
+const HEAD: usize = 6;
+/// Bytes of a vnode's prefix.
+const PREFIX: usize = 5;
+/// The first number behind those of all stores.
+const END: u64 = (u8::MAX as u64) << 32;
+const NOT_A_HINT: &str = "this is not the key of a hint";
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,229 @@
+//! What a change of the ring asks of the vnodes ([`ring::change`]).
+//!
+//! ```text
+//!   Fill    a vnode that this node is given hears every other owner, and pulls what that had seen
+//!   Leave   what a vnode had seen that this node leaves becomes durable at all new owners
+//!   then    no live layout names this node any more: the vnode is dropped (`lifecycle/deletion`)
+//! ```
+//!
+//! Filling is stricter than catching up: an owner that is away is waited for, since it may be the
+//! only one that holds some write. Only comparisons count that were begun after the phase. Before
+//! that an owner may have answered from a time at which nobody wrote to this node.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::base::time::Time;
+use crate::mutants::mutant;
+use crate::node::batch::{Batch, Output};
+use crate::node::lifecycle::Vnodes;
+use crate::node::replication::Peers;
+use crdt::Clock;
+use ring::change::Phase;
+use ring::{NodeId, VnodeId};
+
+/// How far this node's vnodes are with the present phase.
+#[derive(Debug, Default)]
+pub(crate) struct RingWork {
+    phase: Phase,
+    is_reported: bool,
+    /// What the vnodes had seen that this node leaves, when the phase began or when they came into
+    /// use.
+    left: BTreeMap<VnodeId, Clock>,
+    next_look: Time,
+    sync: FinalSync,
+}
+
+/// What the vnodes were filled with has to be on the disk before that is reported: the nodes that
+/// leave them wait for that. No write waits for this sync.
+#[derive(Debug, Default, PartialEq, Eq)]
+enum FinalSync {
+    /// The vnodes are not filled yet.
+    #[default]
+    NotNeeded,
+    Due,
+    UnderWay,
+    Done,
+}
+
+impl RingWork {
+    /// Handles a failed batch: a report in it was not sent, and the vnodes have restarted.
+    pub(crate) fn handle_failure(&mut self) {
+        self.is_reported = false;
+        self.sync = FinalSync::NotNeeded;
+    }
+
+    /// Does the report of the phase wait for a sync?
+    pub(crate) fn needs_sync(&self) -> bool {
+        self.sync == FinalSync::Due
+    }
+
+    /// Notes that a sync of all that is written begins.
+    pub(crate) fn begin_sync(&mut self) {
+        if self.sync == FinalSync::Due {
+            self.sync = FinalSync::UnderWay;
+        }
+    }
+
+    /// Notes that this sync has ended, and looks at the phase at once.
+    pub(crate) fn end_sync(&mut self, is_done: bool) {
+        if self.sync == FinalSync::UnderWay {
+            self.sync = if is_done {
+                FinalSync::Done
+            } else {
+                FinalSync::Due
+            };
+            self.next_look = Time::default();
+        }
+    }
+
+    /// Returns when to check again whether the work is done.
+    pub(crate) fn poll_timeout(&self) -> Option<Time> {
+        let is_working = self.phase != Phase::Idle && !self.is_reported;
+        is_working.then_some(self.next_look)
+    }
+
+    /// Begins a phase of a ring change.
+    pub(crate) fn begin(
+        &mut self,
+        phase: Phase,
+        vnodes: &mut Vnodes,
+        peers: &mut Peers,
+        batch: &mut Batch<'_>,
+    ) {
+        vnodes.topology.set_phase(phase);
+        for id in vnodes.keys().copied().collect::<Vec<_>>() {
+            let is_filling = vnodes.topology.is_filling(id);
+            if let Some(vnode) = vnodes.get_mut(&id) {
+                vnode.set_filling(is_filling);
+            }
+        }
+        *self = Self {
+            phase,
+            ..Self::default()
+        };
+        self.check(vnodes, peers, batch);
+    }
+
+    /// Checks whether the work of the phase is done. Otherwise it hurries the comparisons for which
+    /// vnodes wait.
+    pub(crate) fn check(&mut self, vnodes: &mut Vnodes, peers: &mut Peers, batch: &mut Batch<'_>) {
+        let now = batch.now.time;
+        if self.poll_timeout().is_none_or(|next| now < next) {
+            return;
+        }
+        self.next_look = now.after(LOOK_EVERY);
+        self.report(vnodes, batch);
+        if self.is_reported {
+            return;
+        }
+        for id in vnodes.owned().collect::<Vec<_>>() {
+            for owner in self.awaited_by(id, vnodes).into_iter().flatten() {
+                peers.hurry(owner, id);
+            }
+        }
+        peers.compare_hurried(vnodes, batch);
+    }
+
+    /// Reports the phase once, if its work is done and on the disk.
+    pub(crate) fn report(&mut self, vnodes: &mut Vnodes, batch: &mut Batch<'_>) {
+        if self.poll_timeout().is_none() {
+            return;
+        }
+        self.note_left(vnodes);
+        if vnodes
+            .owned()
+            .any(|id| self.awaited_by(id, vnodes).is_some())
+        {
+            return;
+        }
+        end_catch_ups(vnodes, batch);
+        let is_filling = vnodes.owned().any(|id| vnodes.topology.is_filling(id));
+        if is_filling && self.sync != FinalSync::Done {
+            if self.sync == FinalSync::NotNeeded {
+                self.sync = FinalSync::Due;
+            }
+            return;
+        }
+        self.is_reported = true;
+        let phase = self.phase;
+        batch.outputs.push(Output::PhaseDone(phase));
+    }
+
+    /// Notes what the vnodes had seen that this node leaves.
+    fn note_left(&mut self, vnodes: &Vnodes) {
+        // A vnode that was out of use when the phase began is here by now, or later.
+        for vnode in vnodes.values() {
+            if vnodes.topology.is_leaving(vnode.id()) {
+                let left = self.left.entry(vnode.id());
+                left.or_insert_with(|| vnode.clock().clone());
+            }
+        }
+    }
+
+    /// Returns the owners with which a vnode compares clocks in the present phase; `None` if it has
+    /// done what the phase asks.
+    fn awaited_by(&self, id: VnodeId, vnodes: &Vnodes) -> Option<Vec<NodeId>> {
+        let vnode = vnodes.get(&id);
+        if vnodes.topology.is_filling(id) {
+            // A vnode that is out of use holds nothing yet.
+            let Some(vnode) = vnode else {
+                return Some(Vec::new());
+            };
+            if vnode.fills_from().is_none() {
+                mutant!(FilledWithoutVoting => return None);
+                // Once the old owners have left, too few voters would be there to recover from, and
+                // nobody to copy the journals from.
+                return (vnodes.recovers_votes(vnode) || vnode.copies_journals()).then(Vec::new);
+            }
+            // While it has something to pull, a second comparison would not speed it up.
+            let pulling = vnode.filling().filter(|_| vnode.may_pull());
+            let is_asked = |owner: &NodeId| pulling.is_some_and(|it| it.has_asked(*owner));
+            let owners = vnode.peers().map(|(owner, _)| owner);
+            return Some(owners.filter(|owner| !is_asked(owner)).collect());
+        }
+        if !vnodes.topology.is_leaving(id) {
+            return None;
+        }
+        let owners = vnodes.topology.new_owners(id);
+        let had = self.left.get(&id);
+        let is_held = vnode
+            .zip(had)
+            .is_some_and(|(vnode, had)| vnode.owners().all_hold(&owners, had));
+        (!is_held).then_some(owners)
+    }
+}
+
+/// Lets the filled vnodes count for reads, which come to them next. Left alone, one would catch
+/// up only when it covers the latest clock of each owner, at some later comparison.
+fn end_catch_ups(vnodes: &mut Vnodes, batch: &mut Batch<'_>) {
+    vnodes.visit_awake(|vnode| {
+        if vnode.is_filled() && vnode.end_catch_up() {
+            batch.touched.push(vnode.id());
+        }
+    });
+}
+
+/// The time between two looks at a phase that is under way.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+#[cfg(test)]
+mod tests {
+    use super::{FinalSync, RingWork};
+
+    #[test]
+    fn only_a_sync_that_begins_after_the_filling_counts() {
+        let mut work = RingWork::default();
+        work.begin_sync();
+        work.sync = FinalSync::Due;
+        work.end_sync(true);
+        assert!(work.needs_sync(), "it had begun before");
+        work.begin_sync();
+        assert!(!work.needs_sync());
+        work.end_sync(false);
+        assert!(work.needs_sync(), "it has failed");
+        work.begin_sync();
+        work.end_sync(true);
+        assert_eq!(work.sync, FinalSync::Done);
+    }
+}

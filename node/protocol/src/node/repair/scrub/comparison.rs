@@ -1,0 +1,191 @@
+//! The comparison of one vnode with the other owners, range by range.
+
+use std::collections::BTreeSet;
+
+use serde_bytes::ByteBuf;
+
+use crate::base::messages::{
+    Examine, Examined, KeyedRow, PeerReply, PeerRequest, Range, ReadRows, RowsRead, Selection,
+};
+use crate::base::time::Time;
+use crate::node::repair::scrub::digests::NextRows;
+use crate::node::replication::ComparisonId;
+use crdt::Clock;
+use ring::{NodeId, VnodeId};
+
+/// The comparison of one vnode.
+#[derive(Debug)]
+pub(super) struct Comparison {
+    pub(super) id: ComparisonId,
+    /// What is found equal has been equal since then.
+    pub(super) began: Time,
+    /// The first key behind the current range; `None` before the first one.
+    pub(super) next_row: Option<Vec<u8>>,
+    /// The current range is the last one.
+    pub(super) is_last: bool,
+    /// All owners were equal so far.
+    pub(super) agrees: bool,
+    /// What is left to compare of the current range.
+    pub(super) tasks: Vec<Task>,
+    /// The task that the other owners are being asked about.
+    pub(super) question: Option<Question>,
+    /// How often the current task has failed.
+    pub(super) failures: u32,
+}
+
+/// Something to compare.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Task {
+    /// The digests of the ranges between these bounds.
+    Digests(Vec<ByteBuf>),
+    /// The rows of a range, one by one.
+    Rows { from: Vec<u8>, to: Vec<u8> },
+}
+
+/// A task with the answers of the other owners.
+#[derive(Debug)]
+pub(super) struct Question {
+    pub(super) task: Task,
+    /// The owners that have not answered yet.
+    waits_for: BTreeSet<NodeId>,
+    pub(super) digests: Vec<Examined>,
+    pub(super) rows: Vec<OwnerRows>,
+    /// Some owner did not answer, or refused.
+    has_failed: bool,
+}
+
+/// The rows of a range that an owner shows, and its clock.
+#[derive(Debug)]
+pub(super) struct OwnerRows {
+    pub(super) clock: Clock,
+    pub(super) rows: Vec<KeyedRow>,
+    /// The last row that fit into the answer; `None` if there are no more.
+    pub(super) until: Option<ByteBuf>,
+}
+
+impl Comparison {
+    pub(super) fn new(id: ComparisonId, began: Time) -> Self {
+        Self {
+            id,
+            began,
+            next_row: None,
+            is_last: false,
+            agrees: true,
+            tasks: Vec::new(),
+            question: None,
+            failures: 0,
+        }
+    }
+
+    /// Begins with the next range.
+    pub(super) fn begin_range(&mut self, rows: NextRows) {
+        let NextRows { from, to, is_last } = rows;
+        self.next_row = Some(to.clone());
+        self.is_last = is_last;
+        self.tasks = vec![Task::Digests(vec![from.into(), to.into()])];
+    }
+
+    /// Takes the next task. Returns the request for the other owners.
+    pub(super) fn ask(&mut self, others: &[NodeId]) -> Option<PeerRequest> {
+        let task = self.tasks.pop()?;
+        let request = task.request(self.id.vnode);
+        self.question = Some(Question {
+            task,
+            waits_for: others.iter().copied().collect(),
+            digests: Vec::new(),
+            rows: Vec::new(),
+            has_failed: false,
+        });
+        Some(request)
+    }
+
+    /// Notes that a task has failed: it is retried, or given up after a few failures. Returns
+    /// whether it is given up.
+    pub(super) fn fail(&mut self, task: Task) -> bool {
+        self.failures += 1;
+        let is_given_up = self.failures >= MAX_FAILURES;
+        if is_given_up {
+            self.failures = 0;
+            self.agrees = false;
+        } else {
+            self.tasks.push(task);
+        }
+        is_given_up
+    }
+}
+
+impl Question {
+    /// Takes the answer of an owner. Returns whether all owners have answered.
+    pub(super) fn handle_reply(&mut self, from: NodeId, reply: Option<PeerReply>) -> bool {
+        match (&self.task, reply) {
+            (Task::Digests(_), Some(PeerReply::Examined(examined))) => self.digests.push(examined),
+            (Task::Rows { .. }, Some(PeerReply::Rows(rows))) => self.rows.extend(shown(rows)),
+            (
+                Task::Digests(_) | Task::Rows { .. },
+                Some(
+                    PeerReply::Acked
+                    | PeerReply::Rows(_)
+                    | PeerReply::Differences(_)
+                    | PeerReply::Pulled(_)
+                    | PeerReply::Page(_)
+                    | PeerReply::Examined(_)
+                    | PeerReply::Strong(_)
+                    | PeerReply::Journal(_)
+                    | PeerReply::Relayed(_)
+                    | PeerReply::Refused(_),
+                )
+                | None,
+            ) => self.has_failed = true,
+        }
+        self.waits_for.remove(&from);
+        self.waits_for.is_empty()
+    }
+
+    /// Have so many owners said what they show?
+    pub(super) fn is_answered_by(&self, owners: usize) -> bool {
+        !self.has_failed && self.digests.len() + self.rows.len() >= owners
+    }
+}
+
+impl Task {
+    fn request(&self, vnode: VnodeId) -> PeerRequest {
+        match self {
+            Self::Digests(bounds) => {
+                let bounds = bounds.clone();
+                PeerRequest::Examine(Examine { vnode, bounds })
+            }
+            Self::Rows { from, to } => PeerRequest::Read(ReadRows {
+                vnode,
+                selection: Selection::Range(Range {
+                    from: ByteBuf::from(from.clone()),
+                    to: ByteBuf::from(to.clone()),
+                    reverse: false,
+                    limit: u32::try_from(MAX_ROWS).ok(),
+                }),
+                whole_clock: true,
+                durable: None,
+                bodies_up_to: None,
+                archive: None,
+            }),
+        }
+    }
+}
+
+/// Returns what an owner shows of a range; `None` if it is catching up.
+fn shown(read: RowsRead) -> Option<OwnerRows> {
+    let RowsRead {
+        rows,
+        clock,
+        catching_up,
+        until,
+        sampled: _,
+        left_out: _,
+        archive: _,
+    } = read;
+    (!catching_up).then_some(OwnerRows { clock, rows, until })
+}
+
+/// Rows of a range that are compared one by one at a time.
+pub(super) const MAX_ROWS: usize = 64;
+/// How often a task may fail because clocks differ or owners do not answer.
+const MAX_FAILURES: u32 = 20;

@@ -1,0 +1,375 @@
+//! Scrub: compares the contents of vnodes, finds rows that one owner has lost, and restores them.
+//!
+//! Clocks say what a replica has seen, and "seen and absent" means deleted. A row that a disk
+//! forgot, or that a bug never wrote, would read as deleted at one owner forever, and no dot pull
+//! would ask for it. So each owner compares digests of its rows with every other owner. If they
+//! differ at equal clocks, it cuts the range until few rows are left, and compares those one by
+//! one.
+//!
+//! ```text
+//!   range of rows        Examine([from, to])          digests equal: agreed
+//!   digests differ       Examine([from, .., to])      cut into 16, and again
+//!   few rows left        Read(range) of every owner   which versions does each owner show?
+//!   this owner of three  lacks a version              restored, if nothing has changed meanwhile
+//!   anything else        an alarm                     nothing is changed
+//! ```
+//!
+//! Nothing is ever removed. A version is restored only if all other owners, at least two, show it
+//! at clocks equal to this vnode's. Damaged bytes are found by the scrub pass of
+//! [`lifecycle`](crate::node::lifecycle).
+
+mod comparison;
+mod digests;
+mod finding;
+mod outcome;
+mod schedule;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::base::messages::{Examine, MAX_BOUNDS, PeerReply, PeerRequest, Refusal};
+use crate::base::storage::{ReadAhead, SourceError};
+use crate::base::time::Time;
+use crate::node::batch::Batch;
+use crate::node::lifecycle::Vnodes;
+use crate::node::replication::{ComparisonId, Pace, Peers, Purpose, ReplicaConfig};
+use crate::partition::vnode::Vnode;
+use comparison::{Comparison, Question, Task};
+use digests::Digests;
+use outcome::Outcome;
+use ring::{NodeId, VnodeId};
+use schedule::Schedule;
+use wire::Durability;
+
+/// A request to the other owners, and the comparison that it belongs to.
+type NextRequest = (ComparisonId, PeerRequest);
+
+/// The comparison of all vnodes with the other owners.
+#[derive(Debug, Default)]
+pub(crate) struct Scrub {
+    schedule: Schedule,
+    current: Option<Comparison>,
+    counts: ScrubCounts,
+    /// By vnode, when the last comparison began that found all owners equal from the first row to
+    /// the last.
+    agreed: BTreeMap<VnodeId, Time>,
+}
+
+/// What comparisons have found since the node started.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ScrubCounts {
+    /// Vnodes that were compared from their first row to their last.
+    pub walked: u64,
+    /// Versions that only this node lacked, and has again.
+    pub restored: u64,
+    /// Versions that one other owner lacked: it restores them itself.
+    pub lacking_there: u64,
+    /// Ranges that could not be compared: clocks kept differing, or an owner did not answer.
+    pub given_up: u64,
+    /// Versions on which owners differ and nobody can say who is right. Nothing was changed.
+    pub alarms: u64,
+}
+
+impl Scrub {
+    /// Has these vnodes compared from their first row on, as soon as possible. If the other owners
+    /// are being asked about a vnode, its comparison continues, so that their answers are not taken
+    /// for answers to other questions; the vnode is compared once more afterwards.
+    fn request(&mut self, vnodes: impl Iterator<Item = VnodeId>, now: Time) {
+        self.schedule.request(vnodes, now);
+        let current = self.current.take();
+        self.current = current.filter(|comparison| comparison.question.is_some());
+    }
+
+    /// Returns when to compare the next range; `None` while the other owners are being asked.
+    pub(crate) fn poll_timeout(&self, config: &ReplicaConfig, peers: &Peers) -> Option<Time> {
+        let may_compare = config.scrub_rows > 0 && peers.iter().next().is_some();
+        let current = self.current.as_ref();
+        let is_asking = current.is_some_and(|comparison| comparison.question.is_some());
+        (may_compare && !is_asking).then_some(self.schedule.next)
+    }
+
+    /// Returns what comparisons have found.
+    pub(crate) fn counts(&self) -> ScrubCounts {
+        self.counts
+    }
+
+    /// Returns when the last comparison began that found a vnode equal at all owners.
+    pub(crate) fn agreed(&self, id: VnodeId) -> Option<Time> {
+        self.agreed.get(&id).copied()
+    }
+
+    /// Begins to compare the next range. Returns what to ask the other owners.
+    fn next_question(
+        &mut self,
+        config: &ReplicaConfig,
+        reachable: &BTreeSet<NodeId>,
+        vnodes: &mut Vnodes,
+        batch: &Batch<'_>,
+    ) -> Result<Option<NextRequest>, SourceError> {
+        let now = batch.now.time;
+        if self.current.is_none() {
+            self.current = self.next_comparison(now, reachable, vnodes);
+        }
+        self.schedule.next = now.after(self.pause(config));
+        let Some(mut comparison) = self.current.take() else {
+            return Ok(None);
+        };
+        let id = comparison.id.vnode;
+        let Some(vnode) = compared(&comparison, vnodes).filter(|vnode| vnode.may_be_compared())
+        else {
+            return Ok(None);
+        };
+        if comparison.tasks.is_empty() {
+            let from = comparison.next_row.take();
+            let rows = Digests::of(vnode).next_rows(from, config.scrub_rows, &batch.stage);
+            let rows = SourceError::unless_unreadable(rows).map_err(|error| error.within(id))?;
+            let Some(rows) = rows else {
+                // The scrub pass finds out whether the error is permanent.
+                self.counts.given_up += 1;
+                self.schedule.give_up(id);
+                vnodes.suspect(id);
+                return Ok(None);
+            };
+            comparison.begin_range(rows);
+        }
+        Ok(self.ask(comparison, vnodes))
+    }
+
+    fn ask(
+        &mut self,
+        mut comparison: Comparison,
+        vnodes: &Vnodes,
+    ) -> Option<(ComparisonId, PeerRequest)> {
+        let id = comparison.id;
+        let request = comparison.ask(&vnodes.other_owners(id.vnode));
+        self.current = Some(comparison);
+        request.map(|request| (id, request))
+    }
+
+    /// Returns the comparison of the next vnode whose other owners can all be reached.
+    fn next_comparison(
+        &mut self,
+        now: Time,
+        reachable: &BTreeSet<NodeId>,
+        vnodes: &Vnodes,
+    ) -> Option<Comparison> {
+        let ids: Vec<VnodeId> = vnodes.keys().copied().collect();
+        let id = self.schedule.choose(&ids, |id| {
+            let others = vnodes.other_owners(id);
+            let may_be_compared = vnodes.get(&id).is_some_and(Vnode::may_be_compared);
+            may_be_compared
+                && !others.is_empty()
+                && others.iter().all(|peer| reachable.contains(peer))
+        })?;
+        let nonce = vnodes.get(&id)?.actor().nonce;
+        Some(Comparison::new(ComparisonId { vnode: id, nonce }, now))
+    }
+
+    /// Returns how long to wait after this range. A task that has failed waits in any case: clocks
+    /// that differ do not become equal by haste.
+    fn pause(&self, config: &ReplicaConfig) -> Duration {
+        let is_urgent = |comparison: &Comparison| {
+            comparison.failures == 0 && self.schedule.is_requested(comparison.id.vnode)
+        };
+        if self.current.as_ref().is_some_and(is_urgent) {
+            config.scrub_hurry
+        } else {
+            config.scrub_every
+        }
+    }
+
+    /// Takes the answer of an owner. Returns whether all owners have answered.
+    fn handle_reply(&mut self, id: ComparisonId, from: NodeId, reply: Option<PeerReply>) -> bool {
+        let current = self.current.as_mut();
+        let current = current.filter(|comparison| comparison.id == id);
+        let question = current.and_then(|comparison| comparison.question.as_mut());
+        question.is_some_and(|question| question.handle_reply(from, reply))
+    }
+
+    /// Notes that an owner did not answer.
+    pub(crate) fn handle_unanswered(&mut self, id: ComparisonId, from: NodeId) {
+        if self.handle_reply(id, from, None)
+            && let Some(comparison) = &mut self.current
+            && let Some(question) = comparison.question.take()
+        {
+            self.counts.given_up += u64::from(comparison.fail(question.task));
+        }
+    }
+
+    /// Returns what the current comparison reads next.
+    fn upcoming(&self, rows: usize, vnodes: &Vnodes) -> Option<ReadAhead> {
+        let comparison = self.current.as_ref()?;
+        let vnode = compared(comparison, vnodes)?;
+        let next = comparison.next_row.as_ref();
+        let next = next.filter(|_| comparison.question.is_none() && comparison.tasks.is_empty());
+        next.map(|next| Digests::of(vnode).rows_from(next, rows))
+    }
+
+    /// Draws the conclusion from the answers of all owners. Returns what to ask them next.
+    fn conclude(
+        &mut self,
+        config: &ReplicaConfig,
+        vnodes: &mut Vnodes,
+        batch: &mut Batch<'_>,
+    ) -> Result<Option<NextRequest>, SourceError> {
+        let Some(mut comparison) = self.current.take() else {
+            return Ok(None);
+        };
+        let id = comparison.id.vnode;
+        let Some(question) = comparison.question.take() else {
+            return Ok(None);
+        };
+        if compared(&comparison, vnodes).is_none() {
+            return Ok(None);
+        }
+        match self.evaluate(id, &question, config, vnodes, batch)? {
+            None => self.counts.given_up += u64::from(comparison.fail(question.task)),
+            Some(next) if next.is_empty() => comparison.failures = 0,
+            Some(next) => {
+                comparison.failures = 0;
+                comparison.agrees = false;
+                comparison.tasks.extend(next);
+                // The clocks are equal now, so the next question follows at once.
+                return Ok(self.ask(comparison, vnodes));
+            }
+        }
+        if !comparison.tasks.is_empty() || !comparison.is_last {
+            self.current = Some(comparison);
+            return Ok(None);
+        }
+        self.counts.walked += 1;
+        if comparison.agrees {
+            self.agreed.insert(id, comparison.began);
+        }
+        let (now, pause) = (batch.now.time, config.scrub_pause);
+        self.schedule.end(id, comparison.began, now, pause);
+        Ok(None)
+    }
+
+    /// Restores the versions that only this owner lacks. Returns what to compare next; `None` if
+    /// the answers mean nothing.
+    fn evaluate(
+        &mut self,
+        id: VnodeId,
+        question: &Question,
+        config: &ReplicaConfig,
+        vnodes: &mut Vnodes,
+        batch: &mut Batch<'_>,
+    ) -> Result<Option<Vec<Task>>, SourceError> {
+        let owners = vnodes.other_owners(id).len();
+        let vnode = vnodes.get(&id);
+        let Some(vnode) = vnode.filter(|_| question.is_answered_by(owners)) else {
+            return Ok(None);
+        };
+        let outcome = Outcome::of(question, vnode, &batch.stage);
+        let outcome = outcome.map_err(|error| error.within(id))?;
+        let Some(Outcome { finding, next }) = outcome else {
+            return Ok(None);
+        };
+        self.counts.alarms += finding.alarms;
+        self.counts.lacking_there += finding.lacking_there;
+        if finding.restored.is_empty() || !config.limits.room.takes_growth() {
+            return Ok(Some(next));
+        }
+        let restored = vnodes.change(id, &config.limits, batch, |vnode, _, stage| {
+            let mut restored = finding.restored.iter();
+            restored.try_for_each(|(key, version)| vnode.restore(key, version, stage))
+        })?;
+        if restored.is_err() {
+            return Ok(None);
+        }
+        self.counts.restored += u64::try_from(finding.restored.len()).unwrap_or(u64::MAX);
+        batch.barrier = batch.barrier.max(Durability::Wal);
+        batch.touched.push(id);
+        Ok(Some(next))
+    }
+}
+
+/// Returns the vnode of a comparison, unless it has restarted since.
+fn compared<'a>(comparison: &Comparison, vnodes: &'a Vnodes) -> Option<&'a Vnode> {
+    let ComparisonId { vnode, nonce } = comparison.id;
+    let vnode = vnodes.get(&vnode)?;
+    (vnode.actor().nonce == nonce).then_some(vnode)
+}
+
+/// The parts of a replica that compare rows with the other owners.
+pub(crate) struct Scrubber<'a> {
+    pub(crate) scrub: &'a mut Scrub,
+    pub(crate) config: &'a ReplicaConfig,
+    pub(crate) pace: &'a Pace,
+    pub(crate) vnodes: &'a mut Vnodes,
+    pub(crate) peers: &'a mut Peers,
+}
+
+impl Scrubber<'_> {
+    /// Has all vnodes compared as soon as possible.
+    pub(crate) fn request_all(&mut self, now: Time) {
+        self.scrub.request(self.vnodes.keys().copied(), now);
+    }
+
+    /// Begins to compare the next range, if it is time.
+    pub(crate) fn compare_contents(&mut self, batch: &mut Batch<'_>) -> Result<(), SourceError> {
+        let next = self.scrub.poll_timeout(self.config, self.peers);
+        if next.is_none_or(|next| batch.now.time < next) {
+            return Ok(());
+        }
+        let reachable = self.peers.reachable().collect();
+        let config = self.pace.background(self.config, batch.now.time);
+        let question = self
+            .scrub
+            .next_question(&config, &reachable, self.vnodes, batch)?;
+        self.ask_other_owners(question, batch);
+        Ok(())
+    }
+
+    /// Takes the answer of an owner to a question about its rows.
+    pub(crate) fn handle_compared(
+        &mut self,
+        id: ComparisonId,
+        from: NodeId,
+        reply: Option<PeerReply>,
+        batch: &mut Batch<'_>,
+    ) -> Result<(), SourceError> {
+        if self.scrub.handle_reply(id, from, reply) {
+            let next = self.scrub.conclude(self.config, self.vnodes, batch)?;
+            self.ask_other_owners(next, batch);
+            let rows = self.pace.background(self.config, batch.now.time).scrub_rows;
+            let upcoming = self.scrub.upcoming(rows, self.vnodes);
+            batch.read_ahead.extend(upcoming);
+        }
+        Ok(())
+    }
+
+    fn ask_other_owners(
+        &mut self,
+        question: Option<(ComparisonId, PeerRequest)>,
+        batch: &mut Batch<'_>,
+    ) {
+        if let Some((id, request)) = question {
+            for peer in self.vnodes.other_owners(id.vnode) {
+                self.peers
+                    .call(peer, Purpose::Scrub(id), request.clone(), batch);
+            }
+        }
+    }
+
+    /// Returns the digests of ranges to an owner that compares its rows.
+    pub(crate) fn examine(
+        &mut self,
+        examine: &Examine,
+        batch: &Batch<'_>,
+    ) -> Result<PeerReply, SourceError> {
+        let Some(vnode) = self.vnodes.get(&examine.vnode) else {
+            return Ok(PeerReply::Refused(self.vnodes.refusal(examine.vnode)));
+        };
+        if examine.bounds.len() > MAX_BOUNDS {
+            return Ok(PeerReply::Refused(Refusal::Malformed));
+        }
+        if !vnode.may_be_compared() {
+            return Ok(PeerReply::Refused(Refusal::Behind));
+        }
+        let examined = Digests::of(vnode).examine(&examine.bounds, &batch.stage);
+        let examined = self.vnodes.checked(examine.vnode, examined)?;
+        Ok(examined.map_or_else(PeerReply::Refused, PeerReply::Examined))
+    }
+}

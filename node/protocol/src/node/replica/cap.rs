@@ -1,0 +1,82 @@
+//! The cap on the event logs of a node, so that an owner that stays down cannot fill the disks of
+//! the others. Above it, the longest logs are cut ([`crate::vnode`]). The journals of watches may
+//! take what the logs leave.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+
+use crate::base::time::Time;
+use crate::node::batch::Batch;
+use crate::node::replica::Replica;
+use crate::partition::vnode::Vnode;
+
+/// How much of their cap the event logs take.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct LogUsage {
+    /// About how many bytes they take, with the records that they hold back.
+    pub bytes: u64,
+    /// The cap in bytes.
+    pub limit: u64,
+    /// The vnodes that some owner has to copy whole, because their logs were cut.
+    pub cut_vnodes: u64,
+}
+
+impl Replica {
+    /// Returns how much of their cap the event logs take.
+    #[must_use]
+    pub fn log_usage(&self) -> LogUsage {
+        let limit = self.config.limits.event_log_bytes.min(self.free_bytes);
+        LogUsage {
+            bytes: self.vnodes.awake().map(Vnode::log_bytes).sum(),
+            limit: self.shard().part_of(limit),
+            cut_vnodes: self.vnodes.awake().filter(|vnode| vnode.was_cut()).count() as u64,
+        }
+    }
+
+    /// Cuts the largest journals until they fit beside the event logs.
+    pub(super) fn cap_journals(&mut self, batch: &mut Batch<'_>) {
+        let mut largest = BinaryHeap::new();
+        for vnode in self.vnodes.values() {
+            let journals = vnode.journals().iter();
+            largest.extend(journals.map(|it| (it.bytes(), vnode.id(), it.bucket())));
+        }
+        let mut bytes: u64 = largest.iter().map(|(bytes, ..)| bytes).sum();
+        let logs = self.log_usage();
+        while bytes > logs.limit.saturating_sub(logs.bytes)
+            && let Some((size, id, bucket)) = largest.pop()
+            && let Some(vnode) = self.vnodes.get_mut(&id)
+        {
+            let freed = vnode.cut_journal(batch.now.wall_ms, bucket, &mut batch.stage);
+            bytes -= freed;
+            largest.extend((freed < size).then_some((size - freed, id, bucket)));
+            self.journal_cuts += 1;
+        }
+    }
+
+    /// Begins to cut as few logs as bring all of them below the cap. Returns whether it did.
+    pub(super) fn cap_logs(&mut self, now: Time) -> bool {
+        let LogUsage { bytes, limit, .. } = self.log_usage();
+        if bytes <= limit || !self.config.limits.is_gate_open {
+            return false;
+        }
+        let being_cut: u64 = self.vnodes.awake().map(Vnode::bytes_to_cut).sum();
+        let (mut excess, mut has_begun) = ((bytes - limit).saturating_sub(being_cut), false);
+        let uncut = self
+            .vnodes
+            .awake()
+            .filter(|vnode| vnode.bytes_to_cut() == 0);
+        let mut longest: Vec<_> = uncut
+            .map(|vnode| (Reverse(vnode.log_bytes()), vnode.id()))
+            .collect();
+        longest.sort_unstable();
+        for (_, id) in longest {
+            let Some(vnode) = self.vnodes.get_mut(&id).filter(|_| excess > 0) else {
+                break;
+            };
+            vnode.begin_cut(now, |peer| self.peers.is_silent(peer));
+            excess = excess.saturating_sub(vnode.bytes_to_cut());
+            has_begun |= vnode.bytes_to_cut() > 0;
+        }
+        has_begun
+    }
+}

@@ -1,0 +1,416 @@
+//! Housekeeping: trims logs and removes what has expired, in the vnodes that are awake.
+//!
+//! ```text
+//!   a round     every 500 ms; every 20 ms while some vnode has more to do than one round takes
+//!   a step      2 ms after the last one; it ends after 64 entries, so that no write waits long
+//!   the end     damaged vnodes, the cap, unreadable hints; more expired versions, if any
+//!
+//!   a sweep     every 500 ms: reads the next rows, removes expired versions, and finds damage
+//! ```
+//!
+//! While clients write, each of them reads an eighth as much at a time, and a sweep comes every
+//! 62 ms, unless the node transfers a vnode.
+
+use std::collections::BTreeSet;
+use std::ops::Bound;
+use std::time::Duration;
+
+use crate::base::disk_space::Allowance;
+use crate::base::messages::Change;
+use crate::base::storage::{SourceError, Stage};
+use crate::base::time::Time;
+use crate::node::batch::Batch;
+use crate::node::replica::Replica;
+use crate::node::replication::{ReplicaConfig, log_rights};
+use crate::partition::retries::RECORDS_PER_SWEEP;
+use crate::partition::vnode::{Limits, Trimmed, Vnode};
+use crdt::Hlc;
+use ring::{NodeId, VnodeId};
+use wire::Durability;
+
+/// How far housekeeping has come.
+#[derive(Debug, Default)]
+pub(super) struct Housekeeping {
+    /// When the next step is due.
+    next: Time,
+    /// The last vnode of the previous step; `None` between two rounds.
+    last: Option<VnodeId>,
+    /// Some vnode has more to do than one round takes.
+    has_more: bool,
+    /// When to sweep further.
+    next_sweep: Time,
+    /// The sweep continues in small parts.
+    is_in_parts: bool,
+    /// The vnode that was searched last for expired versions.
+    expired_in: Option<VnodeId>,
+    /// The same among the watched ones.
+    searched_in: Option<VnodeId>,
+    /// That search has removed some, so the next one does not wait for the next sweep.
+    is_expiring: bool,
+    allowance: Allowance,
+}
+
+impl Housekeeping {
+    /// Returns when to continue, if ticks for other reasons would come too late.
+    pub(super) fn poll_timeout(&self) -> Option<Time> {
+        let round = (self.has_more || self.last.is_some()).then_some(self.next);
+        let sweep = self.is_in_parts.then_some(self.next_sweep);
+        round.into_iter().chain(sweep).min()
+    }
+
+    /// Ends a step of the sweep, of which there are this many in a round.
+    fn end_sweep(&mut self, now: Time, parts: u32) {
+        self.next_sweep = now.after(ROUND / parts);
+        self.is_in_parts = parts > 1;
+    }
+
+    /// Waits with everything: the disk is full.
+    fn wait(&mut self, now: Time) {
+        self.next = now.after(ROUND);
+        self.end_sweep(now, 1);
+    }
+
+    /// Begins a step. Returns the vnodes that are left in this round.
+    fn begin_step(&mut self) -> Bound<VnodeId> {
+        match self.last.take() {
+            Some(last) => Bound::Excluded(last),
+            None => {
+                self.has_more = false;
+                Bound::Unbounded
+            }
+        }
+    }
+
+    /// Ends a step at this vnode; the round continues behind it.
+    fn end_step(&mut self, now: Time, last: VnodeId) {
+        self.last = Some(last);
+        self.next = now.after(NEXT_STEP);
+    }
+
+    fn end_round(&mut self, now: Time) {
+        let pause = if self.has_more { BUSY_ROUND } else { ROUND };
+        self.next = now.after(pause);
+    }
+}
+
+impl Replica {
+    /// The disk was measured: so many bytes are free.
+    pub fn handle_free(&mut self, bytes: u64) {
+        self.free_bytes = bytes;
+        self.housekeeping.allowance = Allowance::of(bytes, self.shard().count());
+    }
+
+    /// Takes the next step of housekeeping, if it is due and the disk has room for it.
+    pub(super) fn keep_house(&mut self, batch: &mut Batch<'_>) -> Result<(), SourceError> {
+        let mut config = self.pace.background(&self.config, batch.now.time);
+        let limits = &mut config.limits;
+        limits.rows_at_once = self.housekeeping.allowance.rows(limits.rows_at_once);
+        if !limits.room.takes_writes() || limits.rows_at_once == 0 {
+            self.housekeeping.wait(batch.now.time);
+            return Ok(());
+        }
+        let before = batch.stage.bytes();
+        self.take_step(&config, batch)?;
+        let written = batch.stage.bytes().saturating_sub(before);
+        self.housekeeping.allowance.spend(written);
+        Ok(())
+    }
+
+    fn take_step(
+        &mut self,
+        config: &ReplicaConfig,
+        batch: &mut Batch<'_>,
+    ) -> Result<(), SourceError> {
+        let now = batch.now.time;
+        if self.housekeeping.next_sweep <= now {
+            self.housekeeping
+                .end_sweep(now, self.pace.parts_per_round(now));
+            self.remove_expired(&config.limits, batch)?;
+            self.vnodes.verify(config.verify_rows, batch)?;
+            let next = self.vnodes.next_to_verify(config.verify_rows);
+            batch.read_ahead.extend(next);
+        }
+        if now < self.housekeeping.next {
+            return Ok(());
+        }
+        if let Some(last) = self.clean_vnodes(&config.limits, batch)? {
+            self.housekeeping.end_step(now, last);
+            return Ok(());
+        }
+        if self.housekeeping.is_expiring {
+            self.remove_expired(&config.limits, batch)?;
+            self.housekeeping.has_more |= self.housekeeping.is_expiring;
+        }
+        let most = config.limits.rows_at_once / 2;
+        self.housekeeping.has_more |= self.vnodes.repair_damaged(most, batch);
+        self.cap_journals(batch);
+        self.housekeeping.has_more |= self.cap_logs(now);
+        self.housekeeping.end_round(now);
+        self.stand_in().retry_hints(batch);
+        Ok(())
+    }
+
+    /// Cleans the vnodes that are left in this round. Returns the last one if the step ends early.
+    fn clean_vnodes(
+        &mut self,
+        limits: &Limits,
+        batch: &mut Batch<'_>,
+    ) -> Result<Option<VnodeId>, SourceError> {
+        let hlc = self.hlc.stamp(batch.now.wall_ms);
+        let passed_ms = self.hlc.passed_ms();
+        let is_responsive = |peer: &NodeId| self.rights_queue.is_responsive(*peer, &self.peers);
+        let reachable: BTreeSet<NodeId> = self.peers.reachable().filter(is_responsive).collect();
+        let mut made = Vec::new();
+        let (mut entries, mut last) = (0, None);
+        // The more requests a batch has, the more events follow, and the longer it takes anyway.
+        let most = STEP_ENTRIES.max(2 * self.pending.len());
+        let left = self.housekeeping.begin_step();
+        let now = batch.now.time;
+        self.vnodes.wake_due(now, passed_ms);
+        // Each vnode counts as an entry, so the step ends before it needs more of them.
+        let ids = self.vnodes.awake_from(left).take(most).map(Vnode::id);
+        for id in ids.collect::<Vec<_>>() {
+            // What has come for a waiting request must not be granted away before it has enough.
+            let may_even_out = !self.rights_queue.is_waiting_in(id);
+            let cleaned =
+                self.vnodes
+                    .change(id, &self.config.limits, batch, |vnode, _, stage| {
+                        let mut cleaned = clean(vnode, hlc, (now, passed_ms), limits, stage)?;
+                        if may_even_out {
+                            cleaned.add(vnode.even_out_rights(hlc, &reachable, stage)?);
+                            cleaned.has_more |= vnode.has_uneven_rights();
+                        }
+                        Ok(cleaned)
+                    })?;
+            // To look at a vnode takes about as long as to trim an entry, even if it has none.
+            entries += 1;
+            let cleaned = cleaned.unwrap_or_default();
+            if cleaned.is_marked {
+                batch.barrier = batch.barrier.max(Durability::Wal);
+            }
+            self.housekeeping.has_more |= cleaned.has_more;
+            if cleaned.is_changed {
+                batch.touched.push(id);
+                made.push((id, cleaned.made));
+            }
+            if cleaned.copies_journals {
+                self.watches.copy_soon(id);
+            }
+            self.vnodes.sleep_if_quiet(id, limits);
+            entries += cleaned.entries;
+            if entries >= most {
+                last = Some(id);
+                break;
+            }
+        }
+        for (id, changes) in made {
+            log_rights(&changes, batch);
+            self.replication().spread(id, &changes, batch);
+        }
+        Ok(last)
+    }
+
+    /// Removes expired versions from the next vnode, and from more of those that are watched.
+    fn remove_expired(
+        &mut self,
+        limits: &Limits,
+        batch: &mut Batch<'_>,
+    ) -> Result<(), SourceError> {
+        self.housekeeping.is_expiring = false;
+        let next = self.in_turn(Vnode::may_expire, self.housekeeping.expired_in);
+        let mut rows = 0;
+        if let Some(&id) = next.first() {
+            self.housekeeping.expired_in = Some(id);
+            rows += self.remove_expired_in(id, limits, batch)?;
+        }
+        for id in self.in_turn(Vnode::may_expire_unnoticed, self.housekeeping.searched_in) {
+            if rows >= 2 * limits.rows_at_once {
+                break;
+            }
+            self.housekeeping.searched_in = Some(id);
+            rows += self
+                .remove_expired_in(id, limits, batch)?
+                .max(ROWS_PER_SEEK);
+        }
+        Ok(())
+    }
+
+    /// Returns some vnodes, beginning behind the one that had the last turn.
+    fn in_turn(&self, is_wanted: fn(&Vnode) -> bool, last: Option<VnodeId>) -> Vec<VnodeId> {
+        let wanted = self.vnodes.values().filter(|vnode| is_wanted(vnode));
+        let mut ids: Vec<VnodeId> = wanted.map(Vnode::id).collect();
+        ids.sort_unstable_by_key(|&id| (Some(id) <= last, id));
+        ids
+    }
+
+    /// Takes a step of the sweep in one vnode. Returns how many rows it has read.
+    fn remove_expired_in(
+        &mut self,
+        id: VnodeId,
+        limits: &Limits,
+        batch: &mut Batch<'_>,
+    ) -> Result<usize, SourceError> {
+        let now_ms = self.hlc.passed_ms();
+        let vnode = self.vnodes.get_mut(&id);
+        let removed = vnode.map_or(Ok(0), |vnode| {
+            vnode.sweep_expired(now_ms, limits, &mut batch.stage)
+        });
+        if self
+            .vnodes
+            .checked(id, removed)?
+            .is_ok_and(|removed| removed > 0)
+        {
+            self.housekeeping.is_expiring = true;
+            batch.touched.push(id);
+        }
+        Ok(self.vnodes.get(&id).map_or(0, Vnode::rows_swept))
+    }
+}
+
+/// What housekeeping has done in one vnode.
+#[derive(Default)]
+struct Cleaned {
+    /// How many entries were looked at, or could have been.
+    entries: usize,
+    is_changed: bool,
+    has_more: bool,
+    /// The vnode has marked itself as catching up.
+    is_marked: bool,
+    copies_journals: bool,
+    /// The events that the vnode has made.
+    made: Vec<Change>,
+}
+
+impl Cleaned {
+    fn add(&mut self, made: Vec<Change>) {
+        self.entries += made.len();
+        self.is_changed |= !made.is_empty();
+        self.made.extend(made);
+    }
+}
+
+/// Does the housekeeping of one vnode, except for expired versions. New events get the stamp `hlc`;
+/// `passed_ms` has passed by every wall clock.
+fn clean(
+    vnode: &mut Vnode,
+    hlc: Hlc,
+    (now, passed_ms): (Time, u64),
+    limits: &Limits,
+    stage: &mut Stage<'_>,
+) -> Result<Cleaned, SourceError> {
+    let mut made = vnode.cancel_duplicates(hlc, limits, stage)?;
+    let purged = vnode.purge_cleared(hlc, limits, stage)?;
+    made.extend(purged.own_changes);
+    let trimmed = if vnode.is_trim_due() {
+        let ranges = vnode.trim_ranges(limits, stage);
+        let mut trimmed = vnode.trim(hlc, limits, stage)?;
+        trimmed.entries += ranges;
+        trimmed
+    } else {
+        Trimmed::default()
+    };
+    made.extend(trimmed.own_changes);
+    let cut = vnode.cut_log(limits, stage)?;
+    made.extend(vnode.update_archives(hlc, limits, stage)?);
+    made.extend(vnode.remove_expired_watched(hlc, passed_ms, stage)?);
+    made.extend(vnode.expire_journals(hlc, passed_ms, stage)?);
+    let (mut expired, mut swept) = (0, 0);
+    vnode.age_records(now, limits);
+    if vnode.next_record_sweep(limits).is_some_and(|at| at <= now) {
+        expired = vnode.sweep_records(now, limits, stage)?;
+        swept = RECORDS_PER_SWEEP;
+    }
+    let is_marked = vnode.update_catch_up_mark(stage);
+    let settled = vnode.settle_rows(limits, stage)? + vnode.add_contexts(limits, stage)?;
+    let has_no_op = vnode.resolve_missing_causes(stage);
+    vnode.update_summary(limits, stage);
+    let changed = trimmed.entries + cut + expired + settled + made.len();
+    let is_changed = has_no_op || purged.is_changed || vnode.has_new_archives() || changed > 0;
+    Ok(Cleaned {
+        entries: purged.rows + trimmed.entries + cut + swept + settled + made.len(),
+        is_changed,
+        has_more: purged.has_more
+            || trimmed.has_more
+            || cut > 0
+            || vnode.full_sync().lacks_contexts(),
+        is_marked,
+        copies_journals: vnode.copies_journals(),
+        made,
+    })
+}
+
+/// The time between two rounds.
+const ROUND: Duration = Duration::from_millis(500);
+/// The same while there is more to do: logs must be trimmed as fast as clients write.
+const BUSY_ROUND: Duration = Duration::from_millis(20);
+/// The time between two steps of a round, in which requests are served.
+const NEXT_STEP: Duration = Duration::from_millis(2);
+/// Entries after which a step ends, with the current vnode: about half a millisecond.
+const STEP_ENTRIES: usize = 64;
+/// To begin the sweep of a vnode takes about as long as to read so many rows.
+const ROWS_PER_SEEK: usize = 16;
+
+#[cfg(test)]
+mod tests {
+    use std::ops::Bound;
+    use std::time::Duration;
+
+    use super::{Housekeeping, Time};
+    use ring::{PartitionId, ReplicaCount, VnodeId};
+
+    fn at(ms: u64) -> Time {
+        Time::at(Duration::from_millis(ms))
+    }
+
+    #[test]
+    fn a_round_goes_on_behind_the_last_vnode_of_a_step() {
+        let last = VnodeId {
+            n: ReplicaCount::DEFAULT,
+            partition: PartitionId(7),
+        };
+        let mut housekeeping = Housekeeping::default();
+        assert_eq!(housekeeping.begin_step(), Bound::Unbounded);
+        housekeeping.end_step(at(100), last);
+        assert_eq!(housekeeping.poll_timeout(), Some(at(102)));
+        assert_eq!(housekeeping.begin_step(), Bound::Excluded(last));
+        housekeeping.end_round(at(102));
+        assert_eq!(housekeeping.next, at(602));
+        assert_eq!(housekeeping.begin_step(), Bound::Unbounded);
+    }
+
+    #[test]
+    fn the_next_round_comes_sooner_while_there_is_more_to_do() {
+        let mut housekeeping = Housekeeping::default();
+        housekeeping.begin_step();
+        housekeeping.has_more = true;
+        housekeeping.end_round(at(0));
+        assert_eq!(housekeeping.poll_timeout(), Some(at(20)));
+        housekeeping.begin_step();
+        housekeeping.end_round(at(20));
+        assert_eq!(housekeeping.poll_timeout(), None, "other ticks do");
+    }
+
+    #[test]
+    fn a_sweep_in_parts_wakes_the_replica_for_each_part() {
+        let mut housekeeping = Housekeeping::default();
+        housekeeping.end_sweep(at(0), 8);
+        assert!(
+            housekeeping
+                .poll_timeout()
+                .is_some_and(|next| next < at(63))
+        );
+        housekeeping.end_sweep(at(62), 1);
+        assert_eq!(housekeeping.poll_timeout(), None, "other ticks do");
+        assert_eq!(housekeeping.next_sweep, at(562));
+    }
+
+    #[test]
+    fn unfinished_work_does_not_keep_the_replica_awake_while_the_disk_is_full() {
+        let mut housekeeping = Housekeeping::default();
+        housekeeping.begin_step();
+        housekeeping.has_more = true;
+        housekeeping.end_sweep(at(0), 8);
+        housekeeping.wait(at(100));
+        assert_eq!(housekeeping.poll_timeout(), Some(at(600)));
+    }
+}

@@ -1,0 +1,388 @@
+//! All vnodes of a node: the state machine that the committer drives.
+//!
+//! The committer takes every [`Input`] that waits, calls [`Replica::handle_batch`] once, writes the
+//! returned changes as one atomic batch, raises the requested [`Commit::barrier`], calls
+//! [`Replica::handle_committed`], and only then sends the [`Output`]s. If the batch cannot be
+//! written, [`Replica::handle_failure`] returns the answers instead, and every vnode restarts from
+//! the store.
+//!
+//! This type owns all state and hands each input to the part that it concerns. That part borrows
+//! only the fields that it needs (`handlers`).
+
+mod cap;
+mod handlers;
+mod housekeeping;
+mod replies;
+mod report;
+mod requests;
+mod timers;
+#[cfg(feature = "mutants")]
+mod wrong;
+
+use std::collections::BTreeSet;
+
+use crate::base::command::{Command, Rejected};
+use crate::base::disk_space::Room;
+use crate::base::messages::Refusal;
+use crate::base::storage::{Source, SourceError};
+use crate::base::time::{Moment, Time};
+use crate::mutants::mutant;
+use crate::node::batch::{Batch, Pending};
+use crate::node::lifecycle::Vnodes;
+use crate::node::repair::anti_entropy::Pulls;
+use crate::node::repair::hints::Hints;
+use crate::node::repair::ring_change::RingWork;
+use crate::node::repair::scrub::Scrub;
+use crate::node::replication::{Pace, Peers, Stamps};
+use crate::node::rights_queue::{RightsQueue, Spend};
+use crate::node::strong::StrongKeys;
+use crate::node::watches::Watches;
+use crate::partition::vnode::Vnode;
+use housekeeping::Housekeeping;
+use ring::{NodeId, ReplicaCount, Ring, VnodeId};
+use timers::Syncs;
+use wire::Durability;
+
+pub use crate::base::storage::ReadAhead;
+pub use crate::node::batch::{Commit, Held, Input, Output, StrongScope, WriteError};
+pub use crate::node::lifecycle::{Quarantine, Unreadable};
+pub use crate::node::repair::scrub::ScrubCounts;
+pub use crate::node::replication::{Past, ReplicaConfig};
+pub use crate::partition::owners::Lag;
+pub use cap::LogUsage;
+pub use report::WatchCounts;
+
+/// All vnodes of a node, or those of one of its [`Shard`](crate::node::shards::Shard)s.
+#[derive(Debug)]
+pub struct Replica {
+    config: ReplicaConfig,
+    hlc: Stamps,
+    vnodes: Vnodes,
+    peers: Peers,
+    pace: Pace,
+    pulls: Pulls,
+    /// What a change of the ring asks of the vnodes.
+    ring_work: RingWork,
+    scrub: Scrub,
+    hints: Hints,
+    /// Requests that wait for rights of bounded counters.
+    rights_queue: RightsQueue,
+    strong: StrongKeys,
+    watches: Watches,
+    /// Requests that wait for the current batch.
+    pending: Vec<Pending>,
+    housekeeping: Housekeeping,
+    syncs: Syncs,
+    /// The free bytes of the disk, as measured last.
+    free_bytes: u64,
+    /// How often a journal was cut at the cap.
+    journal_cuts: u64,
+    last_tick: Time,
+    /// Inputs that were refused because their deadline had passed.
+    expired: u64,
+}
+
+impl Replica {
+    /// Creates a node without vnodes; [`Input::Topology`] brings them.
+    ///
+    /// `may_lack_writes` says that the last shutdown may have lost acknowledged writes, because the
+    /// machine crashed. `seed` must be random: the nonces of actors and jitter come from it. `past`
+    /// is what the last process stored.
+    #[must_use]
+    pub fn new(
+        node: NodeId,
+        config: ReplicaConfig,
+        may_lack_writes: bool,
+        seed: u64,
+        past: Past,
+    ) -> Self {
+        let mut random = fastrand::Rng::with_seed(seed);
+        Self {
+            hlc: Stamps::new(past, config.max_drift_ms),
+            vnodes: Vnodes::new(node, config.shard, may_lack_writes, random.fork()),
+            hints: Hints::new(&config.hints, config.shard),
+            peers: Peers::new(config.call_timeout),
+            config,
+            pulls: Pulls::new(random),
+            scrub: Scrub::default(),
+            rights_queue: RightsQueue::default(),
+            strong: StrongKeys::default(),
+            watches: Watches::default(),
+            ring_work: RingWork::default(),
+            pace: Pace::default(),
+            pending: Vec::new(),
+            housekeeping: Housekeeping::default(),
+            syncs: Syncs::default(),
+            free_bytes: u64::MAX,
+            journal_cuts: 0,
+            last_tick: Time::default(),
+            expired: 0,
+        }
+    }
+
+    /// Handles a batch of inputs in order. `now` is what the node's own clocks say.
+    ///
+    /// # Errors
+    /// The store cannot be read. Nothing of the batch may be written; call
+    /// [`Replica::handle_failure`].
+    pub fn handle_batch(
+        &mut self,
+        now: Moment,
+        inputs: Vec<Input>,
+        source: &dyn Source,
+    ) -> Result<Commit, SourceError> {
+        let mut batch = Batch::new(self.hlc.correct(now), inputs.len(), source);
+        self.hints.handle_time(batch.now.time);
+        if inputs.iter().any(Input::serves_client) {
+            self.pace.handle_client(batch.now.time);
+        }
+        self.pending.clear();
+        self.pending.extend(inputs.iter().filter_map(Pending::of));
+        let inputs = self.refuse_overdue(inputs, &mut batch);
+        if let Err(error) = self.handle_all(inputs, &mut batch) {
+            self.vnodes.note_damage(&error);
+            return Err(error);
+        }
+        self.vnodes.publish_archives(&mut batch);
+        batch.sync |= self.strong.awaits_sync() && self.syncs.may_begin();
+        mutant!(StateAfterBatch => wrong::return_last_states(&mut batch.outputs));
+        let now = batch.now.time;
+        let commit = batch.finish();
+        self.syncs.handle_changes(&commit.changes);
+        if commit.sync {
+            self.syncs.begin(now);
+        }
+        Ok(commit)
+    }
+
+    /// Notes that the batch is written and its barrier raised.
+    pub fn handle_committed(&mut self, now: Time, barrier: Durability) {
+        self.pending.clear();
+        if barrier == Durability::Synced {
+            self.syncs.handle_synced(now);
+            self.visit_unsynced(Vnode::handle_synced);
+            self.strong.handle_sync();
+            self.ring_work.begin_sync();
+            self.ring_work.end_sync(true);
+        } else if self.syncs.handle_written() {
+            self.visit_unsynced(Vnode::begin_disk_sync);
+            self.ring_work.begin_sync();
+        }
+    }
+
+    /// Notes that the sync has ended for which a [`Commit`] has asked. `is_done` says whether
+    /// everything that was written before it is on the disk.
+    pub fn handle_sync(&mut self, is_done: bool) {
+        self.syncs.end(is_done);
+        self.ring_work.end_sync(is_done);
+        self.strong.handle_sync();
+        if is_done {
+            self.visit_unsynced(Vnode::end_disk_sync);
+        }
+    }
+
+    /// Visits the vnodes that may have something to sync. A quiet one has not.
+    fn visit_unsynced(&mut self, visit: fn(&mut Vnode)) {
+        self.vnodes.visit_awake(visit);
+        self.hints.vnodes_mut().for_each(visit);
+    }
+
+    /// Returns the answers to a batch that could not be made or written: nothing is acknowledged.
+    /// Every vnode restarts from the store, since what it remembers may not be there.
+    pub fn handle_failure(&mut self, refusal: Refusal, source: &dyn Source) -> Vec<Output> {
+        self.vnodes.restart_all(self.last_tick, source);
+        self.stand_in().load_hints(source);
+        self.ring_work.handle_failure();
+        self.syncs.handle_failure();
+        self.peers.forwarded.clear();
+        let mut pending = std::mem::take(&mut self.pending);
+        self.rights_queue.give_up(&mut pending);
+        self.strong.give_up(&mut pending);
+        self.watches.give_up(&mut pending);
+        let pending = pending.into_iter();
+        pending.map(|waiting| waiting.refused(refusal)).collect()
+    }
+
+    /// Sets how much free disk space there is. If it is scarce, writes that grow the store are
+    /// refused and nothing is pulled; if it is spent, every write is refused and housekeeping
+    /// stops.
+    pub fn set_room(&mut self, room: Room) {
+        self.config.limits.room = room;
+    }
+
+    fn handle_all(&mut self, inputs: Vec<Input>, batch: &mut Batch<'_>) -> Result<(), SourceError> {
+        let mut handled = Ok(());
+        for input in inputs {
+            if handled.is_ok() || input.is_setting() {
+                let result = self.handle(input, batch);
+                handled = handled.and(result);
+            }
+        }
+        handled?;
+        self.rights().retry(batch)?;
+        self.strong().drive(batch)?;
+        self.watches().drive(batch)
+    }
+
+    fn handle(&mut self, input: Input, batch: &mut Batch<'_>) -> Result<(), SourceError> {
+        match input {
+            Input::Write {
+                ticket,
+                vnode,
+                command,
+                durability,
+                stands_in,
+                until,
+            } => {
+                if !stands_in {
+                    return self.handle_write(ticket, vnode, command, durability, until, batch);
+                }
+                let result = self.stand_in().write(vnode, &command, durability, batch)?;
+                batch.outputs.push(Output::Written { ticket, result });
+            }
+            Input::Read { ticket, read, .. } => {
+                let result = self.read(&read, batch)?;
+                batch.outputs.push(Output::RowsRead { ticket, result });
+            }
+            Input::Hold {
+                ticket,
+                vnode,
+                dots,
+                from,
+            } => self
+                .replication()
+                .confirm_for_write(ticket, from, vnode, dots, batch),
+            Input::Request {
+                from,
+                call,
+                request,
+                ..
+            } => self.handle_request(from, call, request, batch)?,
+            Input::Reply { from, tag, reply } => self.handle_reply(from, tag, reply, batch)?,
+            Input::Repair {
+                from,
+                vnode,
+                prefix,
+            } => _ = self.replication().repair(from, vnode, prefix, batch),
+            Input::Strong {
+                ticket,
+                command,
+                until,
+            } => self.strong().handle_command(ticket, *command, until, batch),
+            Input::Poll { ticket, poll } => self.watches.handle_poll(ticket, poll),
+            Input::InterruptPolls => self.watches().interrupt(batch),
+            Input::Scrub => self.scrubber().request_all(batch.now.time),
+            Input::Unreadable(id) => self.vnodes.suspect(id),
+            Input::Served(at) => self.pace.handle_client(at),
+            Input::Tick => self.handle_tick(batch)?,
+            Input::Phase(_)
+            | Input::TransferLimit(_)
+            | Input::Dropped(_)
+            | Input::GateOpened
+            | Input::StrongScope(_)
+            | Input::Topology { .. } => self.handle_setting(input, batch),
+        }
+        Ok(())
+    }
+
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "`handle` takes all other inputs"
+    )]
+    fn handle_setting(&mut self, input: Input, batch: &mut Batch<'_>) {
+        match input {
+            Input::Phase(phase) => {
+                let (vnodes, peers) = (&mut self.vnodes, &mut self.peers);
+                self.ring_work.begin(phase, vnodes, peers, batch);
+            }
+            Input::TransferLimit(bytes_per_second) => self.pace.set(bytes_per_second),
+            Input::Dropped(dropped) => self.vnodes.set_dropped(dropped, batch),
+            Input::GateOpened => {
+                self.config.limits.is_gate_open = true;
+                self.vnodes.wake_all();
+            }
+            Input::Topology {
+                ring,
+                counts,
+                new_counts,
+            } => self.handle_topology(*ring, &counts, &new_counts, batch),
+            Input::StrongScope(scope) => {
+                self.vnodes.topology.strong = scope;
+                self.strong().handle_topology(batch);
+            }
+            _ => {}
+        }
+    }
+
+    /// Stores a client's write and answers it, unless it has to wait for rights.
+    fn handle_write(
+        &mut self,
+        ticket: u64,
+        id: VnodeId,
+        command: Command,
+        durability: Durability,
+        until: Time,
+        batch: &mut Batch<'_>,
+    ) -> Result<(), SourceError> {
+        let result = self.replication().write(id, &command, durability, batch)?;
+        if let Err(WriteError::Rejected(refusal @ Rejected::Insufficient { .. })) = result {
+            let spend = Spend {
+                ticket,
+                command,
+                durability,
+                until,
+            };
+            let mut rights = self.rights();
+            return rights.handle_refused_spend(id, spend, refusal, batch);
+        }
+        batch.outputs.push(Output::Written { ticket, result });
+        Ok(())
+    }
+
+    /// Refuses the inputs whose deadline has passed, and returns the others.
+    fn refuse_overdue(&mut self, mut inputs: Vec<Input>, batch: &mut Batch<'_>) -> Vec<Input> {
+        let now = batch.now.time;
+        for overdue in inputs.extract_if(.., |input| input.is_overdue(now)) {
+            self.expired += 1;
+            batch.outputs.extend(overdue.refused());
+        }
+        inputs
+    }
+
+    /// Starts the vnodes that this node owns and does not have yet, drops those that it does not
+    /// own any more, and tells all vnodes who else owns them.
+    fn handle_topology(
+        &mut self,
+        ring: Ring,
+        counts: &[ReplicaCount],
+        new_counts: &[ReplicaCount],
+        batch: &mut Batch<'_>,
+    ) {
+        let mut owned = ring.vnodes_of(self.vnodes.topology.node(), counts);
+        owned.retain(|id| self.config.shard.has(*id));
+        // A vnode that did not know of the other owners would not wait to catch up from them.
+        self.vnodes.topology.set_ring(ring);
+        self.vnodes.drop_unowned(batch);
+        self.vnodes.start_new(&owned, new_counts, batch);
+        let (mut peers, distant) = (BTreeSet::new(), self.vnodes.topology.distant().clone());
+        for id in owned {
+            let others = self.vnodes.other_owners(id);
+            peers.extend(&others);
+            let heir = self.vnodes.topology.heir(id);
+            if let Some(vnode) = self.vnodes.get_mut(&id) {
+                vnode.set_owners(others);
+                vnode.set_distant(&distant);
+                vnode.set_heir(heir);
+            }
+        }
+        self.peers.set(&peers, batch.now.time);
+        self.hlc.expect_peers(&peers);
+        self.strong().handle_topology(batch);
+        if self.hints.are_loaded() {
+            let topology = &self.vnodes.topology;
+            self.hints.set_owners(|id| topology.all_owners(id));
+        } else {
+            self.stand_in().load_hints(batch.stage.source());
+        }
+    }
+}

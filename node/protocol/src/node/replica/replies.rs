@@ -1,0 +1,132 @@
+//! The ends of calls to peers: each answer, or its absence, goes to the part that made the call.
+
+use crate::base::messages::PeerReply;
+use crate::base::storage::SourceError;
+use crate::base::time::Time;
+use crate::node::batch::Batch;
+use crate::node::replica::Replica;
+use crate::node::replication::{Call, Purpose, Unanswered};
+use ring::NodeId;
+
+impl Replica {
+    /// Handles the reply to a call; `None` if the peer could not be reached.
+    pub(super) fn handle_reply(
+        &mut self,
+        from: NodeId,
+        tag: u64,
+        reply: Option<PeerReply>,
+        batch: &mut Batch<'_>,
+    ) -> Result<(), SourceError> {
+        let Some(call) = self.peers.end_call(tag) else {
+            return Ok(());
+        };
+        self.rights_queue.end_call(tag, from, reply.as_ref());
+        if let Purpose::Hint(hint) = call.purpose {
+            return self.stand_in().handle_hint_reply(from, hint, reply, batch);
+        } else if let Purpose::Again(waiting) = call.purpose {
+            return self
+                .replication()
+                .handle_missing_events(&waiting, reply, batch);
+        } else if let Purpose::Scrub(id) = call.purpose {
+            return self.scrubber().handle_compared(id, from, reply, batch);
+        } else if let Purpose::Strong(id, errand) = call.purpose {
+            return self
+                .strong()
+                .handle_reply(id, errand, (from, tag), reply, batch);
+        } else if let Purpose::Forward(to, asked) = call.purpose {
+            let forwarded = &mut self.peers.forwarded;
+            forwarded.handle_reply((to, asked), from, reply.as_ref(), &self.vnodes, batch);
+            return Ok(());
+        } else if let Purpose::Confirm(id) = call.purpose {
+            self.watches()
+                .handle_confirmation((id, from), reply.as_ref(), batch);
+            return Ok(());
+        } else if let Purpose::Journal(asked) = call.purpose {
+            self.watches()
+                .handle_copy((from, &asked), reply.as_ref(), batch);
+            return Ok(());
+        }
+        self.handle_reply_of_vnode(from, &call, reply, batch)
+    }
+
+    /// Handles the reply to a call for one vnode, or to a comparison of all clocks.
+    fn handle_reply_of_vnode(
+        &mut self,
+        from: NodeId,
+        call: &Call,
+        reply: Option<PeerReply>,
+        batch: &mut Batch<'_>,
+    ) -> Result<(), SourceError> {
+        let unanswered = Unanswered::of(reply.as_ref());
+        if !self.config.takes_growth() && call.purpose.brings_rows() {
+            self.handle_failed_call(call, unanswered, batch.now.time);
+            return Ok(());
+        }
+        match (&call.purpose, reply) {
+            (Purpose::Compare, Some(PeerReply::Differences(differences))) => {
+                self.rights_queue.handle_answer_of(from);
+                self.anti_entropy()
+                    .handle_differences(from, differences, batch);
+            }
+            (Purpose::Pull(_) | Purpose::PullKey(..), Some(PeerReply::Pulled(pulled))) => {
+                self.anti_entropy()
+                    .handle_pulled(from, call, &pulled, batch)?;
+            }
+            (Purpose::Page(_), Some(PeerReply::Page(page))) => {
+                self.anti_entropy().handle_page(from, call, &page, batch)?;
+            }
+            (Purpose::Spread, Some(_)) => {}
+            (Purpose::Grant(id, prefix), reply) => {
+                self.rights()
+                    .handle_granted(from, *id, prefix, reply.as_ref(), batch);
+            }
+            (Purpose::Sync(id), reply) => {
+                self.rights()
+                    .handle_synced_there(from, *id, reply.as_ref(), batch);
+            }
+            (Purpose::Compare | Purpose::Pull(_) | Purpose::PullKey(..) | Purpose::Page(_), _)
+            | (Purpose::Spread, None)
+            | (
+                Purpose::Again(_)
+                | Purpose::Forward(..)
+                | Purpose::Hint(_)
+                | Purpose::Scrub(_)
+                | Purpose::Strong(..)
+                | Purpose::Confirm(_)
+                | Purpose::Journal(_),
+                _,
+            ) => {
+                self.handle_failed_call(call, unanswered, batch.now.time);
+            }
+        }
+        self.anti_entropy().pull(batch);
+        Ok(())
+    }
+
+    /// Handles a call that brought nothing.
+    pub(super) fn handle_failed_call(&mut self, call: &Call, unanswered: Unanswered, now: Time) {
+        match &call.purpose {
+            Purpose::Compare => self
+                .anti_entropy()
+                .handle_no_comparison(call.peer, unanswered, now),
+            Purpose::Pull(id) => self.anti_entropy().fail_pull(call.peer, *id),
+            Purpose::Page(id) => {
+                if let Some(vnode) = self.vnodes.get_mut(id) {
+                    vnode.interrupt_sync();
+                }
+            }
+            Purpose::Hint(hint) => self.stand_in().handle_failed_hint(call.peer, hint),
+            Purpose::Scrub(id) => self.scrub.handle_unanswered(*id, call.peer),
+            // The requests that waited for these calls have ended, too.
+            Purpose::PullKey(..)
+            | Purpose::Spread
+            | Purpose::Forward(..)
+            | Purpose::Again(_)
+            | Purpose::Grant(..)
+            | Purpose::Sync(_)
+            | Purpose::Strong(..)
+            | Purpose::Confirm(_)
+            | Purpose::Journal(_) => {}
+        }
+    }
+}

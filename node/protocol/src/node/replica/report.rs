@@ -1,0 +1,200 @@
+//! What a replica tells about itself, for readers, metrics and operators.
+
+use std::collections::BTreeMap;
+use std::ops::AddAssign;
+use std::time::Duration;
+
+use crate::base::time::Time;
+use crate::node::lifecycle::{Quarantine, Unreadable};
+use crate::node::repair::hints::Hints;
+use crate::node::repair::scrub::ScrubCounts;
+use crate::node::replica::Replica;
+use crate::node::replication::Past;
+use crate::node::shards::Shard;
+use crate::partition::journal::Journal;
+use crate::partition::owners::Lag;
+use crate::partition::vnode::Vnode;
+use ring::{NodeId, Region, VnodeId};
+
+/// What watches cost a replica.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct WatchCounts {
+    /// The polls that wait for a change.
+    pub waiting: u64,
+    /// The journals: one for each watched bucket in each vnode.
+    pub journals: u64,
+    /// About how many bytes they take.
+    pub journal_bytes: u64,
+    /// How often entries were deleted before their time, since the start.
+    pub journal_cuts: u64,
+    /// The polls whose cursors could not be continued, since the start.
+    pub gaps: u64,
+}
+
+impl AddAssign for WatchCounts {
+    fn add_assign(&mut self, other: Self) {
+        self.waiting += other.waiting;
+        self.journals += other.journals;
+        self.journal_bytes += other.journal_bytes;
+        self.journal_cuts += other.journal_cuts;
+        self.gaps += other.gaps;
+    }
+}
+
+impl Replica {
+    /// Returns what watches cost.
+    #[must_use]
+    pub fn watch_counts(&self) -> WatchCounts {
+        let journals = || self.vnodes.values().flat_map(|it| it.journals().iter());
+        WatchCounts {
+            waiting: self.watches.waiting() as u64,
+            journals: journals().count() as u64,
+            journal_bytes: journals().map(Journal::bytes).sum(),
+            journal_cuts: self.journal_cuts,
+            gaps: self.watches.gaps(),
+        }
+    }
+
+    /// Returns which of the node's vnodes this replica has.
+    #[must_use]
+    pub fn shard(&self) -> Shard {
+        self.config.shard
+    }
+
+    /// Returns a vnode that serves.
+    #[must_use]
+    pub fn vnode(&self, id: VnodeId) -> Option<&Vnode> {
+        self.vnodes.get(&id)
+    }
+
+    /// Returns all vnodes that serve, in the order of their ids.
+    pub fn vnodes(&self) -> impl Iterator<Item = &Vnode> {
+        self.vnodes.values()
+    }
+
+    /// Returns those of them that may not be quiet. The others have no entries in the event log.
+    pub fn awake(&self) -> impl Iterator<Item = &Vnode> {
+        self.vnodes.awake()
+    }
+
+    /// Returns whether a vnode has strong keys, and does not vote on them yet.
+    #[must_use]
+    pub fn recovers_votes(&self, vnode: &Vnode) -> bool {
+        self.vnodes.recovers_votes(vnode)
+    }
+
+    /// Returns how often this node has become the proposer of a partition since it started.
+    #[must_use]
+    pub fn takeovers(&self) -> u64 {
+        self.strong.takeovers()
+    }
+
+    /// Returns how many vnodes this node owns, in use or not.
+    #[must_use]
+    pub fn owned(&self) -> usize {
+        self.vnodes.count()
+    }
+
+    /// Returns the vnodes that are out of use until they can be read.
+    pub fn unreadable(&self) -> impl Iterator<Item = (VnodeId, &Unreadable<Vnode>)> {
+        self.vnodes.unreadable()
+    }
+
+    /// Returns the damaged vnodes: they are out of use.
+    pub fn quarantined(&self) -> impl Iterator<Item = (VnodeId, &Quarantine)> {
+        self.vnodes.quarantined()
+    }
+
+    /// Returns how many vnodes have been put into quarantine since the node started.
+    #[must_use]
+    pub fn quarantines(&self) -> u64 {
+        self.vnodes.quarantines()
+    }
+
+    /// Returns the last read error, once: a request was refused because of it.
+    pub fn take_read_error(&mut self) -> Option<String> {
+        self.vnodes.take_read_error()
+    }
+
+    /// Returns what this node keeps for others as a stand-in.
+    #[must_use]
+    pub fn hints(&self) -> &Hints {
+        &self.hints
+    }
+
+    /// Returns how many inputs were refused because their deadline had passed.
+    #[must_use]
+    pub fn expired(&self) -> u64 {
+        self.expired
+    }
+
+    /// Returns how far each peer and this node are apart.
+    #[must_use]
+    pub fn lags(&self, now: Time) -> BTreeMap<NodeId, Lag> {
+        let peers = self.peers.iter().map(|(peer, _)| (peer, Lag::default()));
+        let mut lags: BTreeMap<NodeId, Lag> = peers.collect();
+        for (peer, lag) in self
+            .vnodes
+            .awake()
+            .flat_map(|vnode| vnode.owners().lags(now, vnode.clock()))
+        {
+            lags.entry(peer).or_default().add(lag);
+        }
+        lags
+    }
+
+    /// Returns how far each other region is behind this node: the age of the oldest event here that
+    /// is not known to be at a majority of its owners there.
+    #[must_use]
+    pub fn region_lags(&self, now: Time) -> BTreeMap<Region, Duration> {
+        let topology = &self.vnodes.topology;
+        let Some(ring) = topology.ring().filter(|ring| ring.has_regions()) else {
+            return BTreeMap::new();
+        };
+        let home = ring.region_of(topology.node());
+        let others = ring.newest().regions().filter(|it| Some(*it) != home);
+        let mut lags: BTreeMap<_, _> = others.map(|it| (it.clone(), Duration::ZERO)).collect();
+        for vnode in self.vnodes.awake() {
+            for owners in topology.distant_owners(vnode.id()) {
+                let region = owners.first().and_then(|owner| ring.region_of(*owner));
+                if let Some(lag) = region.and_then(|region| lags.get_mut(region)) {
+                    *lag = vnode.owners().lag_of_majority(now, &owners).max(*lag);
+                }
+            }
+        }
+        lags
+    }
+
+    /// Returns what comparisons with the other owners have found.
+    #[must_use]
+    pub fn scrub_counts(&self) -> ScrubCounts {
+        self.scrub.counts()
+    }
+
+    /// Returns when the last comparison of a vnode began that found it equal to all other owners;
+    /// `None` if there was none since the node started.
+    #[must_use]
+    pub fn agreed(&self, id: VnodeId) -> Option<Time> {
+        self.scrub.agreed(id)
+    }
+
+    /// Returns by how many milliseconds this node's wall clock is ahead of most nodes, and is
+    /// corrected. 0 if it agrees with them as far as drift allows, or nobody can tell.
+    #[must_use]
+    pub fn wall_ahead_ms(&self) -> i64 {
+        self.hlc.wall_ahead_ms()
+    }
+
+    /// Returns how many stamps of peers were too far ahead to be followed: some node's clock is
+    /// wrong.
+    #[must_use]
+    pub fn stamps_ahead(&self) -> u64 {
+        self.hlc.rejected()
+    }
+
+    /// Returns what this node knows of time. It is stored with the batches, for the next process.
+    #[must_use]
+    pub fn past(&self) -> Past {
+        self.hlc.past()
+    }
+}

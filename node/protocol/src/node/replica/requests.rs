@@ -1,0 +1,167 @@
+//! Answers to the requests of peers.
+
+use crate::base::messages::{
+    CopyJournal, PeerReply, PeerRequest, Pull, PullKey, ReadRows, Refusal, RowsRead, Sync,
+};
+use crate::base::storage::SourceError;
+use crate::node::batch::{Batch, Output};
+use crate::node::replica::Replica;
+use ring::NodeId;
+
+impl Replica {
+    /// Answers a peer, at once or, if something must be fetched for it first, later.
+    pub(super) fn handle_request(
+        &mut self,
+        from: NodeId,
+        call: u64,
+        request: PeerRequest,
+        batch: &mut Batch<'_>,
+    ) -> Result<(), SourceError> {
+        if let Some(reply) = self.answer(from, call, request, batch)? {
+            let to = from;
+            batch.outputs.push(Output::Answer { to, call, reply });
+        }
+        Ok(())
+    }
+
+    /// Returns the answer to a peer; `None` if it comes later.
+    fn answer(
+        &mut self,
+        from: NodeId,
+        call: u64,
+        request: PeerRequest,
+        batch: &mut Batch<'_>,
+    ) -> Result<Option<PeerReply>, SourceError> {
+        let reply = match request {
+            PeerRequest::Keep(kept) => return self.stand_in().keep(from, call, &kept, batch),
+            PeerRequest::Again(again) => {
+                return Ok(self
+                    .replication()
+                    .confirm_for_peer(from, call, &again, batch));
+            }
+            PeerRequest::Grant(grant) => {
+                self.rights().handle_grant(from, call, grant, batch)?;
+                return Ok(None);
+            }
+            PeerRequest::Strong(id, request) => {
+                return self
+                    .strong()
+                    .handle_request(from, call, id, *request, batch);
+            }
+            PeerRequest::Relay(relay) => {
+                return self.replication().relay((from, call), *relay, batch);
+            }
+            PeerRequest::Replicate(replicate) => {
+                self.replication().replicate(from, &replicate, batch)?
+            }
+            PeerRequest::Absorb(absorb) => self.replication().absorb(from, &absorb, batch)?,
+            PeerRequest::Read(read) => {
+                let rows = self.read(&read, batch)?;
+                rows.map_or_else(PeerReply::Refused, PeerReply::Rows)
+            }
+            PeerRequest::Repair { vnode, prefix } => {
+                self.replication().repair(from, vnode, prefix, batch);
+                PeerReply::Acked
+            }
+            PeerRequest::Compare(prints) => {
+                let differences = self
+                    .replication()
+                    .differences(batch.now.time, from, &prints);
+                self.peers.compare_hurried(&mut self.vnodes, batch);
+                PeerReply::Differences(differences)
+            }
+            PeerRequest::Pull(pull) => self.answer_pull(&pull, batch)?,
+            PeerRequest::PullKey(pull) => self.answer_pull_key(&pull, batch)?,
+            PeerRequest::Sync(sync) => self.answer_sync(&sync, batch)?,
+            PeerRequest::Journal(copy) => self.answer_copy(&copy, batch)?,
+            PeerRequest::Examine(examine) => self.scrubber().examine(&examine, batch)?,
+        };
+        Ok(Some(reply))
+    }
+
+    /// Returns the rows of a selection, and the clock that belongs to them.
+    pub(super) fn read(
+        &mut self,
+        read: &ReadRows,
+        batch: &mut Batch<'_>,
+    ) -> Result<Result<RowsRead, Refusal>, SourceError> {
+        if let Some(durability) = read.durable {
+            if !self.config.limits.room.takes_writes() {
+                return Ok(Err(Refusal::DiskFull));
+            }
+            batch.barrier = batch.barrier.max(durability);
+        }
+        let Some(vnode) = self.vnodes.get(&read.vnode) else {
+            return Ok(Err(self.vnodes.refusal(read.vnode)));
+        };
+        let rows = vnode.read(read, &self.config.limits, &batch.stage);
+        let rows = self.vnodes.checked(read.vnode, rows)?;
+        Ok(rows.and_then(|rows| rows))
+    }
+
+    /// Returns the rows behind dots that a peer lacks. If this node is a stand-in for the vnode,
+    /// they come from its hints: another stand-in may build on a write that this one has
+    /// coordinated.
+    fn answer_pull(&mut self, pull: &Pull, batch: &Batch<'_>) -> Result<PeerReply, SourceError> {
+        let limits = &self.config.limits;
+        let pulled = match self.vnodes.get(&pull.vnode) {
+            Some(vnode) => {
+                let pulled = vnode.answer_pull(pull, limits, &batch.stage);
+                self.vnodes.checked(pull.vnode, pulled)?
+            }
+            None => {
+                let pulled = self.hints.answer_pull(pull, limits, &batch.stage);
+                pulled.unwrap_or_else(|| Err(self.vnodes.refusal(pull.vnode)))
+            }
+        };
+        Ok(pulled
+            .map(Box::new)
+            .map_or_else(PeerReply::Refused, PeerReply::Pulled))
+    }
+
+    /// Returns what a peer lacks of one key, from the vnode or from hints.
+    fn answer_pull_key(
+        &mut self,
+        pull: &PullKey,
+        batch: &Batch<'_>,
+    ) -> Result<PeerReply, SourceError> {
+        let limits = &self.config.limits;
+        let pulled = match self.vnodes.get(&pull.vnode) {
+            Some(vnode) => {
+                let pulled = vnode.answer_pull_key(pull, limits, &batch.stage);
+                self.vnodes.checked(pull.vnode, pulled)?
+            }
+            None => {
+                let pulled = self.hints.answer_pull_key(pull, limits, &batch.stage);
+                pulled.unwrap_or_else(|| Err(self.vnodes.refusal(pull.vnode)))
+            }
+        };
+        Ok(pulled
+            .map(Box::new)
+            .map_or_else(PeerReply::Refused, PeerReply::Pulled))
+    }
+
+    fn answer_copy(
+        &mut self,
+        copy: &CopyJournal,
+        batch: &Batch<'_>,
+    ) -> Result<PeerReply, SourceError> {
+        let Some(vnode) = self.vnodes.get(&copy.vnode) else {
+            return Ok(PeerReply::Refused(self.vnodes.refusal(copy.vnode)));
+        };
+        let rows = vnode.answer_copy(copy, &self.config.limits, &batch.stage);
+        let rows = self.vnodes.checked(copy.vnode, rows)?;
+        Ok(rows.map_or_else(PeerReply::Refused, PeerReply::Journal))
+    }
+
+    fn answer_sync(&mut self, sync: &Sync, batch: &Batch<'_>) -> Result<PeerReply, SourceError> {
+        let Some(vnode) = self.vnodes.get(&sync.vnode) else {
+            return Ok(PeerReply::Refused(self.vnodes.refusal(sync.vnode)));
+        };
+        self.pace.handle_page(batch.now.time);
+        let limits = self.pace.background(&self.config, batch.now.time).limits;
+        let page = vnode.answer_sync(sync, &limits, &batch.stage);
+        let page = self.vnodes.checked(sync.vnode, page)?;
+        Ok(page.map_or_else(PeerReply::Refused, |page| PeerReply::Page(Box::new(page))))
+    }
+}

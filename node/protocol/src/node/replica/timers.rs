@@ -1,0 +1,155 @@
+//! What a replica does as time passes, and when it has to be woken for that.
+
+use std::time::Duration;
+
+use crate::base::storage::{SourceError, WriteBatch};
+use crate::base::time::Time;
+use crate::node::batch::Batch;
+use crate::node::replica::Replica;
+use crate::node::replication::{Purpose, Unanswered};
+
+/// When written batches are synced to the disk that did not ask for it.
+#[derive(Debug, Default)]
+pub(super) struct Syncs {
+    is_needed: bool,
+    /// When the last one began or ended.
+    last: Time,
+    background: Background,
+}
+
+/// The sync that continues while further batches are written.
+#[derive(Debug, Default, PartialEq, Eq)]
+enum Background {
+    #[default]
+    None,
+    /// It begins when the current batch is written.
+    Begins,
+    UnderWay,
+}
+
+impl Syncs {
+    pub(super) fn handle_changes(&mut self, changes: &WriteBatch) {
+        self.is_needed |= !changes.is_empty();
+    }
+
+    pub(super) fn handle_synced(&mut self, now: Time) {
+        self.is_needed = false;
+        self.last = now;
+    }
+
+    /// Notes that the current batch begins a sync in the background.
+    pub(super) fn begin(&mut self, now: Time) {
+        self.handle_synced(now);
+        self.background = Background::Begins;
+    }
+
+    /// Notes that the current batch is written. Returns whether it begins a sync.
+    pub(super) fn handle_written(&mut self) -> bool {
+        let begins = self.background == Background::Begins;
+        if begins {
+            self.background = Background::UnderWay;
+        }
+        begins
+    }
+
+    /// Notes that the current batch will not be written.
+    pub(super) fn handle_failure(&mut self) {
+        if self.background == Background::Begins {
+            self.end(false);
+        }
+    }
+
+    pub(super) fn end(&mut self, is_done: bool) {
+        self.is_needed |= !is_done;
+        self.background = Background::None;
+    }
+
+    pub(super) fn may_begin(&self) -> bool {
+        self.background == Background::None
+    }
+
+    /// Returns when to begin the next sync; `None` if there is nothing to sync, and nobody needs to
+    /// know that.
+    fn next(&self, every: Duration, is_awaited: bool) -> Option<Time> {
+        (self.may_begin() && (self.is_needed || is_awaited)).then(|| self.last.after(every))
+    }
+}
+
+impl Replica {
+    /// Returns when to hand in [`Input::Tick`](crate::node::replica::Input::Tick).
+    #[must_use]
+    pub fn poll_timeout(&self) -> Option<Time> {
+        let pulls = self.pulls.may_be_due() && self.config.takes_growth();
+        // Housekeeping goes along with the comparisons, which a node without peers does not make.
+        let is_in_use = self.vnodes.values().next().is_some();
+        let alone = is_in_use.then(|| self.last_tick.after(self.config.compare_every));
+        let times = [
+            self.peers.poll_timeout().or(alone),
+            pulls.then(|| self.last_tick.after(PULL_EVERY)),
+            self.next_sync(),
+            self.vnodes.next_restart(&self.config.limits),
+            self.hints.poll_timeout(),
+            self.housekeeping.poll_timeout(),
+            self.rights_queue.poll_timeout(),
+            self.strong.poll_timeout(),
+            self.watches.poll_timeout(),
+            self.scrub.poll_timeout(&self.config, &self.peers),
+            self.ring_work.poll_timeout(),
+            self.pace.poll_timeout(),
+        ];
+        times.into_iter().flatten().min()
+    }
+
+    pub(super) fn handle_tick(&mut self, batch: &mut Batch<'_>) -> Result<(), SourceError> {
+        let now = batch.now.time;
+        self.last_tick = now;
+        self.vnodes.restart_unreadable(&self.config.limits, batch);
+        for (tag, call) in self.peers.end_overdue_calls(now) {
+            self.rights_queue.end_call(tag, call.peer, None);
+            self.handle_failed_call(&call, Unanswered::Late, now);
+            if let Purpose::Strong(id, errand) = call.purpose {
+                self.strong()
+                    .handle_reply(id, errand, (call.peer, tag), None, batch)?;
+            } else if let Purpose::Forward(to, asked) = call.purpose {
+                self.peers.forwarded.handle_reply(
+                    (to, asked),
+                    call.peer,
+                    None,
+                    &self.vnodes,
+                    batch,
+                );
+            } else if let Purpose::Confirm(id) = call.purpose {
+                self.watches()
+                    .handle_confirmation((id, call.peer), None, batch);
+            } else if let Purpose::Journal(asked) = call.purpose {
+                self.watches().handle_copy((call.peer, &asked), None, batch);
+            }
+        }
+        self.anti_entropy().compare(batch);
+        self.anti_entropy().pull(batch);
+        self.stand_in().deliver_hints(batch)?;
+        self.keep_house(batch)?;
+        self.scrubber().compare_contents(batch)?;
+        self.ring_work
+            .check(&mut self.vnodes, &mut self.peers, batch);
+        batch.sync = self.next_sync().is_some_and(|next| next <= now);
+        Ok(())
+    }
+
+    /// Returns when to sync. That is soon while another node may wait for it, to leave a vnode, or
+    /// for the report that vnodes are filled.
+    fn next_sync(&self) -> Option<Time> {
+        let every = self.config.sync_every;
+        let has_to_report = self.ring_work.needs_sync();
+        if has_to_report || self.vnodes.topology.is_handing_over() {
+            self.syncs.next(every.min(AWAITED_SYNC), has_to_report)
+        } else {
+            self.syncs.next(every, false)
+        }
+    }
+}
+
+/// How often due pulls are looked for while something is missing.
+const PULL_EVERY: Duration = Duration::from_millis(50);
+/// The time between two syncs while another node waits for them.
+const AWAITED_SYNC: Duration = Duration::from_millis(50);

@@ -1,0 +1,390 @@
+//! The other owners of this node's vnodes, the calls to them, and what each call is for.
+
+use std::collections::btree_map::OccupiedEntry;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::base::keys::KeyPrefix;
+use crate::base::messages::{CopyJournal, Fingerprint, PeerReply, PeerRequest};
+use crate::base::time::Time;
+use crate::node::batch::{Batch, Output};
+use crate::node::lifecycle::Vnodes;
+use crate::node::replication::confirmation::WaitingRequest;
+use crate::node::replication::relay::Forwarded;
+use ring::{NodeId, VnodeId};
+
+/// The nodes that share a vnode with this one, and the calls under way.
+#[derive(Debug)]
+pub(crate) struct Peers {
+    states: BTreeMap<NodeId, PeerState>,
+    /// Calls that have not been answered yet, by their tags.
+    calls: BTreeMap<u64, Call>,
+    next_tag: u64,
+    call_timeout: Duration,
+    pub(crate) forwarded: Forwarded,
+    /// When a pull from another region last brought something.
+    pub(crate) pulled_from_afar: Option<Time>,
+}
+
+impl Peers {
+    pub(crate) fn new(call_timeout: Duration) -> Self {
+        Self {
+            states: BTreeMap::new(),
+            calls: BTreeMap::new(),
+            next_tag: 0,
+            call_timeout,
+            forwarded: Forwarded::default(),
+            pulled_from_afar: None,
+        }
+    }
+
+    /// Sets who the peers are. What is known of those that stay is kept.
+    pub(crate) fn set(&mut self, peers: &BTreeSet<NodeId>, now: Time) {
+        self.states.retain(|peer, _| peers.contains(peer));
+        for &peer in peers {
+            self.states
+                .entry(peer)
+                .or_insert_with(|| PeerState::new(now));
+        }
+    }
+
+    /// Returns all peers.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (NodeId, &PeerState)> {
+        self.states.iter().map(|(&peer, state)| (peer, state))
+    }
+
+    /// Returns what is known of a peer.
+    pub(crate) fn get_mut(&mut self, peer: &NodeId) -> Option<&mut PeerState> {
+        self.states.get_mut(peer)
+    }
+
+    /// Returns the peers that answered the last comparison.
+    pub(crate) fn reachable(&self) -> impl Iterator<Item = NodeId> {
+        self.states
+            .keys()
+            .copied()
+            .filter(|&peer| self.is_reachable(peer))
+    }
+
+    /// Did the peer answer the last comparison?
+    pub(crate) fn is_reachable(&self, peer: NodeId) -> bool {
+        let state = self.states.get(&peer);
+        state.is_some_and(|state| state.silent_since.is_none())
+    }
+
+    /// Has the peer not answered the last comparison, although it has had time for the first ones?
+    pub(crate) fn is_silent(&self, peer: NodeId) -> bool {
+        let state = self.states.get(&peer);
+        state.is_some_and(|state| state.silent_since.is_some() && state.rounds > FIRST_ROUNDS)
+    }
+
+    /// Has the clock of a vnode compared with a peer's at the next [`Self::compare_hurried`].
+    /// Returns whether the node is a peer.
+    pub(crate) fn hurry(&mut self, peer: NodeId, id: VnodeId) -> bool {
+        let state = self.states.get_mut(&peer);
+        state.map(|state| state.hurried.insert(id)).is_some()
+    }
+
+    /// Returns the vnodes that wait for a pull or a page.
+    pub(crate) fn pulling(&self) -> Vec<VnodeId> {
+        self.calls.values().filter_map(Call::occupied).collect()
+    }
+
+    /// Ends a call; `None` if it has ended before.
+    pub(crate) fn end_call(&mut self, tag: u64) -> Option<Call> {
+        self.calls.remove(&tag)
+    }
+
+    /// Ends the calls whose deadline has passed, and returns them with their tags.
+    pub(crate) fn end_overdue_calls(&mut self, now: Time) -> Vec<(u64, Call)> {
+        // All calls have the same timeout, so their tags are in the order of their deadlines.
+        let next = || {
+            let first = self.calls.first_entry();
+            first
+                .filter(|call| call.get().deadline <= now)
+                .map(OccupiedEntry::remove_entry)
+        };
+        std::iter::from_fn(next).collect()
+    }
+
+    /// Returns when the next comparison or deadline is due.
+    pub(crate) fn poll_timeout(&self) -> Option<Time> {
+        let compares = self.states.values().map(|peer| peer.next_compare);
+        compares
+            .chain(self.calls.values().next().map(|call| call.deadline))
+            .min()
+    }
+
+    /// May a key that a read found outdated be pulled from a peer? Not while that pull is in
+    /// progress, or too many others are: comparisons find what is missing in any case.
+    pub(super) fn may_pull_key(&self, peer: NodeId, purpose: &Purpose) -> bool {
+        let mut in_progress = 0;
+        for call in self.calls.values() {
+            if let Purpose::PullKey(..) = call.purpose {
+                if call.peer == peer && call.purpose == *purpose {
+                    return false;
+                }
+                in_progress += 1;
+            }
+        }
+        in_progress < MAX_KEY_PULLS
+    }
+
+    /// Asks a peer which of these vnodes differ from its own.
+    pub(crate) fn ask_to_compare(
+        &mut self,
+        peer: NodeId,
+        fingerprints: Vec<Fingerprint>,
+        batch: &mut Batch<'_>,
+    ) {
+        if let Some(state) = self.states.get_mut(&peer) {
+            let compared = fingerprints.iter();
+            let compared = compared.map(|print| (print.vnode, print.incarnation));
+            state.compared = compared.collect();
+            state.compares_since = Some(batch.now.time);
+        }
+        let request = PeerRequest::Compare(fingerprints);
+        self.call(peer, Purpose::Compare, request, batch);
+    }
+
+    /// Compares the clocks of vnodes for which a client waits. Only one comparison with a peer is
+    /// in progress at a time, so that an answer is never taken for the answer to a later question.
+    pub(crate) fn compare_hurried(&mut self, vnodes: &mut Vnodes, batch: &mut Batch<'_>) {
+        let peers = self.states.iter_mut();
+        let is_due = |peer: &PeerState| peer.compares_since.is_none() && !peer.hurried.is_empty();
+        let free = peers.filter(|(_, peer)| is_due(peer));
+        let hurried = free.map(|(&node, peer)| (node, std::mem::take(&mut peer.hurried)));
+        for (peer, ids) in hurried.collect::<Vec<_>>() {
+            let prints = ids
+                .iter()
+                .filter_map(|id| vnodes.get_mut(id)?.fingerprint(peer));
+            let prints: Vec<Fingerprint> = prints.collect();
+            if !prints.is_empty() {
+                self.ask_to_compare(peer, prints, batch);
+            }
+        }
+    }
+
+    /// Calls a peer when the batch is written. Returns the tag that comes back with the reply.
+    pub(crate) fn call(
+        &mut self,
+        to: NodeId,
+        purpose: Purpose,
+        request: PeerRequest,
+        batch: &mut Batch<'_>,
+    ) -> u64 {
+        let tag = self.notify(to, request, batch);
+        let call = Call {
+            peer: to,
+            purpose,
+            begun: batch.now.time,
+            deadline: batch.now.time.after(self.call_timeout),
+        };
+        self.calls.insert(tag, call);
+        tag
+    }
+
+    /// Sends a request whose reply is ignored. Returns its tag.
+    pub(crate) fn notify(
+        &mut self,
+        to: NodeId,
+        request: PeerRequest,
+        batch: &mut Batch<'_>,
+    ) -> u64 {
+        let (tag, until) = (self.next_tag, batch.now.time.after(self.call_timeout));
+        self.next_tag += 1;
+        batch.outputs.push(Output::Call {
+            to,
+            tag,
+            request,
+            until,
+        });
+        tag
+    }
+
+    /// Returns when a peer last said that it pulls from other regions.
+    pub(crate) fn last_pull_from_afar(&self, peer: NodeId) -> Time {
+        self.states
+            .get(&peer)
+            .map(|it| it.pulled_from_afar)
+            .unwrap_or_default()
+    }
+}
+
+/// What is known of a peer as a whole.
+#[derive(Debug)]
+pub(crate) struct PeerState {
+    pub(crate) next_compare: Time,
+    /// How many regular comparisons were begun so far.
+    pub(crate) rounds: u32,
+    /// When the comparison of clocks started that is in progress.
+    pub(crate) compares_since: Option<Time>,
+    /// The vnodes in that comparison, each with the nonce of its actor on this node.
+    pub(crate) compared: BTreeMap<VnodeId, u64>,
+    /// Since when the peer has answered no comparison; `None` if it answered the last one.
+    pub(crate) silent_since: Option<Time>,
+    /// Since when the peer cannot be reached; `None` if the last comparison reached it.
+    pub(crate) cut_since: Option<Time>,
+    /// When the peer last said that it pulls from other regions.
+    pub(crate) pulled_from_afar: Time,
+    /// The vnodes in which the peer lags far behind this node, as last heard.
+    pub(crate) behind: BTreeSet<VnodeId>,
+    /// Vnodes to compare as soon as the comparison in progress is answered.
+    hurried: BTreeSet<VnodeId>,
+}
+
+impl PeerState {
+    fn new(now: Time) -> Self {
+        Self {
+            next_compare: now,
+            rounds: 0,
+            compares_since: None,
+            compared: BTreeMap::new(),
+            silent_since: Some(now),
+            cut_since: None,
+            pulled_from_afar: Time::default(),
+            behind: BTreeSet::new(),
+            hurried: BTreeSet::new(),
+        }
+    }
+}
+
+/// A call that has not been answered yet.
+#[derive(Debug)]
+pub(crate) struct Call {
+    pub(crate) peer: NodeId,
+    pub(crate) purpose: Purpose,
+    pub(crate) begun: Time,
+    deadline: Time,
+}
+
+/// Why a call brought nothing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Unanswered {
+    /// The peer refused it, so the peer is up.
+    Refused,
+    /// The peer cannot be reached.
+    Cut,
+    /// The peer has not answered before the deadline: it may be slow, or suspended.
+    Late,
+}
+
+impl Unanswered {
+    /// Returns why a call brought nothing that ended with this reply, or without one.
+    pub(crate) fn of(reply: Option<&PeerReply>) -> Self {
+        match reply {
+            Some(_) => Self::Refused,
+            None => Self::Cut,
+        }
+    }
+}
+
+/// What a call is for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// To compare clocks.
+    Compare,
+    /// To pull what a vnode lacks.
+    Pull(VnodeId),
+    /// To pull what a vnode lacks of one key.
+    PullKey(VnodeId, KeyPrefix),
+    /// To fetch a page of a full sync.
+    Page(VnodeId),
+    /// To send events that no client asked for.
+    Spread,
+    /// To forward the write that this peer has sent with this call.
+    Forward(NodeId, u64),
+    /// To pull what is missing of a repeated operation.
+    Again(Box<WaitingRequest>),
+    /// To get rights of a bounded counter.
+    Grant(VnodeId, KeyPrefix),
+    /// To have an owner sync what this node added to a bounded counter of this vnode.
+    Sync(VnodeId),
+    /// To compare the content of a vnode.
+    Scrub(ComparisonId),
+    /// To deliver hints.
+    Hint(HintCall),
+    /// To get on with the strong keys of a vnode.
+    Strong(VnodeId, Errand),
+    /// To have an owner confirm what polls of this vnode would show.
+    Confirm(VnodeId),
+    /// To copy entries of a journal.
+    Journal(Box<CopyJournal>),
+}
+
+/// What a call about strong keys is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Errand {
+    /// To forward the job with this number, or to get votes for it.
+    Job(u64),
+    /// To become the proposer.
+    Takeover,
+    /// To become a voter, or to purge tombstones.
+    Chore,
+    /// To pull what another owner has seen.
+    Pull,
+}
+
+/// What a call about hints is for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum HintCall {
+    /// To ask an owner how far it is.
+    Compare,
+    /// To deliver to an owner what it lacks of this vnode.
+    Deliver(VnodeId),
+    /// To ask the coordinator for what is missing. Its own request waits.
+    Complete(Box<WaitingRequest>),
+}
+
+/// The vnode that is compared, and the nonce of its actor: a restart ends the comparison.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct ComparisonId {
+    pub(crate) vnode: VnodeId,
+    pub(crate) nonce: u64,
+}
+
+impl Purpose {
+    /// Does the answer bring rows to store?
+    pub(crate) fn brings_rows(&self) -> bool {
+        match self {
+            Self::Pull(_) | Self::PullKey(..) | Self::Page(_) => true,
+            Self::Compare
+            | Self::Spread
+            | Self::Forward(..)
+            | Self::Grant(..)
+            | Self::Sync(_)
+            | Self::Again(_)
+            | Self::Scrub(_)
+            | Self::Hint(_)
+            | Self::Strong(..)
+            | Self::Confirm(_)
+            | Self::Journal(_) => false,
+        }
+    }
+}
+
+impl Call {
+    /// Returns the vnode that pulls or syncs by this call: each does so by one call at a time.
+    fn occupied(&self) -> Option<VnodeId> {
+        match self.purpose {
+            Purpose::Pull(id) | Purpose::Page(id) => Some(id),
+            Purpose::Compare
+            | Purpose::PullKey(..)
+            | Purpose::Spread
+            | Purpose::Forward(..)
+            | Purpose::Grant(..)
+            | Purpose::Sync(_)
+            | Purpose::Again(_)
+            | Purpose::Scrub(_)
+            | Purpose::Hint(_)
+            | Purpose::Strong(..)
+            | Purpose::Confirm(_)
+            | Purpose::Journal(_) => None,
+        }
+    }
+}
+
+/// A peer that runs has answered one of so many comparisons after this node started.
+const FIRST_ROUNDS: u32 = 2;
+/// Keys that are pulled at a time because reads found them outdated.
+const MAX_KEY_PULLS: usize = 256;

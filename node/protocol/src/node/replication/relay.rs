@@ -1,0 +1,124 @@
+//! A relay stores a write from another region, and forwards it to the other owners in its own.
+//!
+//! ```text
+//!   coordinator ── Relay ──> relay ── Replicate ──> the other owners
+//!               <─ Relayed ─       <─ Acked ───────    only if the write needs a quorum here
+//! ```
+
+use std::collections::BTreeMap;
+
+use crate::base::messages::{PeerReply, PeerRequest, Relay};
+use crate::base::storage::SourceError;
+use crate::mutants::mutant;
+use crate::node::batch::{Batch, Output};
+use crate::node::lifecycle::Vnodes;
+use crate::node::replication::{Purpose, Replication};
+use crdt::Actor;
+use ring::{NodeId, VnodeId};
+
+/// The relayed writes whose coordinators wait for acknowledgements, by the call of each. Every one
+/// has a call of its own in flight, and ends with the last of those.
+#[derive(Debug, Default)]
+pub(crate) struct Forwarded(BTreeMap<(NodeId, u64), Acks>);
+
+#[derive(Debug)]
+struct Acks {
+    /// The vnode that has stored the write here, and its actor then.
+    stored_by: Option<(VnodeId, Actor)>,
+    /// The other owners that have it.
+    acked: Vec<NodeId>,
+    needed: usize,
+    /// The number of owners that have not answered.
+    awaited: usize,
+}
+
+impl Forwarded {
+    /// Forgets all of them, because this node may not have stored what it has counted.
+    pub(crate) fn clear(&mut self) {
+        self.0.clear();
+    }
+
+    /// Handles the end of the call that forwarded a write to an owner.
+    pub(crate) fn handle_reply(
+        &mut self,
+        (to, call): (NodeId, u64),
+        owner: NodeId,
+        reply: Option<&PeerReply>,
+        vnodes: &Vnodes,
+        batch: &mut Batch<'_>,
+    ) {
+        let Some(acks) = self.0.get_mut(&(to, call)) else {
+            return;
+        };
+        acks.awaited = acks.awaited.saturating_sub(1);
+        acks.acked
+            .extend((reply == Some(&PeerReply::Acked)).then_some(owner));
+        if acks.is_final() {
+            let reply = PeerReply::Relayed(acks.holders(vnodes));
+            batch.outputs.push(Output::Answer { to, call, reply });
+            self.0.remove(&(to, call));
+        }
+    }
+}
+
+impl Acks {
+    fn is_final(&self) -> bool {
+        self.acked.len() + usize::from(self.stored_by.is_some()) >= self.needed || self.awaited == 0
+    }
+
+    /// Returns the owners that have the write. While this node waited, it may have left the vnode
+    /// or found it damaged; one that has started since has another actor.
+    fn holders(&self, vnodes: &Vnodes) -> Vec<NodeId> {
+        let is_same = |&(id, actor): &_| vnodes.get(&id).is_some_and(|it| it.actor() == actor);
+        let here = self
+            .stored_by
+            .filter(is_same)
+            .map(|_| vnodes.topology.node());
+        here.into_iter().chain(self.acked.iter().copied()).collect()
+    }
+}
+
+impl Replication<'_> {
+    /// Stores and forwards a write. Returns the answer, unless that waits for other owners.
+    pub(crate) fn relay(
+        &mut self,
+        (from, call): (NodeId, u64),
+        relay: Relay,
+        batch: &mut Batch<'_>,
+    ) -> Result<Option<PeerReply>, SourceError> {
+        let Relay {
+            replicate,
+            to,
+            needed,
+        } = relay;
+        // The others may be able to store what this node refuses.
+        let is_stored = self.replicate(from, &replicate, batch)? == PeerReply::Acked;
+        let mut owners = self.vnodes.other_owners(replicate.vnode);
+        owners.retain(|owner| to.contains(owner));
+        let vnode = self.vnodes.get(&replicate.vnode).filter(|_| is_stored);
+        let acks = Acks {
+            stored_by: vnode.map(|vnode| (vnode.id(), vnode.actor())),
+            acked: Vec::new(),
+            needed,
+            awaited: owners.len(),
+        };
+        let is_final = acks.is_final();
+        for &owner in &owners {
+            let request = PeerRequest::Replicate(replicate.clone());
+            if is_final {
+                self.peers.notify(owner, request, batch);
+            } else {
+                self.peers
+                    .call(owner, Purpose::Forward(from, call), request, batch);
+            }
+        }
+        mutant!(RelayAcksForOthers => {
+            return Ok(Some(PeerReply::Relayed([acks.holders(self.vnodes), owners].concat())));
+        });
+        if is_final {
+            return Ok(Some(PeerReply::Relayed(acks.holders(self.vnodes))));
+        }
+        self.peers.forwarded.0.insert((from, call), acks);
+        Ok(None)
+    }
+}

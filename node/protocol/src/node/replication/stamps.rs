@@ -1,0 +1,107 @@
+//! The stamps that this node gives to events, and the time that it uses.
+
+use std::collections::BTreeSet;
+
+use crate::base::time::{Moment, Time};
+use crate::node::replication::wall_clock::WallClock;
+use crdt::Hlc;
+use crdt::hlc::HlcClock;
+use ring::NodeId;
+
+/// What a node knew of time when it stopped. Its next process starts with it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Past {
+    /// The greatest stamp given or received.
+    pub stamp: Hlc,
+    /// A time that had certainly passed, in milliseconds since the Unix epoch.
+    pub passed_ms: u64,
+}
+
+/// A hybrid logical clock that follows the wall clock of most nodes.
+#[derive(Debug)]
+pub(crate) struct Stamps {
+    hlc: HlcClock,
+    wall_clock: WallClock,
+    max_drift_ms: u64,
+    /// Stamps of peers that lay too far ahead.
+    rejected: u64,
+}
+
+impl Stamps {
+    pub(crate) fn new(past: Past, max_drift_ms: u64) -> Self {
+        Self {
+            hlc: HlcClock::new(past.stamp, max_drift_ms),
+            wall_clock: WallClock::new(max_drift_ms, past.passed_ms),
+            max_drift_ms,
+            rejected: 0,
+        }
+    }
+
+    /// Returns the time to use when this node's own clocks say `now`. Stamps follow: those that a
+    /// wrong clock had carried ahead come back, since only wall time stands behind them.
+    pub(crate) fn correct(&mut self, now: Moment) -> Moment {
+        let now = self.wall_clock.correct(now);
+        let farthest = now.wall_ms.saturating_add(self.max_drift_ms);
+        if self.wall_clock.are_most_heard() && self.hlc.last().milliseconds() > farthest {
+            self.hlc.set_back(Hlc::at(now.wall_ms));
+        }
+        now
+    }
+
+    /// Returns the stamp of an event that happens at this time.
+    pub(crate) fn stamp(&mut self, wall_ms: u64) -> Hlc {
+        self.hlc.stamp(wall_ms)
+    }
+
+    /// Observes the stamps of received events and returns one for what follows from them. A stamp
+    /// that is further ahead than drift allows is stored with its version, and moves no clock
+    /// here.
+    pub(crate) fn observe(&mut self, stamps: impl IntoIterator<Item = Hlc>, now: Moment) -> Hlc {
+        for stamp in stamps {
+            if let Err(_exceeded) = self.hlc.observe(now.wall_ms, stamp) {
+                self.rejected += 1;
+            }
+        }
+        self.stamp(now.wall_ms)
+    }
+
+    /// Records what a peer's wall clock says, in the answer to what it was asked at `asked`.
+    pub(crate) fn observe_wall_clock(&mut self, asked: Time, peer: NodeId, wall_ms: u64) {
+        self.wall_clock.observe(asked, peer, wall_ms);
+    }
+
+    /// Returns what this node's own wall clock says, right or wrong, for its peers to compare.
+    pub(crate) fn own_wall_ms(&self) -> u64 {
+        self.wall_clock.own_ms()
+    }
+
+    /// Returns a time that has certainly passed, in milliseconds since the Unix epoch. What had
+    /// expired by then may be removed for good.
+    pub(crate) fn passed_ms(&self) -> u64 {
+        self.wall_clock.passed_ms()
+    }
+
+    /// Sets the nodes that can be heard beside this one. The clocks of others do not count any
+    /// more.
+    pub(crate) fn expect_peers(&mut self, peers: &BTreeSet<NodeId>) {
+        self.wall_clock.expect_peers(peers);
+    }
+
+    /// Returns by how many milliseconds this node's wall clock is ahead of most nodes.
+    pub(crate) fn wall_ahead_ms(&self) -> i64 {
+        self.wall_clock.ahead_ms()
+    }
+
+    /// Returns how many stamps of peers were too far ahead.
+    pub(crate) fn rejected(&self) -> u64 {
+        self.rejected
+    }
+
+    /// Returns what the next process starts with.
+    pub(crate) fn past(&self) -> Past {
+        Past {
+            stamp: self.hlc.last(),
+            passed_ms: self.passed_ms(),
+        }
+    }
+}

@@ -1,0 +1,394 @@
+//! Writes and grants that wait for rights of a bounded counter.
+//!
+//! ```text
+//!   this node has too few rights   it gets more (`search`, `release`), and the request waits
+//!   its rights have changed        it tries the request again
+//!   nothing is under way any more  it refuses the request: there are no more rights to be had now
+//! ```
+//!
+//! So a client has one answer to one call, as soon as the answer is known, and retries nothing
+//! meanwhile. A write comes here only after its vnode has refused it for lack of rights.
+
+mod release;
+mod search;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::base::messages::{Grant, PeerReply, Refusal};
+use crate::base::storage::SourceError;
+use crate::base::time::Time;
+use crate::node::batch::{Batch, Output, Pending, WriteError};
+use crate::node::lifecycle::Vnodes;
+use crate::node::replication::{Peers, ReplicaConfig, Replication, Stamps, log_rights};
+use crate::partition::vnode::{Command, Rejected, Vnode, Written};
+use ring::{NodeId, VnodeId};
+use search::{Counter, Searches};
+use wire::Durability;
+
+/// The requests that wait for rights, and what is under way to get some.
+#[derive(Debug, Default)]
+pub(crate) struct RightsQueue {
+    waiting: Vec<Waiting>,
+    searches: Searches,
+}
+
+/// A request that may need more rights than this node has.
+#[derive(Debug)]
+struct RightsRequest {
+    work: Work,
+    vnode: VnodeId,
+    /// When it is refused if there are still too few.
+    deadline: Time,
+}
+
+/// What is requested.
+#[derive(Debug)]
+enum Work {
+    /// A client's write.
+    Spend(Spend),
+    /// Rights for another owner, which made this call.
+    Grant {
+        from: NodeId,
+        call: u64,
+        grant: Grant,
+    },
+}
+
+/// A client's write that spends from a bounded counter.
+#[derive(Debug)]
+pub(crate) struct Spend {
+    pub(crate) ticket: u64,
+    pub(crate) command: Command,
+    pub(crate) durability: Durability,
+    /// Nobody waits for the answer after this time.
+    pub(crate) until: Time,
+}
+
+/// A request that waits.
+#[derive(Debug)]
+struct Waiting {
+    request: RightsRequest,
+    shortage: KnownShortage,
+    /// How often the rights in the vnode had changed when the request was tried last.
+    changes: Option<u64>,
+}
+
+/// A counter in which this node has too few rights, while more may come.
+#[derive(Debug)]
+struct KnownShortage {
+    counter: Counter,
+    /// This node has none at all.
+    has_none: bool,
+    /// When to try again even if nothing has changed.
+    retry_at: Time,
+}
+
+impl RightsRequest {
+    fn pending(&self) -> Pending {
+        match &self.work {
+            Work::Spend(spend) => Pending::Write(spend.ticket),
+            Work::Grant { from, call, .. } => Pending::Request(*from, *call),
+        }
+    }
+}
+
+impl RightsQueue {
+    /// When a waiting request is to be tried again or refused.
+    pub(crate) fn poll_timeout(&self) -> Option<Time> {
+        let waiting = self.waiting.iter();
+        let times = waiting.map(|next| next.shortage.retry_at.min(next.request.deadline));
+        times.min()
+    }
+
+    /// Notes an event that concerns the requests that wait in a vnode: they are tried again.
+    fn wake(&mut self, id: VnodeId) {
+        let waiting = self.waiting.iter_mut();
+        let concerned = waiting.filter(|waiting| waiting.request.vnode == id);
+        concerned.for_each(|waiting| waiting.changes = None);
+    }
+
+    /// Does a request wait for rights in this vnode?
+    pub(crate) fn is_waiting_in(&self, id: VnodeId) -> bool {
+        self.searches.are_in(id)
+    }
+
+    /// A peer has answered something: it may be asked for rights again.
+    pub(crate) fn handle_answer_of(&mut self, peer: NodeId) {
+        self.searches.unresponsive.remove(&peer);
+    }
+
+    fn may_wait(&self, deadline: Time, now: Time) -> bool {
+        now < deadline && self.waiting.len() < MAX_WAITING
+    }
+
+    /// Gives up all requests, because the batch could not be written: they get the same answer as
+    /// those in the batch.
+    pub(crate) fn give_up(&mut self, pending: &mut Vec<Pending>) {
+        self.searches.clear();
+        for waiting in self.waiting.drain(..) {
+            let waiting = waiting.request.pending();
+            if !pending.contains(&waiting) {
+                pending.push(waiting);
+            }
+        }
+    }
+
+    /// Ends a call. If it was made for requests that wait for rights, they are tried again.
+    pub(crate) fn end_call(&mut self, tag: u64, from: NodeId, reply: Option<&PeerReply>) {
+        let is_acked = reply == Some(&PeerReply::Acked);
+        if let Some(id) = self.searches.end_call(tag, is_acked) {
+            if reply.is_none() {
+                self.searches.unresponsive.insert(from);
+            }
+            self.wake(id);
+        }
+    }
+
+    /// Does an owner answer, so that it can grant rights and tell what it holds?
+    pub(crate) fn is_responsive(&self, owner: NodeId, peers: &Peers) -> bool {
+        peers.is_reachable(owner) && !self.searches.unresponsive.contains(&owner)
+    }
+}
+
+/// The parts of a replica that move rights between owners.
+pub(crate) struct RightsHandler<'a> {
+    pub(crate) queue: &'a mut RightsQueue,
+    /// The requests that are refused if the batch fails.
+    pub(crate) pending: &'a mut Vec<Pending>,
+    pub(crate) config: &'a ReplicaConfig,
+    pub(crate) hlc: &'a mut Stamps,
+    pub(crate) vnodes: &'a mut Vnodes,
+    pub(crate) peers: &'a mut Peers,
+}
+
+impl RightsHandler<'_> {
+    /// Handles a spend that its vnode has refused: it waits if more rights may come.
+    pub(crate) fn handle_refused_spend(
+        &mut self,
+        id: VnodeId,
+        spend: Spend,
+        refusal: Rejected,
+        batch: &mut Batch<'_>,
+    ) -> Result<(), SourceError> {
+        let deadline = deadline(batch.now.time, spend.until);
+        let refused = Err(WriteError::Rejected(refusal));
+        let shortage = self.answer_spend(id, &spend, refused, deadline, batch)?;
+        let request = RightsRequest {
+            work: Work::Spend(spend),
+            vnode: id,
+            deadline,
+        };
+        let waiting = self.waiting(request, shortage);
+        self.queue.waiting.extend(waiting);
+        Ok(())
+    }
+
+    /// Answers another owner that lacks rights, now or when this node has some to spare.
+    pub(crate) fn handle_grant(
+        &mut self,
+        from: NodeId,
+        call: u64,
+        grant: Grant,
+        batch: &mut Batch<'_>,
+    ) -> Result<(), SourceError> {
+        let request = RightsRequest {
+            vnode: grant.vnode,
+            work: Work::Grant { from, call, grant },
+            deadline: deadline(batch.now.time, Time::NEVER),
+        };
+        let waiting = self.try_request(request, batch)?;
+        self.queue.waiting.extend(waiting);
+        Ok(())
+    }
+
+    /// Tries the waiting requests again for which something has changed.
+    pub(crate) fn retry(&mut self, batch: &mut Batch<'_>) -> Result<(), SourceError> {
+        if self.queue.waiting.is_empty() {
+            self.queue.searches.clear();
+            return Ok(());
+        }
+        self.release_synced(batch)?;
+        // Where one request finds no rights, none of the same counter would.
+        let mut exhausted: BTreeMap<Counter, Time> = BTreeMap::new();
+        let mut waiting = std::mem::take(&mut self.queue.waiting).into_iter();
+        while let Some(mut next) = waiting.next() {
+            let (now, changes) = (batch.now.time, self.rights_changes(next.request.vnode));
+            let is_overdue = next.request.deadline <= now;
+            let has_changed = next.changes != changes || next.shortage.retry_at <= now;
+            let retry_at = exhausted.get(&next.shortage.counter).copied();
+            if !is_overdue && (!has_changed || retry_at.is_some()) {
+                next.shortage.retry_at = retry_at.unwrap_or(next.shortage.retry_at);
+                next.changes = changes;
+                self.queue.waiting.push(next);
+                continue;
+            }
+            // If this batch fails, the request is answered with it.
+            let pending = next.request.pending();
+            if !self.pending.contains(&pending) {
+                self.pending.push(pending);
+            }
+            match self.try_request(next.request, batch) {
+                Ok(Some(next)) => {
+                    if next.shortage.has_none {
+                        exhausted.insert(next.shortage.counter.clone(), next.shortage.retry_at);
+                    }
+                    self.queue.waiting.push(next);
+                }
+                Ok(None) => {}
+                Err(error) => {
+                    self.queue.waiting.extend(waiting);
+                    return Err(error);
+                }
+            }
+        }
+        let RightsQueue { waiting, searches } = &mut self.queue;
+        let counters = waiting.iter().map(|waiting| &waiting.shortage.counter);
+        searches.retain(&counters.collect::<BTreeSet<_>>());
+        Ok(())
+    }
+
+    /// Answers a request if this node has enough rights, or if nothing is under way that could
+    /// bring more. Otherwise returns it: it waits.
+    fn try_request(
+        &mut self,
+        request: RightsRequest,
+        batch: &mut Batch<'_>,
+    ) -> Result<Option<Waiting>, SourceError> {
+        let (id, deadline) = (request.vnode, request.deadline);
+        let shortage = match &request.work {
+            // After a pause of the process, stock would go to a client that has given up.
+            Work::Spend(spend) if spend.until <= batch.now.time => {
+                let refused = Err(WriteError::Refused(Refusal::Overloaded));
+                self.answer_spend(id, spend, refused, deadline, batch)?
+            }
+            Work::Spend(spend) => {
+                let result =
+                    self.replication()
+                        .write(id, &spend.command, spend.durability, batch)?;
+                self.answer_spend(id, spend, result, deadline, batch)?
+            }
+            Work::Grant { from, call, grant } => {
+                let retry_at = self.release_for_owner(grant, batch)?;
+                let retry_at = retry_at.filter(|_| self.queue.may_wait(deadline, batch.now.time));
+                if retry_at.is_none() {
+                    let (to, call) = (*from, *call);
+                    let reply = self.grant(to, grant, batch)?;
+                    batch.outputs.push(Output::Answer { to, call, reply });
+                }
+                retry_at.map(|retry_at| KnownShortage {
+                    counter: (grant.vnode, grant.prefix.clone()),
+                    has_none: false,
+                    retry_at,
+                })
+            }
+        };
+        Ok(self.waiting(request, shortage))
+    }
+
+    /// Answers a spend with its result, unless it lacks rights that may come before the deadline.
+    fn answer_spend(
+        &mut self,
+        id: VnodeId,
+        spend: &Spend,
+        mut result: Result<Written, WriteError>,
+        deadline: Time,
+        batch: &mut Batch<'_>,
+    ) -> Result<Option<KnownShortage>, SourceError> {
+        let shortage = match &mut result {
+            Err(WriteError::Rejected(refusal)) => {
+                self.find_rights_for(id, &spend.command, refusal, batch)?
+            }
+            Ok(_) | Err(WriteError::Refused(_)) => None,
+        };
+        let shortage = shortage.filter(|_| self.queue.may_wait(deadline, batch.now.time));
+        if shortage.is_none() {
+            let ticket = spend.ticket;
+            batch.outputs.push(Output::Written { ticket, result });
+        }
+        Ok(shortage)
+    }
+
+    fn waiting(&self, request: RightsRequest, shortage: Option<KnownShortage>) -> Option<Waiting> {
+        let changes = self.rights_changes(request.vnode);
+        shortage.map(|shortage| Waiting {
+            request,
+            shortage,
+            changes,
+        })
+    }
+
+    /// Gets rights for a refused write, if it is a spend that found too few. Returns what to wait
+    /// for, and says in the refusal which rights are out of reach.
+    fn find_rights_for(
+        &mut self,
+        id: VnodeId,
+        command: &Command,
+        refusal: &mut Rejected,
+        batch: &mut Batch<'_>,
+    ) -> Result<Option<KnownShortage>, SourceError> {
+        let Rejected::Insufficient { available, .. } = *refusal else {
+            return Ok(None);
+        };
+        if self.queue.waiting.len() >= MAX_WAITING {
+            return Ok(None);
+        }
+        let Some(search) = self.search_rights(id, command, *refusal, batch)? else {
+            return Ok(None);
+        };
+        *refusal = search.refusal;
+        Ok(search.retry_at.map(|retry_at| KnownShortage {
+            counter: search.counter,
+            has_none: available == 0,
+            retry_at,
+        }))
+    }
+
+    /// Grants what this node can spare to another owner that lacks rights.
+    fn grant(
+        &mut self,
+        to: NodeId,
+        grant: &Grant,
+        batch: &mut Batch<'_>,
+    ) -> Result<PeerReply, SourceError> {
+        let hlc = self.hlc.stamp(batch.now.wall_ms);
+        let granted = self.vnodes.change(
+            grant.vnode,
+            &self.config.limits,
+            batch,
+            |vnode, _, stage| vnode.grant(hlc, &grant.prefix, to, grant.lacking, stage),
+        )?;
+        let granted = match granted {
+            Ok(granted) => granted,
+            Err(refusal) => return Ok(PeerReply::Refused(refusal)),
+        };
+        log_rights(granted.as_slice(), batch);
+        self.replication()
+            .entered(grant.vnode, Durability::Memory, granted.as_slice(), batch);
+        Ok(PeerReply::Acked)
+    }
+
+    fn rights_changes(&self, id: VnodeId) -> Option<u64> {
+        self.vnodes.get(&id).map(Vnode::rights_changes)
+    }
+
+    fn replication(&mut self) -> Replication<'_> {
+        Replication {
+            config: self.config,
+            hlc: self.hlc,
+            vnodes: self.vnodes,
+            peers: self.peers,
+        }
+    }
+}
+
+/// Returns when to refuse a request for whose answer nobody waits after `until`.
+fn deadline(now: Time, until: Time) -> Time {
+    // A refusal must still arrive in time.
+    now.after((until.since(now) / 4 * 3).min(MAX_WAIT))
+}
+
+/// The longest time that a request waits, however long its client would.
+const MAX_WAIT: Duration = Duration::from_secs(2);
+/// The most requests that wait at a time. One more is refused, and its client retries.
+const MAX_WAITING: usize = 256;

@@ -1,0 +1,130 @@
+//! Releases what this node added to a bounded counter at once, because a request waits for it.
+//!
+//! ```text
+//!   this node                     every other owner
+//!   Again(events, synced) ------> syncs them; if it lacks some, it pulls them first
+//!                         <------ Acked
+//!   Compare(this vnode)   ------> tells its clock, and which part of it is on the disk
+//! ```
+//!
+//! Meanwhile this node syncs them too. So it takes two round trips and one sync. Then the vnode
+//! decides by the same rules as when it trims its event log (`rights`).
+
+use std::time::Duration;
+
+use crate::base::messages::{Again, PeerReply, PeerRequest};
+use crate::base::storage::SourceError;
+use crate::base::time::Time;
+use crate::node::batch::Batch;
+use crate::node::replication::Purpose;
+use crate::node::rights_queue::RightsHandler;
+use crate::node::rights_queue::search::{Calls, Counter};
+use crdt::dots::DotSet;
+use ring::{NodeId, VnodeId};
+use wire::Durability;
+
+/// What is under way to release what was added to one counter.
+#[derive(Debug, Default)]
+pub(super) struct Release {
+    /// The events that all owners were asked to sync.
+    events: DotSet,
+    calls: Calls,
+    /// An owner has refused.
+    is_refused: bool,
+}
+
+impl Release {
+    /// Ends a call. Returns whether it was one of these.
+    pub(super) fn end_call(&mut self, tag: u64, is_acked: bool) -> bool {
+        let is_ended = self.calls.remove(&tag).is_some();
+        self.is_refused |= is_ended && !is_acked;
+        is_ended
+    }
+
+    /// Have all owners synced what they were asked to?
+    fn is_synced(&self) -> bool {
+        !self.events.is_empty() && self.calls.is_empty()
+    }
+
+    /// When the first call that is under way has taken too long.
+    fn overdue_at(&self) -> Time {
+        let since = self.calls.values().map(|&(_, since)| since).min();
+        since.map_or(Time::NEVER, |since| since.after(UNRESPONSIVE_AFTER))
+    }
+}
+
+impl RightsHandler<'_> {
+    /// Has every owner sync what this node added to a counter. Returns when to try the request
+    /// again that waits for it; `None` if nothing of it can be released now.
+    pub(super) fn release_added(
+        &mut self,
+        (id, counter): &Counter,
+        release: &mut Release,
+        batch: &mut Batch<'_>,
+    ) -> Option<Time> {
+        let now = batch.now.time;
+        let calls = release.calls.values();
+        let overdue = calls.filter(|(_, since)| since.after(UNRESPONSIVE_AFTER) <= now);
+        let unresponsive = &mut self.queue.searches.unresponsive;
+        unresponsive.extend(overdue.map(|&(owner, _)| owner));
+        let vnode = self.vnodes.get(id)?;
+        let events = vnode.rights(&batch.stage).reserved_events(counter);
+        let owners = self.vnodes.other_owners(*id);
+        let are_responsive = owners
+            .iter()
+            .all(|&owner| self.queue.is_responsive(owner, self.peers));
+        if events.is_empty() || release.is_refused || !are_responsive {
+            return None;
+        }
+        let new = events.difference(&release.events);
+        if !new.is_empty() {
+            release.events.join(&new);
+            batch.barrier = Durability::Synced;
+            for owner in owners {
+                let request = PeerRequest::Again(Again {
+                    vnode: *id,
+                    durability: Durability::Synced,
+                    dots: new.clone(),
+                });
+                let tag = self.peers.call(owner, Purpose::Sync(*id), request, batch);
+                release.calls.insert(tag, (owner, now));
+            }
+        }
+        Some(release.overdue_at())
+    }
+
+    /// An owner has synced what it was asked to, or has not. If it has, its clock is compared at
+    /// once.
+    pub(crate) fn handle_synced_there(
+        &mut self,
+        from: NodeId,
+        id: VnodeId,
+        reply: Option<&PeerReply>,
+        batch: &mut Batch<'_>,
+    ) {
+        if reply == Some(&PeerReply::Acked) && self.peers.hurry(from, id) {
+            self.peers.compare_hurried(self.vnodes, batch);
+        }
+    }
+
+    /// Releases what every owner is known to hold by now, of the counters for which it was asked.
+    pub(super) fn release_synced(&mut self, batch: &mut Batch<'_>) -> Result<(), SourceError> {
+        let releases = self.queue.searches.releases();
+        let synced = releases.filter(|(_, release)| release.is_synced());
+        let synced: Vec<Counter> = synced.map(|(counter, _)| counter.clone()).collect();
+        for (id, counter) in synced {
+            let released =
+                self.vnodes
+                    .change(id, &self.config.limits, batch, |vnode, limits, stage| {
+                        vnode.release_added(&counter, limits, stage)
+                    })?;
+            if released == Ok(true) {
+                batch.touched.push(id);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// An owner that has not synced after so long counts as out of reach, until it answers something.
+const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(1);

@@ -1,0 +1,366 @@
+//! Asks other owners for rights of a bounded counter.
+//!
+//! ```text
+//!   this node                another owner
+//!   Grant(lacking)  ------>  grants by its own row, which is replicated like any write
+//!                   <------  Acked
+//!   PullKey         ------>  brings that row for certain, if it has not come yet
+//! ```
+//!
+//! The owner with the most rights is asked first, and then as many others as are needed; those in
+//! other regions last. If an
+//! owner does not answer at once, the next one is asked too.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::base::keys::KeyPrefix;
+use crate::base::messages::{Grant, PeerReply, PeerRequest};
+use crate::base::storage::SourceError;
+use crate::base::time::Time;
+use crate::node::batch::Batch;
+use crate::node::replication::Purpose;
+use crate::node::rights_queue::RightsHandler;
+use crate::node::rights_queue::release::Release;
+use crate::partition::counters::rights::{Holder, Shortage};
+use crate::partition::vnode::{Command, Rejected};
+use ring::{NodeId, VnodeId};
+
+/// A bounded counter of a vnode.
+pub(super) type Counter = (VnodeId, KeyPrefix);
+
+/// Calls under way by their tags: who was called, and when.
+pub(super) type Calls = BTreeMap<u64, (NodeId, Time)>;
+
+/// The searches for rights that are under way.
+#[derive(Debug, Default)]
+pub(super) struct Searches {
+    by_counter: BTreeMap<Counter, Search>,
+    /// Owners that have left a call about rights open, until they answer something else.
+    pub(super) unresponsive: BTreeSet<NodeId>,
+}
+
+/// What is under way to get rights of one counter.
+#[derive(Debug, Default)]
+pub(super) struct Search {
+    calls: Calls,
+    /// What each owner had granted to this node when it was asked last. An owner that has granted
+    /// nothing since then has nothing to spare.
+    granted: BTreeMap<NodeId, u64>,
+    pub(super) release: Release,
+}
+
+/// Whom to ask for rights now.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Asks {
+    /// These owners, each for what is lacking then.
+    ask: Vec<(Holder, u64)>,
+    /// How many rights the owners have that were asked not long ago.
+    expected: u64,
+    /// When to look at the search again.
+    retry_at: Option<Time>,
+    unresponsive: Vec<NodeId>,
+}
+
+/// What was done for a spend that found too few rights.
+#[derive(Debug)]
+pub(super) struct Searched {
+    pub(super) counter: Counter,
+    /// When to try the spend again; `None` if nothing is under way.
+    pub(super) retry_at: Option<Time>,
+    /// The answer to the client if no rights come.
+    pub(super) refusal: Rejected,
+}
+
+impl Searches {
+    /// Is one under way in this vnode?
+    pub(super) fn are_in(&self, id: VnodeId) -> bool {
+        self.by_counter.keys().any(|(of, _)| *of == id)
+    }
+
+    /// Ends those for other counters than these.
+    pub(super) fn retain(&mut self, counters: &BTreeSet<&Counter>) {
+        self.by_counter
+            .retain(|counter, _| counters.contains(counter));
+    }
+
+    /// Ends all.
+    pub(super) fn clear(&mut self) {
+        self.by_counter.clear();
+    }
+
+    /// Returns the counters and what is under way to release rights of each.
+    pub(super) fn releases(&self) -> impl Iterator<Item = (&Counter, &Release)> {
+        let searches = self.by_counter.iter();
+        searches.map(|(counter, search)| (counter, &search.release))
+    }
+
+    /// Ends a call. Returns the vnode for whose rights it was made, if it was.
+    pub(super) fn end_call(&mut self, tag: u64, is_acked: bool) -> Option<VnodeId> {
+        let mut searches = self.by_counter.iter_mut();
+        searches.find_map(|((id, _), search)| {
+            let is_ended = search.calls.remove(&tag).is_some();
+            (is_ended || search.release.end_call(tag, is_acked)).then_some(*id)
+        })
+    }
+}
+
+impl Search {
+    /// Chooses as many owners as have what is lacking, the one with the most rights first.
+    fn plan(&self, now: Time, shortage: &Shortage, is_responsive: impl Fn(NodeId) -> bool) -> Asks {
+        let mut plan = Asks::default();
+        for &holder in &shortage.holders {
+            let mut calls = self.calls.values();
+            let called = calls.find(|(node, _)| *node == holder.node);
+            let retry_at = match called.map(|&(_, at)| at) {
+                Some(at) if now < at.after(NEXT_OWNER_AFTER) => at.after(NEXT_OWNER_AFTER),
+                Some(at) if now < at.after(UNRESPONSIVE_AFTER) => {
+                    plan.retry_before(at.after(UNRESPONSIVE_AFTER));
+                    continue;
+                }
+                Some(_) => {
+                    plan.unresponsive.push(holder.node);
+                    continue;
+                }
+                None => {
+                    let lacking = shortage.lacking.saturating_sub(plan.expected);
+                    let has_nothing = self.granted.get(&holder.node) == Some(&holder.granted);
+                    if lacking == 0 || has_nothing || !is_responsive(holder.node) {
+                        continue;
+                    }
+                    plan.ask.push((holder, lacking));
+                    now.after(NEXT_OWNER_AFTER)
+                }
+            };
+            plan.expected = plan.expected.saturating_add(holder.rights);
+            plan.retry_before(retry_at);
+        }
+        plan
+    }
+}
+
+impl Asks {
+    fn retry_before(&mut self, time: Time) {
+        self.retry_at = self.retry_at.into_iter().chain([time]).min();
+    }
+}
+
+impl RightsHandler<'_> {
+    /// Gets rights for a spend that this node refuses. `None` if the whole counter has too few.
+    pub(super) fn search_rights(
+        &mut self,
+        id: VnodeId,
+        command: &Command,
+        refusal: Rejected,
+        batch: &mut Batch<'_>,
+    ) -> Result<Option<Searched>, SourceError> {
+        let are_enough =
+            matches!(refusal, Rejected::Insufficient { asked, value, .. } if value >= asked);
+        let Some(vnode) = self.vnodes.get_mut(&id).filter(|_| are_enough) else {
+            return Ok(None);
+        };
+        let shortage = vnode.rights(&batch.stage).shortage(command);
+        if let Ok(Some(shortage)) = &shortage {
+            vnode.note_uneven(&shortage.counter);
+        }
+        let Ok(Some(mut shortage)) = self.vnodes.checked(id, shortage)? else {
+            return Ok(None);
+        };
+        let topology = &self.vnodes.topology;
+        shortage
+            .holders
+            .sort_by_key(|it| topology.is_distant(it.node));
+        let counter = (id, shortage.counter.clone());
+        let retry_at = self.with_search(&counter, |handler, search| {
+            let plan = handler.ask_owners(&counter, &shortage, search, batch);
+            if plan.expected >= shortage.lacking {
+                return plan.retry_at;
+            }
+            let released_at = handler.release_added(&counter, &mut search.release, batch);
+            plan.retry_at.into_iter().chain(released_at).min()
+        });
+        Ok(Some(Searched {
+            counter,
+            retry_at,
+            refusal: self.refusal(id, refusal, &shortage.holders),
+        }))
+    }
+
+    /// Releases reserved rights so that another owner can be granted what it lacks. Returns when to
+    /// try the grant again; `None` if there are enough rights, or no more to be had.
+    pub(super) fn release_for_owner(
+        &mut self,
+        grant: &Grant,
+        batch: &mut Batch<'_>,
+    ) -> Result<Option<Time>, SourceError> {
+        let Some(vnode) = self.vnodes.get_mut(&grant.vnode) else {
+            return Ok(None);
+        };
+        vnode.note_uneven(&grant.prefix);
+        let spendable = vnode.rights(&batch.stage).spendable(&grant.prefix);
+        let spendable = self.vnodes.checked(grant.vnode, spendable)?;
+        if spendable.is_ok_and(|spendable| spendable < grant.lacking) {
+            let counter = (grant.vnode, grant.prefix.clone());
+            return Ok(self.with_search(&counter, |handler, search| {
+                handler.release_added(&counter, &mut search.release, batch)
+            }));
+        }
+        Ok(None)
+    }
+
+    /// Works on the search for a counter, which begins if there is none.
+    fn with_search<T>(
+        &mut self,
+        counter: &Counter,
+        work: impl FnOnce(&mut Self, &mut Search) -> T,
+    ) -> T {
+        let searches = &mut self.queue.searches.by_counter;
+        let mut search = searches.remove(counter).unwrap_or_default();
+        let done = work(self, &mut search);
+        let searches = &mut self.queue.searches.by_counter;
+        searches.insert(counter.clone(), search);
+        done
+    }
+
+    fn ask_owners(
+        &mut self,
+        (id, prefix): &Counter,
+        shortage: &Shortage,
+        search: &mut Search,
+        batch: &mut Batch<'_>,
+    ) -> Asks {
+        let now = batch.now.time;
+        let plan = search.plan(now, shortage, |owner| {
+            self.queue.is_responsive(owner, self.peers)
+        });
+        let unresponsive = &mut self.queue.searches.unresponsive;
+        unresponsive.extend(&plan.unresponsive);
+        for &(holder, lacking) in &plan.ask {
+            let grant = Grant {
+                vnode: *id,
+                prefix: prefix.clone(),
+                lacking,
+            };
+            let purpose = Purpose::Grant(*id, prefix.clone());
+            let tag = self
+                .peers
+                .call(holder.node, purpose, PeerRequest::Grant(grant), batch);
+            search.calls.insert(tag, (holder.node, now));
+            search.granted.insert(holder.node, holder.granted);
+        }
+        plan
+    }
+
+    /// Another owner has answered a request for rights, or will not. If it has granted some, its
+    /// row arrives by itself; a pull makes sure of it.
+    pub(crate) fn handle_granted(
+        &mut self,
+        from: NodeId,
+        id: VnodeId,
+        prefix: &KeyPrefix,
+        reply: Option<&PeerReply>,
+        batch: &mut Batch<'_>,
+    ) {
+        let counter = (id, prefix.clone());
+        let searches = &self.queue.searches.by_counter;
+        if reply != Some(&PeerReply::Acked) || !searches.contains_key(&counter) {
+            return;
+        }
+        let pull = self.replication().repair(from, id, prefix.clone(), batch);
+        let searches = &mut self.queue.searches.by_counter;
+        if let Some((tag, search)) = pull.zip(searches.get_mut(&counter)) {
+            search.calls.insert(tag, (from, batch.now.time));
+        }
+    }
+
+    /// Returns the refusal of a spend. If some owner is out of reach, it says how many rights are.
+    fn refusal(&self, id: VnodeId, refusal: Rejected, holders: &[Holder]) -> Rejected {
+        let owners = self.vnodes.other_owners(id);
+        let away = owners
+            .into_iter()
+            .find(|&owner| !self.queue.is_responsive(owner, self.peers));
+        let (Rejected::Insufficient { asked, value, .. }, Some(waits_for)) = (refusal, away) else {
+            return refusal;
+        };
+        let away = holders.iter();
+        let away = away.filter(|holder| !self.queue.is_responsive(holder.node, self.peers));
+        Rejected::OutOfReach {
+            asked,
+            value,
+            away: away.fold(0, |sum, holder| sum.saturating_add(holder.rights)),
+            waits_for,
+        }
+    }
+}
+
+/// After this long without an answer the next owner is asked, too.
+const NEXT_OWNER_AFTER: Duration = Duration::from_millis(50);
+/// After this long without an answer an owner counts as out of reach, until it answers something.
+const UNRESPONSIVE_AFTER: Duration = Duration::from_millis(500);
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::{NEXT_OWNER_AFTER, Search, UNRESPONSIVE_AFTER};
+    use crate::base::keys::KeyPrefix;
+    use crate::base::time::Time;
+    use crate::partition::counters::rights::{Holder, Shortage};
+    use ring::{BucketId, NodeId, Token};
+
+    fn shortage(lacking: u64, rights: &[u64]) -> Shortage {
+        let holders = (1..).zip(rights).map(|(node, &rights)| Holder {
+            node: NodeId(node),
+            rights,
+            granted: 0,
+        });
+        Shortage {
+            counter: KeyPrefix::new(3, Token(7), BucketId(9), b"k", b""),
+            lacking,
+            holders: holders.collect(),
+        }
+    }
+
+    /// Returns which nodes are asked at a time after the start, and for how much.
+    fn asked(search: &Search, after: Duration, shortage: &Shortage) -> Vec<(u64, u64)> {
+        let plan = search.plan(Time::at(after), shortage, |node| node != NodeId(9));
+        let asked = plan.ask.iter();
+        asked
+            .map(|(holder, lacking)| (holder.node.0, *lacking))
+            .collect()
+    }
+
+    #[test]
+    fn as_many_owners_are_asked_as_have_what_is_lacking() {
+        let search = Search::default();
+        let start = Duration::ZERO;
+        assert_eq!(asked(&search, start, &shortage(5, &[7, 3])), [(1, 5)]);
+        assert_eq!(
+            asked(&search, start, &shortage(9, &[7, 3, 1])),
+            [(1, 9), (2, 2)]
+        );
+    }
+
+    #[test]
+    fn another_owner_is_asked_when_the_first_does_not_answer_at_once() {
+        let shortage = shortage(5, &[7, 6]);
+        let mut search = Search::default();
+        search.calls.insert(0, (NodeId(1), Time::default()));
+        let before = NEXT_OWNER_AFTER / 2;
+        assert_eq!(asked(&search, before, &shortage), []);
+        assert_eq!(asked(&search, NEXT_OWNER_AFTER, &shortage), [(2, 5)]);
+        let late = Time::at(UNRESPONSIVE_AFTER);
+        let plan = search.plan(late, &shortage, |_| true);
+        assert_eq!(plan.unresponsive, [NodeId(1)]);
+    }
+
+    #[test]
+    fn an_owner_that_granted_nothing_since_it_was_asked_has_nothing_to_spare() {
+        let mut search = Search::default();
+        search.granted.insert(NodeId(1), 0);
+        assert_eq!(
+            asked(&search, Duration::ZERO, &shortage(5, &[7, 6])),
+            [(2, 5)]
+        );
+    }
+}

@@ -1,0 +1,73 @@
+//! Shards: the equal parts into which a node divides its vnodes, to use more than one core.
+//!
+//! Each shard has a [`Replica`](crate::node::replica::Replica) of its own, and shares nothing
+//! with the others but the store. Only this node knows of its shards: a peer asks about vnodes, and
+//! the [`Dispatcher`] hands each input to the replica that has them.
+
+mod dispatcher;
+
+pub use dispatcher::Dispatcher;
+use ring::VnodeId;
+
+#[cfg(test)]
+mod tests;
+
+/// The most shards that a node may have.
+pub const MAX_SHARDS: usize = 64;
+
+/// One of the shards of a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Shard {
+    index: usize,
+    count: usize,
+}
+
+impl Shard {
+    /// The shard of a node that has only one.
+    pub const ONLY: Self = Self { index: 0, count: 1 };
+
+    /// Returns all shards of a node with this many.
+    pub fn all(count: usize) -> impl Iterator<Item = Self> {
+        (0..count).map(move |index| Self { index, count })
+    }
+
+    /// Returns its number, which counts from 0.
+    #[must_use]
+    pub fn index(self) -> usize {
+        self.index
+    }
+
+    /// Returns how many shards the node has.
+    #[must_use]
+    pub fn count(self) -> usize {
+        self.count
+    }
+
+    /// Is it the first one? That one speaks for the whole node.
+    #[must_use]
+    pub fn is_first(self) -> bool {
+        self.index == 0
+    }
+
+    /// Does this shard have a vnode?
+    #[must_use]
+    pub fn has(self, vnode: VnodeId) -> bool {
+        shard_of(vnode, self.count) == self.index
+    }
+
+    /// Returns the part of a limit that applies to each shard, so that all together keep to it. No
+    /// limit, 0, stays none.
+    #[must_use]
+    pub fn part_of(self, limit: u64) -> u64 {
+        part_of(limit, self.count)
+    }
+}
+
+fn part_of(limit: u64, shards: usize) -> u64 {
+    limit.div_ceil(u64::try_from(shards).unwrap_or(1))
+}
+
+/// Returns the number of the shard that has a vnode.
+fn shard_of(vnode: VnodeId, count: usize) -> usize {
+    usize::try_from(vnode.partition.0).unwrap_or(0) % count
+}

@@ -1,0 +1,315 @@
+//! What a command does to the top proposal of its key, and what its answer is if a quorum votes.
+
+use bytes::Bytes;
+use serde_bytes::ByteBuf;
+
+use super::jobs::Job;
+use super::partition::{Halt, Owner};
+use super::takeover::Term;
+use super::votes::Round;
+use crate::base::event::{Effect, Operation};
+use crate::base::keys::RowKey;
+use crate::base::messages::{Refusal, StrongCommand, StrongError};
+use crate::base::proposals::{
+    Ballot, Contender, Content, Decision, MAX_CONTENDERS, Proposal, Queue,
+};
+use crate::mutants::mutant;
+use crate::partition::retries::Record;
+use crate::partition::vnode::Vnode;
+use crdt::OpId;
+use wire::{LeaseAction, Precondition, StrongAction, StrongResponse};
+
+/// What has become of a command at the proposer.
+#[derive(Debug)]
+pub(super) enum Attempt {
+    /// It has this answer if the round reaches a quorum.
+    Round(Box<Round>, StrongResponse),
+    Refused(StrongError),
+    /// The key has a proposal of a later term.
+    Deposed,
+}
+
+/// The next proposal of a key.
+struct Draft {
+    proposal: Proposal,
+    /// It has to be written, and not only voted for.
+    is_new: bool,
+    /// The outcome of a write, for its record.
+    decision: Option<Decision>,
+}
+
+impl Owner<'_, '_> {
+    /// Applies a command to the top proposal of its key. The next command builds on the result at
+    /// once, whether that has its votes or not.
+    pub(super) fn decide(&mut self, job: &mut Job, term: Term) -> Result<Attempt, Halt> {
+        let (row, number) = (job.command.row(), term.claim.term);
+        if self.vnodes.dropped().has_key(row.as_bytes()) {
+            return Ok(Attempt::Refused(StrongError::Refused(Refusal::Dropped)));
+        }
+        let top = self.read(|vnode, stage| vnode.top(&row, stage))?;
+        let top_term = top
+            .as_ref()
+            .map_or(number, |top| top.proposal.ballot.term());
+        let Some(ballot) = self
+            .next_ballot()
+            .filter(|_| may_overwrite(top_term, number))
+        else {
+            return Ok(Attempt::Deposed);
+        };
+        let (dot, top) = top.map(|top| (top.dot, top.proposal)).unzip();
+        let mut draft = Draft {
+            proposal: Proposal {
+                ballot,
+                ..top.unwrap_or_default()
+            },
+            is_new: must_propose_again(top_term, number),
+            decision: None,
+        };
+        let answer = match &job.command.action {
+            StrongAction::Get => Ok(draft.entry()),
+            StrongAction::Write { value, condition } => {
+                let (command, write) = (&job.command, (value.as_ref(), *condition));
+                let record = self.read(|vnode, stage| vnode.record(command.operation, stage))?;
+                self.write(command, record, write, &mut draft)
+            }
+            StrongAction::Lease(action) => self.lease(&job.command, action, &mut draft),
+        };
+        let answer =
+            match answer.and_then(|answer| self.extend_lineage(&mut draft).map(|()| answer)) {
+                Ok(answer) => answer,
+                Err(error) => return Ok(Attempt::Refused(error)),
+            };
+        if matches!(job.command.action, StrongAction::Lease(_)) {
+            self.note_lease(job, &row, &draft.proposal.content);
+        }
+        let (id, digest) = (job.command.operation, job.command.digest);
+        let operation = draft.decision.map(|it| Operation {
+            id,
+            digest,
+            effect: Effect::Proposed(it),
+        });
+        let change = draft.is_new.then(|| {
+            let body = Some(draft.proposal.encode());
+            self.change(|vnode, hlc, stage| vnode.overwrite(hlc, &row, body, operation, stage))
+        });
+        let round = self.new_round(number, row.clone(), dot, change.transpose()?);
+        Ok(Attempt::Round(Box::new(round), answer))
+    }
+
+    /// Decides a write, unless its record says that an earlier attempt has.
+    fn write(
+        &self,
+        command: &StrongCommand,
+        record: Option<Record>,
+        (value, condition): (Option<&ByteBuf>, Precondition),
+        draft: &mut Draft,
+    ) -> Result<StrongResponse, StrongError> {
+        let limits = &self.config.limits;
+        if limits.retry_window.has_passed(command.age_ms) {
+            return Err(StrongError::TooLate(limits.retry_window.milliseconds()));
+        }
+        if record
+            .as_ref()
+            .is_some_and(|record| record.digest != command.digest)
+        {
+            return Err(StrongError::OperationReused);
+        }
+        mutant!(StrongRetryApplied => return Ok(written(draft.write(value, condition), false)));
+        let mut decisions = record.into_iter().flat_map(|record| record.decisions);
+        if let Some(first) = decisions.find(|it| draft.proposal.lineage.contains(it.ballot)) {
+            return Ok(written(first, true));
+        }
+        if self
+            .vnode()
+            .is_ok_and(|vnode| vnode.records() >= limits.records)
+        {
+            return Err(StrongError::TooManyRecords(limits.records));
+        }
+        let decision = draft.write(value, condition);
+        let has_room = limits.room.takes(decision.version != 0);
+        has_room
+            .then(|| written(decision, false))
+            .ok_or(StrongError::DiskFull)
+    }
+
+    /// Decides a command about a lease, whose contenders may have expired.
+    fn lease(
+        &mut self,
+        command: &StrongCommand,
+        action: &LeaseAction,
+        draft: &mut Draft,
+    ) -> Result<StrongResponse, StrongError> {
+        let (row, now) = (command.row(), self.now());
+        let leases = &mut self.state.leases;
+        mutant!(ForeignReadingsKept => if draft.is_new {
+            leases.observe(&row, &Content::None, now);
+            leases.observe(&row, &draft.proposal.content, crate::base::time::Time::default());
+        });
+        leases.observe(&row, &draft.proposal.content, now);
+        if matches!(action, LeaseAction::Acquire { .. }) && !leases.has_room_for(&row) {
+            return Err(StrongError::Refused(Refusal::Overloaded));
+        }
+        draft.change_lease(action, command.operation, &leases.expired(&row, now))
+    }
+
+    /// Makes a recorded write an ancestor of all later proposals of its key.
+    fn extend_lineage(&self, draft: &mut Draft) -> Result<(), StrongError> {
+        let life_ms = self.config.limits.retry_window.record_life_ms();
+        let Proposal {
+            ballot, lineage, ..
+        } = &mut draft.proposal;
+        let retried = self.vnode().map_or(0, Vnode::least_retried_term);
+        lineage.forget_before(retried, self.hlc.passed_ms().saturating_sub(life_ms));
+        let fits = draft.decision.is_none() || lineage.push(*ballot, self.batch.now.wall_ms);
+        fits.then_some(())
+            .ok_or(StrongError::Refused(Refusal::Overloaded))
+    }
+
+    /// Notes a lease's next proposal. Wakes the waiter whose turn it is, and tells a new waiter
+    /// when a contender may expire.
+    fn note_lease(&mut self, job: &mut Job, row: &RowKey, content: &Content) {
+        let now = self.now();
+        self.state.leases.observe(row, content, now);
+        job.wakes_at = self.state.leases.next_expiry(row);
+        let Content::Lease(queue) = content else {
+            return;
+        };
+        let jobs = self.state.jobs.values_mut();
+        for first in jobs.filter(|other| Some(other.command.operation) == queue.first()) {
+            first.wakes_at = now;
+        }
+    }
+}
+
+impl Draft {
+    fn entry(&self) -> StrongResponse {
+        let value = self.proposal.value().map(|value| ByteBuf::from(&value[..]));
+        StrongResponse::Entry {
+            value,
+            version: self.proposal.version,
+        }
+    }
+
+    fn write(&mut self, value: Option<&ByteBuf>, condition: Precondition) -> Decision {
+        let proposal = &mut self.proposal;
+        let is_applied = condition.holds_for(proposal.version);
+        if is_applied {
+            proposal.version = value.map_or(0, |_| next_version(proposal.version, proposal.ballot));
+            proposal.content = value.map_or(Content::None, |value| {
+                Content::Value(Bytes::copy_from_slice(value))
+            });
+        }
+        let decision = Decision {
+            ballot: proposal.ballot,
+            is_applied,
+            version: proposal.version,
+        };
+        mutant!(RefusalUnrecorded => if !is_applied { return decision });
+        // A refusal is recorded too. Otherwise a late attempt could succeed after it was reported.
+        (self.is_new, self.decision) = (true, Some(decision));
+        decision
+    }
+
+    /// Changes a lease, and removes the contenders that have expired.
+    fn change_lease(
+        &mut self,
+        action: &LeaseAction,
+        id: OpId,
+        expired: &[OpId],
+    ) -> Result<StrongResponse, StrongError> {
+        let Proposal {
+            ballot,
+            version: token,
+            content,
+            ..
+        } = &mut self.proposal;
+        let mut queue = match std::mem::take(content) {
+            Content::Lease(queue) => queue,
+            Content::None | Content::Value(_) => Queue::default(),
+        };
+        let (first, length) = (queue.first(), queue.0.len());
+        let is_released = |it: &Contender| *action == LeaseAction::Release && it.id == id;
+        queue
+            .0
+            .retain(|it| !expired.contains(&it.id) && !is_released(it));
+        self.is_new |= queue.0.len() < length;
+        let is_heard = match action {
+            LeaseAction::Acquire { .. } | LeaseAction::Renew if queue.renew(id, *ballot) => true,
+            LeaseAction::Acquire {
+                ttl_ms,
+                note,
+                wait_ms,
+            } if wait_ms.is_some() || queue.0.is_empty() => {
+                if queue.0.len() >= MAX_CONTENDERS {
+                    return Err(StrongError::TooManyContenders);
+                }
+                // Its own earlier entry may just have expired. This is a new lease then.
+                *token = if first == Some(id) { 0 } else { *token };
+                queue.0.push(Contender {
+                    id,
+                    ttl_ms: *ttl_ms,
+                    note: note.clone(),
+                    renewal: ballot.0,
+                });
+                true
+            }
+            LeaseAction::Acquire { .. }
+            | LeaseAction::Renew
+            | LeaseAction::Release
+            | LeaseAction::Show => false,
+        };
+        let is_own = is_heard && queue.first() == Some(id);
+        *token = if queue.first() == first { *token } else { 0 };
+        *token = if is_own && *token == 0 {
+            ballot.0
+        } else {
+            *token
+        };
+        self.is_new |= is_heard;
+        let holder = queue.holder(*token);
+        *content = if queue.0.is_empty() {
+            Content::None
+        } else {
+            Content::Lease(queue)
+        };
+        Ok(StrongResponse::Lease { holder, is_own })
+    }
+}
+
+/// A proposal of a later term may be chosen, although its claim has not arrived here.
+fn may_overwrite(top_term: u32, term: u32) -> bool {
+    mutant!(LaterTermOverwritten => return true);
+    top_term <= term
+}
+
+/// Votes for a proposal of an earlier term prove nothing: a rival with a greater ballot may still
+/// be at an owner that has not voted.
+fn must_propose_again(top_term: u32, term: u32) -> bool {
+    mutant!(EarlierTermTrusted => return false);
+    top_term != term
+}
+
+/// Versions are ballots, so they still grow when the tombstone of a key is gone.
+#[cfg_attr(
+    not(feature = "mutants"),
+    expect(unused_variables, reason = "only the deliberate bug counts")
+)]
+fn next_version(before: u64, ballot: Ballot) -> u64 {
+    mutant!(VersionsCounted => return before + 1);
+    ballot.0
+}
+
+fn written(
+    Decision {
+        is_applied,
+        version,
+        ..
+    }: Decision,
+    is_repeated: bool,
+) -> StrongResponse {
+    StrongResponse::Written {
+        is_applied,
+        version,
+        is_repeated,
+    }
+}

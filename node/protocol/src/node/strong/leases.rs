@@ -1,0 +1,235 @@
+//! When leases expire. One node's steady clock means nothing to another, so no time is stored.
+//!
+//! Every renewal marks its contender with a new number, and each owner counts the time to live from
+//! when it first **saw** that number. That is after the client has sent the renewal, so no owner
+//! ends a lease early. The voters count too, so a takeover does not start the time again.
+//!
+//! The proposer records an expiry as soon as it is due. If there is no proposer, or one that has
+//! restarted since the renewal, another owner takes over a little later and does so.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::chores::MARKS_PER_STEP;
+use super::partition::{Halt, Next, Owner};
+use super::takeover::ATTEMPT;
+use crate::base::keys::{RowKey, StrongRow, successor};
+use crate::base::proposals::{Contender, Content, MAX_LEASES};
+use crate::base::time::Time;
+use crate::mutants::mutant;
+use crdt::OpId;
+use wire::{LeaseAction, StrongAction};
+
+/// The leases of a partition that one owner knows of.
+#[derive(Debug, Default)]
+pub(super) struct Leases {
+    known: BTreeMap<RowKey, Lease>,
+    /// When to look at each of them again.
+    timers: BTreeSet<(Time, RowKey)>,
+    scan: Scan,
+    /// Those that the proposer should have ended by now.
+    overdue: BTreeSet<RowKey>,
+}
+
+#[derive(Debug, Default)]
+struct Lease {
+    sightings: Vec<Sighting>,
+    timer: Time,
+}
+
+/// The last renewal of a contender that this owner has seen.
+#[derive(Debug, Clone, Copy)]
+struct Sighting {
+    id: OpId,
+    renewal: u64,
+    ttl: Duration,
+    since: Time,
+}
+
+/// The search for the leases that were stored without a vote since the start.
+#[derive(Debug)]
+enum Scan {
+    /// It continues at this mark.
+    From(Vec<u8>),
+    Done,
+}
+
+impl Default for Scan {
+    fn default() -> Self {
+        Self::From(Vec::new())
+    }
+}
+
+impl Sighting {
+    fn is_of(&self, contender: &Contender) -> bool {
+        (self.id, self.renewal) == (contender.id, contender.renewal)
+    }
+
+    fn expires_at(&self) -> Time {
+        mutant!(LeaseNeverExpires => return Time::NEVER);
+        self.since.after(self.ttl)
+    }
+}
+
+impl Leases {
+    /// Notes the content of a lease's top proposal.
+    pub(super) fn observe(&mut self, row: &RowKey, content: &Content, now: Time) {
+        let before = self.known.remove(row).unwrap_or_default();
+        self.timers.remove(&(before.timer, row.clone()));
+        let contenders = match content {
+            Content::Lease(queue) => queue.0.as_slice(),
+            Content::None | Content::Value(_) => &[],
+        };
+        let sighting = |contender: &Contender| {
+            let seen = before.sightings.iter().find(|it| it.is_of(contender));
+            seen.copied().unwrap_or_else(|| Sighting {
+                id: contender.id,
+                renewal: contender.renewal,
+                ttl: Duration::from_millis(contender.ttl_ms.into()),
+                since: now,
+            })
+        };
+        let sightings: Vec<_> = contenders.iter().map(sighting).collect();
+        let expiry = sightings.iter().map(Sighting::expires_at).min();
+        if expiry.is_none_or(|at| now < at) {
+            self.overdue.remove(row);
+        }
+        if let Some(timer) = expiry {
+            self.timers.insert((timer, row.clone()));
+            self.known.insert(row.clone(), Lease { sightings, timer });
+        }
+    }
+
+    /// Returns the contenders whose time to live has passed.
+    pub(super) fn expired(&self, row: &RowKey, now: Time) -> Vec<OpId> {
+        let expired = self.sightings(row).filter(|it| it.expires_at() <= now);
+        expired.map(|it| it.id).collect()
+    }
+
+    /// Returns when the next contender expires.
+    pub(super) fn next_expiry(&self, row: &RowKey) -> Time {
+        let expiries = self.sightings(row).map(Sighting::expires_at);
+        expiries.min().unwrap_or(Time::NEVER)
+    }
+
+    /// Returns when a lease has to be looked at next.
+    pub(super) fn next_timer(&self) -> Time {
+        self.timers.first().map_or(Time::NEVER, |&(at, _)| at)
+    }
+
+    /// May a proposer give out this lease?
+    pub(super) fn has_room_for(&self, row: &RowKey) -> bool {
+        self.known.len() < MAX_LEASES || self.known.contains_key(row)
+    }
+
+    /// Should this owner take over to end a lease?
+    pub(super) fn are_overdue(&self) -> bool {
+        !self.overdue.is_empty()
+    }
+
+    /// Takes no lease for overdue until its timer is due again.
+    pub(super) fn forget_overdue(&mut self) {
+        self.overdue.clear();
+    }
+
+    /// Searches the partition again, because rows may have come by a transfer.
+    pub(super) fn rescan(&mut self) {
+        self.scan = Scan::default();
+    }
+
+    fn sightings(&self, row: &RowKey) -> impl Iterator<Item = &Sighting> {
+        self.known.get(row).into_iter().flat_map(|it| &it.sightings)
+    }
+
+    fn postpone(&mut self, row: &RowKey, until: Time) {
+        if let Some(lease) = self.known.get_mut(row) {
+            self.timers.remove(&(lease.timer, row.clone()));
+            self.timers.insert((until, row.clone()));
+            lease.timer = until;
+        }
+    }
+}
+
+impl Owner<'_, '_> {
+    /// Notes what is stored in a row, if that is a lease.
+    pub(super) fn observe_lease(&mut self, row: &RowKey) -> Result<(), Halt> {
+        if row.strong() != Some(StrongRow::Lease) {
+            return Ok(());
+        }
+        let is_dropped = self.vnodes.dropped().has_key(row.as_bytes());
+        let top = self.read(|vnode, stage| vnode.top(row, stage))?;
+        let content = top.filter(|_| !is_dropped).map(|it| it.proposal.content);
+        let now = self.now();
+        (self.state.leases).observe(row, &content.unwrap_or_default(), now);
+        Ok(())
+    }
+
+    /// Sees to it that the leases which have expired are ended.
+    pub(super) fn expire_leases(&mut self, next: &mut Next) -> Result<(), Halt> {
+        self.scan_leases(next)?;
+        let now = self.now();
+        while let Some((at, row)) = self.state.leases.timers.first()
+            && *at <= now
+        {
+            let row = row.clone();
+            self.observe_lease(&row)?;
+            let is_proposer = self.term()?.is_some();
+            let (leases, view) = (&mut self.state.leases, &self.state.view);
+            // The others step in one after the other, all before a second time to live is over.
+            let turn = |it: &Sighting| match is_proposer {
+                true => it.expires_at(),
+                false => it
+                    .expires_at()
+                    .after(it.ttl / 4 + view.share_of(it.ttl / 2)),
+            };
+            let due = leases.sightings(&row).map(turn).min();
+            if let Some(due) = due.filter(|&due| now < due) {
+                leases.postpone(&row, due);
+            } else if due.is_some() {
+                leases.postpone(&row, now.after(ATTEMPT));
+                if is_proposer {
+                    self.add_chore(row.prefix(), StrongAction::Lease(LeaseAction::Show));
+                } else {
+                    leases.overdue.insert(row);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads the overdue leases again: a pull may have brought their renewals.
+    pub(super) fn observe_overdue_leases(&mut self) -> Result<(), Halt> {
+        let overdue = self.state.leases.overdue.clone();
+        overdue.iter().try_for_each(|row| self.observe_lease(row))
+    }
+
+    /// Lets a new proposer end the leases that have expired.
+    pub(super) fn hurry_leases(&mut self) {
+        let leases = &mut self.state.leases;
+        leases.forget_overdue();
+        let rows: Vec<RowKey> = leases.known.keys().cloned().collect();
+        for row in rows {
+            let expiry = leases.next_expiry(&row);
+            leases.postpone(&row, expiry);
+        }
+    }
+
+    fn scan_leases(&mut self, next: &mut Next) -> Result<(), Halt> {
+        if !self.is_ready() {
+            self.state.leases.rescan();
+            next.wake(self.now().after(Duration::from_millis(500)));
+        } else if let Scan::From(from) = &self.state.leases.scan {
+            let marks = self.next_marks(&from.clone(), MARKS_PER_STEP)?;
+            for mark in &marks {
+                let row = self.row_of_mark(mark)?;
+                self.observe_lease(&row)?;
+            }
+            let last = marks.last().filter(|_| marks.len() == MARKS_PER_STEP);
+            self.state.leases.scan = last.map_or(Scan::Done, |it| Scan::From(successor(it)));
+            if last.is_some() {
+                next.wake(self.now().after(Duration::from_millis(1)));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,238 @@
+//! Strong keys: each one is a register that a majority of its owners agrees on.
+//!
+//! Proposals are ordinary versions of rows ([`crate::proposals`]), so pulls, transfers and scrubs
+//! carry them. To store one decides nothing: only **votes** do. One promise covers all keys of a
+//! partition. Any owner can claim it, and is the **proposer** until it learns of a greater claim.
+//!
+//! ```text
+//!   takeover   Survey ──> pull ──> claim the next term ──> Vote ──> pull what the voters have
+//!   write      apply it to the top proposal, write the result with the next ballot ──> Vote
+//!   read       Vote for the top proposal; one of an earlier term is proposed again first
+//!   elsewhere  Forward to the proposer, or through a relay; take over if that fails
+//! ```
+//!
+//! A quorum is this node and a majority of every live list of owners. Votes wait for the sync in
+//! the background, so other buckets do not wait for a disk because of them.
+//!
+//! Sources: Rystsov, `CASPaxos` (2018); Skrzypczak et al., `RMWPaxos` (TPDS 2020); Michael et al.,
+//! *Recovering Shared Objects Without Stable Storage* (DISC 2017).
+
+mod chores;
+mod decide;
+mod jobs;
+mod leases;
+mod partition;
+mod poll;
+mod takeover;
+mod votes;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::base::messages::{
+    PeerReply, Refusal, StrongCall, StrongCommand, StrongError, StrongFailure, StrongReply,
+};
+use crate::base::storage::SourceError;
+use crate::base::time::Time;
+use crate::node::batch::{Batch, Output, Pending};
+use crate::node::lifecycle::Vnodes;
+use crate::node::replication::{Errand, Peers, ReplicaConfig, Stamps};
+use jobs::Origin;
+use partition::{Halt, Owner, Partition};
+use poll::View;
+use ring::{NodeId, VnodeId};
+
+/// What a replica remembers about its partitions with strong keys.
+#[derive(Debug, Default)]
+pub(crate) struct StrongKeys {
+    partitions: BTreeMap<VnodeId, Partition>,
+    /// When each partition has something to do next.
+    timers: BTreeSet<(Time, VnodeId)>,
+    /// The partitions that have something to do now.
+    due: BTreeSet<VnodeId>,
+    /// The partitions in which a vote waits for the disk.
+    unsynced: BTreeSet<VnodeId>,
+    takeovers: u64,
+}
+
+/// The parts of a replica that decide about strong keys.
+pub(crate) struct StrongHandler<'a> {
+    pub(crate) keys: &'a mut StrongKeys,
+    pub(crate) pending: &'a mut Vec<Pending>,
+    pub(crate) config: &'a ReplicaConfig,
+    pub(crate) hlc: &'a mut Stamps,
+    pub(crate) vnodes: &'a mut Vnodes,
+    pub(crate) peers: &'a mut Peers,
+}
+
+impl StrongKeys {
+    pub(crate) fn poll_timeout(&self) -> Option<Time> {
+        let at_once = self.due.first().map(|_| Time::default());
+        at_once.or_else(|| self.timers.first().map(|&(at, _)| at))
+    }
+
+    /// Does a vote wait for the disk?
+    pub(crate) fn awaits_sync(&self) -> bool {
+        !self.unsynced.is_empty()
+    }
+
+    /// Notes that a sync has ended, or failed.
+    pub(crate) fn handle_sync(&mut self) {
+        self.due.append(&mut self.unsynced);
+    }
+
+    /// Adds all requests that wait here to those of a failed batch. Every vnode restarts.
+    pub(crate) fn give_up(&mut self, pending: &mut Vec<Pending>) {
+        for (&id, partition) in &mut self.partitions {
+            pending.extend(partition.take_waiting());
+            self.due.insert(id);
+        }
+    }
+
+    pub(crate) fn takeovers(&self) -> u64 {
+        self.takeovers
+    }
+}
+
+impl StrongHandler<'_> {
+    /// Follows a new ring or scope. From this input on, votes are given by the new view.
+    pub(crate) fn handle_topology(&mut self, batch: &mut Batch<'_>) {
+        let topology = &self.vnodes.topology;
+        let owned = self.vnodes.owned().filter(|&id| topology.is_strong(id));
+        let views =
+            owned.filter_map(|id| Some((id, View::of(topology.ring()?, id, topology.node())?)));
+        let mut before = std::mem::take(&mut self.keys.partitions);
+        for (id, view) in views {
+            let partition = match before.remove(&id) {
+                Some(partition) => partition.with_view(view),
+                None => Partition::new(view, batch.now.time),
+            };
+            self.keys.partitions.insert(id, partition);
+            self.keys.due.insert(id);
+        }
+        for waiting in before.values_mut().flat_map(Partition::take_waiting) {
+            refuse(waiting, Refusal::NotOwner, self.pending, batch);
+        }
+    }
+
+    /// Accepts the command of a client.
+    pub(crate) fn handle_command(
+        &mut self,
+        ticket: u64,
+        command: StrongCommand,
+        until: Time,
+        batch: &mut Batch<'_>,
+    ) {
+        let id = command.vnode;
+        match self.owner(id, batch) {
+            Some(mut owner) => owner.add_job(Origin::Client(ticket), command, until),
+            None => {
+                let result = Err(StrongFailure::unapplied(StrongError::NotReady));
+                batch.outputs.push(Output::Decided { ticket, result });
+            }
+        }
+    }
+
+    /// Answers a peer. `None` if the answer comes later.
+    pub(crate) fn handle_request(
+        &mut self,
+        from: NodeId,
+        call: u64,
+        id: VnodeId,
+        request: StrongCall,
+        batch: &mut Batch<'_>,
+    ) -> Result<Option<PeerReply>, SourceError> {
+        let Some(mut owner) = self.owner(id, batch) else {
+            return Ok(Some(PeerReply::Strong(StrongReply::Abstained)));
+        };
+        let answer = owner.attach().and_then(|()| match request {
+            StrongCall::Survey(view) => owner.standing(view).map(Some),
+            StrongCall::Vote(vote) => owner.vote(from, call, &vote),
+            StrongCall::Forward { command, left_ms } => {
+                let until = owner.now().after(Duration::from_millis(left_ms.into()));
+                owner.add_job(Origin::Peer(from, call), command, until);
+                Ok(None)
+            }
+        });
+        match answer {
+            Ok(reply) => Ok(reply.map(PeerReply::Strong)),
+            Err(Halt::Refused(refusal)) => Ok(Some(PeerReply::Refused(refusal))),
+            Err(Halt::Failed(error)) => Err(error),
+        }
+    }
+
+    /// Handles the end of a call, which is given as its peer and its tag.
+    pub(crate) fn handle_reply(
+        &mut self,
+        id: VnodeId,
+        errand: Errand,
+        call: (NodeId, u64),
+        reply: Option<PeerReply>,
+        batch: &mut Batch<'_>,
+    ) -> Result<(), SourceError> {
+        let Some(mut owner) = self.owner(id, batch) else {
+            return Ok(());
+        };
+        match errand {
+            Errand::Job(number) => owner.handle_reply_of_job(number, call, reply),
+            Errand::Takeover => owner.handle_reply_of_takeover(call, reply),
+            Errand::Chore => owner.handle_reply_of_chore(call, reply),
+            Errand::Pull => owner.handle_pulled(call.0, reply)?,
+        }
+        Ok(())
+    }
+
+    /// Lets the partitions continue to which something has happened, or whose time has come.
+    pub(crate) fn drive(&mut self, batch: &mut Batch<'_>) -> Result<(), SourceError> {
+        let keys = &mut *self.keys;
+        keys.due.extend(self.vnodes.started.drain(..));
+        while let Some(&(at, id)) = keys.timers.first()
+            && at <= batch.now.time
+        {
+            keys.timers.pop_first();
+            keys.due.insert(id);
+        }
+        for id in std::mem::take(&mut keys.due) {
+            let Some(mut owner) = self.owner(id, batch) else {
+                continue;
+            };
+            let (next, awaits_sync) = owner.drive()?;
+            let before = std::mem::replace(&mut owner.state.timer, next);
+            self.keys.timers.remove(&(before, id));
+            self.keys.timers.insert((next, id));
+            self.keys.unsynced.extend(awaits_sync.then_some(id));
+        }
+        self.keys.due.clear();
+        Ok(())
+    }
+
+    /// Returns this node as the owner of a partition, which is driven at the end of the batch.
+    fn owner<'a, 'b>(&'a mut self, id: VnodeId, batch: &'a mut Batch<'b>) -> Option<Owner<'a, 'b>> {
+        let state = self.keys.partitions.get_mut(&id)?;
+        self.keys.due.insert(id);
+        Some(Owner {
+            id,
+            state,
+            takeovers: &mut self.keys.takeovers,
+            pending: self.pending,
+            config: self.config,
+            hlc: self.hlc,
+            vnodes: self.vnodes,
+            peers: self.peers,
+            batch,
+        })
+    }
+}
+
+/// Refuses a request that has waited. If the batch fails, it is refused with the others.
+fn refuse(waiting: Pending, refusal: Refusal, pending: &mut Vec<Pending>, batch: &mut Batch<'_>) {
+    pending.push(waiting);
+    batch.outputs.push(waiting.refused(refusal));
+}
+
+/// The pause before an owner is asked again that has not helped.
+const ASK_AGAIN: Duration = Duration::from_millis(25);
+/// How long a proposer counts as active after it was heard, and how long it may take to answer.
+const PATIENCE: Duration = Duration::from_millis(200);
+/// The same with several regions, where a forwarded command takes two round trips between them.
+const PATIENCE_ACROSS_REGIONS: Duration = Duration::from_secs(1);

@@ -1,0 +1,305 @@
+//! What an owner remembers about the strong keys of one partition, and what all its work needs.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::chores::Chores;
+use super::jobs::Job;
+use super::leases::Leases;
+use super::poll::{Poll, View};
+use super::takeover::Role;
+use super::votes::HeldVote;
+use super::{ASK_AGAIN, refuse};
+use crate::base::messages::{PeerReply, PeerRequest, Pull, Refusal, StrongCall};
+use crate::base::storage::{SourceError, Stage};
+use crate::base::time::Time;
+use crate::node::batch::{Batch, Pending};
+use crate::node::lifecycle::Vnodes;
+use crate::node::replication::{Errand, Peers, Purpose, ReplicaConfig, Replication, Stamps};
+use crate::partition::vnode::Vnode;
+use crdt::{Clock, Hlc};
+use ring::{NodeId, VnodeId};
+use wire::Durability;
+
+/// The state of one partition. None of it is stored: a vnode that restarts begins as a follower.
+#[derive(Debug)]
+pub(super) struct Partition {
+    pub(super) view: Arc<View>,
+    /// The nonce of the actor of the vnode that this state belongs to.
+    incarnation: Option<u64>,
+    pub(super) role: Role,
+    /// The proposer that was heard last, and when. The greatest claim is no guide to it: that may
+    /// be a loser's. The time is zero for one that another owner has named, and for a relay.
+    pub(super) heard: Option<(NodeId, Time)>,
+    /// A proposer that has not carried out a forwarded command, and was not heard since.
+    pub(super) suspect: Option<NodeId>,
+    /// Until then this node, which has taken over before, tries a relay before it does so again.
+    pub(super) relays_until: Time,
+    /// When a round of this node has last reached a quorum.
+    pub(super) decided_at: Time,
+    /// From when on the first owner takes the term back from another proposer.
+    pub(super) returns_at: Time,
+    /// The commands in progress, in the order of their arrival.
+    pub(super) jobs: BTreeMap<u64, Job>,
+    pub(super) last_job: u64,
+    pub(super) votes: Vec<HeldVote>,
+    pub(super) chores: Chores,
+    pub(super) leases: Leases,
+    /// When the next pull may begin; never while one is under way.
+    next_pull: Time,
+    pub(super) timer: Time,
+}
+
+/// This node as the owner of one partition, during one batch.
+pub(super) struct Owner<'a, 'b> {
+    pub(super) id: VnodeId,
+    pub(super) state: &'a mut Partition,
+    pub(super) takeovers: &'a mut u64,
+    pub(super) pending: &'a mut Vec<Pending>,
+    pub(super) config: &'a ReplicaConfig,
+    pub(super) hlc: &'a mut Stamps,
+    pub(super) vnodes: &'a mut Vnodes,
+    pub(super) peers: &'a mut Peers,
+    pub(super) batch: &'a mut Batch<'b>,
+}
+
+/// Why an owner cannot continue.
+#[derive(Debug)]
+pub(super) enum Halt {
+    /// Its vnode is out of use, or refuses.
+    Refused(Refusal),
+    /// The batch fails.
+    Failed(SourceError),
+}
+
+/// When an owner has something to do next, and whether it waits for the disk.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Next {
+    at: Time,
+    pub(super) awaits_sync: bool,
+}
+
+impl Next {
+    pub(super) fn wake(&mut self, at: Time) {
+        self.at = self.at.min(at);
+    }
+}
+
+impl Partition {
+    pub(super) fn new(view: View, now: Time) -> Self {
+        Self {
+            view: Arc::new(view),
+            incarnation: None,
+            role: Role::Follower,
+            heard: None,
+            suspect: None,
+            decided_at: Time::default(),
+            relays_until: Time::default(),
+            returns_at: now.after(RETURN_AFTER),
+            jobs: BTreeMap::new(),
+            last_job: 0,
+            votes: Vec::new(),
+            chores: Chores::default(),
+            leases: Leases::default(),
+            next_pull: now,
+            timer: Time::NEVER,
+        }
+    }
+
+    pub(super) fn with_view(mut self, view: View) -> Self {
+        if view.digest != self.view.digest {
+            self.chores = Chores::default();
+            self.leases.rescan();
+        }
+        self.chores.hurry();
+        self.view = Arc::new(view);
+        self
+    }
+
+    /// Forgets all that depends on the vnode. Returns the requests that have waited.
+    pub(super) fn take_waiting(&mut self) -> Vec<Pending> {
+        (self.incarnation, self.role) = (None, Role::Follower);
+        (self.chores, self.next_pull) = (Chores::default(), Time::default());
+        self.leases.rescan();
+        let jobs = std::mem::take(&mut self.jobs).into_values();
+        let votes = self.votes.drain(..).map(|vote| vote.waiting());
+        jobs.filter_map(|job| job.origin.waiting())
+            .chain(votes)
+            .collect()
+    }
+}
+
+impl Owner<'_, '_> {
+    /// Does all that can be done now. Returns when to continue, and whether a sync is needed.
+    pub(super) fn drive(&mut self) -> Result<(Time, bool), SourceError> {
+        let mut next = Next {
+            at: Time::NEVER,
+            awaits_sync: false,
+        };
+        let driven = self.attach().and_then(|()| {
+            self.release_votes(&mut next)?;
+            self.do_chores(&mut next)?;
+            self.expire_leases(&mut next)?;
+            self.advance_jobs(&mut next)
+        });
+        match driven {
+            Ok(()) => Ok((next.at, next.awaits_sync)),
+            Err(Halt::Refused(refusal)) => {
+                self.refuse_all(refusal);
+                Ok((self.now().after(Duration::from_secs(1)), false))
+            }
+            Err(Halt::Failed(error)) => Err(error),
+        }
+    }
+
+    /// Starts afresh if the vnode has restarted: it may have forgotten what was not on the disk.
+    pub(super) fn attach(&mut self) -> Result<(), Halt> {
+        let incarnation = self.vnode()?.actor().nonce;
+        if self.state.incarnation == Some(incarnation) {
+            return Ok(());
+        }
+        if self.state.incarnation.is_some() {
+            self.refuse_all(Refusal::Storage);
+        }
+        let (id, stage) = (self.id, &self.batch.stage);
+        let loaded = self
+            .vnodes
+            .get_mut(&id)
+            .map_or(Ok(()), |vnode| vnode.load_voting(stage));
+        flatten(self.vnodes.checked(id, loaded))?;
+        self.state.incarnation = Some(incarnation);
+        Ok(())
+    }
+
+    fn refuse_all(&mut self, refusal: Refusal) {
+        for waiting in self.state.take_waiting() {
+            refuse(waiting, refusal, self.pending, self.batch);
+        }
+    }
+
+    pub(super) fn now(&self) -> Time {
+        self.batch.now.time
+    }
+
+    pub(super) fn vnode(&self) -> Result<&Vnode, Halt> {
+        self.vnodes
+            .get(&self.id)
+            .ok_or_else(|| Halt::Refused(self.vnodes.refusal(self.id)))
+    }
+
+    /// May it vote and propose? Not in the middle of a full sync, which brings rows before the
+    /// records that go with them. Nor while it catches up: a machine that was restored from a
+    /// snapshot looks like one that has crashed.
+    pub(super) fn is_ready(&self) -> bool {
+        let is_ready = |vnode: &Vnode| vnode.is_voter() && vnode.may_be_compared();
+        self.config.limits.room.takes_writes() && self.vnode().is_ok_and(is_ready)
+    }
+
+    pub(super) fn read<T>(
+        &mut self,
+        read: impl FnOnce(&Vnode, &Stage<'_>) -> Result<T, SourceError>,
+    ) -> Result<T, Halt> {
+        let result = read(self.vnode()?, &self.batch.stage);
+        flatten(self.vnodes.checked(self.id, result))
+    }
+
+    pub(super) fn change<T>(
+        &mut self,
+        change: impl FnOnce(&mut Vnode, Hlc, &mut Stage<'_>) -> Result<T, SourceError>,
+    ) -> Result<T, Halt> {
+        let hlc = self.hlc.stamp(self.batch.now.wall_ms);
+        self.batch.touched.push(self.id);
+        let change = |vnode: &mut Vnode, _: &_, stage: &mut Stage<'_>| change(vnode, hlc, stage);
+        flatten(
+            self.vnodes
+                .change(self.id, &self.config.limits, self.batch, change),
+        )
+    }
+
+    pub(super) fn replicate<T>(
+        &mut self,
+        work: impl FnOnce(&mut Replication<'_>, &mut Batch<'_>) -> T,
+    ) -> T {
+        let mut replication = Replication {
+            config: self.config,
+            hlc: self.hlc,
+            vnodes: self.vnodes,
+            peers: self.peers,
+        };
+        work(&mut replication, self.batch)
+    }
+
+    /// Calls a peer. Returns the tag of the call.
+    pub(super) fn call(&mut self, peer: NodeId, errand: Errand, call: StrongCall) -> u64 {
+        let request = PeerRequest::Strong(self.id, Box::new(call));
+        self.peers
+            .call(peer, Purpose::Strong(self.id, errand), request, self.batch)
+    }
+
+    /// Returns whether the vnode has seen all that those had who answered. If not, it pulls:
+    /// anti-entropy would too, but only after its next comparison.
+    pub(super) fn covers<T>(
+        &mut self,
+        poll: &Poll<T>,
+        clock_of: fn(&T) -> &Clock,
+        next: &mut Next,
+    ) -> Result<bool, Halt> {
+        let vnode = self.vnode()?;
+        let mut clocks = poll
+            .answers()
+            .map(|(peer, answer)| (peer, clock_of(answer)));
+        let Some((peer, clock)) = clocks.find(|(_, clock)| !vnode.clock().covers(clock)) else {
+            return Ok(true);
+        };
+        if self.state.next_pull <= self.now() {
+            let pull = PeerRequest::Pull(Pull {
+                vnode: self.id,
+                incarnation: vnode.actor().nonce,
+                want: clock.missing_from(vnode.clock()),
+                have: vnode.clock().clone(),
+            });
+            self.peers.call(
+                peer,
+                Purpose::Strong(self.id, Errand::Pull),
+                pull,
+                self.batch,
+            );
+            self.state.next_pull = Time::NEVER;
+        }
+        next.wake(self.state.next_pull);
+        Ok(false)
+    }
+
+    pub(super) fn handle_pulled(
+        &mut self,
+        from: NodeId,
+        reply: Option<PeerReply>,
+    ) -> Result<(), SourceError> {
+        let seen = |owner: &Self| owner.vnode().map_or(0, |vnode| vnode.clock().dots().len());
+        let (id, before) = (self.id, seen(self));
+        if let Some(PeerReply::Pulled(pulled)) = reply {
+            // A vnode that refuses has restarted, which the next step notices.
+            let absorbed = self.replicate(|it, batch| {
+                it.absorb_pulled(from, id, &pulled, Durability::Memory, batch)
+            });
+            absorbed?.unwrap_or_default();
+        }
+        // What a peer has trimmed comes by a full sync, which anti-entropy begins.
+        let pause = if seen(self) > before {
+            Duration::ZERO
+        } else {
+            4 * ASK_AGAIN
+        };
+        self.state.next_pull = self.now().after(pause);
+        Ok(())
+    }
+}
+
+fn flatten<T>(result: Result<Result<T, Refusal>, SourceError>) -> Result<T, Halt> {
+    result.map_err(Halt::Failed)?.map_err(Halt::Refused)
+}
+
+/// How long the first owner leaves the term to another proposer. While it has the term, no request
+/// needs to be forwarded.
+pub(super) const RETURN_AFTER: Duration = Duration::from_secs(30);

@@ -1,0 +1,180 @@
+//! Who owns a partition, and one question to all of them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{PATIENCE, PATIENCE_ACROSS_REGIONS};
+use crate::base::messages::Standing;
+use crate::base::quorum::{LiveOwners, Quorum};
+use crate::base::time::Time;
+use crate::mutants::mutant;
+use ring::{NodeId, Ring, VnodeId};
+
+/// The owners of a partition, as one of them sees them.
+#[derive(Debug)]
+pub(super) struct View {
+    pub(super) here: NodeId,
+    owners: LiveOwners,
+    /// A hash of the live lists, and of the removed nodes in them. Only owners with the same one
+    /// answer each other: a node that has missed a change would count a quorum that is none.
+    pub(super) digest: u64,
+    /// The other owners that are not removed.
+    pub(super) others: Vec<NodeId>,
+    /// The owners in the oldest live layout.
+    pub(super) oldest: Vec<NodeId>,
+    /// How long a proposer may be silent before another owner takes over.
+    pub(super) patience: Duration,
+}
+
+/// A question to the other owners, and their answers.
+#[derive(Debug)]
+pub(super) struct Poll<T> {
+    pub(super) view: Arc<View>,
+    peers: Vec<(NodeId, Asked<T>)>,
+}
+
+/// A survey.
+pub(super) type Standings = Poll<Box<Standing>>;
+
+#[derive(Debug)]
+enum Asked<T> {
+    /// It is to be asked at this time.
+    Due(Time),
+    /// The call with this tag is under way.
+    Waiting(u64),
+    Answered(T),
+}
+
+impl View {
+    pub(super) fn of(ring: &Ring, id: VnodeId, here: NodeId) -> Option<Self> {
+        let owners = LiveOwners::of(ring, id)?;
+        let lists: Vec<_> = ring.live_owners(id.n, id.partition).collect();
+        let sets = lists.iter().map(|(_, list)| list.iter().collect());
+        let mut bytes = Vec::new();
+        for set in sets.collect::<BTreeSet<BTreeSet<NodeId>>>() {
+            bytes.extend((set.len() as u64).to_be_bytes());
+            for node in set {
+                bytes.extend(node.0.to_be_bytes());
+                bytes.push(ring.is_removed(node).into());
+            }
+        }
+        let mut others = owners.all();
+        others.retain(|&node| node != here && !ring.is_removed(node));
+        Some(Self {
+            here,
+            digest: xxh3_64(&bytes),
+            others,
+            patience: if ring.has_regions() {
+                PATIENCE_ACROSS_REGIONS
+            } else {
+                PATIENCE
+            },
+            oldest: lists
+                .iter()
+                .min_by_key(|(layout, _)| *layout)?
+                .1
+                .iter()
+                .collect(),
+            owners,
+        })
+    }
+
+    /// Does another node have the same view?
+    pub(super) fn is(&self, digest: u64) -> bool {
+        mutant!(ViewsIgnored => return true);
+        self.digest == digest
+    }
+
+    /// Is this node one of the owners that reads ask? Only those may propose.
+    pub(super) fn serves(&self) -> bool {
+        self.owners.read().contains(self.here)
+    }
+
+    /// Returns a part of a duration that is another for each owner.
+    pub(super) fn share_of(&self, whole: Duration) -> Duration {
+        let before = self.others.iter().filter(|&&node| node < self.here).count();
+        let count = |owners: usize| u32::try_from(owners).unwrap_or(u32::MAX);
+        whole / count(self.others.len() + 1) * count(before)
+    }
+
+    /// Is this node the owner that clients ask first?
+    pub(super) fn is_first(&self) -> bool {
+        self.owners.read().first() == self.here
+    }
+
+    /// Has an owner been removed that no layout has replaced yet?
+    pub(super) fn lacks_an_owner(&self) -> bool {
+        self.others.len() + 1 < self.owners.all().len()
+    }
+}
+
+impl<T> Poll<T> {
+    pub(super) fn new(view: &Arc<View>) -> Self {
+        let peers = view.others.iter();
+        Self {
+            view: Arc::clone(view),
+            peers: peers
+                .map(|&peer| (peer, Asked::Due(Time::default())))
+                .collect(),
+        }
+    }
+
+    /// Asks the owners for which it is time. `call` returns the tag of its call.
+    pub(super) fn ask(&mut self, now: Time, mut call: impl FnMut(NodeId) -> u64) {
+        for (peer, asked) in &mut self.peers {
+            if matches!(asked, Asked::Due(at) if *at <= now) {
+                *asked = Asked::Waiting(call(*peer));
+            }
+        }
+    }
+
+    /// Is this call one of the poll's?
+    pub(super) fn awaits(&self, (from, tag): (NodeId, u64)) -> bool {
+        let mut peers = self.peers.iter();
+        peers
+            .any(|(peer, asked)| *peer == from && matches!(asked, Asked::Waiting(it) if *it == tag))
+    }
+
+    /// Notes how a call has ended. An owner without an answer is asked `again`.
+    pub(super) fn handle(&mut self, call: (NodeId, u64), answer: Option<T>, again: Time) {
+        if self.awaits(call)
+            && let Some((_, asked)) = self.peers.iter_mut().find(|(peer, _)| *peer == call.0)
+        {
+            *asked = answer.map_or(Asked::Due(again), Asked::Answered);
+        }
+    }
+
+    pub(super) fn answers(&self) -> impl Iterator<Item = (NodeId, &T)> {
+        self.peers.iter().filter_map(|(peer, asked)| match asked {
+            Asked::Answered(answer) => Some((*peer, answer)),
+            Asked::Due(_) | Asked::Waiting(_) => None,
+        })
+    }
+
+    pub(super) fn has_all(&self) -> bool {
+        self.answers().count() == self.peers.len()
+    }
+
+    /// Are those that have answered, with this node, a majority of every live list?
+    pub(super) fn has_quorum(&self) -> bool {
+        let View { here, owners, .. } = &*self.view;
+        let counts = |node| node == *here || self.answers().any(|(peer, _)| peer == node);
+        let majority = owners.majority();
+        mutant!(VotesOfOneLayout => {
+            return owners.count(Quorum::Read(majority), counts) >= majority;
+        });
+        owners.count(Quorum::Write(majority), counts) >= majority
+    }
+
+    /// Returns when to ask the next owner again.
+    pub(super) fn next_due(&self) -> Time {
+        let times = self.peers.iter().filter_map(|(_, asked)| match asked {
+            Asked::Due(at) => Some(*at),
+            Asked::Waiting(_) | Asked::Answered(_) => None,
+        });
+        times.min().unwrap_or(Time::NEVER)
+    }
+}

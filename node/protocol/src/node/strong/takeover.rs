@@ -1,0 +1,323 @@
+//! How an owner becomes the proposer of a partition.
+//!
+//! It surveys the others first, and claims a term only if a quorum is not busy with another
+//! proposer. An owner that cannot reach the proposer sends its commands through one that can, the
+//! **relay**. So two owners that cannot talk to each other do not depose each other in turn. That
+//! is only for progress: safety rests on the votes for the claim.
+
+use std::time::Duration;
+
+use super::ASK_AGAIN;
+use super::partition::{Halt, Next, Owner, RETURN_AFTER};
+use super::poll::{Poll, Standings};
+use super::votes::Round;
+use crate::base::messages::{PeerReply, Standing, StrongCall, StrongReply};
+use crate::base::proposals::{Ballot, Claim};
+use crate::base::time::Time;
+use crate::mutants::mutant;
+use crate::node::replication::Errand;
+use crdt::Clock;
+use ring::NodeId;
+
+/// What an owner does in its partition beside voting.
+#[derive(Debug, Default)]
+pub(super) enum Role {
+    #[default]
+    Follower,
+    Surveying(Survey),
+    Claiming(Box<Candidacy>),
+    Proposer(Term),
+}
+
+/// The question whether the other owners would vote for a claim.
+#[derive(Debug)]
+pub(super) struct Survey {
+    poll: Standings,
+    reason: Reason,
+    until: Time,
+}
+
+/// Why an owner wants the term.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Reason {
+    /// It has commands, and no proposer carries them out. Only this reason yields to a busy one.
+    Commands,
+    /// It is the first owner, and takes the term back.
+    Return,
+    /// No proposer has ended a lease that has expired.
+    Lease,
+}
+
+/// A claim that waits for its votes.
+#[derive(Debug)]
+pub(super) struct Candidacy {
+    claim: Claim,
+    round: Round,
+    until: Time,
+}
+
+/// The term of this node.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Term {
+    pub(super) claim: Claim,
+    /// The number of its proposals so far.
+    sequence: u32,
+}
+
+impl Owner<'_, '_> {
+    /// Returns the term of this node, if it has one that is not outdated.
+    pub(super) fn term(&mut self) -> Result<Option<Term>, Halt> {
+        let Role::Proposer(term) = self.state.role else {
+            return Ok(None);
+        };
+        let is_current = self.state.view.serves()
+            && term.sequence < u32::MAX
+            && term.claim.term >= self.vnodes.topology.strong.least_term()
+            && self
+                .read(|vnode, stage| vnode.promised(|_| true, stage))?
+                .term
+                <= term.claim.term;
+        if !is_current {
+            self.state.role = Role::Follower;
+        }
+        Ok(is_current.then_some(term))
+    }
+
+    /// Returns the ballot of the next proposal; `None` if the term has ended.
+    pub(super) fn next_ballot(&mut self) -> Option<Ballot> {
+        let Role::Proposer(term) = &mut self.state.role else {
+            return None;
+        };
+        term.sequence = term.sequence.checked_add(1)?;
+        Some(Ballot::new(term.claim.term, term.sequence))
+    }
+
+    /// Gives up the term or the claim, because there is a greater one.
+    pub(super) fn step_down(&mut self, proposer: Option<NodeId>) {
+        self.state.role = Role::Follower;
+        if let Some(proposer) = proposer.filter(|&node| node != self.state.view.here) {
+            self.state.heard = Some((proposer, Time::default()));
+        }
+    }
+
+    /// Notes that another owner proposes or claims in a term that this one knows nothing against.
+    pub(super) fn hear(&mut self, proposer: NodeId, term: u32) {
+        self.state.heard = Some((proposer, self.now()));
+        self.state.suspect.take_if(|suspect| *suspect == proposer);
+        if matches!(self.state.role, Role::Proposer(own) if own.claim.term < term) {
+            self.state.role = Role::Follower;
+        }
+    }
+
+    /// Returns the node to forward commands to.
+    pub(super) fn other_proposer(&self) -> Option<NodeId> {
+        let (node, _) = self.state.heard?;
+        let is_follower = matches!(self.state.role, Role::Follower | Role::Surveying(_));
+        let is_trusted = self.state.suspect != Some(node) && self.state.view.others.contains(&node);
+        (is_follower && is_trusted).then_some(node)
+    }
+
+    /// Returns the node to forward a peer's command to. It has to be one that this node has heard
+    /// itself: then terms grow along the way, which cannot be a circle.
+    pub(super) fn proposer_for(&self, peer: NodeId) -> Option<NodeId> {
+        let is_heard = self.state.heard.is_some_and(|(_, at)| at > Time::default());
+        self.other_proposer()
+            .filter(|&node| is_heard && node != peer)
+    }
+
+    /// Continues a takeover, or begins one if commands wait for it. Returns whether this node has
+    /// just become the proposer.
+    pub(super) fn take_over(&mut self, has_commands: bool, next: &mut Next) -> Result<bool, Halt> {
+        let (now, view) = (self.now(), self.state.view.digest);
+        let may_propose = self.is_ready() && self.state.view.serves();
+        let is_needed = has_commands && self.other_proposer().is_none();
+        let returns = has_commands && self.state.view.is_first() && self.state.returns_at <= now;
+        let reason = if self.state.leases.are_overdue() {
+            Some(Reason::Lease)
+        } else if is_needed {
+            Some(Reason::Commands)
+        } else {
+            returns.then_some(Reason::Return)
+        };
+        self.state.role = match std::mem::take(&mut self.state.role) {
+            role @ Role::Proposer(_) => {
+                self.state.role = role;
+                return Ok(false);
+            }
+            _ if !may_propose => Role::Follower,
+            Role::Claiming(it) if it.round.vote.view == view && now < it.until => {
+                self.claim(it, next)?
+            }
+            Role::Surveying(it)
+                if it.poll.view.digest == view
+                    && now < it.until
+                    && (reason == Some(it.reason) || it.reason == Reason::Return) =>
+            {
+                self.survey(it, next)?
+            }
+            Role::Follower | Role::Surveying(_) | Role::Claiming(_) => match reason {
+                Some(reason) => self.begin_survey_for(reason, next)?,
+                None => Role::Follower,
+            },
+        };
+        Ok(matches!(self.state.role, Role::Proposer(_)))
+    }
+
+    fn begin_survey_for(&mut self, reason: Reason, next: &mut Next) -> Result<Role, Halt> {
+        if reason == Reason::Return {
+            self.state.returns_at = self.now().after(RETURN_AFTER);
+        }
+        let survey = Survey {
+            poll: Poll::new(&self.state.view),
+            reason,
+            until: self.now().after(ATTEMPT),
+        };
+        self.survey(survey, next)
+    }
+
+    fn survey(&mut self, mut survey: Survey, next: &mut Next) -> Result<Role, Halt> {
+        let (poll, view) = (&mut survey.poll, self.state.view.digest);
+        next.wake(survey.until);
+        if !poll.has_quorum() {
+            poll.ask(self.now(), |peer| {
+                self.call(peer, Errand::Takeover, StrongCall::Survey(view))
+            });
+            next.wake(poll.next_due());
+            return Ok(Role::Surveying(survey));
+        }
+        // A proposer that is idle just now would take the term back with its next command.
+        if survey.reason == Reason::Commands
+            && self.now() < std::mem::take(&mut self.state.relays_until)
+            && let Some((relay, _)) = poll.answers().next()
+        {
+            self.state.heard = Some((relay, Time::default()));
+            next.wake(self.now());
+            return Ok(Role::Follower);
+        }
+        // An owner that is far behind would stop the partition for as long as it pulls.
+        if !self.has_fetched(poll, |it| &it.clock, next)? {
+            return Ok(Role::Surveying(survey));
+        }
+        if survey.reason == Reason::Lease {
+            self.observe_overdue_leases()?;
+            if !self.state.leases.are_overdue() {
+                next.wake(self.now());
+                return Ok(Role::Follower);
+            }
+        }
+        let own = self.read(|vnode, stage| vnode.promised(|_| true, stage))?;
+        let promised = poll
+            .answers()
+            .map(|(_, it)| it.promised)
+            .fold(own, Claim::max);
+        let claim = promised.next(self.vnodes.topology.strong.least_term());
+        let row = self.vnode()?.term_row();
+        let change = self.change(|vnode, hlc, stage| {
+            vnode.overwrite(hlc, &row, Some(claim.encode()), None, stage)
+        })?;
+        (self.state.heard, self.state.suspect) = (None, None);
+        // If the claim loses, the winner gets time to end the leases.
+        self.state.leases.forget_overdue();
+        let round = self.new_round(claim.term, row, None, Some(change));
+        let until = self.now().after(ATTEMPT);
+        self.claim(
+            Box::new(Candidacy {
+                claim,
+                round,
+                until,
+            }),
+            next,
+        )
+    }
+
+    fn claim(&mut self, mut candidacy: Box<Candidacy>, next: &mut Next) -> Result<Role, Halt> {
+        let Candidacy {
+            claim,
+            round,
+            until,
+        } = &mut *candidacy;
+        next.wake(*until);
+        // Every chosen proposal is at one of the voters.
+        if !self.collect(round, Errand::Takeover, next)
+            || !self.has_fetched(&round.poll, |clock| clock, next)?
+        {
+            return Ok(Role::Claiming(candidacy));
+        }
+        *self.takeovers += 1;
+        self.hurry_leases();
+        self.state.returns_at = self.now().after(RETURN_AFTER);
+        self.state.relays_until = self.state.returns_at;
+        Ok(Role::Proposer(Term {
+            claim: *claim,
+            sequence: 0,
+        }))
+    }
+
+    fn has_fetched<T>(
+        &mut self,
+        poll: &Poll<T>,
+        clock_of: fn(&T) -> &Clock,
+        next: &mut Next,
+    ) -> Result<bool, Halt> {
+        mutant!(TakeoverUncovered => return Ok(true));
+        self.covers(poll, clock_of, next)
+    }
+
+    pub(super) fn handle_reply_of_takeover(
+        &mut self,
+        call: (NodeId, u64),
+        reply: Option<PeerReply>,
+    ) {
+        match std::mem::take(&mut self.state.role) {
+            Role::Surveying(mut survey) if survey.poll.awaits(call) => {
+                let willing = self.willing(call.0, reply, survey.reason != Reason::Commands);
+                survey
+                    .poll
+                    .handle(call, willing, self.now().after(ASK_AGAIN));
+                self.state.role = Role::Surveying(survey);
+            }
+            Role::Claiming(mut candidacy) if candidacy.round.poll.awaits(call) => {
+                let is_outvoted =
+                    matches!(reply, Some(PeerReply::Strong(StrongReply::Outvoted(_))));
+                self.count(&mut candidacy.round, call, reply);
+                if !is_outvoted {
+                    self.state.role = Role::Claiming(candidacy);
+                }
+            }
+            role
+            @ (Role::Follower | Role::Surveying(_) | Role::Claiming(_) | Role::Proposer(_)) => {
+                self.state.role = role;
+            }
+        }
+    }
+
+    /// Returns the answer to a survey, if that owner would vote for a claim of this one.
+    fn willing(
+        &mut self,
+        from: NodeId,
+        reply: Option<PeerReply>,
+        insists: bool,
+    ) -> Option<Box<Standing>> {
+        let Some(PeerReply::Strong(StrongReply::Standing(standing))) = reply else {
+            return None;
+        };
+        let Some(proposer) = standing
+            .busy_with
+            .filter(|&node| node != self.state.view.here && !insists)
+        else {
+            return standing.is_ready.then_some(standing);
+        };
+        if proposer == from {
+            self.state.suspect.take_if(|suspect| *suspect == from);
+        }
+        if self.other_proposer().is_none() {
+            let is_suspected = self.state.suspect == Some(proposer);
+            let next = if is_suspected { from } else { proposer };
+            self.state.heard = Some((next, Time::default()));
+        }
+        None
+    }
+}
+
+/// How long a survey or a claim may take before the takeover begins again.
+pub(super) const ATTEMPT: Duration = Duration::from_secs(2);

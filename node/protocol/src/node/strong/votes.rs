@@ -1,0 +1,243 @@
+//! Giving votes, and collecting them.
+
+use super::ASK_AGAIN;
+use super::partition::{Halt, Next, Owner};
+use super::poll::Poll;
+use super::takeover::Role;
+use crate::base::keys::{RowKey, StrongRow};
+use crate::base::messages::{
+    Change, PeerReply, Refusal, Replicate, Standing, StrongCall, StrongReply, Vote,
+};
+use crate::mutants::mutant;
+use crate::node::batch::{Output, Pending};
+use crate::node::replication::Errand;
+use crdt::dots::DotSet;
+use crdt::{Clock, Dot};
+use ring::NodeId;
+use wire::Durability;
+
+/// A vote that is sent when its dot is on the disk.
+#[derive(Debug)]
+pub(super) struct HeldVote {
+    to: NodeId,
+    call: u64,
+    dots: DotSet,
+    clock: Clock,
+}
+
+/// The votes that this node collects for one claim, proposal or read.
+#[derive(Debug)]
+pub(super) struct Round {
+    pub(super) vote: Vote,
+    pub(super) poll: Poll<Clock>,
+}
+
+impl HeldVote {
+    pub(super) fn waiting(&self) -> Pending {
+        Pending::Request(self.to, self.call)
+    }
+}
+
+impl Owner<'_, '_> {
+    /// Answers a survey.
+    pub(super) fn standing(&mut self, view: u64) -> Result<StrongReply, Halt> {
+        if !self.state.view.is(view) {
+            return Ok(StrongReply::Abstained);
+        }
+        let (is_ready, now) = (self.is_ready(), self.now());
+        let busy_with = if is_ready && matches!(self.state.role, Role::Proposer(_)) {
+            Some(self.state.view.here)
+        } else {
+            let recent = self
+                .state
+                .heard
+                .filter(|&(_, at)| now.since(at) < self.state.view.patience);
+            let proposer = recent.map(|(proposer, _)| proposer);
+            proposer.filter(|&node| self.state.suspect != Some(node))
+        };
+        let standing = self.read(|vnode, stage| {
+            let durable = vnode.owners().durable();
+            Ok(Standing {
+                clock: vnode.clock().clone(),
+                durable: durable.clone(),
+                promised: vnode.promised(|_| true, stage)?,
+                durable_term: vnode.promised(|dot| durable.contains(dot), stage)?.term,
+                voting: vnode.voting(),
+                is_ready,
+                busy_with,
+            })
+        })?;
+        Ok(StrongReply::Standing(Box::new(standing)))
+    }
+
+    /// Stores what a proposer has sent, and votes for it. `None` if the vote waits for the disk.
+    pub(super) fn vote(
+        &mut self,
+        from: NodeId,
+        call: u64,
+        vote: &Vote,
+    ) -> Result<Option<StrongReply>, Halt> {
+        let stored = self.store(from, vote);
+        if let Err(Halt::Failed(error)) = stored {
+            return Err(Halt::Failed(error));
+        }
+        self.attach()?;
+        let is_claim = vote.row.strong() == Some(StrongRow::Term);
+        let rival =
+            self.read(|vnode, stage| vnode.promised(|dot| !vote.dots.contains(dot), stage))?;
+        if is_outvoted(vote.term, rival.term, is_claim) {
+            let proposer = match self.state.role {
+                Role::Proposer(_) => Some(self.state.view.here),
+                Role::Follower | Role::Surveying(_) | Role::Claiming(_) => {
+                    self.state.heard.map(|(node, _)| node)
+                }
+            };
+            return Ok(Some(StrongReply::Outvoted(proposer)));
+        }
+        self.hear(from, vote.term);
+        stored?;
+        self.observe_lease(&vote.row)?;
+        if !self.is_ready() || !self.state.view.is(vote.view) {
+            return Ok(Some(StrongReply::Abstained));
+        }
+        let clock = if is_claim {
+            self.vnode()?.clock().clone()
+        } else {
+            Clock::default()
+        };
+        mutant!(VotedBeforeSync => return Ok(Some(StrongReply::Voted(clock))));
+        let dots = vote.dots.clone();
+        self.state.votes.push(HeldVote {
+            to: from,
+            call,
+            dots,
+            clock,
+        });
+        Ok(None)
+    }
+
+    /// Stores the delta of a vote. What is missing is pulled, and the proposer asks again.
+    fn store(&mut self, from: NodeId, vote: &Vote) -> Result<(), Halt> {
+        if let Some(delta) = &vote.delta {
+            let stored = self.replicate(|it, batch| it.replicate(from, delta, batch));
+            if let PeerReply::Refused(refusal) = stored.map_err(Halt::Failed)? {
+                return Err(Halt::Refused(refusal));
+            }
+        }
+        if self.vnodes.dropped().has_key(vote.row.as_bytes()) {
+            return Err(Halt::Refused(Refusal::Dropped));
+        }
+        if !self.vnode()?.clock().dots().covers(&vote.dots) {
+            let id = self.id;
+            self.replicate(|it, batch| it.repair(from, id, vote.row.prefix(), batch));
+            return Err(Halt::Refused(Refusal::Behind));
+        }
+        Ok(())
+    }
+
+    /// Sends the votes whose dots are on the disk.
+    pub(super) fn release_votes(&mut self, next: &mut Next) -> Result<(), Halt> {
+        let can_sync = self.config.limits.room.takes_writes();
+        let vnode = self
+            .vnodes
+            .get(&self.id)
+            .ok_or(Halt::Refused(Refusal::Storage))?;
+        let is_durable = |vote: &HeldVote| vnode.owners().durable().dots().covers(&vote.dots);
+        for vote in self
+            .state
+            .votes
+            .extract_if(.., |vote| is_durable(vote) || !can_sync)
+        {
+            self.pending.push(vote.waiting());
+            let (to, call) = (vote.to, vote.call);
+            let reply = if is_durable(&vote) {
+                StrongReply::Voted(vote.clock)
+            } else {
+                StrongReply::Abstained
+            };
+            self.batch.outputs.push(Output::Answer {
+                to,
+                call,
+                reply: PeerReply::Strong(reply),
+            });
+        }
+        next.awaits_sync |= !self.state.votes.is_empty();
+        Ok(())
+    }
+
+    /// Begins a round for a new version of a row, or else for the one with this dot, if any.
+    pub(super) fn new_round(
+        &self,
+        term: u32,
+        row: RowKey,
+        dot: Option<Dot>,
+        change: Option<Change>,
+    ) -> Round {
+        let mut dots = DotSet::default();
+        if let Some(dot) = change.as_ref().map(|change| change.event.dot).or(dot) {
+            dots.insert(dot);
+        }
+        let delta = change.map(|change| Replicate {
+            vnode: self.id,
+            durability: Durability::Memory,
+            changes: vec![change],
+            archives: Vec::new(),
+        });
+        let view = &self.state.view;
+        Round {
+            vote: Vote {
+                view: view.digest,
+                term,
+                row,
+                dots,
+                delta,
+            },
+            poll: Poll::new(view),
+        }
+    }
+
+    /// Asks for the votes that are missing. Returns whether the round has a quorum. The others sync
+    /// while this node does: its own vote, which every quorum needs, comes last if need be.
+    pub(super) fn collect(&mut self, round: &mut Round, errand: Errand, next: &mut Next) -> bool {
+        let Round { vote, poll } = round;
+        if !poll.has_quorum() {
+            poll.ask(self.now(), |peer| {
+                self.call(peer, errand, StrongCall::Vote(vote.clone()))
+            });
+            next.wake(poll.next_due());
+        }
+        let is_durable = self
+            .vnode()
+            .is_ok_and(|vnode| vnode.owners().durable().dots().covers(&vote.dots));
+        next.awaits_sync |= !is_durable;
+        if poll.has_quorum() {
+            self.state.decided_at = self.now();
+        }
+        is_durable && poll.has_quorum()
+    }
+
+    /// Counts the answer to a request for a vote.
+    pub(super) fn count(
+        &mut self,
+        round: &mut Round,
+        call: (NodeId, u64),
+        reply: Option<PeerReply>,
+    ) {
+        let clock = match reply {
+            Some(PeerReply::Strong(StrongReply::Voted(clock))) => Some(clock),
+            Some(PeerReply::Strong(StrongReply::Outvoted(proposer))) if round.poll.awaits(call) => {
+                self.step_down(proposer);
+                None
+            }
+            Some(_) | None => None,
+        };
+        round.poll.handle(call, clock, self.now().after(ASK_AGAIN));
+    }
+}
+
+/// Does the greatest other claim forbid a vote in this term?
+fn is_outvoted(term: u32, rival: u32, is_claim: bool) -> bool {
+    mutant!(StoredProposalCounts => return is_claim && rival >= term);
+    mutant!(TermGrantedTwice => return rival > term);
+    rival > term || (is_claim && rival == term)
+}

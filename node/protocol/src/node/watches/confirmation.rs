@@ -1,0 +1,226 @@
+//! Holds a page back until `r` owners have all that it shows. Otherwise the loss of one node could
+//! leave a cursor that no owner can continue.
+//!
+//! The pages of a vnode share their calls: each owner is asked about the whole clock, once at a
+//! time. One that lacks events pulls them before it answers. Only owners in this region count.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::WatchHandler;
+use crate::base::messages::{Again, ChangePage, PeerReply, PeerRequest, Poll, PollAnswer, Refusal};
+use crate::base::time::Time;
+use crate::mutants::mutant;
+use crate::node::batch::Batch;
+use crate::node::replication::{Peers, Purpose};
+use crate::partition::owners::PeerView;
+use crate::partition::vnode::Vnode;
+use crdt::dots::DotSet;
+use ring::{NodeId, VnodeId};
+use wire::Durability;
+
+/// The pages that wait for other owners.
+#[derive(Debug, Default)]
+pub(super) struct Unconfirmed {
+    by_vnode: BTreeMap<VnodeId, Round>,
+    bytes: usize,
+    /// When to look at all of them again, and to ask the owners that have refused.
+    next_look: Option<Time>,
+}
+
+/// The pages of one vnode, and what the other owners have said while there were any.
+#[derive(Debug, Default)]
+struct Round {
+    pages: Vec<Held>,
+    owners: BTreeMap<NodeId, Owner>,
+}
+
+#[derive(Debug)]
+struct Held {
+    ticket: u64,
+    page: Box<ChangePage>,
+    r: u8,
+    until: Time,
+}
+
+#[derive(Debug, Default)]
+struct Owner {
+    holds: DotSet,
+    /// What the call in flight asks about.
+    asked: Option<DotSet>,
+    has_refused: bool,
+}
+
+impl Unconfirmed {
+    /// Returns whether there is memory for another page.
+    pub(super) fn has_room(&self) -> bool {
+        self.bytes < MAX_BYTES
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Time> {
+        self.next_look
+    }
+
+    /// Drops all pages, and returns their tickets.
+    pub(super) fn take_all(&mut self) -> Vec<u64> {
+        self.bytes = 0;
+        let pages = self.by_vnode.values_mut().flat_map(|it| it.pages.drain(..));
+        pages.map(|held| held.ticket).collect()
+    }
+}
+
+impl Round {
+    /// Returns how many owners hold what a page shows, and how many must.
+    fn count(&self, held: &Held, vnode: &Vnode) -> (usize, usize) {
+        mutant!(ShownUnconfirmed => return (1, 1));
+        let shown = &held.page.position.shown;
+        let holders = neighbours(vnode).filter(|(node, view)| {
+            let has_confirmed = |owner: &Owner| owner.holds.covers(shown);
+            view.durable().dots().covers(shown) || self.owners.get(node).is_some_and(has_confirmed)
+        });
+        (
+            1 + holders.count(),
+            usize::from(held.r).min(1 + neighbours(vnode).count()),
+        )
+    }
+
+    fn ask(&mut self, vnode: &Vnode, peers: &mut Peers, batch: &mut Batch<'_>) {
+        let (id, clock) = (vnode.id(), vnode.clock().dots());
+        for (node, view) in neighbours(vnode) {
+            let owner = self.owners.entry(node).or_default();
+            let dots = clock.difference(view.durable().dots());
+            if owner.asked.is_none()
+                && !owner.has_refused
+                && !dots.is_empty()
+                && !owner.holds.covers(clock)
+            {
+                owner.asked = Some(clock.clone());
+                let again = Again {
+                    vnode: id,
+                    durability: Durability::Wal,
+                    dots,
+                };
+                peers.call(node, Purpose::Confirm(id), PeerRequest::Again(again), batch);
+            }
+        }
+    }
+}
+
+impl WatchHandler<'_> {
+    /// Answers a poll with a page as soon as enough owners hold what it shows.
+    pub(super) fn confirm(
+        &mut self,
+        ticket: u64,
+        poll: &Poll,
+        page: Box<ChangePage>,
+        batch: &mut Batch<'_>,
+    ) {
+        if self.replication.config.limits.room.takes_writes() {
+            batch.barrier = batch.barrier.max(Durability::Wal);
+        }
+        let unconfirmed = &mut self.watches.unconfirmed;
+        let (r, until) = (poll.r, batch.now.time.after(poll.patience));
+        unconfirmed.bytes += page.bytes;
+        let round = unconfirmed.by_vnode.entry(poll.vnode).or_default();
+        round.pages.push(Held {
+            ticket,
+            page,
+            r,
+            until,
+        });
+        // Thousands of polls of one key may be woken together.
+        if round.pages.len() == 1 {
+            self.advance(poll.vnode, batch);
+        }
+    }
+
+    /// Handles the end of a call that asked an owner to confirm.
+    pub(crate) fn handle_confirmation(
+        &mut self,
+        (id, from): (VnodeId, NodeId),
+        reply: Option<&PeerReply>,
+        batch: &mut Batch<'_>,
+    ) {
+        let round = self.watches.unconfirmed.by_vnode.get_mut(&id);
+        let Some(owner) = round.and_then(|round| round.owners.get_mut(&from)) else {
+            return;
+        };
+        // An owner says `Dropped` only of events that it holds.
+        let holds = matches!(
+            reply,
+            Some(PeerReply::Acked | PeerReply::Refused(Refusal::Dropped))
+        );
+        match owner.asked.take().filter(|_| holds) {
+            Some(asked) => owner.holds = asked,
+            None => owner.has_refused = true,
+        }
+        self.advance(id, batch);
+    }
+
+    /// Looks at all pages, if it is time for that.
+    pub(super) fn confirm_due(&mut self, batch: &mut Batch<'_>) {
+        let unconfirmed = &mut self.watches.unconfirmed;
+        if unconfirmed
+            .next_look
+            .take_if(|next| *next <= batch.now.time)
+            .is_none()
+        {
+            return;
+        }
+        let owners = unconfirmed
+            .by_vnode
+            .values_mut()
+            .flat_map(|it| it.owners.values_mut());
+        owners.for_each(|owner| owner.has_refused = false);
+        for id in unconfirmed.by_vnode.keys().copied().collect::<Vec<_>>() {
+            self.advance(id, batch);
+        }
+    }
+
+    /// Answers the polls of a vnode that are confirmed or overdue, and asks about the others.
+    fn advance(&mut self, id: VnodeId, batch: &mut Batch<'_>) {
+        let Some(mut round) = self.watches.unconfirmed.by_vnode.remove(&id) else {
+            return;
+        };
+        for held in std::mem::take(&mut round.pages) {
+            let (ticket, bytes) = (held.ticket, held.page.bytes);
+            let vnodes = &self.replication.vnodes;
+            let result = match vnodes.get(&id).map(|vnode| round.count(&held, vnode)) {
+                None => Err(vnodes.refusal(id)),
+                Some((holding, required)) if holding >= required => Ok(PollAnswer::Page(held.page)),
+                Some((holding, required)) if held.until <= batch.now.time => {
+                    Ok(PollAnswer::Unconfirmed { holding, required })
+                }
+                Some(_) => {
+                    round.pages.push(held);
+                    continue;
+                }
+            };
+            self.watches.unconfirmed.bytes -= bytes;
+            self.answer(ticket, result, batch);
+        }
+        let unconfirmed = &mut self.watches.unconfirmed;
+        if let Some(vnode) = self
+            .replication
+            .vnodes
+            .get(&id)
+            .filter(|_| !round.pages.is_empty())
+        {
+            round.ask(vnode, self.replication.peers, batch);
+            unconfirmed
+                .next_look
+                .get_or_insert_with(|| batch.now.time.after(LOOK_EVERY));
+        }
+        if !round.pages.is_empty() || round.owners.values().any(|it| it.asked.is_some()) {
+            unconfirmed.by_vnode.insert(id, round);
+        }
+    }
+}
+
+fn neighbours(vnode: &Vnode) -> impl Iterator<Item = (NodeId, &PeerView)> {
+    vnode.peers().filter(|(_, view)| !view.is_distant)
+}
+
+/// The bytes of all pages that wait. Further polls wait unread.
+const MAX_BYTES: usize = 32 << 20;
+const LOOK_EVERY: Duration = Duration::from_millis(50);

@@ -1,0 +1,67 @@
+//! The polls that wait for a change.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::base::messages::{Poll, PollScope};
+use crate::base::time::Time;
+use ring::VnodeId;
+
+/// The polls that wait for a change. Those with one scope are looked at together, so a write costs
+/// the same however many clients watch one other key.
+#[derive(Debug, Default)]
+pub(super) struct Waiting {
+    polls: BTreeMap<u64, (Time, Box<Poll>)>,
+    by_scope: BTreeMap<VnodeId, BTreeMap<PollScope, BTreeSet<u64>>>,
+    by_time: BTreeSet<(Time, u64)>,
+}
+
+impl Waiting {
+    pub(super) fn len(&self) -> usize {
+        self.polls.len()
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Time> {
+        self.by_time.first().map(|&(until, _)| until)
+    }
+
+    pub(super) fn add(&mut self, ticket: u64, until: Time, poll: Box<Poll>) {
+        let scopes = self.by_scope.entry(poll.vnode).or_default();
+        scopes.entry(poll.scope.clone()).or_default().insert(ticket);
+        self.by_time.insert((until, ticket));
+        self.polls.insert(ticket, (until, poll));
+    }
+
+    /// Takes the polls of a vnode whose scope is concerned.
+    pub(super) fn take_concerned(
+        &mut self,
+        id: VnodeId,
+        is_concerned: impl Fn(&PollScope) -> bool,
+    ) -> Vec<(u64, Box<Poll>)> {
+        let scopes = self.by_scope.get(&id).into_iter().flatten();
+        let concerned = scopes.filter(|(scope, _)| is_concerned(scope));
+        let tickets: Vec<u64> = concerned.flat_map(|(_, it)| it).copied().collect();
+        tickets.into_iter().filter_map(|it| self.take(it)).collect()
+    }
+
+    /// Takes a poll whose wait is over.
+    pub(super) fn take_overdue(&mut self, now: Time) -> Option<(u64, Box<Poll>)> {
+        let &(_, ticket) = self.by_time.first().filter(|(until, _)| *until <= now)?;
+        self.take(ticket)
+    }
+
+    pub(super) fn into_tickets(self) -> Vec<u64> {
+        self.polls.into_keys().collect()
+    }
+
+    fn take(&mut self, ticket: u64) -> Option<(u64, Box<Poll>)> {
+        let (until, poll) = self.polls.remove(&ticket)?;
+        self.by_time.remove(&(until, ticket));
+        let scopes = self.by_scope.get_mut(&poll.vnode)?;
+        let tickets = scopes.get_mut(&poll.scope)?;
+        tickets.remove(&ticket);
+        if tickets.is_empty() {
+            scopes.remove(&poll.scope);
+        }
+        Some((ticket, poll))
+    }
+}

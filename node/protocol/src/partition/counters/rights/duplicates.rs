@@ -1,0 +1,155 @@
+//! Duplicate increments of bounded counters, which the node that made them takes back.
+//!
+//! Some duplicates are lost: only a record still lists them, since every owner that had them has
+//! lost its disk. Nobody would ever take such a duplicate back, and of the others one has to count.
+//! A duplicate is certainly lost when the node that made it has restarted under another actor and
+//! is fully synced: it has heard from every other owner since, none of them had the duplicate, and
+//! none accepts it any more.
+//!
+//! So a backup of a node's disk must be put back before the node runs on another disk, not
+//! afterwards. It may hold an add that all owners believe lost, and of which a retry counts.
+
+use crate::base::event::Application;
+use crate::base::keys::{KeyPrefix, RowKey};
+use crate::base::storage::SourceError;
+use crate::partition::counters::rights::{OwnRights, increments_of};
+use crate::partition::retries::{Increment, Record, RetryWindow, may_cancel};
+use crdt::kinds::bounded::Rights;
+use crdt::{Dot, Hlc, OpId};
+use ring::NodeId;
+
+/// What is to be done about the duplicates of one operation.
+#[derive(Debug, Default)]
+pub(crate) struct DuplicatesLeft {
+    /// Own adds that count, and that were reserved as duplicates of adds that are lost.
+    pub released: Vec<(RowKey, Dot)>,
+    /// The duplicates that this node made.
+    pub own: Vec<OwnDuplicate>,
+    /// Another owner has a duplicate add to take back. It may lose its disk, and must then learn
+    /// from the record that the add is a duplicate.
+    pub others_open: bool,
+}
+
+/// A duplicate increment that this node made.
+#[derive(Debug)]
+pub(crate) struct OwnDuplicate {
+    pub counter: KeyPrefix,
+    /// The duplicate, and the span of its batch.
+    pub application: Application,
+    /// The application that counts.
+    counting: Dot,
+    amount: i64,
+}
+
+impl OwnRights<'_> {
+    /// Returns what is to be done about the duplicates of an operation.
+    pub(crate) fn duplicates(
+        &self,
+        id: OpId,
+        record: &Record,
+        now: Hlc,
+        window: RetryWindow,
+    ) -> DuplicatesLeft {
+        let mut found = DuplicatesLeft::default();
+        let may_have_taken_back = self.may_have_taken_back(id, record, now, window);
+        for increment in increments_of(record) {
+            let mut remaining = self.remaining(record, increment.place);
+            let Some(counting) = remaining.next() else {
+                continue;
+            };
+            found
+                .released
+                .extend(self.released_at_last(increment, counting));
+            let duplicates = remaining.filter(|dot| !record.taken_back.contains(dot));
+            let duplicates: Vec<Dot> = duplicates.collect();
+            if increment.amount > 0 {
+                let owners = self.clocks.owners;
+                let is_peer = |dot: &Dot| owners.peer(NodeId(dot.actor.node)).is_some();
+                found.others_open |= duplicates.iter().any(is_peer);
+            } else if may_have_taken_back {
+                continue;
+            }
+            let own = duplicates.into_iter();
+            let own = own.filter(|dot| dot.actor.node == self.counters.node);
+            found.own.extend(own.map(|dot| OwnDuplicate {
+                counter: increment.row.prefix(),
+                application: application(record, dot),
+                counting,
+                amount: increment.amount,
+            }));
+        }
+        found
+    }
+
+    /// Returns the node's rights after it has taken a duplicate back. `None` while it must not do
+    /// so, or has too few rights left for that.
+    pub(crate) fn without(&self, duplicate: &OwnDuplicate) -> Result<Option<Rights>, SourceError> {
+        let dot = duplicate.application.dot;
+        // A record may arrive before the increments that it lists.
+        let is_here = self.clocks.seen.contains(dot);
+        if !is_here || self.awaited().is_some() || !may_cancel(dot, duplicate.counting, self.clocks)
+        {
+            return Ok(None);
+        }
+        let node = self.counters.node;
+        let ledger = self.ledger(&duplicate.counter)?;
+        let amount = duplicate.amount.unsigned_abs();
+        if duplicate.amount < 0 {
+            return Ok(ledger.add(node, amount).ok());
+        }
+        let row = self.row(&duplicate.counter);
+        let reserved = &self.counters.reserved;
+        let others = reserved.amount(&row, Some(dot), self.clocks.seen);
+        let left = ledger.rights_of(node).saturating_sub(others);
+        let rights = ledger.spend(node, amount).ok();
+        Ok(rights.filter(|_| amount <= left))
+    }
+
+    /// Returns the applications at a place of an operation, without those that are lost.
+    pub(super) fn remaining(&self, record: &Record, place: u64) -> impl Iterator<Item = Dot> {
+        let can_tell = self.has_seen_all();
+        let applications = record.applied.at_offset(place);
+        applications.filter(move |&dot| !(can_tell && self.is_lost(dot)))
+    }
+
+    /// Has no owner this application any more? Only a vnode that has seen all can tell.
+    fn is_lost(&self, dot: Dot) -> bool {
+        if self.clocks.seen.contains(dot) {
+            return false;
+        }
+        if dot.actor.node == self.counters.node {
+            return dot.actor != self.clocks.actor;
+        }
+        let maker = self.clocks.owners.peer(NodeId(dot.actor.node));
+        maker.is_some_and(|peer| peer.is_fully_synced && peer.incarnation != dot.actor.nonce)
+    }
+
+    /// Returns the own add that counts if its entry was trimmed long ago: it was reserved as a
+    /// duplicate, and all others are gone.
+    fn released_at_last(&self, increment: &Increment, counting: Dot) -> Option<(RowKey, Dot)> {
+        let is_own = counting.actor.node == self.counters.node;
+        let is_trimmed = self.clocks.unlogged.contains(counting);
+        (is_own && is_trimmed).then(|| (self.row(&increment.row.prefix()), counting))
+    }
+
+    /// May this node have taken its duplicate spends back before? That is possible if the operation
+    /// had duplicates when the vnode started, and is so old that the other owners may have
+    /// forgotten it: the disk may be an old one. It is better to count a spend twice than to give
+    /// it back twice.
+    fn may_have_taken_back(
+        &self,
+        id: OpId,
+        record: &Record,
+        now: Hlc,
+        window: RetryWindow,
+    ) -> bool {
+        let age_ms = now.milliseconds().saturating_sub(record.hlc.milliseconds());
+        window.has_passed(age_ms) && self.counters.duplicates_at_start.contains(&id)
+    }
+}
+
+fn application(record: &Record, dot: Dot) -> Application {
+    let span = record.applied.span_of(dot);
+    let (first, last) = span.unwrap_or((dot.counter, dot.counter));
+    Application { dot, first, last }
+}

@@ -1,0 +1,92 @@
+//! Grants: a node that has too few rights asks, and another owner grants some by its own row.
+
+use crate::base::command::{Action, Command, FieldEdit};
+use crate::base::keys::KeyPrefix;
+use crate::base::storage::SourceError;
+use crate::partition::counters::rights::OwnRights;
+use crdt::kinds::bounded::Rights;
+use ring::NodeId;
+
+/// What a spend lacks that this node refuses.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Shortage {
+    /// The counter.
+    pub counter: KeyPrefix,
+    /// How many rights this node lacks, at least 1.
+    pub lacking: u64,
+    /// The other owners that have rights, as far as is known here; the one with the most first.
+    pub holders: Vec<Holder>,
+}
+
+/// Another owner, and what is known here of its rights.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Holder {
+    pub node: NodeId,
+    /// Its rights, reserved or not.
+    pub rights: u64,
+    /// What it has granted to this node so far.
+    pub granted: u64,
+}
+
+impl OwnRights<'_> {
+    /// Returns what is lacking in the first counter in which this node cannot spend what a command
+    /// asks for.
+    pub(crate) fn shortage(&self, command: &Command) -> Result<Option<Shortage>, SourceError> {
+        for target in &command.targets {
+            let asked = spent_by(&target.edits);
+            if asked == 0 {
+                continue;
+            }
+            let ledger = self.ledger(&target.prefix)?;
+            let lacking = asked.saturating_sub(self.spendable_of(&ledger, &target.prefix));
+            if lacking == 0 {
+                continue;
+            }
+            let owners = self.clocks.owners.peers();
+            let inheritable = self.inheritable(&ledger, &target.prefix);
+            let inherits = |node| self.counters.heir == Some(node);
+            let inherited = |node| if inherits(node) { inheritable } else { 0 };
+            let holders = owners.map(|(node, _)| Holder {
+                node,
+                rights: ledger.rights_of(node.0).saturating_add(inherited(node)),
+                granted: ledger.granted(node.0, self.counters.node),
+            });
+            let mut holders: Vec<Holder> = holders.filter(|holder| holder.rights > 0).collect();
+            holders.sort_by_key(|holder| std::cmp::Reverse(holder.rights));
+            return Ok(Some(Shortage {
+                counter: target.prefix.clone(),
+                lacking,
+                holders,
+            }));
+        }
+        Ok(None)
+    }
+
+    /// Returns the node's rights after it has granted some to another owner: what that owner lacks,
+    /// or half of what this node may spend if that is more, but never more than this node may
+    /// spend. `None` if it grants nothing, as while the vnode is not fully synced.
+    pub(crate) fn granted(
+        &self,
+        counter: &KeyPrefix,
+        to: NodeId,
+        lacking: u64,
+    ) -> Result<Option<Rights>, SourceError> {
+        if self.clocks.owners.peer(to).is_none() || self.awaited().is_some() {
+            return Ok(None);
+        }
+        let ledger = self.ledger(counter)?;
+        let spendable = self.spendable_of(&ledger, counter);
+        let amount = spendable.min(lacking.max(spendable / 2));
+        let rights = ledger.grant(self.counters.node, to.0, amount).ok();
+        Ok(rights.filter(|_| amount > 0))
+    }
+}
+
+/// Returns how much several changes of one counter spend together.
+fn spent_by(edits: &[FieldEdit]) -> u64 {
+    let amounts = edits.iter().map(|edit| match edit.action {
+        Action::Bounded(amount) => i128::from(amount),
+        Action::Put(_) | Action::Increment(_) | Action::Update(..) | Action::Clear(_) => 0,
+    });
+    u64::try_from(-amounts.sum::<i128>()).unwrap_or(0)
+}

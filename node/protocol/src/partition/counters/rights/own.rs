@@ -1,0 +1,151 @@
+//! What this node may do with its rights in the bounded counters of a vnode, as the store and the
+//! clocks say now. Nothing here changes anything: the vnode writes the rights that are returned
+//! into the node's row.
+
+use crate::base::command::Rejected;
+use crate::base::event::{Effect, Event};
+use crate::base::keys::{KeyPrefix, RowKey};
+use crate::base::storage::{SourceError, Stage, Table, decode_keyed};
+use crate::mutants::mutant;
+use crate::partition::counters::rights::BoundedCounters;
+use crate::partition::owners::Clocks;
+use crate::partition::retries::Records;
+use crdt::dots::DotSet;
+use crdt::kinds::Leaf;
+use crdt::kinds::bounded::{self, Ledger, Rights, RightsError};
+use crdt::kinds::map::Path;
+use ring::NodeId;
+
+/// This node's rights in the bounded counters of a vnode.
+#[derive(Clone, Copy)]
+pub(crate) struct OwnRights<'a> {
+    pub(super) counters: &'a BoundedCounters,
+    pub(super) clocks: Clocks<'a>,
+    pub(super) stage: &'a Stage<'a>,
+}
+
+impl<'a> OwnRights<'a> {
+    pub(crate) fn new(
+        counters: &'a BoundedCounters,
+        clocks: Clocks<'a>,
+        stage: &'a Stage<'a>,
+    ) -> Self {
+        Self {
+            counters,
+            clocks,
+            stage,
+        }
+    }
+
+    /// Returns the key of this node's row of a counter.
+    pub(crate) fn row(&self, counter: &KeyPrefix) -> RowKey {
+        self.counters.own_row(counter)
+    }
+
+    /// Returns the owner for which the vnode waits before it may change a bounded counter; `None`
+    /// if it is fully synced.
+    pub(crate) fn awaited(&self) -> Option<NodeId> {
+        mutant!(SpentBeforeSynced => return None);
+        let owners = self.clocks.owners.peers().map(|(node, _)| node);
+        self.counters.first_clocks.awaited(owners, self.clocks.seen)
+    }
+
+    /// Has the vnode seen everything that it has ever heard of, from every owner?
+    pub(super) fn has_seen_all(&self) -> bool {
+        self.awaited().is_none() && self.clocks.owners.are_covered_by(self.clocks.seen)
+    }
+
+    /// Reads the rights of all nodes.
+    pub(super) fn ledger(&self, counter: &KeyPrefix) -> Result<Ledger, SourceError> {
+        let (from, to) = counter.leaf_range(&Path::root(), Leaf::Rights);
+        let mut rows = Vec::new();
+        for (key, stored) in self.stage.range(Table::Data, &from, &to, usize::MAX)? {
+            let keyed = decode_keyed(&key, &stored)?;
+            let node = bounded::node_of(keyed.key.part());
+            let node = node.map_err(|error| SourceError::corrupt(&key, error))?;
+            rows.push((node, keyed.row));
+        }
+        let ledger = bounded::ledger(rows.iter().map(|(node, row)| (*node, row)));
+        ledger.map_err(|error| SourceError::senseless(&from, error))
+    }
+
+    /// Returns what this node may spend or grant now.
+    pub(crate) fn spendable(&self, counter: &KeyPrefix) -> Result<u64, SourceError> {
+        Ok(self.spendable_of(&self.ledger(counter)?, counter))
+    }
+
+    pub(super) fn spendable_of(&self, ledger: &Ledger, counter: &KeyPrefix) -> u64 {
+        let rights = ledger.rights_of(self.counters.node);
+        mutant!(AddedSpendableAtOnce => return rights);
+        let row = self.row(counter);
+        let reserved = self.counters.reserved.amount(&row, None, self.clocks.seen);
+        rights.saturating_sub(reserved)
+    }
+
+    /// Returns the node's rights after it has added an amount, or with a negative amount spent it.
+    pub(crate) fn changed(
+        &self,
+        counter: &KeyPrefix,
+        amount: i64,
+    ) -> Result<Result<Rights, Rejected>, SourceError> {
+        let ledger = self.ledger(counter)?;
+        let (node, value, magnitude) = (self.counters.node, ledger.value(), amount.unsigned_abs());
+        let changed = if amount >= 0 {
+            if value.saturating_add(i128::from(amount)) > i128::from(i64::MAX) {
+                return Ok(Err(Rejected::CounterOverflow));
+            }
+            ledger.add(node, magnitude)
+        } else {
+            let available = self.spendable_of(&ledger, counter);
+            if magnitude > available {
+                return Ok(Err(Rejected::Insufficient {
+                    asked: magnitude,
+                    available,
+                    value: u64::try_from(value).unwrap_or(u64::MAX),
+                }));
+            }
+            ledger.spend(node, magnitude)
+        };
+        Ok(changed.map_err(|refused| match refused {
+            RightsError::Insufficient { .. } | RightsError::Overflow | RightsError::ToItself => {
+                Rejected::CounterOverflow
+            }
+        }))
+    }
+
+    /// Returns the events by which this node added what is still reserved in a counter, as far as
+    /// the event log has them. Without an entry they are duplicates, which are never released.
+    pub(crate) fn reserved_events(&self, counter: &KeyPrefix) -> DotSet {
+        let mut logged = DotSet::default();
+        let row = self.row(counter);
+        let events = self.counters.reserved.events(&row);
+        events
+            .filter(|&dot| self.clocks.is_logged(dot))
+            .for_each(|dot| logged.insert(dot));
+        logged
+    }
+
+    /// May the event log forget an event that every owner holds durably? An increment of this node
+    /// stays until a duplicate of it would be known here, and it must not be one that has to be
+    /// taken back.
+    pub(crate) fn may_forget(&self, event: &Event, records: &Records) -> Result<bool, SourceError> {
+        let operation = event.operation.filter(|_| self.counters.is_own(event));
+        let Some(operation) = operation else {
+            return Ok(true);
+        };
+        if !matches!(operation.effect, Effect::Increment(_)) {
+            return Ok(true);
+        }
+        let mut peers = self.clocks.owners.peers();
+        if !peers.all(|(_, peer)| peer.is_fully_synced) || !self.has_seen_all() {
+            return Ok(false);
+        }
+        let Some(record) = records.get(operation.id, self.stage)? else {
+            return Ok(true);
+        };
+        let place = event.dot.counter - event.first;
+        Ok(records.duplicates.is_resolved(operation.id)
+            || record.taken_back.contains(&event.dot)
+            || self.remaining(&record, place).next() == Some(event.dot))
+    }
+}

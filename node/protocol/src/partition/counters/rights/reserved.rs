@@ -1,0 +1,82 @@
+//! What this node added to bounded counters and may not spend yet.
+
+use std::collections::BTreeMap;
+
+use crate::base::keys::RowKey;
+use crdt::{Clock, Dot};
+
+/// The reserved adds of this node, by its rows.
+#[derive(Debug, Default)]
+pub(super) struct Reserved(BTreeMap<RowKey, BTreeMap<Dot, u64>>);
+
+impl Reserved {
+    /// Reserves what an event added. A spend adds nothing.
+    pub(super) fn insert(&mut self, row: RowKey, dot: Dot, amount: i64) {
+        if let Ok(amount @ 1..) = u64::try_from(amount) {
+            self.0.entry(row).or_default().insert(dot, amount);
+        }
+    }
+
+    /// Releases what an event added. False if it was not reserved.
+    pub(super) fn remove(&mut self, row: &RowKey, dot: Dot) -> bool {
+        let Some(adds) = self.0.get_mut(row) else {
+            return false;
+        };
+        let was_reserved = adds.remove(&dot).is_some();
+        if adds.is_empty() {
+            self.0.remove(row);
+        }
+        was_reserved
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns how much of a row is reserved, but for one event. An add that the vnode has not seen
+    /// is not in the row either: its record has come before it, or it is lost.
+    pub(super) fn amount(&self, row: &RowKey, except: Option<Dot>, seen: &Clock) -> u64 {
+        let adds = self.0.get(row).into_iter().flatten();
+        let others = adds.filter(|&(&dot, _)| Some(dot) != except && seen.contains(dot));
+        others.fold(0, |sum, (_, &amount)| sum.saturating_add(amount))
+    }
+
+    /// Returns the events of all reserved adds.
+    pub(super) fn all_events(&self) -> impl Iterator<Item = Dot> {
+        self.0.values().flat_map(BTreeMap::keys).copied()
+    }
+
+    /// Returns the events by which this node added what is reserved in a row.
+    pub(super) fn events(&self, row: &RowKey) -> impl Iterator<Item = Dot> {
+        let adds = self.0.get(row).into_iter().flatten();
+        adds.map(|(&dot, _)| dot)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Reserved;
+    use crate::base::keys::KeyPrefix;
+    use crdt::kinds::{Leaf, bounded};
+    use crdt::{Actor, Clock, Dot};
+    use ring::{BucketId, Token};
+
+    #[test]
+    fn an_add_is_reserved_once_it_is_here_and_until_it_is_released() {
+        let counter = KeyPrefix::new(3, Token(7), BucketId(9), b"k", b"");
+        let row = counter.row(Leaf::Rights, &bounded::part(1));
+        let dot = |counter| Dot::new(Actor { node: 1, nonce: 2 }, counter);
+        let mut reserved = Reserved::default();
+        reserved.insert(row.clone(), dot(1), 5);
+        reserved.insert(row.clone(), dot(2), -3);
+        reserved.insert(row.clone(), dot(3), 4);
+        let mut seen = Clock::default();
+        seen.insert(dot(1));
+        assert_eq!(reserved.amount(&row, None, &seen), 5);
+        seen.insert(dot(3));
+        assert_eq!(reserved.amount(&row, None, &seen), 9);
+        assert_eq!(reserved.amount(&row, Some(dot(1)), &seen), 4);
+        assert!(reserved.remove(&row, dot(1)) && !reserved.remove(&row, dot(1)));
+        assert_eq!(reserved.events(&row).collect::<Vec<_>>(), [dot(3)]);
+    }
+}

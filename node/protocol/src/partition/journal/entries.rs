@@ -1,0 +1,280 @@
+//! The journal of one bucket in one vnode: its entries, and which events they stand for.
+//!
+//! ```text
+//!   meta "log"       one for each event: the key of its row
+//!   meta "journal"   u8 format = 1 | varint count | subscriptions | unknown | wanted | segments
+//! ```
+
+use std::collections::BTreeSet;
+
+use super::Subscription;
+use super::retention::Segments;
+use crate::base::keys::{Bounds, RowKey, entry_key, journal_key, last_number, successor};
+use crate::base::messages::{ChangedRow, ChangedRows};
+use crate::base::storage::{SourceError, Stage, Table};
+use crate::mutants::mutant;
+use crdt::codec::{DecodeError, Decoder, Encoder};
+use crdt::dots::DotSet;
+use crdt::{Actor, Clock, Dot};
+use ring::{BucketId, NodeId, VnodeId};
+
+/// The journal of one bucket in one vnode.
+#[derive(Debug)]
+pub(crate) struct Journal {
+    vnode: VnodeId,
+    bucket: BucketId,
+    subscriptions: Vec<Subscription>,
+    /// The events of the clock whose rows it cannot name.
+    unknown: DotSet,
+    /// Those among them that the journal of another owner may know.
+    wanted: DotSet,
+    /// The owners that know no more of these.
+    asked: BTreeSet<NodeId>,
+    segments: Segments,
+}
+
+impl Journal {
+    /// Begins a journal after these events.
+    pub(super) fn new(vnode: VnodeId, bucket: BucketId, before: &DotSet) -> Self {
+        Self {
+            vnode,
+            bucket,
+            subscriptions: Vec::new(),
+            unknown: before.clone(),
+            wanted: before.clone(),
+            asked: BTreeSet::new(),
+            segments: Segments::default(),
+        }
+    }
+
+    pub(crate) fn bucket(&self) -> BucketId {
+        self.bucket
+    }
+
+    /// The events of the clock whose rows it cannot name.
+    pub(crate) fn unknown(&self) -> &DotSet {
+        &self.unknown
+    }
+
+    /// The events that it has yet to ask other owners about.
+    pub(crate) fn wanted(&self) -> &DotSet {
+        &self.wanted
+    }
+
+    /// About how many bytes its entries take.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.segments.bytes()
+    }
+
+    /// Returns whether it is kept for as long as a poll needs.
+    pub(crate) fn serves(&self, needed: Subscription) -> bool {
+        self.subscriptions.iter().any(|it| it.includes(needed))
+    }
+
+    pub(crate) fn has_ended(&self, now_ms: u64) -> bool {
+        self.subscriptions.iter().all(|it| it.has_ended(now_ms))
+    }
+
+    pub(super) fn set_subscriptions(&mut self, all: Vec<Subscription>, stage: &mut Stage<'_>) {
+        self.subscriptions = all;
+        self.store(stage);
+    }
+
+    /// Writes the entry of an event. One that came together with the subscription stays unknown.
+    pub(super) fn append(&mut self, dot: Dot, row: &RowKey, stage: &mut Stage<'_>) {
+        if !self.unknown.contains(dot) {
+            let key = entry_key(self.vnode, self.bucket, dot);
+            self.segments.add(key.len() + row.as_bytes().len());
+            stage.put(Table::Meta, key, row.as_bytes().to_vec());
+        }
+    }
+
+    pub(super) fn add_unknown(&mut self, dots: &DotSet, stage: &mut Stage<'_>) {
+        self.unknown.join(dots);
+        self.wanted.join(dots);
+        self.asked.clear();
+        self.store(stage);
+    }
+
+    /// Returns the rows of the first of these events, `limit` at most. It must know all of them.
+    pub(crate) fn read(
+        &self,
+        events: DotSet,
+        limit: usize,
+        stage: &Stage<'_>,
+    ) -> Result<ChangedRows, SourceError> {
+        let mut entries = Vec::new();
+        for (actor, first, last) in events.ranges() {
+            let (from, to) = self.keys(actor, first, last);
+            for (key, row) in stage.range(Table::Meta, &from, &to, limit - entries.len())? {
+                let row =
+                    RowKey::decode(&row).map_err(|error| SourceError::corrupt(&key, error))?;
+                let dot = Dot::new(actor, last_number(&key));
+                entries.push(ChangedRow { dot, row });
+            }
+        }
+        let events = match entries.last() {
+            Some(last) if entries.len() == limit => events.up_to(Some(last.dot)),
+            Some(_) | None => events,
+        };
+        Ok(ChangedRows { events, entries })
+    }
+
+    /// Returns whether an owner may have entries that are wanted.
+    pub(crate) fn may_copy_from(&self, owner: NodeId) -> bool {
+        !self.wanted.is_empty() && !self.asked.contains(&owner)
+    }
+
+    /// Takes in what an owner knows of the events that were `asked` for.
+    pub(crate) fn handle_copy(
+        &mut self,
+        (owner, asked): (NodeId, &DotSet),
+        copy: &ChangedRows,
+        stage: &mut Stage<'_>,
+    ) {
+        let new = copy.events.intersection(&self.wanted);
+        if new.is_empty() {
+            // More may have become unknown while the answer was on its way.
+            self.asked
+                .extend(asked.covers(&self.wanted).then_some(owner));
+            return;
+        }
+        self.wanted = self.wanted.difference(&new);
+        self.unknown = self.unknown.difference(&new);
+        for entry in copy.entries.iter().filter(|it| new.contains(it.dot)) {
+            self.append(entry.dot, &entry.row, stage);
+        }
+        self.store(stage);
+    }
+
+    /// Stops wanting entries when all of these owners were asked.
+    pub(crate) fn end_copy(
+        &mut self,
+        mut owners: impl Iterator<Item = NodeId>,
+        stage: &mut Stage<'_>,
+    ) {
+        let is_done = owners.all(|owner| self.asked.contains(&owner));
+        mutant!(JournalNotCopied => self.wanted = DotSet::default());
+        if is_done && !self.wanted.is_empty() {
+            self.wanted = DotSet::default();
+            self.store(stage);
+        }
+    }
+
+    /// Returns when it has to be looked at again, in milliseconds since the Unix epoch.
+    pub(crate) fn next_due_ms(&self) -> u64 {
+        let end = self.subscriptions.iter().map(|it| it.until_ms).max();
+        self.segments
+            .next_due_ms(self.keep_ms(0))
+            .min(end.unwrap_or(0))
+    }
+
+    /// Deletes the entries that have been kept long enough. `passed_ms` has passed by every clock.
+    pub(crate) fn expire(
+        &mut self,
+        (now_ms, passed_ms): (u64, u64),
+        clock: &Clock,
+        stage: &mut Stage<'_>,
+    ) {
+        let keep_ms = self.keep_ms(passed_ms);
+        if self.segments.is_full(passed_ms, keep_ms)
+            && self.segments.close(now_ms, self.known(clock))
+        {
+            self.store(stage);
+        }
+        while self.segments.has_expired(passed_ms, keep_ms) {
+            self.delete_oldest(stage);
+        }
+    }
+
+    /// Deletes its oldest entries before their time.
+    pub(crate) fn cut(&mut self, now_ms: u64, clock: &Clock, stage: &mut Stage<'_>) {
+        self.segments.close(now_ms, self.known(clock));
+        self.delete_oldest(stage);
+    }
+
+    /// Deletes all of it.
+    pub(super) fn delete(self, clock: &Clock, stage: &mut Stage<'_>) {
+        self.delete_entries(&self.known(clock), stage);
+        stage.delete(Table::Meta, journal_key(self.vnode, self.bucket));
+    }
+
+    fn known(&self, clock: &Clock) -> DotSet {
+        clock.dots().difference(&self.unknown)
+    }
+
+    /// Returns the longest retention of the subscriptions that have not ended.
+    fn keep_ms(&self, now_ms: u64) -> u64 {
+        let current = self.subscriptions.iter().filter(|it| !it.has_ended(now_ms));
+        current.map(|it| it.keep_ms).max().unwrap_or(0)
+    }
+
+    fn delete_oldest(&mut self, stage: &mut Stage<'_>) {
+        let events = self.segments.take_oldest();
+        self.delete_entries(&events, stage);
+        mutant!(RetentionUnnoticed => return);
+        self.unknown.join(&events);
+        self.store(stage);
+    }
+
+    fn delete_entries(&self, events: &DotSet, stage: &mut Stage<'_>) {
+        for (actor, first, last) in events.ranges() {
+            if last - first >= SHORTEST_RANGE {
+                let (from, to) = self.keys(actor, first, last);
+                stage.delete_range(Table::Meta, from..to);
+            } else {
+                for counter in first..=last {
+                    let dot = Dot::new(actor, counter);
+                    stage.delete(Table::Meta, entry_key(self.vnode, self.bucket, dot));
+                }
+            }
+        }
+    }
+
+    fn keys(&self, actor: Actor, first: u64, last: u64) -> Bounds {
+        let key = |counter| entry_key(self.vnode, self.bucket, Dot::new(actor, counter));
+        (key(first), successor(&key(last)))
+    }
+
+    fn store(&self, stage: &mut Stage<'_>) {
+        let mut encoder = Encoder::with_capacity(256);
+        encoder.u8(FORMAT);
+        encoder.varint(self.subscriptions.len() as u64);
+        self.subscriptions
+            .iter()
+            .for_each(|it| it.encode(&mut encoder));
+        self.unknown.encode(&mut encoder);
+        self.wanted.encode(&mut encoder);
+        self.segments.encode(&mut encoder);
+        stage.put(
+            Table::Meta,
+            journal_key(self.vnode, self.bucket),
+            encoder.finish(),
+        );
+    }
+
+    pub(super) fn decode(
+        vnode: VnodeId,
+        bucket: BucketId,
+        stored: &[u8],
+    ) -> Result<Self, DecodeError> {
+        let mut decoder = Decoder::new(stored);
+        decoder.format(FORMAT, "journal")?;
+        let count = decoder.varint("journal's subscriptions")?;
+        let subscriptions = (0..count).map(|_| Subscription::decode(&mut decoder));
+        let journal = Self {
+            vnode,
+            bucket,
+            subscriptions: subscriptions.collect::<Result<_, _>>()?,
+            unknown: DotSet::decode(&mut decoder)?,
+            wanted: DotSet::decode(&mut decoder)?,
+            asked: BTreeSet::new(),
+            segments: Segments::decode(&mut decoder)?,
+        };
+        decoder.finish().map(|()| journal)
+    }
+}
+
+const FORMAT: u8 = 1;
+/// Fewer consecutive entries are deleted one by one: each deleted range slows reads down.
+const SHORTEST_RANGE: u64 = 16;

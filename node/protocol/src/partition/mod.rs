@@ -1,0 +1,17 @@
+//! Layer 2: the replica of one partition, and its parts.
+//!
+//! | module | job |
+//! |---|---|
+//! | [`owners`] | what it knows of the other owners' clocks; catching up |
+//! | [`retries`] | records of operations, by which each counts once |
+//! | [`counters`] | who may spend from a bounded counter; garbage collection of counters |
+//! | [`journal`] | which rows of a watched bucket recent events have changed |
+//! | [`transfer`] | how far a full sync has come |
+//! | [`vnode`] | clock, rows and event log; it owns the other parts, which do not know it |
+
+pub(crate) mod counters;
+pub mod journal;
+pub(crate) mod owners;
+pub mod retries;
+pub(crate) mod transfer;
+pub mod vnode;

@@ -1,0 +1,144 @@
+//! Catching up: when a vnode that may lack acknowledged writes counts for reads again.
+//!
+//! After a machine crash, after a quarantine and at its creation a vnode may lack writes that were
+//! acknowledged with it. It accepts writes, but it does not count towards `r` until its clock has
+//! covered the clocks of the other reachable owners. Until then the store has a mark that says so.
+//! An owner that was unreachable for 5 seconds is not waited for. The vnodes of an n that a new
+//! bucket is the first to use count at once.
+//!
+//! After `kill -9` or an orderly stop a vnode lacks nothing that it acknowledged as `wal` or
+//! `synced`, so it counts at once.
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+
+use crate::base::keys::{catch_up_key, catch_up_key_beside, checkpoint_range};
+use crate::base::storage::{Source, SourceError, Stage, Table, WriteBatch};
+use crate::mutants::mutant;
+use ring::{NodeId, VnodeId};
+
+/// Whether a vnode is catching up, and with which owners it has.
+#[derive(Debug, Clone)]
+pub(crate) struct CatchUp {
+    is_under_way: bool,
+    /// The store has the mark.
+    is_marked: bool,
+    /// The owners that this vnode no longer waits for: it has seen what they had, or they are
+    /// unreachable.
+    finished: BTreeSet<NodeId>,
+}
+
+impl CatchUp {
+    /// Returns the state of a vnode that has just started. It also catches up if the store has a
+    /// mark from before.
+    pub(crate) fn new(must_catch_up: bool, is_marked: bool) -> Self {
+        Self {
+            is_under_way: must_catch_up || is_marked,
+            is_marked,
+            finished: BTreeSet::new(),
+        }
+    }
+
+    /// Is the vnode catching up?
+    pub(crate) fn is_under_way(&self) -> bool {
+        mutant!(CatchingUpCounts => return false);
+        self.is_under_way
+    }
+
+    /// Has it caught up, and does the store say so?
+    pub(crate) fn is_over(&self) -> bool {
+        !self.is_under_way && !self.is_marked
+    }
+
+    /// Stops waiting for an owner.
+    pub(crate) fn finish_with(&mut self, owner: NodeId) {
+        if self.is_under_way {
+            self.finished.insert(owner);
+        }
+    }
+
+    /// Ends the catch-up when no other owner is left to wait for.
+    pub(crate) fn end_if_done(&mut self, mut others: impl Iterator<Item = NodeId>) {
+        if self.is_under_way && others.all(|other| self.finished.contains(&other)) {
+            self.is_under_way = false;
+        }
+    }
+
+    /// Ends the catch-up. Returns whether it was under way.
+    pub(crate) fn end(&mut self) -> bool {
+        std::mem::take(&mut self.is_under_way)
+    }
+
+    /// Writes or deletes the mark in the store if that is due. True if the mark was written.
+    pub(crate) fn update_mark(&mut self, id: VnodeId, stage: &mut Stage<'_>) -> bool {
+        if self.is_under_way == self.is_marked {
+            return false;
+        }
+        self.is_marked = self.is_under_way;
+        if self.is_marked {
+            stage.put(Table::Meta, catch_up_key(id), Vec::new());
+        } else {
+            stage.delete(Table::Meta, catch_up_key(id));
+        }
+        self.is_marked
+    }
+}
+
+/// Marks every vnode in a store as catching up.
+///
+/// A node that may have lost acknowledged writes does this, and syncs it to the disk, *before* it
+/// forgets why its vnodes must catch up. If the process ended between the two, the next one would
+/// take old clocks for current ones and count for reads.
+///
+/// # Errors
+/// When the store cannot be read.
+pub fn mark_all_catching_up(source: &dyn Source) -> Result<WriteBatch, SourceError> {
+    let mut stage = Stage::new(source);
+    let mut marks = Vec::new();
+    let (from, to) = checkpoint_range();
+    source.scan(Table::Meta, &from, &to, &mut |key, _| {
+        marks.extend(catch_up_key_beside(key));
+        ControlFlow::Continue(())
+    })?;
+    for mark in marks {
+        stage.put(Table::Meta, mark, Vec::new());
+    }
+    Ok(stage.into_changes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::CatchUp;
+    use crate::base::keys::catch_up_key;
+    use crate::base::storage::empty::EmptyStore;
+    use crate::base::storage::{Source, Stage, Table};
+    use ring::{NodeId, PartitionId, ReplicaCount, VnodeId};
+
+    const ID: VnodeId = VnodeId {
+        n: ReplicaCount::DEFAULT,
+        partition: PartitionId(0),
+    };
+
+    #[test]
+    fn the_store_has_a_mark_until_the_vnode_has_caught_up_with_all_owners() {
+        let others = [NodeId(2), NodeId(3)];
+        let mut stage = Stage::new(&EmptyStore);
+        let mut catch_up = CatchUp::new(true, false);
+        assert!(catch_up.update_mark(ID, &mut stage));
+        assert!(!catch_up.update_mark(ID, &mut stage), "it is written once");
+        catch_up.finish_with(others[0]);
+        catch_up.end_if_done(others.into_iter());
+        assert!(catch_up.is_under_way());
+        assert!(stage.get(Table::Meta, &catch_up_key(ID)).unwrap().is_some());
+        catch_up.finish_with(others[1]);
+        catch_up.end_if_done(others.into_iter());
+        assert!(!catch_up.is_under_way() && !catch_up.update_mark(ID, &mut stage));
+        assert!(stage.get(Table::Meta, &catch_up_key(ID)).unwrap().is_none());
+    }
+
+    #[test]
+    fn a_catch_up_that_a_restart_has_interrupted_goes_on() {
+        assert!(CatchUp::new(false, true).is_under_way());
+        assert!(!CatchUp::new(false, false).is_under_way());
+    }
+}

@@ -1,0 +1,457 @@
+//! What a vnode knows of the clocks of all owners of its partition.
+
+mod catch_up;
+mod clock_history;
+mod clocks;
+mod filling;
+mod first_clocks;
+mod incarnations;
+mod lag;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::base::messages::Difference;
+use crate::base::time::Time;
+use crate::mutants::mutant;
+use clock_history::ClockHistory;
+use crdt::dots::{Archive, DotSet};
+use crdt::{Clock, Dot, Row};
+use incarnations::Incarnations;
+use ring::NodeId;
+
+pub(crate) use catch_up::CatchUp;
+pub use catch_up::mark_all_catching_up;
+pub(crate) use clocks::Clocks;
+pub(crate) use filling::Filling;
+pub(crate) use first_clocks::FirstClocks;
+pub use lag::Lag;
+
+/// The owners of a partition, as the vnode of one of them knows them.
+///
+/// Many methods take the clock of this vnode: what an owner has told is compared with it.
+#[derive(Debug)]
+pub struct Owners {
+    /// The part of this vnode's own clock that survives power loss.
+    durable: Clock,
+    /// The same once the sync that is under way has ended, if that is more.
+    durable_soon: Option<Clock>,
+    /// What this vnode had seen some seconds ago.
+    history: ClockHistory,
+    peers: BTreeMap<NodeId, PeerView>,
+    /// This vnode has been told who the other owners are.
+    are_known: bool,
+    catch_up: CatchUp,
+}
+
+/// What another owner has told of its vnode.
+#[derive(Debug, Clone, Default)]
+pub struct PeerView {
+    /// The incarnation that reported its clock last.
+    pub(crate) incarnation: u64,
+    clock: Clock,
+    /// The part of its clock that survives power loss.
+    durable: Clock,
+    /// Events that it has and that this vnode has to pull.
+    missing: DotSet,
+    /// When this vnode noticed the first of them.
+    missing_since: Time,
+    /// It was fully synced when it reported its clock.
+    pub(crate) is_fully_synced: bool,
+    /// It is in another region.
+    pub(crate) is_distant: bool,
+    /// It has become an owner, and was not fully synced since. What it lacks is on its way.
+    is_new: bool,
+    /// A fingerprint has shown that its clock has changed since.
+    pub(crate) has_news: bool,
+    /// The incarnations under which it has compared its clock with this vnode's.
+    incarnations: Incarnations,
+    /// The latest of them when it was last asked to compare clocks.
+    asked: Option<u64>,
+}
+
+impl PeerView {
+    /// The part of its clock that survives power loss, as it reported last.
+    pub(crate) fn durable(&self) -> &Clock {
+        &self.durable
+    }
+
+    /// Its clock, as it reported last.
+    #[must_use]
+    pub fn clock(&self) -> &Clock {
+        &self.clock
+    }
+
+    /// Is it known to hold exactly these events, and all of them durably?
+    pub(crate) fn rests_at(&self, clock: &Clock) -> bool {
+        let is_current = self.is_fully_synced && !self.has_news && self.missing.is_empty();
+        is_current && self.durable == *clock && self.clock == *clock
+    }
+
+    /// Forgets what it held durably: it has restarted, perhaps with another disk.
+    pub(crate) fn forget_durable(&mut self) {
+        self.durable = Clock::default();
+        self.is_fully_synced = false;
+    }
+
+    /// Does this answer come from an incarnation that has ended since it was asked? `answering` is
+    /// the incarnation that answers, if the answer names it.
+    fn is_outdated(&self, answering: Option<u64>) -> bool {
+        let latest = self.incarnations.latest();
+        self.asked.is_some() && self.asked != latest && answering != latest
+    }
+}
+
+impl Owners {
+    /// Returns the state of a vnode that has just been read from the store: all that it has seen is
+    /// on the disk, and no other owner is known yet.
+    pub(crate) fn new(durable: Clock, catch_up: CatchUp) -> Self {
+        Self {
+            durable,
+            durable_soon: None,
+            history: ClockHistory::default(),
+            peers: BTreeMap::new(),
+            are_known: false,
+            catch_up,
+        }
+    }
+
+    /// Sets the other owners. What is known of nodes that no longer are owners is forgotten.
+    pub(crate) fn set_peers(&mut self, peers: &BTreeSet<NodeId>) {
+        let is_new = std::mem::replace(&mut self.are_known, true);
+        self.peers.retain(|node, _| peers.contains(node));
+        for &node in peers {
+            self.peers.entry(node).or_insert_with(|| PeerView {
+                is_new,
+                ..PeerView::default()
+            });
+        }
+        self.catch_up.end_if_done(self.peers.keys().copied());
+    }
+
+    /// Sets which nodes are in other regions.
+    pub(crate) fn set_distant(&mut self, distant: &BTreeSet<NodeId>) {
+        for (node, view) in &mut self.peers {
+            view.is_distant = distant.contains(node);
+        }
+    }
+
+    /// Has this vnode been told who the other owners are?
+    pub(crate) fn are_known(&self) -> bool {
+        self.are_known
+    }
+
+    /// The other owners and what is known of them.
+    pub fn peers(&self) -> impl Iterator<Item = (NodeId, &PeerView)> {
+        self.peers.iter().map(|(&node, view)| (node, view))
+    }
+
+    /// What is known of another owner; `None` if the node is not an owner.
+    #[must_use]
+    pub fn peer(&self, node: NodeId) -> Option<&PeerView> {
+        self.peers.get(&node)
+    }
+
+    pub(crate) fn peer_mut(&mut self, node: NodeId) -> Option<&mut PeerView> {
+        self.peers.get_mut(&node)
+    }
+
+    /// Whether this vnode is catching up with the others.
+    pub(crate) fn catch_up(&self) -> &CatchUp {
+        &self.catch_up
+    }
+
+    pub(crate) fn catch_up_mut(&mut self) -> &mut CatchUp {
+        &mut self.catch_up
+    }
+
+    /// The part of this vnode's clock that survives power loss.
+    pub(crate) fn durable(&self) -> &Clock {
+        &self.durable
+    }
+
+    /// Lets the clocks share an archive, as far as they have its events.
+    pub(crate) fn share(&mut self, archive: &Arc<Archive>) {
+        let peers = self.peers.values_mut();
+        let clocks = peers.flat_map(|view| [&mut view.clock, &mut view.durable]);
+        clocks
+            .chain([&mut self.durable])
+            .for_each(|clock| clock.share(archive));
+    }
+
+    /// Notes that a sync has begun, which covers this clock.
+    pub(crate) fn begin_sync(&mut self, clock: &Clock) {
+        self.durable_soon = (self.durable != *clock).then(|| clock.clone());
+    }
+
+    /// Notes that this sync is done.
+    pub(crate) fn end_sync(&mut self) {
+        if let Some(clock) = self.durable_soon.take() {
+            self.durable = clock;
+        }
+    }
+
+    /// Sets the part of this vnode's clock that survives power loss.
+    pub(crate) fn set_durable(&mut self, clock: &Clock) {
+        self.durable_soon = None;
+        if self.durable != *clock {
+            self.durable = clock.clone();
+        }
+    }
+
+    /// Records that a peer is being asked to compare clocks. Returns what it is known to hold
+    /// durably; `None` if it is not an owner.
+    pub(crate) fn begin_comparison(&mut self, peer: NodeId) -> Option<&Clock> {
+        let view = self.peers.get_mut(&peer)?;
+        view.asked = view.incarnations.latest();
+        Some(&view.durable)
+    }
+
+    /// Records how the clock of a peer differs. False if the answer is outdated.
+    pub(crate) fn handle_difference(
+        &mut self,
+        now: Time,
+        peer: NodeId,
+        difference: Difference,
+        clock: &Clock,
+    ) -> bool {
+        let view = self.peers.get_mut(&peer);
+        let incarnation = difference.incarnation;
+        let Some(view) = view.filter(|view| !view.is_outdated(Some(incarnation))) else {
+            return false;
+        };
+        if view.asked == view.incarnations.latest() {
+            view.incarnations.correct(incarnation);
+        }
+        // Events that were missing before keep their time: the new ones are still on their way, the
+        // old ones are due.
+        view.missing = view.missing.difference(clock.dots());
+        if view.missing.is_empty() || view.incarnation != incarnation {
+            view.missing = difference.clock.missing_from(clock);
+            view.missing_since = now;
+        }
+        view.incarnation = incarnation;
+        view.has_news = false;
+        view.clock = difference.clock;
+        view.durable = difference.durable;
+        view.is_fully_synced = difference.whole;
+        view.is_new &= !difference.whole;
+        self.catch_up_with(peer, clock);
+        true
+    }
+
+    /// Records that the clock of a peer equals that of this vnode. Returns the incarnation that
+    /// said so; `None` if the answer is outdated.
+    pub(crate) fn handle_equal(&mut self, peer: NodeId, clock: &Clock) -> Option<u64> {
+        let view = self.peers.get_mut(&peer);
+        let view = view.filter(|view| !view.is_outdated(None))?;
+        view.missing = DotSet::default();
+        view.clock = clock.clone();
+        view.has_news = false;
+        view.is_fully_synced = true;
+        view.is_new = false;
+        let incarnation = view.incarnation;
+        self.stop_waiting_for(peer);
+        Some(incarnation)
+    }
+
+    /// Stops waiting for a peer before this vnode counts for reads.
+    pub(crate) fn stop_waiting_for(&mut self, peer: NodeId) {
+        self.catch_up.finish_with(peer);
+        self.catch_up.end_if_done(self.peers.keys().copied());
+    }
+
+    /// Checks whether this vnode has caught up with a peer.
+    pub(crate) fn catch_up_with(&mut self, peer: NodeId, clock: &Clock) {
+        let view = self
+            .peers
+            .get(&peer)
+            .filter(|_| self.catch_up.is_under_way());
+        if view.is_some_and(|view| clock.covers(&view.clock)) {
+            self.stop_waiting_for(peer);
+        }
+    }
+
+    /// Returns the events to pull from a peer now: those that it has and that have been missing
+    /// here for `delay`. Events that are merely on their way arrive before that. A vnode that is
+    /// catching up does not wait.
+    pub(crate) fn due_from(
+        &mut self,
+        peer: NodeId,
+        now: Time,
+        delay: Duration,
+        clock: &Clock,
+    ) -> Option<DotSet> {
+        let view = self.peers.get_mut(&peer)?;
+        if view.missing.is_empty() {
+            return None;
+        }
+        view.missing = view.missing.difference(clock.dots());
+        let is_due = self.catch_up.is_under_way() || now.since(view.missing_since) >= delay;
+        (is_due && !view.missing.is_empty()).then(|| view.missing.clone())
+    }
+
+    /// Returns since when events are missing here that a peer has. They may arrive by other ways.
+    pub(crate) fn missing_since(&mut self, peer: NodeId, clock: &Clock) -> Option<Time> {
+        self.catch_up_with(peer, clock);
+        let view = self
+            .peers
+            .get_mut(&peer)
+            .filter(|it| !it.missing.is_empty())?;
+        view.missing = view.missing.difference(clock.dots());
+        (!view.missing.is_empty()).then_some(view.missing_since)
+    }
+
+    /// Records that a pull from a peer was answered or has failed. If the peer has more, it is
+    /// asked again at once. Otherwise what is still missing waits for the next comparison.
+    pub(crate) fn handle_pulled(&mut self, peer: NodeId, has_more: bool, clock: &Clock) {
+        if let Some(view) = self.peers.get_mut(&peer) {
+            view.missing = if has_more {
+                view.missing.difference(clock.dots())
+            } else {
+                DotSet::default()
+            };
+        }
+        self.catch_up_with(peer, clock);
+    }
+
+    /// Is an event known to be missing here?
+    pub(crate) fn have_missing_events(&self) -> bool {
+        self.peers.values().any(|view| !view.missing.is_empty())
+    }
+
+    /// Has this vnode seen everything that the others have told?
+    pub(crate) fn are_covered_by(&self, clock: &Clock) -> bool {
+        self.peers.values().all(|view| clock.covers(&view.clock))
+    }
+
+    /// Returns the events that every owner is known to hold durably.
+    pub(crate) fn durable_everywhere(&self) -> DotSet {
+        let mut everywhere = self.durable.dots().clone();
+        for view in self.peers.values() {
+            mutant!(TrimIgnoresDistantOwners => if view.is_distant { continue });
+            everywhere = everywhere.intersection(view.durable.dots());
+        }
+        everywhere
+    }
+
+    /// Returns those of the `logged` events that all owners hold durably but the ones that are left
+    /// behind; `None` if none is. An owner is left behind if it lacks most of them, and either
+    /// `is_silent` or does not keep up.
+    pub(crate) fn durable_without_laggards(
+        &self,
+        now: Time,
+        logged: &DotSet,
+        is_silent: impl Fn(NodeId) -> bool,
+    ) -> Option<DotSet> {
+        let is_left_behind = |(node, view): &(NodeId, &PeerView)| {
+            logged.difference(view.clock.dots()).len() > logged.len() / 2
+                && (is_silent(*node) || self.history.overdue_in(now, &view.clock) > 0)
+        };
+        let (left, awaited): (Vec<_>, Vec<_>) = self.peers().partition(is_left_behind);
+        let held = awaited
+            .iter()
+            .map(|(_, view)| &view.durable)
+            .chain([&self.durable]);
+        let held = held.fold(logged.clone(), |all, clock| all.intersection(clock.dots()));
+        (!left.is_empty()).then_some(held)
+    }
+
+    /// Is every owner known to hold an event durably?
+    pub(crate) fn is_durable_everywhere(&self, dot: Dot) -> bool {
+        self.durable.contains(dot) && self.peers.values().all(|view| view.durable.contains(dot))
+    }
+
+    /// Is every owner known to hold all versions of a row durably?
+    pub(crate) fn hold_durably(&self, row: &Row) -> bool {
+        let mut shown = row.versions().keys();
+        shown.all(|&dot| self.is_durable_everywhere(dot))
+    }
+
+    /// Returns the other owners that are known to hold all of these events durably.
+    pub(crate) fn durable_holders(&self, dots: &[Dot]) -> Vec<NodeId> {
+        let holds = |view: &PeerView| dots.iter().all(|&dot| view.durable.contains(dot));
+        let holders = self.peers.iter().filter(|(_, view)| holds(view));
+        holders.map(|(&node, _)| node).collect()
+    }
+
+    /// Returns for each other owner how many of these events it is not known to hold durably.
+    pub(crate) fn lacking(&self, events: DotSet) -> impl Iterator<Item = (NodeId, u64)> {
+        let peers = self.peers.iter();
+        peers.map(move |(&node, view)| (node, events.difference(view.durable.dots()).len()))
+    }
+
+    /// Remembers this vnode's clock, so that later it is known which events are old.
+    pub(crate) fn record_clock(&mut self, now: Time, clock: &Clock) {
+        let distant = self.peers.values().filter(|it| it.is_distant && !it.is_new);
+        self.history.record(now, clock);
+        let lagging: Vec<&Clock> = distant.map(|view| &view.clock).collect();
+        self.history.forget(now, &lagging);
+    }
+
+    /// Returns how far each other owner and this vnode are apart.
+    pub(crate) fn lags(&self, now: Time, clock: &Clock) -> impl Iterator<Item = (NodeId, Lag)> {
+        self.peers.iter().map(move |(&node, view)| {
+            let overdue = self.history.overdue_in(now, &view.clock);
+            let lag = Lag {
+                missing_here: view.clock.missing_from(clock).len(),
+                missing_there: clock.missing_from(&view.clock).len(),
+                overdue_there: if view.is_new { 0 } else { overdue },
+            };
+            (node, lag)
+        })
+    }
+
+    /// Returns for how long this vnode has had an event that most of these owners lack.
+    pub(crate) fn lag_of_majority(&self, now: Time, owners: &[NodeId]) -> Duration {
+        let views = owners.iter().filter_map(|owner| self.peers.get(owner));
+        let lags = views.filter(|view| !view.is_new);
+        let mut lags: Vec<_> = lags
+            .map(|view| self.history.lag_of(now, &view.clock))
+            .collect();
+        lags.sort_unstable();
+        lags.get(lags.len() / 2).copied().unwrap_or_default()
+    }
+
+    /// Records the incarnation under which a peer compares clocks. Returns whether it has
+    /// restarted.
+    pub(crate) fn observe_incarnation(&mut self, peer: NodeId, incarnation: u64) -> bool {
+        if let Some(view) = self.peers.get_mut(&peer)
+            && view.incarnations.observe(incarnation)
+            && view.incarnation != incarnation
+        {
+            view.forget_durable();
+            return true;
+        }
+        false
+    }
+
+    /// Takes over the known incarnations of the peers from the vnode that this one replaces within
+    /// one process: messages to that one may still arrive.
+    pub(crate) fn keep_incarnations_of(&mut self, before: &Self) {
+        for (node, before) in &before.peers {
+            if let Some(view) = self.peers.get_mut(node) {
+                view.incarnations = before.incarnations.clone();
+            }
+        }
+    }
+
+    /// Has the vnode of an owner compared clocks under another incarnation since this one?
+    pub(crate) fn has_restarted(&self, owner: NodeId, incarnation: u64) -> bool {
+        let known = self.peer(owner).and_then(|peer| peer.incarnations.latest());
+        known.is_some_and(|known| known != incarnation)
+    }
+
+    /// Do all these owners hold these events durably?
+    pub(crate) fn all_hold(&self, owners: &[NodeId], events: &Clock) -> bool {
+        mutant!(LeftTooEarly => return true);
+        let holds = |view: &PeerView| view.durable.covers(events);
+        owners
+            .iter()
+            .all(|&owner| self.peer(owner).is_some_and(holds))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,409 @@
+//! One record: what is known of an operation, and its bytes.
+//!
+//! ```text
+//!   u8 format = 2 | varint digest | u64 hlc | spans
+//!   | varint increments | each: varint place, bytes row key, zigzag amount
+//!   format 6: the same | varint taken back | each: dot
+//!   | set of the dots of items | each: u64 hash of its row
+//!   | set of the dots that were written over others | each: set of dots, not empty
+//!   format 7: format 2 | varint decisions | each: u64 ballot, u8 applied, varint version
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::base::event::{Application, Effect, Event, decode_covers};
+use crate::base::keys::RowKey;
+use crate::base::proposals::Decision;
+use crate::mutants::mutant;
+use crdt::codec::{DecodeError, Decoder, Encoder};
+use crdt::dots::DotSet;
+use crdt::kinds::rules::RowLayout;
+use crdt::{Applications, Dot, Hlc};
+
+/// What is known of one operation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Record {
+    /// A hash of the client's request: it shows that an operation id was reused for another one.
+    pub(crate) digest: u32,
+    /// The earliest stamp of an application.
+    pub(crate) hlc: Hlc,
+    /// The spans of dots under which the operation was applied.
+    pub(crate) applied: Applications,
+    /// The increments among its events, in the order of their places. They follow from the request,
+    /// so they are the same in every span.
+    pub(crate) increments: Vec<Increment>,
+    /// The increments of bounded counters that the nodes which made them took back.
+    pub(crate) taken_back: BTreeSet<Dot>,
+    /// For each inserted list item a hash of its row. The row depends on what the client had read
+    /// of the list, so two applications may insert an item into different rows.
+    items: BTreeMap<Dot, u64>,
+    /// The versions of other operations that each application overwrote unseen
+    /// ([`Event::covers`]).
+    covers: BTreeMap<Dot, DotSet>,
+    /// What each proposal of a strong write has decided, in the order of their ballots.
+    pub(crate) decisions: Vec<Decision>,
+}
+
+/// One increment of an operation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Increment {
+    /// Its place among the operation's events.
+    pub(crate) place: u64,
+    /// A row of the counter: the one that the first application seen here changed.
+    pub(crate) row: RowKey,
+    /// What it adds; negative for a spend.
+    pub(crate) amount: i64,
+}
+
+impl Record {
+    /// Creates the record of an event's operation. `None` if no client asked for the event.
+    pub(crate) fn new(event: &Event) -> Option<Self> {
+        let operation = event.operation?;
+        let (first, last) = span_of(event, operation.effect);
+        Some(Self {
+            digest: operation.digest,
+            hlc: event.hlc,
+            applied: Applications::new(first, last),
+            increments: Vec::new(),
+            taken_back: BTreeSet::new(),
+            items: BTreeMap::new(),
+            covers: BTreeMap::new(),
+            decisions: Vec::new(),
+        })
+    }
+
+    /// Adds an event of the operation.
+    pub(crate) fn enter(&mut self, event: &Event) {
+        let Some(operation) = event.operation else {
+            return;
+        };
+        let effect = operation.effect;
+        let (first, last) = span_of(event, effect);
+        self.applied.insert(first, last);
+        self.hlc = self.hlc.min(event.hlc);
+        match effect {
+            Effect::Carried => {
+                let item = hash_of_item(&event.row);
+                self.items.extend(item.map(|row| (event.dot, row)));
+                if !event.covers.is_empty() {
+                    self.covers.insert(event.dot, event.covers.clone());
+                }
+            }
+            Effect::Removal => {}
+            Effect::Proposed(decision) => self.insert_decision(decision),
+            Effect::Increment(amount) => self.insert(Increment {
+                place: event.dot.counter - event.first,
+                row: event.row.clone(),
+                amount,
+            }),
+            Effect::TakenBack(application) => {
+                self.taken_back.insert(application.dot);
+            }
+        }
+    }
+
+    fn insert(&mut self, increment: Increment) {
+        let places = &self.increments;
+        if let Err(at) = places.binary_search_by_key(&increment.place, |known| known.place) {
+            self.increments.insert(at, increment);
+        }
+    }
+
+    fn insert_decision(&mut self, decision: Decision) {
+        let known = &self.decisions;
+        if let Err(at) = known.binary_search_by_key(&decision.ballot, |known| known.ballot) {
+            self.decisions.insert(at, decision);
+        }
+    }
+
+    /// Was the operation applied more than once? Of several proposals, at most one counts.
+    pub(super) fn has_duplicates(&self) -> bool {
+        self.applied.has_duplicates() && self.decisions.is_empty()
+    }
+
+    /// Joins what another replica knows of the same operation.
+    pub(crate) fn join(&mut self, other: Self) {
+        self.applied.join(&other.applied);
+        self.hlc = self.hlc.min(other.hlc);
+        other.increments.into_iter().for_each(|i| self.insert(i));
+        self.taken_back.extend(other.taken_back);
+        self.items.extend(other.items);
+        self.covers.extend(other.covers);
+        for decision in other.decisions {
+            self.insert_decision(decision);
+        }
+    }
+
+    /// Returns the versions of other operations that the application with this dot overwrote,
+    /// although its client had not seen them ([`Event::covers`]).
+    pub(super) fn covered_by(&self, dot: Dot) -> Option<&DotSet> {
+        self.covers.get(&dot)
+    }
+
+    /// Returns the aliases of a version in a row, itself included: the dots at its place of every
+    /// span.
+    ///
+    /// An item that another application inserted into another row is another item.
+    pub(super) fn aliases_of(&self, dot: Dot, row: &RowKey) -> impl Iterator<Item = Dot> {
+        let place = self.applied.offset_of(dot);
+        let dots = place
+            .into_iter()
+            .flat_map(|place| self.applied.at_offset(place));
+        dots.filter(move |&dot| self.is_in_row(dot, row))
+    }
+
+    /// Did the application with this dot write into this row? Of an item without a known row the
+    /// answer is no: an item too many does less harm than a lost one.
+    fn is_in_row(&self, dot: Dot, row: &RowKey) -> bool {
+        mutant!(AliasElsewhere => return true);
+        let item = hash_of_item(row);
+        item.is_none() || self.items.get(&dot).copied() == item
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut encoder = Encoder::with_capacity(128);
+        let format = match (self.decisions.is_empty(), self.has_more()) {
+            (false, _) => FORMAT_STRONG,
+            (true, true) => FORMAT_MORE,
+            (true, false) => FORMAT,
+        };
+        encoder.u8(format);
+        encoder.varint(u64::from(self.digest));
+        encoder.u64(self.hlc.to_bits());
+        self.applied.encode(&mut encoder);
+        encoder.varint(self.increments.len() as u64);
+        for increment in &self.increments {
+            encoder.varint(increment.place);
+            encoder.bytes(increment.row.as_bytes());
+            encoder.signed(i128::from(increment.amount));
+        }
+        if format == FORMAT_STRONG {
+            encoder.varint(self.decisions.len() as u64);
+            self.decisions.iter().for_each(|it| it.encode(&mut encoder));
+        } else if format == FORMAT_MORE {
+            encoder.varint(self.taken_back.len() as u64);
+            self.taken_back
+                .iter()
+                .for_each(|dot| dot.encode(&mut encoder));
+            dots_of(&self.items).encode(&mut encoder);
+            self.items.values().for_each(|&row| encoder.u64(row));
+            dots_of(&self.covers).encode(&mut encoder);
+            let covers = self.covers.values();
+            covers.for_each(|covered| covered.encode(&mut encoder));
+        }
+        encoder.finish()
+    }
+
+    fn has_more(&self) -> bool {
+        !(self.taken_back.is_empty() && self.items.is_empty() && self.covers.is_empty())
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let mut decoder = Decoder::new(bytes);
+        let format = decoder.u8("record's format")?;
+        match format {
+            FORMAT | FORMAT_MORE | FORMAT_STRONG => {}
+            found => {
+                return Err(DecodeError::UnknownFormat {
+                    field: "record",
+                    found,
+                });
+            }
+        }
+        let invalid = |field| move |_wide| DecodeError::Invalid { field };
+        let digest = decoder.varint("record's digest")?;
+        let mut record = Self {
+            digest: u32::try_from(digest).map_err(invalid("record's digest"))?,
+            hlc: Hlc::from_bits(decoder.u64("record's stamp")?),
+            applied: Applications::decode(&mut decoder)?,
+            increments: Vec::new(),
+            taken_back: BTreeSet::new(),
+            items: BTreeMap::new(),
+            covers: BTreeMap::new(),
+            decisions: Vec::new(),
+        };
+        for _ in 0..decoder.count("record's increments")? {
+            let place = decoder.varint("record's place")?;
+            let row = RowKey::decode(decoder.bytes("record's row")?)?;
+            let amount = i64::try_from(decoder.signed("record's amount")?);
+            let amount = amount.map_err(invalid("record's amount"))?;
+            if record
+                .increments
+                .last()
+                .is_some_and(|last| last.place >= place)
+            {
+                return Err(DecodeError::Invalid {
+                    field: "record's places",
+                });
+            }
+            record.increments.push(Increment { place, row, amount });
+        }
+        if format == FORMAT_MORE {
+            record.decode_more(&mut decoder)?;
+        } else if format == FORMAT_STRONG {
+            record.decisions = decode_decisions(&mut decoder)?;
+        }
+        decoder.finish()?;
+        Ok(record)
+    }
+
+    fn decode_more(&mut self, decoder: &mut Decoder<'_>) -> Result<(), DecodeError> {
+        self.taken_back = decode_taken_back(decoder)?;
+        for dot in DotSet::decode(decoder)?.iter() {
+            self.items.insert(dot, decoder.u64("items")?);
+        }
+        for dot in DotSet::decode(decoder)?.iter() {
+            self.covers.insert(dot, decode_covers(decoder)?);
+        }
+        if !self.has_more() {
+            let field = "record's format";
+            return Err(DecodeError::Invalid { field });
+        }
+        Ok(())
+    }
+}
+
+/// Decodes a record and encodes it again, for the fuzz targets.
+///
+/// # Errors
+/// When the bytes are not a record.
+#[cfg(feature = "fixtures")]
+pub fn reencode_record(bytes: &[u8]) -> Result<Vec<u8>, DecodeError> {
+    Record::decode(bytes).map(|record| record.encode())
+}
+
+/// Returns the span of the application that an event belongs to, or takes back.
+fn span_of(event: &Event, effect: Effect) -> (Dot, u64) {
+    match effect {
+        Effect::Carried | Effect::Increment(_) | Effect::Removal | Effect::Proposed(_) => {
+            (Dot::new(event.dot.actor, event.first), event.last)
+        }
+        Effect::TakenBack(Application { dot, first, last }) => (Dot::new(dot.actor, first), last),
+    }
+}
+
+fn decode_decisions(decoder: &mut Decoder<'_>) -> Result<Vec<Decision>, DecodeError> {
+    let field = "record's decisions";
+    let decisions = (0..decoder.count(field)?).map(|_| Decision::decode(decoder));
+    let decisions: Vec<Decision> = decisions.collect::<Result<_, _>>()?;
+    let is_canonical = !decisions.is_empty() && decisions.is_sorted_by(|a, b| a.ballot < b.ballot);
+    is_canonical
+        .then_some(decisions)
+        .ok_or(DecodeError::Invalid { field })
+}
+
+fn decode_taken_back(decoder: &mut Decoder<'_>) -> Result<BTreeSet<Dot>, DecodeError> {
+    let field = "applications taken back";
+    let mut taken_back = BTreeSet::new();
+    for _ in 0..decoder.count(field)? {
+        let dot = Dot::decode(decoder)?;
+        if taken_back.last().is_some_and(|last| *last >= dot) {
+            return Err(DecodeError::Invalid { field });
+        }
+        taken_back.insert(dot);
+    }
+    Ok(taken_back)
+}
+
+fn dots_of<T>(keyed: &BTreeMap<Dot, T>) -> DotSet {
+    let mut dots = DotSet::default();
+    keyed.keys().for_each(|&dot| dots.insert(dot));
+    dots
+}
+
+/// Hashes the key of a row if it holds a list item.
+fn hash_of_item(row: &RowKey) -> Option<u64> {
+    let is_item = matches!(row.leaf().rules().rows, RowLayout::Items(_));
+    is_item.then(|| xxh3_64(row.as_bytes()))
+}
+
+const FORMAT: u8 = 2;
+/// The format of records with parts that few records have.
+const FORMAT_MORE: u8 = 6;
+/// The format of the records of strong writes.
+const FORMAT_STRONG: u8 = 7;
+
+#[cfg(test)]
+mod tests {
+    use super::{Increment, Record};
+    use crate::base::keys::KeyPrefix;
+    use crate::base::proposals::{Ballot, Decision};
+    use crdt::dots::DotSet;
+    use crdt::kinds::Leaf;
+    use crdt::kinds::map::Path;
+    use crdt::{Actor, Applications, Dot, Hlc};
+    use ring::{BucketId, Token};
+
+    fn dot(counter: u64) -> Dot {
+        Dot::new(Actor { node: 1, nonce: 2 }, counter)
+    }
+
+    fn dots(counters: &[u64]) -> DotSet {
+        let mut dots = DotSet::default();
+        counters.iter().for_each(|&at| dots.insert(dot(at)));
+        dots
+    }
+
+    fn record(taken_back: &[u64], items: &[u64], covers: &[u64]) -> Record {
+        let prefix = KeyPrefix::new(3, Token(7), BucketId(9), b"k", b"");
+        Record {
+            digest: 3,
+            hlc: Hlc::from_bits(4),
+            applied: Applications::new(dot(5), 9),
+            increments: vec![Increment {
+                place: 1,
+                row: prefix.share(&Path::root(), dot(1).actor),
+                amount: -5,
+            }],
+            taken_back: taken_back.iter().map(|&counter| dot(counter)).collect(),
+            items: items.iter().map(|&at| (dot(at), u64::MAX - at)).collect(),
+            covers: covers.iter().map(|&at| (dot(at), dots(&[1, 3]))).collect(),
+            decisions: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn a_record_is_decoded_from_its_bytes_and_from_no_part_of_them() {
+        for taken_back in [&[][..], &[6]] {
+            for items in [&[][..], &[5], &[5, 7, 8]] {
+                for covers in [&[][..], &[6, 9]] {
+                    let record = record(taken_back, items, covers);
+                    let bytes = record.encode();
+                    assert_eq!(Record::decode(&bytes), Ok(record));
+                    for length in 0..bytes.len() {
+                        assert!(Record::decode(&bytes[..length]).is_err());
+                    }
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn several_proposals_of_a_strong_write_are_no_duplicates() {
+        let mut record = record(&[], &[], &[]);
+        record.applied.insert(dot(15), 19);
+        for ballot in [Ballot(8), Ballot(3), Ballot(8)] {
+            record.insert_decision(Decision {
+                ballot,
+                is_applied: true,
+                version: 1,
+            });
+        }
+        assert!(record.decisions.len() == 2 && !record.has_duplicates());
+        assert_eq!(Record::decode(&record.encode()), Ok(record));
+    }
+
+    #[test]
+    fn an_item_without_a_known_row_has_no_aliases() {
+        let prefix = KeyPrefix::new(3, Token(7), BucketId(9), b"k", b"");
+        let mut record = record(&[], &[], &[]);
+        record.applied.insert(dot(15), 19);
+        let value = prefix.row(Leaf::Value, b"");
+        let aliases: Vec<Dot> = record.aliases_of(dot(16), &value).collect();
+        assert_eq!(aliases, [dot(6), dot(16)]);
+        let item = prefix.row(Leaf::Item, b"x");
+        assert_eq!(record.aliases_of(dot(16), &item).next(), None);
+    }
+}

@@ -1,0 +1,414 @@
+//! The records of a vnode's operations, from which it recognises a retry.
+//!
+//! A record lists every span of dots under which an operation was applied
+//! ([`crdt::Applications`]). It is written in the batch of the effect and travels with the dots, so
+//! every replica that has the effect has the record.
+//!
+//! A write that finds nothing to change leaves no record, and its id stays unused. Sent again, it
+//! is carried out if there is something to change by then.
+//!
+//! A record is kept for two retry windows, counted from when this vnode learnt of it or started,
+//! and then until a pass over the records finds it. It is kept longer while an increment of the
+//! operation still counts twice, and while one that this node made in a bounded counter may have a
+//! copy that is not known here. A retry after that is not recognised.
+
+use std::borrow::Cow;
+use std::ops::ControlFlow;
+
+use crate::base::event::Event;
+use crate::base::keys::{
+    duplicate_key, duplicate_range, record_key, record_of_duplicate_key, vnode_end, vnode_prefix,
+};
+use crate::base::messages::KeyedRecord;
+use crate::base::storage::{Source, SourceError, Stage, Table};
+use crate::base::time::Time;
+use crate::mutants::mutant;
+use crate::partition::retries::ages::Ages;
+use crate::partition::retries::duplicates::Duplicates;
+#[cfg(feature = "mutants")]
+use crate::partition::retries::late_records::LateRecords;
+use crate::partition::retries::newest::Newest;
+use crate::partition::retries::{Record, RetryWindow};
+use crdt::codec::{DecodeError, Decoder};
+use crdt::dots::DotSet;
+use crdt::{Dot, OpId};
+use ring::VnodeId;
+
+/// The records of a vnode's operations. The store holds them; this is what a vnode remembers.
+#[derive(Debug)]
+pub(crate) struct Records {
+    pub(super) vnode: VnodeId,
+    /// An estimate from a start with a summary until the end of the first pass.
+    count: u64,
+    /// How many records lie before `sweep_from`.
+    passed: u64,
+    /// The store has a mark for each of the duplicates.
+    are_duplicates_marked: bool,
+    pub(crate) duplicates: Duplicates,
+    newest: Newest,
+    /// The same, without clients whose records are gone. The pass over the records fills it.
+    next_newest: Newest,
+    /// Where the pass over the records continues; empty when none is under way.
+    sweep_from: Vec<u8>,
+    /// When the last pass ended.
+    swept: Option<Time>,
+    ages: Ages,
+    /// What the last pass has found, and what the one under way has found so far.
+    found: Findings,
+    finding: Findings,
+    #[cfg(feature = "mutants")]
+    pub(super) late: LateRecords,
+}
+
+/// What a pass learns about the records, beside which have expired.
+#[derive(Debug, Default)]
+struct Findings {
+    /// The dots of records that have come without their events. They have to age too.
+    strays: DotSet,
+    /// The least term in which a strong write that may still be retried was proposed.
+    least_term: u32,
+}
+
+/// An operation and its record.
+type Recorded = (OpId, Record);
+
+impl Records {
+    /// Reads which records a store has of a vnode. If a summary says `about` how many there are, it
+    /// reads only those of duplicates.
+    pub(crate) fn recover(
+        vnode: VnodeId,
+        about: Option<u64>,
+        source: &dyn Source,
+    ) -> Result<Self, SourceError> {
+        let mut records = Self {
+            vnode,
+            count: 0,
+            passed: 0,
+            are_duplicates_marked: about.is_some(),
+            duplicates: Duplicates::default(),
+            newest: Newest::default(),
+            next_newest: Newest::default(),
+            sweep_from: Vec::new(),
+            swept: None,
+            ages: Ages::default(),
+            found: Findings::default(),
+            finding: Findings::default(),
+            #[cfg(feature = "mutants")]
+            late: LateRecords::default(),
+        };
+        if let Some(about) = about {
+            // With a count of 0 there would be no pass that corrects it.
+            (records.count, records.newest) = (about.max(1), Newest::unknown());
+            records.recover_duplicates(source)?;
+            return Ok(records);
+        }
+        let (from, to) = (vnode_prefix(vnode), vnode_end(vnode));
+        source.try_scan(Table::Records, &from, &to, &mut |key, value| {
+            let (id, record) = decode(key, value)?;
+            records.count += 1;
+            records.newest.note(id);
+            records.note_duplicates(id, &record);
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok(records)
+    }
+
+    fn recover_duplicates(&mut self, source: &dyn Source) -> Result<(), SourceError> {
+        let (from, to) = duplicate_range(self.vnode);
+        let marks = Stage::new(source).range(Table::Meta, &from, &to, usize::MAX)?;
+        for key in marks.iter().map(|(mark, _)| record_of_duplicate_key(mark)) {
+            if let Some(value) = source.get(Table::Records, key)? {
+                let (id, record) = decode(key, &value)?;
+                self.note_duplicates(id, &record);
+            }
+        }
+        Ok(())
+    }
+
+    /// Marks the duplicates in the store from now on, so that a start need not search for them.
+    pub(crate) fn mark_duplicates(&mut self, stage: &mut Stage<'_>) {
+        if !std::mem::replace(&mut self.are_duplicates_marked, true) {
+            self.duplicates
+                .operations()
+                .for_each(|id| self.mark(id, stage));
+        }
+    }
+
+    fn mark(&self, id: OpId, stage: &mut Stage<'_>) {
+        mutant!(SummaryForgetsDuplicates => return);
+        if self.are_duplicates_marked {
+            stage.put(Table::Meta, duplicate_key(self.vnode, id), Vec::new());
+        }
+    }
+
+    /// Counts the first record of an operation.
+    fn count_new(&mut self, id: OpId) {
+        self.count += 1;
+        let is_passed = !self.sweep_from.is_empty() && record_key(self.vnode, id) < self.sweep_from;
+        self.passed += u64::from(is_passed);
+    }
+
+    /// How many there are.
+    pub(crate) fn count(&self) -> u64 {
+        self.count
+    }
+
+    /// Reads the record of an operation.
+    pub(crate) fn get(&self, id: OpId, stage: &Stage<'_>) -> Result<Option<Record>, SourceError> {
+        mutant!(RecordOutsideBatch => if self.late.has(id) { return Ok(self.late.get(id)) });
+        let key = record_key(self.vnode, id);
+        let stored = self.stored(id, &key, stage)?;
+        stored.map(|bytes| decode_record(&key, &bytes)).transpose()
+    }
+
+    /// Reads the bytes of an operation's record, whose key this is.
+    fn stored(
+        &self,
+        id: OpId,
+        key: &[u8],
+        stage: &Stage<'_>,
+    ) -> Result<Option<Vec<u8>>, SourceError> {
+        if self.newest.is_new(id) {
+            return Ok(None);
+        }
+        stage.get(Table::Records, key)
+    }
+
+    /// Stores events in the records of their operations. Reads and writes each record once, and
+    /// returns those of operations that were applied more than once.
+    pub(crate) fn enter(
+        &mut self,
+        events: &[&Event],
+        stage: &mut Stage<'_>,
+    ) -> Result<Vec<Record>, SourceError> {
+        let id_of = |event: &&Event| event.operation.map(|operation| operation.id);
+        let mut events = Cow::from(events);
+        if !events.is_sorted_by_key(id_of) {
+            events.to_mut().sort_by_key(id_of);
+        }
+        let mut duplicates = Vec::new();
+        for events in events.chunk_by(|a, b| id_of(a) == id_of(b)) {
+            if let Some(id) = events.first().and_then(id_of) {
+                let known = self.get(id, stage)?;
+                duplicates.extend(self.enter_in(known, id, events, stage));
+            }
+        }
+        Ok(duplicates)
+    }
+
+    /// Does the same for the events of one operation that has no record yet, which saves a read.
+    pub(crate) fn enter_first(
+        &mut self,
+        id: OpId,
+        events: &[&Event],
+        stage: &mut Stage<'_>,
+    ) -> Option<Record> {
+        self.enter_in(None, id, events, stage)
+    }
+
+    fn enter_in(
+        &mut self,
+        known: Option<Record>,
+        id: OpId,
+        events: &[&Event],
+        stage: &mut Stage<'_>,
+    ) -> Option<Record> {
+        mutant!(NoRecord => return None);
+        let is_new = known.is_none();
+        let mut record = known.or_else(|| Record::new(events.first()?))?;
+        if is_new {
+            self.count_new(id);
+        }
+        events.iter().for_each(|event| record.enter(event));
+        self.write(id, record, stage)
+    }
+
+    /// Joins records that another owner sent. It skips those that this version cannot read: their
+    /// operations are not recognised, as after the retry window. Returns the records of operations
+    /// that were applied more than once.
+    pub(crate) fn join(
+        &mut self,
+        records: &[KeyedRecord],
+        stage: &mut Stage<'_>,
+    ) -> Result<Vec<Record>, SourceError> {
+        let prefix = vnode_prefix(self.vnode);
+        let of_vnode = records.iter();
+        let of_vnode = of_vnode.filter(|record| record.key.starts_with(&prefix));
+        let mut duplicates = Vec::new();
+        for KeyedRecord { key, value } in of_vnode {
+            let Ok(id) = operation_of_key(key) else {
+                continue;
+            };
+            let ours = self.stored(id, key, stage)?;
+            if ours.as_deref() == Some(&value[..]) {
+                // In a full sync, most records have come before with a row.
+                continue;
+            }
+            let Ok(theirs) = Record::decode(value) else {
+                continue;
+            };
+            let joined = match ours {
+                Some(ours) => {
+                    let mut ours = decode_record(key, &ours)?;
+                    ours.join(theirs);
+                    ours
+                }
+                None => {
+                    self.count_new(id);
+                    theirs
+                }
+            };
+            duplicates.extend(self.write(id, joined, stage));
+        }
+        Ok(duplicates)
+    }
+
+    /// Stages a record. Returns it if its operation was applied more than once.
+    fn write(&mut self, id: OpId, record: Record, stage: &mut Stage<'_>) -> Option<Record> {
+        self.stage(id, &record, stage);
+        let has_duplicates = self.note_duplicates(id, &record);
+        if has_duplicates {
+            self.mark(id, stage);
+        }
+        has_duplicates.then_some(record)
+    }
+
+    fn stage(&mut self, id: OpId, record: &Record, stage: &mut Stage<'_>) {
+        self.newest.note(id);
+        self.next_newest.note(id);
+        self.found.note_terms(record);
+        self.finding.note_terms(record);
+        mutant!(RecordOutsideBatch => return self.late.put(id, record));
+        stage.put(Table::Records, record_key(self.vnode, id), record.encode());
+    }
+
+    /// Notes an operation if it was applied more than once. Returns whether it was.
+    fn note_duplicates(&mut self, id: OpId, record: &Record) -> bool {
+        let has_duplicates = record.has_duplicates();
+        if has_duplicates {
+            self.duplicates.insert(id, &record.applied);
+        }
+        has_duplicates
+    }
+
+    /// Notes which events the vnode has now.
+    pub(crate) fn age(&mut self, seen: &DotSet, now: Time, window: RetryWindow) {
+        let mut dots = Cow::Borrowed(seen);
+        if !self.found.strays.is_empty() {
+            dots.to_mut().join(&self.found.strays);
+        }
+        self.ages.note(&dots, now, window.record_life());
+    }
+
+    /// Is this event so old that its operation cannot be retried any more?
+    pub(crate) fn is_old(&self, dot: Dot, now: Time, window: RetryWindow) -> bool {
+        self.ages.is_old(dot, now, window.record_life())
+    }
+
+    /// Returns a term before which no strong write was proposed that may still be retried.
+    pub(crate) fn least_term(&self) -> u32 {
+        self.found.least_term
+    }
+
+    /// Returns when to look for expired records next; `None` without records.
+    pub(crate) fn next_sweep(&self, window: RetryWindow) -> Option<Time> {
+        let last = self.swept.filter(|_| self.sweep_from.is_empty());
+        let next = last.map(|at| at.after(window.sweep_pause()));
+        (self.count > 0).then(|| next.unwrap_or_default())
+    }
+
+    /// Is no pass under way, and no duplicate left to cancel?
+    pub(crate) fn is_idle(&self) -> bool {
+        (self.count == 0 || self.sweep_from.is_empty()) && !self.duplicates.has_open()
+    }
+
+    /// Looks at the next [`RECORDS_PER_SWEEP`] records, and returns those that have expired and of
+    /// which nothing counts twice.
+    pub(crate) fn next_expired(
+        &mut self,
+        seen: &DotSet,
+        now: Time,
+        window: RetryWindow,
+        stage: &Stage<'_>,
+    ) -> Result<Vec<Recorded>, SourceError> {
+        if self.sweep_from.is_empty() {
+            (self.next_newest, self.passed) = (Newest::default(), 0);
+            self.finding = Findings {
+                strays: DotSet::default(),
+                least_term: u32::MAX,
+            };
+        }
+        let first = vnode_prefix(self.vnode).to_vec();
+        let (from, to) = (first.max(self.sweep_from.clone()), vnode_end(self.vnode));
+        let step = stage.step(Table::Records, &from, &to, RECORDS_PER_SWEEP)?;
+        let mut expired = Vec::new();
+        for (key, value) in step.entries.iter() {
+            let (id, record) = decode(key, value)?;
+            self.next_newest.note(id);
+            let firsts = || record.applied.spans().map(|(first, _)| first);
+            if !firsts().any(|dot| seen.contains(dot)) {
+                firsts().for_each(|dot| self.finding.strays.insert(dot));
+            }
+            if !firsts().any(|dot| self.is_old(dot, now, window)) {
+                self.finding.note_terms(&record);
+            } else if !self.duplicates.is_open(id) {
+                expired.push((id, record));
+            }
+        }
+        self.passed += step.entries.len() as u64;
+        if step.next.is_none() {
+            self.count = self.passed;
+            self.swept = Some(now);
+            self.found = std::mem::take(&mut self.finding);
+            self.newest = std::mem::take(&mut self.next_newest);
+        }
+        self.sweep_from = step.next.unwrap_or_default();
+        Ok(expired)
+    }
+
+    /// Removes records.
+    pub(crate) fn remove(&mut self, expired: Vec<Recorded>, stage: &mut Stage<'_>) {
+        self.count = self.count.saturating_sub(expired.len() as u64);
+        self.passed = self.passed.saturating_sub(expired.len() as u64);
+        let gone = expired.into_iter().map(|(id, record)| (id, record.applied));
+        let gone: Vec<_> = gone.collect();
+        for (id, _) in &gone {
+            stage.delete(Table::Records, record_key(self.vnode, *id));
+            if self.are_duplicates_marked && self.duplicates.contains(*id) {
+                stage.delete(Table::Meta, duplicate_key(self.vnode, *id));
+            }
+        }
+        self.duplicates.remove(&gone);
+    }
+}
+
+impl Findings {
+    fn note_terms(&mut self, record: &Record) {
+        let terms = record.decisions.iter().map(|it| it.ballot.term());
+        self.least_term = terms.fold(self.least_term, u32::min);
+    }
+}
+
+/// Reads a stored record and the operation that its key names.
+fn decode(key: &[u8], value: &[u8]) -> Result<Recorded, SourceError> {
+    let id = operation_of_key(key).map_err(|error| SourceError::corrupt(key, error))?;
+    Ok((id, decode_record(key, value)?))
+}
+
+fn decode_record(key: &[u8], value: &[u8]) -> Result<Record, SourceError> {
+    Record::decode(value).map_err(|error| SourceError::corrupt(key, error))
+}
+
+/// Reads which operation the key of a record names.
+pub(crate) fn operation_of_key(key: &[u8]) -> Result<OpId, DecodeError> {
+    let rest = key.get(5..).ok_or(DecodeError::Truncated {
+        field: "record key",
+    })?;
+    let mut decoder = Decoder::new(rest);
+    let id = OpId::decode(&mut decoder)?;
+    decoder.finish()?;
+    Ok(id)
+}
+
+/// Records that one step of a pass looks at.
+pub(crate) const RECORDS_PER_SWEEP: usize = 512;

@@ -1,0 +1,310 @@
+//! The full sync: a vnode takes over all rows of another owner, page by page.
+//!
+//! A vnode needs it for events that the other owner has trimmed from its event log, so that they
+//! cannot be pulled one by one. That happens when the vnode has lost what it once held durably (a
+//! new disk, a restored backup), when it was away until the log was cut (`vnode/cap`), and when it
+//! lacks a no-op for lost events (`missing_causes`).
+//!
+//! ```text
+//!   pages of rows       joined with the rows here; rows that a page lacks were removed there
+//!   pages of records    by which retries are recognised
+//!   after the last one  the clock gets all events that the source had trimmed when it sent the
+//!                       *first* page: the rows reflect them, and nobody else would send them
+//! ```
+//!
+//! Events that the source still logs come with the rows, or are pulled as ever.
+//!
+//! A sync continues after the end of either process, and with another source, at the page that it
+//! had reached (`progress`). If no owner can continue with it, it is given up.
+
+use crate::base::keys::{RowKey, full_sync_key};
+use crate::base::messages::Bundle;
+use crate::base::storage::{Source, SourceError, Stage, Table};
+use crate::mutants::mutant;
+use crate::partition::owners::{Owners, PeerView};
+use crate::partition::transfer::progress::Progress;
+use crate::partition::transfer::settle::SettlePass;
+use crdt::dots::DotSet;
+use crdt::{Clock, Context, Dot, Row};
+use ring::{NodeId, VnodeId};
+
+/// The full sync of a vnode, and what it leaves to do.
+#[derive(Debug, Default)]
+pub(crate) struct FullSync {
+    progress: Option<Progress>,
+    /// Events that a full sync brought and that are not in the clock until all events below them
+    /// are.
+    held_back: DotSet,
+    /// Rows may have been stored with contexts that no entry of the event log settles.
+    has_contexts: bool,
+    settle_pass: SettlePass,
+}
+
+impl FullSync {
+    /// Reads how far the sync of a vnode with this clock was when its process ended.
+    pub(crate) fn recover(
+        vnode: VnodeId,
+        clock: &Clock,
+        source: &dyn Source,
+    ) -> Result<Self, SourceError> {
+        Ok(Self {
+            progress: Progress::recover(vnode, clock, source)?,
+            has_contexts: !clock.dots().is_empty(),
+            settle_pass: SettlePass::recover(vnode, source)?,
+            ..Self::default()
+        })
+    }
+
+    /// Ends the sync. Returns the events that the clock gets now.
+    ///
+    /// The others are held back. The version of such an event is gone at the source, and so is all
+    /// that told of its removal. Only a base of the source's clock explains it there, so a base of
+    /// the clock here has to explain it, too (I2): it waits until all events below it are pulled.
+    pub(crate) fn finish(
+        &mut self,
+        vnode: VnodeId,
+        clock: &Clock,
+        stage: &mut Stage<'_>,
+    ) -> DotSet {
+        stage.delete(Table::Meta, full_sync_key(vnode));
+        let Some((unlogged, bases)) = self.progress.take().and_then(Progress::brought) else {
+            return DotSet::default();
+        };
+        let brought = unlogged.missing_from(clock);
+        let beyond_bases = brought.difference(&bases);
+        if std::mem::take(&mut self.has_contexts) {
+            self.settle_pass.begin(vnode, &bases, stage);
+        }
+        self.held_back.join(&brought.difference(&beyond_bases));
+        beyond_bases
+    }
+
+    /// Returns the events that were held back and that need not be any longer: with them, the clock
+    /// has all events below them.
+    pub(crate) fn release(&mut self, clock: &Clock) -> DotSet {
+        if self.held_back.is_empty() {
+            return DotSet::default();
+        }
+        let mut all = clock.dots().clone();
+        all.join(&self.held_back);
+        let waiting = self.held_back.difference(&all.bases());
+        let released = self.held_back.difference(&waiting);
+        self.held_back = waiting.difference(clock.dots());
+        released
+    }
+
+    /// Notes that a row was stored with a context that no entry of the event log settles.
+    pub(crate) fn note_context(&mut self) {
+        self.has_contexts = true;
+    }
+
+    /// Begins a full sync from `source`, unless one is under way.
+    pub(crate) fn begin(&mut self, source: NodeId) {
+        let progress = &mut self.progress;
+        progress.get_or_insert_with(|| Progress::new(source));
+    }
+
+    /// Interrupts a full sync: its source does not answer, or has sent a page that does not fit.
+    pub(crate) fn interrupt(&mut self) {
+        let progress = self.progress.take();
+        self.progress = progress.and_then(Progress::interrupted);
+    }
+
+    /// Goes on with an interrupted full sync if an owner that was just heard has all that it will
+    /// bring.
+    pub(crate) fn resume(&mut self, heard: NodeId, owners: &Owners) {
+        if let Some(progress) = &mut self.progress
+            && let Some(view) = owners.peer(heard)
+        {
+            progress.resume(heard, view);
+        }
+        self.give_up_if_stuck(owners);
+    }
+
+    /// Does not wait any longer for an unreachable owner to continue with an interrupted full sync.
+    pub(crate) fn resume_without(&mut self, unreachable: NodeId, owners: &Owners) {
+        if let Some(progress) = &mut self.progress {
+            progress.rule_out(unreachable);
+        }
+        self.give_up_if_stuck(owners);
+    }
+
+    /// Gives an interrupted full sync up if no owner is left that could continue with it.
+    pub(crate) fn give_up_if_stuck(&mut self, owners: &Owners) {
+        if let Some(progress) = self.progress.as_mut().filter(|_| owners.are_known()) {
+            progress.give_up_if_stuck(owners.peers().map(|(owner, _)| owner));
+        }
+    }
+
+    /// Is a full sync under way, interrupted, or about to end?
+    pub(crate) fn is_under_way(&self) -> bool {
+        self.progress.is_some()
+    }
+
+    /// Has the last full sync left nothing to do?
+    pub(crate) fn is_over(&self, clock: &Clock) -> bool {
+        !self.is_under_way() && !self.settle_pass.is_due(clock)
+    }
+
+    /// Will the full sync under way bring an event that is not here? Then the event must not come
+    /// by another way in the meantime. Its version may have been removed long ago, and the page
+    /// that said so, by leaving it out, may have passed already.
+    pub(crate) fn will_bring(&self, dot: Dot, clock: &Clock) -> bool {
+        let Self {
+            progress,
+            held_back,
+            ..
+        } = self;
+        let is_brought = progress.as_ref().is_some_and(|sync| sync.will_bring(dot));
+        (is_brought || held_back.contains(dot)) && !clock.contains(dot)
+    }
+
+    /// Does a bundle bring such an event, alone or with the version that it wrote?
+    pub(crate) fn will_bring_some(&self, bundle: &Bundle, clock: &Clock) -> bool {
+        let rows = bundle.rows.iter();
+        let shown = rows.flat_map(|keyed| keyed.row.versions().keys().copied());
+        let mut dots = bundle.events.iter().map(|event| event.dot).chain(shown);
+        dots.any(|dot| self.will_bring(dot, clock))
+    }
+
+    /// Does another owner send such an event too early? One that has all events of the sync does
+    /// not: it has seen the removals that the pages reflect and that nobody logs any more. After a
+    /// restart, perhaps from a backup, it has to say so again.
+    pub(crate) fn sends_too_early(
+        &self,
+        owner: Option<&PeerView>,
+        bundle: &Bundle,
+        clock: &Clock,
+    ) -> bool {
+        let is_current =
+            |view: &&PeerView| view.is_fully_synced && view.incarnation == bundle.sender;
+        let is_trusted = owner
+            .filter(is_current)
+            .is_some_and(|view| self.is_within(view.clock()));
+        !is_trusted && self.will_bring_some(bundle, clock)
+    }
+
+    /// Has a clock all events that the sync will bring, or has brought and holds back?
+    fn is_within(&self, clock: &Clock) -> bool {
+        mutant!(StaleSenderTrusted => return true);
+        let progress = self.progress.as_ref();
+        progress.is_none_or(|sync| sync.is_within(clock)) && clock.dots().covers(&self.held_back)
+    }
+
+    /// Is a full sync needed for events that a pull from `peer` did not bring, since the peer has
+    /// trimmed them? It is not if an earlier one has brought all of them, and they wait for events
+    /// that can still be pulled.
+    pub(crate) fn is_needed(
+        &self,
+        peer: Option<&PeerView>,
+        trimmed: &DotSet,
+        clock: &Clock,
+    ) -> bool {
+        let held_back = &self.held_back;
+        let lacking = trimmed.difference(clock.dots());
+        let can_pull_more = peer.is_some_and(|view| {
+            let missing = view.clock().missing_from(clock);
+            !missing.difference(held_back).is_empty()
+        });
+        !lacking.difference(held_back).is_empty() || (!lacking.is_empty() && !can_pull_more)
+    }
+
+    /// Returns a row with the context that it would need without the full sync that is under way.
+    pub(crate) fn with_whole_context(&self, key: &RowKey, row: Row) -> Row {
+        let progress = self.progress.as_ref();
+        match progress.and_then(|progress| progress.context_of(key)) {
+            Some(context) => with_more_context(row, &context),
+            None => row,
+        }
+    }
+
+    /// Do rows of a full sync still need their contexts?
+    pub(crate) fn lacks_contexts(&self) -> bool {
+        let progress = self.progress.as_ref();
+        progress.is_some_and(|progress| progress.unexplained().is_some())
+    }
+
+    /// Returns how far the sync has come; `None` if none is under way.
+    pub(crate) fn progress(&self) -> Option<&Progress> {
+        self.progress.as_ref()
+    }
+
+    /// Returns how far the sync has come; `None` if none is under way.
+    pub(crate) fn progress_mut(&mut self) -> Option<&mut Progress> {
+        self.progress.as_mut()
+    }
+
+    /// Returns the pass that settles the rows of the last sync, and those above a gap.
+    pub(crate) fn settle_pass(&mut self) -> &mut SettlePass {
+        &mut self.settle_pass
+    }
+}
+
+/// Returns a row with its own context and this one.
+pub(crate) fn with_more_context(mut row: Row, context: &Context) -> Row {
+    let mut whole = row.context().clone();
+    whole.join(context);
+    row.set_context(whole);
+    row
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{FullSync, Progress};
+    use crate::base::messages::{Bundle, Cursor, Page};
+    use crate::base::storage::Stage;
+    use crate::base::storage::empty::EmptyStore;
+    use crdt::{Actor, Clock, Dot};
+    use ring::{NodeId, PartitionId, ReplicaCount, VnodeId};
+
+    fn clock(counters: &[u64]) -> Clock {
+        let mut clock = Clock::default();
+        let actor = Actor { node: 1, nonce: 1 };
+        counters
+            .iter()
+            .for_each(|&counter| clock.insert(Dot::new(actor, counter)));
+        clock
+    }
+
+    /// A page of a source that has trimmed events 1, 2 and 4, and has these bases.
+    fn page(bases: &[u64]) -> Page {
+        Page {
+            vnode: VnodeId {
+                n: ReplicaCount::DEFAULT,
+                partition: PartitionId(0),
+            },
+            incarnation: 1,
+            sender: 7,
+            bundle: Bundle {
+                bases: clock(bases),
+                ..Bundle::default()
+            },
+            records: Vec::new(),
+            from: Cursor::Rows,
+            next: Some(Cursor::Records),
+            unlogged: clock(&[1, 2, 4]),
+        }
+    }
+
+    #[test]
+    fn an_event_above_a_gap_is_held_back_until_the_gap_is_closed() {
+        let mut progress = Progress::new(NodeId(2));
+        // The source closes the gap between two pages. Nothing but its bases explains the rows of
+        // the second one.
+        assert!(progress.accept(&page(&[1, 2])));
+        assert!(progress.accept(&page(&[1, 2, 3, 4])));
+        let mut sync = FullSync {
+            progress: Some(progress),
+            ..FullSync::default()
+        };
+        let vnode = page(&[]).vnode;
+        let mut stage = Stage::new(&EmptyStore);
+        let brought = sync.finish(vnode, &Clock::default(), &mut stage);
+        assert!(brought.is_empty());
+        // Event 3 is still logged at the source and has to be pulled.
+        let released = sync.release(&Clock::default());
+        assert_eq!(&released, clock(&[1, 2]).dots());
+        let released = sync.release(&clock(&[1, 2, 3]));
+        assert_eq!(&released, clock(&[4]).dots());
+    }
+}

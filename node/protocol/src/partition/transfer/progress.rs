@@ -1,0 +1,326 @@
+//! How far a full sync is.
+//!
+//! ```text
+//!   meta "syncing"   source | next page | events it brings | bases of the sources | missing events
+//! ```
+//!
+//! Each page is stored in one batch with the place that it leads to, so a sync continues after a
+//! restart. Any owner can send the next page if it has seen all events that the sync brings: its
+//! rows reflect them. So a source may change or restart on the way. Its next page counts only if it
+//! comes from the incarnation that has reported its clock, since another one may have lost its
+//! disk.
+//!
+//! None of these events may arrive in another way without the rows that the pages have left out. An
+//! earlier version, which does not know this entry, may have let one in. Then fewer of them are
+//! missing than were when the entry was written. The sync is given up then, and begins again.
+
+use std::collections::BTreeSet;
+
+use serde_bytes::ByteBuf;
+
+use crate::base::keys::{RowKey, full_sync_key, successor};
+use crate::base::messages::{Cursor, Page};
+use crate::base::storage::{Source, SourceError, Stage, Table};
+use crate::partition::owners::PeerView;
+use crdt::codec::{DecodeError, Decoder, Encoder};
+use crdt::dots::DotSet;
+use crdt::{Clock, Context, Dot};
+use ring::{NodeId, VnodeId};
+
+/// A full sync under way.
+#[derive(Debug)]
+pub(crate) struct Progress {
+    source: NodeId,
+    /// The incarnation of the source whose pages count; `None` until the first page tells it.
+    sender: Option<u64>,
+    state: State,
+    /// Where the next page begins.
+    next: Cursor,
+    /// `None` before the first page.
+    brings: Option<Brings>,
+}
+
+/// Whether pages can be asked for.
+#[derive(Debug)]
+enum State {
+    UnderWay,
+    /// The source does not answer, or has restarted. These owners cannot continue with the sync.
+    Interrupted(BTreeSet<NodeId>),
+    /// It has ended, and the rows that have come need contexts, from this key on. Either all pages
+    /// have come, or no owner can continue with it.
+    LacksContexts {
+        next: Vec<u8>,
+        is_whole: bool,
+    },
+}
+
+/// The events that a full sync brings.
+#[derive(Debug, Clone)]
+struct Brings {
+    /// Those that the source no longer logged when it sent the first page.
+    unlogged: Clock,
+    /// The bases of the clocks of all sources.
+    bases: DotSet,
+}
+
+/// The rows that need contexts.
+#[derive(Debug)]
+pub(crate) struct Unexplained {
+    /// The first key.
+    pub(crate) from: Vec<u8>,
+    /// The first key that no page has reached; `None` if all rows have come.
+    pub(crate) to: Option<Vec<u8>>,
+    /// The events that the sync brings.
+    pub(crate) brings: Clock,
+    /// The context that each row needs.
+    pub(crate) context: Context,
+}
+
+impl Brings {
+    /// Returns the events that only bases explain at the sources: no row tells of them.
+    fn within_bases(&self) -> DotSet {
+        self.unlogged.dots().intersection(&self.bases)
+    }
+}
+
+impl Progress {
+    /// Returns the state of a sync that begins.
+    pub(crate) fn new(source: NodeId) -> Self {
+        Self {
+            source,
+            sender: None,
+            state: State::UnderWay,
+            next: Cursor::Rows,
+            brings: None,
+        }
+    }
+
+    /// The owner that sends the pages.
+    pub(crate) fn source(&self) -> NodeId {
+        self.source
+    }
+
+    /// Where the next page begins; `None` while the sync is interrupted, and when it is given up.
+    pub(crate) fn next_page(&self) -> Option<&Cursor> {
+        matches!(self.state, State::UnderWay).then_some(&self.next)
+    }
+
+    /// Will the sync bring this event?
+    pub(crate) fn will_bring(&self, dot: Dot) -> bool {
+        let brings = self.brings.as_ref();
+        brings.is_some_and(|brings| brings.unlogged.contains(dot))
+    }
+
+    /// Has a clock all events that the sync will bring?
+    pub(crate) fn is_within(&self, clock: &Clock) -> bool {
+        self.brings
+            .as_ref()
+            .is_none_or(|brings| clock.covers(&brings.unlogged))
+    }
+
+    /// Returns the events that the sync has brought, and the bases of the clocks of all sources;
+    /// `None` if the sync was given up.
+    pub(crate) fn brought(self) -> Option<(Clock, DotSet)> {
+        let is_given_up = matches!(
+            self.state,
+            State::LacksContexts {
+                is_whole: false,
+                ..
+            }
+        );
+        let brings = self.brings.filter(|_| !is_given_up);
+        brings.map(|brings| (brings.unlogged, brings.bases))
+    }
+
+    /// Would this clock explain all rows if it got the events that the sync has brought?
+    pub(crate) fn explains_rows(&self, clock: &Clock) -> bool {
+        self.brings.as_ref().is_none_or(|brings| {
+            let mut all = clock.dots().clone();
+            all.join(brings.unlogged.dots());
+            all.bases().covers(&brings.within_bases())
+        })
+    }
+
+    /// Interrupts the sync. Before its first page there is nothing to continue with.
+    pub(crate) fn interrupted(mut self) -> Option<Self> {
+        if let State::UnderWay = self.state {
+            self.state = State::Interrupted(BTreeSet::new());
+        }
+        self.brings.is_some().then_some(self)
+    }
+
+    /// Goes on with an interrupted sync if this owner has all events that it brings.
+    pub(crate) fn resume(&mut self, owner: NodeId, view: &PeerView) {
+        let is_interrupted = matches!(self.state, State::Interrupted(_));
+        let brings = self.brings.as_ref().filter(|_| is_interrupted);
+        if brings.is_some_and(|brings| view.clock().covers(&brings.unlogged)) {
+            self.source = owner;
+            self.sender = Some(view.incarnation);
+            self.state = State::UnderWay;
+        }
+        self.rule_out(owner);
+    }
+
+    /// Notes that an owner cannot continue with the sync, if it is interrupted.
+    pub(crate) fn rule_out(&mut self, owner: NodeId) {
+        if let State::Interrupted(ruled_out) = &mut self.state {
+            ruled_out.insert(owner);
+        }
+    }
+
+    /// Gives the sync up if it is interrupted, and none of these owners can continue with it.
+    pub(crate) fn give_up_if_stuck(&mut self, mut owners: impl Iterator<Item = NodeId>) {
+        if let State::Interrupted(ruled_out) = &self.state
+            && owners.all(|owner| ruled_out.contains(&owner))
+        {
+            self.lack_contexts(false);
+        }
+    }
+
+    /// Returns what the sync explains in a row: nothing if the row has not come yet.
+    pub(crate) fn context_of(&self, key: &RowKey) -> Option<Context> {
+        let has_come = match &self.next {
+            Cursor::Rows => false,
+            Cursor::RowsAfter(last) => key.as_bytes() <= &last[..],
+            Cursor::Records | Cursor::RecordsAfter(_) => true,
+        };
+        let brings = self.brings.as_ref().filter(|_| has_come)?;
+        Some(Context::of(brings.within_bases()))
+    }
+
+    /// Notes that the rows which have come need contexts. `is_whole` says that all have come.
+    pub(crate) fn lack_contexts(&mut self, is_whole: bool) {
+        let next = Vec::new();
+        self.state = State::LacksContexts { next, is_whole };
+    }
+
+    /// Returns the rows that still need contexts; `None` if there are none.
+    pub(crate) fn unexplained(&self) -> Option<Unexplained> {
+        let (State::LacksContexts { next, is_whole }, Some(brings)) = (&self.state, &self.brings)
+        else {
+            return None;
+        };
+        let to = match &self.next {
+            _ if *is_whole => None,
+            Cursor::Rows => Some(Vec::new()),
+            Cursor::RowsAfter(last) => Some(successor(last)),
+            Cursor::Records | Cursor::RecordsAfter(_) => None,
+        };
+        Some(Unexplained {
+            from: next.clone(),
+            to,
+            brings: brings.unlogged.clone(),
+            context: Context::of(brings.within_bases()),
+        })
+    }
+
+    /// Sets from which key on rows still need contexts.
+    pub(crate) fn add_contexts_from(&mut self, key: Vec<u8>) {
+        if let State::LacksContexts { next, .. } = &mut self.state {
+            *next = key;
+        }
+    }
+
+    /// Is this the page that was asked for?
+    pub(crate) fn expects(&self, page: &Page) -> bool {
+        self.next_page() == Some(&page.from)
+    }
+
+    /// Takes a page in. False if another incarnation of the source has sent it.
+    pub(crate) fn accept(&mut self, page: &Page) -> bool {
+        if *self.sender.get_or_insert(page.sender) != page.sender {
+            return false;
+        }
+        let brings = self.brings.get_or_insert_with(|| Brings {
+            unlogged: page.unlogged.clone(),
+            bases: DotSet::default(),
+        });
+        brings.bases.join(page.bundle.bases.dots());
+        true
+    }
+
+    /// Sets where the next page begins, and stores that. `clock` is that of the vnode.
+    pub(crate) fn continue_at(
+        &mut self,
+        next: Cursor,
+        vnode: VnodeId,
+        clock: &Clock,
+        stage: &mut Stage<'_>,
+    ) {
+        self.next = next;
+        if let Some(brings) = &self.brings {
+            let mut encoder = Encoder::with_capacity(128);
+            encoder.u64(self.source.0);
+            let (kind, after) = match &self.next {
+                Cursor::Rows => (ROWS, &[][..]),
+                Cursor::RowsAfter(key) => (ROWS_AFTER, &key[..]),
+                Cursor::Records => (RECORDS, &[][..]),
+                Cursor::RecordsAfter(key) => (RECORDS_AFTER, &key[..]),
+            };
+            encoder.u8(kind);
+            encoder.bytes(after);
+            brings.unlogged.dots().encode(&mut encoder);
+            brings.bases.encode(&mut encoder);
+            encoder.varint(brings.unlogged.missing_from(clock).len());
+            stage.put(Table::Meta, full_sync_key(vnode), encoder.finish());
+        }
+    }
+
+    /// Reads how far the sync of a vnode with this clock was; `None` if it has to begin again.
+    pub(crate) fn recover(
+        vnode: VnodeId,
+        clock: &Clock,
+        source: &dyn Source,
+    ) -> Result<Option<Self>, SourceError> {
+        let key = full_sync_key(vnode);
+        let stored = source.get(Table::Meta, &key)?;
+        let decoded = stored.map(|stored| decode(&stored)).transpose();
+        let decoded = decoded.map_err(|error| SourceError::corrupt(&key, error))?;
+        Ok(decoded.map(|(mut progress, missing)| {
+            let brings = progress.brings.as_ref();
+            let missing_now = brings.map(|brings| brings.unlogged.missing_from(clock).len());
+            if missing_now != Some(missing) {
+                progress.lack_contexts(false);
+            }
+            progress
+        }))
+    }
+}
+
+/// Decodes an interrupted sync, and how many of its events were missing.
+fn decode(stored: &[u8]) -> Result<(Progress, u64), DecodeError> {
+    let mut decoder = Decoder::new(stored);
+    let source = NodeId(decoder.u64("source")?);
+    let kind = decoder.u8("kind of page")?;
+    let after = ByteBuf::from(decoder.bytes("end of the last page")?);
+    let next = match kind {
+        ROWS => Cursor::Rows,
+        ROWS_AFTER => Cursor::RowsAfter(after),
+        RECORDS => Cursor::Records,
+        RECORDS_AFTER => Cursor::RecordsAfter(after),
+        _ => {
+            return Err(DecodeError::Invalid {
+                field: "kind of page",
+            });
+        }
+    };
+    let brings = Brings {
+        unlogged: Clock::of(DotSet::decode(&mut decoder)?),
+        bases: DotSet::decode(&mut decoder)?,
+    };
+    let missing = decoder.varint("missing events")?;
+    let progress = Progress {
+        source,
+        sender: None,
+        state: State::Interrupted(BTreeSet::new()),
+        next,
+        brings: Some(brings),
+    };
+    decoder.finish().map(|()| (progress, missing))
+}
+
+// The kinds of pages in the stored entry.
+const ROWS: u8 = 0;
+const ROWS_AFTER: u8 = 1;
+const RECORDS: u8 = 2;
+const RECORDS_AFTER: u8 = 3;

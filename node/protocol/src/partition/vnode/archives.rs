@@ -1,0 +1,81 @@
+//! When a vnode writes an archive of old actors, and when it begins to use one
+//! ([`crate::archives`]).
+
+use std::sync::Arc;
+
+use crate::base::archives::{Archives, new_row};
+use crate::base::messages::Change;
+use crate::base::storage::{SourceError, Stage};
+use crate::mutants::mutant;
+use crate::partition::vnode::{Limits, Vnode};
+use crdt::dots::Archive;
+use crdt::{Actor, Context, Hlc, Row, Version};
+
+impl Vnode {
+    /// Its archives.
+    #[must_use]
+    pub fn archives(&self) -> &Arc<Archives> {
+        &self.rows.archives
+    }
+
+    /// Have they changed since [`Vnode::take_archives`] returned them?
+    pub(crate) fn has_new_archives(&self) -> bool {
+        self.rows.are_archives_new
+    }
+
+    /// Returns them once after each change.
+    pub(crate) fn take_archives(&mut self) -> Option<Arc<Archives>> {
+        std::mem::take(&mut self.rows.are_archives_new).then(|| Arc::clone(self.archives()))
+    }
+
+    /// Uses the largest archive that every owner has, and writes the next one when it is due.
+    /// Returns the event that wrote it.
+    pub(crate) fn update_archives(
+        &mut self,
+        hlc: Hlc,
+        limits: &Limits,
+        stage: &mut Stage<'_>,
+    ) -> Result<Option<Change>, SourceError> {
+        let is_held =
+            |dot| self.log.unlogged().contains(dot) || self.owners.is_durable_everywhere(dot);
+        self.use_archive(self.archives().successor(&self.clock, is_held));
+        if !self.is_archive_due(limits) {
+            return Ok(None);
+        }
+        let (key, body) = new_row(self.id, self.rows.bits(), &self.clock.dots().bases());
+        let delta = Row::write(
+            self.next_dot(),
+            Version::new(hlc, None, body),
+            Context::default(),
+        );
+        self.own_change(hlc, &key, delta, stage).map(Some)
+    }
+
+    /// Lets all clocks share the archive in use, or its successor. The checkpoint and the clocks of
+    /// other owners may lack some of its events at first, so each call tries again.
+    pub(super) fn use_archive(&mut self, successor: Option<Arc<Archive>>) {
+        if let Some(archive) = successor {
+            Arc::make_mut(&mut self.rows.archives).set_used(archive);
+            self.rows.are_archives_new = true;
+        }
+        if let Some(archive) = self.rows.archives.used() {
+            mutant!(ArchiveUsedUncovered => {
+                self.clock.join(&crate::base::archives::dots_of(archive));
+            });
+            self.clock.share(archive);
+            self.log.share(archive);
+            self.owners.share(archive);
+        }
+    }
+
+    /// Has the clock enough actors that are in no archive, and is none on its way to the owners?
+    fn is_archive_due(&self, limits: &Limits) -> bool {
+        let used = self.archives().used();
+        let is_new = |actor: &Actor| used.is_none_or(|used| !used.has_actor(*actor));
+        let rest = self.clock.dots().bases().without_archive();
+        limits.is_gate_open
+            && rest.actors().filter(is_new).count() >= limits.actors_per_archive
+            && self.may_be_compared()
+            && self.archives().successor(&self.clock, |_| true).is_none()
+    }
+}

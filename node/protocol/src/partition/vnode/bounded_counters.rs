@@ -1,0 +1,217 @@
+//! How a vnode changes its node's rights in bounded counters
+//! ([`crate::partition::counters::rights`]).
+
+use std::collections::BTreeSet;
+
+use crate::base::event::{Effect, Operation};
+use crate::base::keys::{KeyPrefix, RowKey};
+use crate::base::messages::{Bundle, Change};
+use crate::base::storage::{SourceError, Stage, versions_of};
+use crate::mutants::mutant;
+use crate::partition::counters::rights::{Inheritance, OwnRights};
+use crate::partition::owners::Filling;
+use crate::partition::retries::Record;
+use crate::partition::vnode::{Limits, Vnode};
+use crdt::dots::DotSet;
+use crdt::kinds::Leaf;
+use crdt::kinds::bounded::{Rights, part};
+use crdt::{Hlc, OpId, Row, Version};
+use ring::NodeId;
+
+impl Vnode {
+    /// Returns the owner for which this vnode waits before it may change a bounded counter; `None`
+    /// if it is fully synced.
+    #[must_use]
+    pub fn awaited(&self) -> Option<NodeId> {
+        mutant!(SpentBeforeSynced => return None);
+        let owners = self.owners.peers().map(|(node, _)| node);
+        self.counters.first_clocks.awaited(owners, &self.clock)
+    }
+
+    /// This node's rights, as the store and the clocks say now.
+    pub(crate) fn rights<'a>(&'a self, stage: &'a Stage<'a>) -> OwnRights<'a> {
+        OwnRights::new(&self.counters, self.clocks(), stage)
+    }
+
+    /// Returns how often rights have changed since the vnode started.
+    pub(crate) fn rights_changes(&self) -> u64 {
+        self.counters.changes()
+    }
+
+    /// Grants rights to another owner that lacks some. Returns the event, if there is one.
+    pub(crate) fn grant(
+        &mut self,
+        hlc: Hlc,
+        counter: &KeyPrefix,
+        to: NodeId,
+        lacking: u64,
+        stage: &mut Stage<'_>,
+    ) -> Result<Option<Change>, SourceError> {
+        let row = self.rights(stage).row(counter);
+        if !self.rows.owns(&row) || self.rows.clears.is_dropped(&row) {
+            return Ok(None);
+        }
+        let granted = self.rights(stage).granted(counter, to, lacking)?;
+        let granted = granted.map(|rights| self.write_rights(hlc, counter, &rights, None, stage));
+        granted.transpose()
+    }
+
+    /// Sets the owner that inherits the rights of former owners; `None` while the owners change.
+    pub(crate) fn set_heir(&mut self, heir: Option<NodeId>) {
+        if self.counters.heir != heir {
+            self.counters.heir = heir;
+            self.counters.heard_as_heir = Filling::default();
+        }
+    }
+
+    /// Notes that the rights of a counter may be uneven.
+    pub(crate) fn note_uneven(&mut self, counter: &KeyPrefix) {
+        self.counters.uneven.insert(counter.clone());
+    }
+
+    /// Are there counters whose rights are to be evened out?
+    pub(crate) fn has_uneven_rights(&self) -> bool {
+        !self.counters.uneven.is_empty() && self.awaited().is_none()
+    }
+
+    /// Grants to the other `reachable` owners what they lack of their parts, in the counters whose
+    /// rights have changed. Returns the events.
+    pub(crate) fn even_out_rights(
+        &mut self,
+        hlc: Hlc,
+        reachable: &BTreeSet<NodeId>,
+        stage: &mut Stage<'_>,
+    ) -> Result<Vec<Change>, SourceError> {
+        let mut grants = Vec::new();
+        if !self.has_uneven_rights() {
+            return Ok(grants);
+        }
+        for counter in self.counters.uneven.take() {
+            if self.dropped().has_key(counter.as_bytes()) {
+                continue;
+            }
+            for Inheritance { node, rights } in self.rights(stage).inherited(&counter)? {
+                let row = counter.row(Leaf::Rights, &part(node));
+                grants.push(self.write_rights_of(hlc, &row, &rights, None, stage)?);
+            }
+            if let Some(rights) = self.rights(stage).evened_out(&counter, reachable)? {
+                grants.push(self.write_rights(hlc, &counter, &rights, None, stage)?);
+            }
+        }
+        Ok(grants)
+    }
+
+    /// Takes back this node's duplicates of one operation, as far as every owner holds both them
+    /// and the increment that counts. Returns whether no duplicate is left to take back, here or
+    /// elsewhere.
+    pub(super) fn take_back_duplicates(
+        &mut self,
+        id: OpId,
+        record: &Record,
+        hlc: Hlc,
+        limits: &Limits,
+        stage: &mut Stage<'_>,
+        changes: &mut Vec<Change>,
+    ) -> Result<bool, SourceError> {
+        let rights = self.rights(stage);
+        let left = rights.duplicates(id, record, hlc, limits.retry_window);
+        for (row, dot) in &left.released {
+            self.counters.release(row, *dot);
+        }
+        let mut is_done = !left.others_open;
+        for duplicate in left.own {
+            let Some(rights) = self.rights(stage).without(&duplicate)? else {
+                is_done = false;
+                continue;
+            };
+            let operation = Operation {
+                id,
+                digest: record.digest,
+                effect: Effect::TakenBack(duplicate.application),
+            };
+            let counter = &duplicate.counter;
+            changes.push(self.write_rights(hlc, counter, &rights, Some(operation), stage)?);
+        }
+        Ok(is_done)
+    }
+
+    /// Releases what this node added to a counter, as far as every owner holds it durably and a
+    /// duplicate of it would be known. Returns whether there was something.
+    ///
+    /// Trimming does the same twice a second for everything that every owner holds. This does it
+    /// for one counter at the moment at which the last owner has told so.
+    pub(crate) fn release_added(
+        &mut self,
+        counter: &KeyPrefix,
+        limits: &Limits,
+        stage: &mut Stage<'_>,
+    ) -> Result<bool, SourceError> {
+        let mut safe = DotSet::default();
+        let reserved = self.rights(stage).reserved_events(counter);
+        let reserved = reserved.iter();
+        reserved
+            .filter(|&dot| self.owners.is_durable_everywhere(dot))
+            .for_each(|dot| safe.insert(dot));
+        let mut has_released = false;
+        for entry in self.log.entries(&safe, limits.events_per_trim, stage)? {
+            if self.rights(stage).may_forget(&entry.event, &self.records)?
+                && self.settle(&entry, stage)?
+            {
+                self.trim_entry(&entry.event, stage);
+                has_released = true;
+            }
+        }
+        if has_released {
+            self.checkpoint(stage);
+        }
+        Ok(has_released)
+    }
+
+    /// Writes this node's rights into its row.
+    fn write_rights(
+        &mut self,
+        hlc: Hlc,
+        counter: &KeyPrefix,
+        rights: &Rights,
+        operation: Option<Operation>,
+        stage: &mut Stage<'_>,
+    ) -> Result<Change, SourceError> {
+        let row = self.rights(stage).row(counter);
+        self.write_rights_of(hlc, &row, rights, operation, stage)
+    }
+
+    /// Writes the rights of one node.
+    fn write_rights_of(
+        &mut self,
+        hlc: Hlc,
+        row: &RowKey,
+        rights: &Rights,
+        operation: Option<Operation>,
+        stage: &mut Stage<'_>,
+    ) -> Result<Change, SourceError> {
+        let over = versions_of(&stage.row(row)?);
+        let version = Version::new(hlc, None, rights.encode());
+        let delta = Row::write(self.next_dot(), version, over);
+        self.own_change_of(hlc, row, delta, operation, stage)
+    }
+
+    /// Do these deltas change a bounded counter, and come from an earlier incarnation of an owner
+    /// than the one that compares clocks now? It does not matter which node sent them.
+    #[must_use]
+    pub fn are_outdated(&self, changes: &[Change]) -> bool {
+        let rights = changes.iter().filter(|change| is_right(&change.event.row));
+        let mut actors = rights.map(|change| change.event.dot.actor);
+        actors.any(|actor| self.owners.has_restarted(NodeId(actor.node), actor.nonce))
+    }
+
+    /// The same for rows, by the incarnation of their sender.
+    #[must_use]
+    pub fn is_bundle_outdated(&self, from: NodeId, bundle: &Bundle) -> bool {
+        let mut rows = bundle.rows.iter();
+        rows.any(|keyed| is_right(&keyed.key)) && self.owners.has_restarted(from, bundle.sender)
+    }
+}
+
+fn is_right(row: &RowKey) -> bool {
+    row.leaf() == Leaf::Rights
+}

@@ -1,0 +1,177 @@
+//! Cuts the event log when it has reached its cap: trims events although an owner lacks them. That
+//! owner finds them trimmed when it returns, and begins a full sync.
+//!
+//! The owner may have applied operations that are also here, under other dots. And everything else
+//! that waits until *all* owners hold an event still does. So a cut keeps some things:
+//!
+//! | what stays | otherwise |
+//! |---|---|
+//! | entries of adds to bounded counters | an add and its retry would both make rights |
+//! | one entry of each unsettled row | its context would stay for ever |
+//! | records of the retries that this vnode applied | the first try would count as well |
+//!
+//! The entry of a clear may go: its row stays until every owner holds it (`clears/purge`).
+
+use std::collections::BTreeMap;
+
+use crate::base::event::{Effect, Event};
+use crate::base::keys::RowKey;
+use crate::base::storage::{SourceError, Stage};
+use crate::base::time::Time;
+use crate::mutants::mutant;
+use crate::partition::vnode::{Limits, LogEntry, Vnode};
+use crdt::Dot;
+use crdt::dots::DotSet;
+use crdt::kinds::Leaf;
+use ring::NodeId;
+
+/// What a vnode is cutting from its log, and has cut.
+#[derive(Debug, Default)]
+pub(super) struct Cuts {
+    /// The entries that are still to be read, and deleted unless they must stay.
+    due: DotSet,
+    /// The entries that must stay.
+    kept: DotSet,
+    /// The unsettled rows among them.
+    unsettled: BTreeMap<RowKey, Dot>,
+    /// The events that were cut since the vnode started, and that some owner may lack.
+    cut: DotSet,
+    /// The events of retries that were cut. Their records stay until every owner has them.
+    pub(super) retries: DotSet,
+}
+
+impl Cuts {
+    /// Returns the state of a vnode that has cut these retries before it started.
+    pub(super) fn with_retries(retries: DotSet) -> Self {
+        Self {
+            retries,
+            ..Self::default()
+        }
+    }
+
+    /// Is there nothing to cut, and does no owner lack what was cut?
+    pub(super) fn are_over(&self) -> bool {
+        self.due.is_empty() && self.cut.is_empty() && self.retries.is_empty()
+    }
+
+    /// Each entry that stays leaves a gap in the checkpoint. A full sync may store these gaps in
+    /// every row that it changes, so the log is cut no further when there are many.
+    fn has_too_many_gaps(&self) -> bool {
+        self.kept.ranges().count().max(self.unsettled.len()) >= MOST_GAPS
+    }
+}
+
+impl Vnode {
+    /// About how many bytes the event log takes, with the records that it holds back.
+    pub(crate) fn log_bytes(&self) -> u64 {
+        self.log.size().bytes
+    }
+
+    /// The part of them that is being cut.
+    pub(crate) fn bytes_to_cut(&self) -> u64 {
+        self.log.size().of(self.cuts.due.len()).bytes
+    }
+
+    /// Was the log cut, so that some owner needs a full sync?
+    pub(crate) fn was_cut(&self) -> bool {
+        !self.cuts.cut.is_empty()
+    }
+
+    /// Stops waiting for the owners that lack most of the log, if they are silent or do not keep
+    /// up. [`Vnode::cut_log`] then deletes the entries.
+    pub(crate) fn begin_cut(&mut self, now: Time, is_silent: impl Fn(NodeId) -> bool) {
+        let logged = self.clock.missing_from(self.log.unlogged());
+        self.cuts.kept = self.cuts.kept.intersection(&logged);
+        self.cuts.unsettled.retain(|_, dot| logged.contains(*dot));
+        if !self.cuts.has_too_many_gaps() {
+            let logged = logged.difference(&self.cuts.kept);
+            let due = self
+                .owners
+                .durable_without_laggards(now, &logged, is_silent);
+            self.cuts.due = due.unwrap_or_default();
+        }
+    }
+
+    /// Cuts the next entries. Returns how many it has read.
+    pub(crate) fn cut_log(
+        &mut self,
+        limits: &Limits,
+        stage: &mut Stage<'_>,
+    ) -> Result<usize, SourceError> {
+        if self.cuts.are_over() {
+            return Ok(0);
+        }
+        self.forget_cuts();
+        let due = self.cuts.due.difference(self.log.unlogged().dots());
+        let entries = self.log.entries(&due, limits.events_per_trim, stage)?;
+        let read: DotSet = entries.iter().map(|entry| entry.event.dot).collect();
+        self.cuts.due = if read.is_empty() {
+            read
+        } else {
+            due.difference(&read)
+        };
+        let mut gone = DotSet::default();
+        for entry in &entries {
+            let dot = entry.event.dot;
+            if !self.must_stay(entry, stage)? {
+                gone.insert(dot);
+                self.keep_record(entry);
+                continue;
+            }
+            self.cuts.kept.insert(dot);
+            if self.cuts.has_too_many_gaps() {
+                self.cuts.due = DotSet::default();
+                break;
+            }
+        }
+        if !gone.is_empty() {
+            self.log.remove_all(&gone, limits.events_per_range, stage);
+            self.cuts.cut.join(&gone);
+            self.write_summary(stage);
+        }
+        Ok(entries.len())
+    }
+
+    fn must_stay(&mut self, entry: &LogEntry, stage: &mut Stage<'_>) -> Result<bool, SourceError> {
+        let Event { row, dot, .. } = &entry.event;
+        if makes_rights(&entry.event) {
+            return Ok(true);
+        }
+        if self.cuts.unsettled.contains_key(row) || self.settle(entry, stage)? {
+            return Ok(false);
+        }
+        self.cuts.unsettled.insert(row.clone(), *dot);
+        Ok(true)
+    }
+
+    /// Keeps the record of an entry that is cut, if it is that of a retry.
+    fn keep_record(&mut self, entry: &LogEntry) {
+        mutant!(CapDropsRetryRecord => return);
+        if entry.marks.is_retry && self.cuts.retries.len() < MOST_RETRIES {
+            self.cuts.retries.insert(entry.event.dot);
+        }
+    }
+
+    /// Forgets the cut events that every owner holds by now. What an owner had applied before is
+    /// here once this vnode has all that the owner has reported.
+    fn forget_cuts(&mut self) {
+        let everywhere = self.owners.durable_everywhere();
+        self.cuts.cut = self.cuts.cut.difference(&everywhere);
+        if self.owners.are_covered_by(&self.clock) {
+            self.cuts.retries = self.cuts.retries.difference(&everywhere);
+        }
+    }
+}
+
+/// Does an event add to a bounded counter, or take back a duplicate in one?
+fn makes_rights(event: &Event) -> bool {
+    mutant!(CapReleasesRights => return false);
+    let effect = event.operation.map(|operation| operation.effect);
+    event.row.leaf() == Leaf::Rights
+        && matches!(effect, Some(Effect::Increment(1..) | Effect::TakenBack(_)))
+}
+
+/// Runs of entries that stay in the log of one vnode.
+const MOST_GAPS: usize = 256;
+/// Retries whose records one vnode keeps after a cut.
+const MOST_RETRIES: u64 = 4_096;

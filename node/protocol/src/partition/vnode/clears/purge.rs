@@ -1,0 +1,208 @@
+//! Purging: removes the rows that a clear hides, and in the end the clear itself. It goes through
+//! some 200,000 rows a second, and 25,000 while clients write.
+//!
+//! The row of a clear is joined and pulled like any other. But its event alone takes effect outside
+//! of its row. An owner must therefore never get a clear by its row when that row shows nothing any
+//! more: with rows of the range on an old disk, the owner would have seen the clear and show them
+//! still. So an owner forgets a clear only after it has trimmed the events of the clear. From then
+//! on the clear reaches others by a full sync, together with what it removed. Until then the row
+//! shows the clear, even when another owner has forgotten it ([`kept_clear`]).
+
+use std::sync::Arc;
+
+use crate::base::keys::{Bounds, RowKey, cleared_key};
+use crate::base::messages::{Change, KeyedRow};
+use crate::base::storage::{SourceError, Stage, Table, decode_keyed, versions_of};
+use crate::mutants::mutant;
+use crate::partition::vnode::clears::{Clears, remove_versions};
+use crate::partition::vnode::rows::Rows;
+use crate::partition::vnode::{Limits, Vnode};
+use crdt::dots::DotSet;
+use crdt::kinds::{Leaf, cleared};
+use crdt::{Clock, Context, Hlc, Row};
+
+/// What a step of purging did.
+#[derive(Debug, Default)]
+pub(crate) struct Purged {
+    /// Rows have changed.
+    pub(crate) is_changed: bool,
+    /// How many of them.
+    pub(crate) rows: usize,
+    /// There are more rows to go through.
+    pub(crate) has_more: bool,
+    /// The events that the vnode made itself: removals of aliases.
+    pub(crate) own_changes: Vec<Change>,
+}
+
+/// The rows that a step of purging has changed.
+#[derive(Default)]
+struct PurgedRows {
+    /// The rows as they were before.
+    before: Vec<KeyedRow>,
+    /// What their contexts hold now.
+    contexts: DotSet,
+}
+
+impl Vnode {
+    /// The clears in effect: a reader of this vnode's rows has to hide what they removed.
+    #[must_use]
+    pub fn clears(&self) -> &Arc<Clears> {
+        &self.rows.clears
+    }
+
+    /// May it make another clear? Those that wait for lost events may never go, and do not count:
+    /// only what had seen such an event before the loss makes one.
+    pub(in crate::partition::vnode) fn has_room_for_clear(&self, limits: &Limits) -> bool {
+        let will_go = |(_, removed): &(_, &DotSet)| {
+            let missing = removed.difference(self.clock.dots());
+            missing.is_empty() || !self.clocks().do_gaps_last(&missing)
+        };
+        let clears = &self.rows.clears;
+        clears.len() < limits.clears || clears.iter().filter(will_go).count() < limits.clears
+    }
+
+    /// Purges the next rows of a cleared range. When no range is left, forgets the clears that
+    /// every owner is done with.
+    ///
+    /// # Errors
+    /// When the store cannot be read: the batch is given up.
+    pub(crate) fn purge_cleared(
+        &mut self,
+        hlc: Hlc,
+        limits: &Limits,
+        stage: &mut Stage<'_>,
+    ) -> Result<Purged, SourceError> {
+        if self.rows.clears.is_empty() {
+            return Ok(Purged::default());
+        }
+        let Some(purged) = self.rows.purge(&self.clock, limits.rows_at_once, stage)? else {
+            return Ok(Purged {
+                is_changed: self.forget_clears(limits, stage)?,
+                ..Purged::default()
+            });
+        };
+        self.settle_later(&purged.contexts, stage);
+        let (rows, mut own_changes) = (purged.before.len(), Vec::new());
+        for KeyedRow { key, row: before } in purged.before {
+            own_changes.extend(self.remove_aliases(hlc, &key, &before, &[], stage)?);
+        }
+        Ok(Purged {
+            is_changed: true,
+            rows,
+            has_more: true,
+            own_changes,
+        })
+    }
+
+    /// Forgets the clears that are done. True if there were any.
+    fn forget_clears(
+        &mut self,
+        limits: &Limits,
+        stage: &mut Stage<'_>,
+    ) -> Result<bool, SourceError> {
+        let mut done = Vec::new();
+        for (key, removed) in self.rows.clears.iter() {
+            if self.is_clear_done(key, removed, limits, stage)? {
+                done.push((key.clone(), stage.row(key)?));
+            }
+        }
+        for (key, row) in &mut done {
+            // The clock has the dots, so a row that does not show them says that they are gone.
+            remove_versions(row, versions_of(row).dots(), &self.clock);
+            self.settle_later(row.context().dots(), stage);
+            stage.put_row(key, row);
+            stage.delete(Table::Meta, cleared_key(self.id, key));
+            Arc::make_mut(&mut self.rows.clears).by_key.remove(key);
+        }
+        Ok(!done.is_empty())
+    }
+
+    /// May a clear whose range is purged be forgotten? Every owner must hold it durably, the clock
+    /// must have all that it removed, so that nothing of it is on its way any more, and the
+    /// event log must hold no event of its row. A later clear has removed the earlier ones that it
+    /// includes, so their events count, too.
+    fn is_clear_done(
+        &self,
+        key: &RowKey,
+        removed: &DotSet,
+        limits: &Limits,
+        stage: &Stage<'_>,
+    ) -> Result<bool, SourceError> {
+        mutant!(ClearForgotten => return Ok(true));
+        if !self.clock.dots().covers(removed) || !self.clocks().do_gaps_last(removed) {
+            return Ok(false);
+        }
+        let row = stage.row(key)?;
+        if !self.owners.hold_durably(&row) {
+            return Ok(false);
+        }
+        let mut dots = versions_of(&row).dots().clone();
+        dots.join(removed);
+        let logged = dots.difference(self.log.unlogged().dots());
+        let limit = limits.events_per_pull;
+        let found = self.log.search(&logged, &self.clock, limit, stage)?;
+        Ok(!found.is_cut && found.events.iter().all(|event| event.row != *key))
+    }
+}
+
+impl Rows {
+    /// Removes what the clears hide from the next `rows` of a cleared range. Returns `None` if no
+    /// range is left to purge.
+    fn purge(
+        &mut self,
+        clock: &Clock,
+        rows: usize,
+        stage: &mut Stage<'_>,
+    ) -> Result<Option<PurgedRows>, SourceError> {
+        let Some((clear, (from, to))) = self.clears.unpurged() else {
+            return Ok(None);
+        };
+        let step = stage.step(Table::Data, &from, &to, rows)?;
+        let mut purged = PurgedRows::default();
+        for (key, stored) in step.entries.iter() {
+            let before = decode_keyed(key, stored)?;
+            let mut row = before.row.clone();
+            if self.clears.remove(&before.key, &mut row, clock) {
+                row.strip(clock);
+                stage.put_row(&before.key, &row);
+                purged.contexts.join(row.context().dots());
+                purged.before.push(before);
+            }
+        }
+        Arc::make_mut(&mut self.clears).set_purged(&clear, step.next);
+        Ok(Some(purged))
+    }
+
+    /// The rows of the clears in a range that an owner with the clock `have` lacks.
+    pub(crate) fn clears_lacked(
+        &self,
+        (from, to): &Bounds,
+        have: &Clock,
+        stage: &Stage<'_>,
+    ) -> Result<Vec<RowKey>, SourceError> {
+        let mut lacked = Vec::new();
+        for key in self.clears.overlapping(from, to) {
+            let row = stage.row(key)?;
+            if row.versions().keys().any(|&dot| !have.contains(dot)) {
+                lacked.push(key.clone());
+            }
+        }
+        Ok(lacked)
+    }
+}
+
+/// Returns the versions in the row of a clear here that must stay although another owner no longer
+/// shows them: that owner has forgotten the clear, and no clear of its own includes it. Rows of
+/// other kinds have no such versions.
+pub(crate) fn kept_clear(key: &RowKey, here: &Row, there: &Row) -> Row {
+    let mut kept = Row::default();
+    if key.leaf() == Leaf::Cleared {
+        let included = cleared::removed(there).unwrap_or_default();
+        for (&dot, version) in here.versions() {
+            if !included.contains(dot) {
+                kept.join(&Row::write(dot, version.clone(), Context::default()));
+            }
+        }
+    }
+    kept
+}

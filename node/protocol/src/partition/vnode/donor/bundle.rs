@@ -1,0 +1,275 @@
+//! Putting rows into a bundle together with everything that must arrive with them.
+//!
+//! A row says by its clock what this vnode has seen removed from it. If a removal arrived without
+//! its event, it would outlive the event, should that be lost with a disk. So with a row go:
+//!
+//! - every event of the row that the receiver lacks, as far as it is logged,
+//! - with an event its whole span: the other rows of the same atomic batch,
+//! - with a version that the row shows its own event; if that is trimmed, the operation's record,
+//! - with a row in a cleared range the row of the clear.
+//!
+//! A full sync sends all records after the rows. So only those of increments go along there: a
+//! retry of an increment without a record would count once more.
+//!
+//! What the receiver has is left out. Rows and spans lead from one operation to nearly all others
+//! that have changed the same rows, so one missing operation would otherwise bring them all.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_bytes::ByteBuf;
+
+use crate::base::event::Event;
+use crate::base::keys::{RowKey, record_key};
+use crate::base::messages::{Bundle, KeyedRecord, KeyedRow};
+use crate::base::storage::{Source, SourceError, Stage, Table};
+use crate::mutants::mutant;
+use crate::partition::vnode::Limits;
+use crate::partition::vnode::donor::Donor;
+use crdt::dots::DotSet;
+use crdt::kinds::Leaf;
+use crdt::{Clock, Dot, OpId, Row};
+
+/// What the event log holds of the events that the receiver of a bundle lacks.
+pub(super) struct Lacked {
+    /// The events that a search found.
+    pub(super) events: Vec<Event>,
+    /// All events that the receiver lacks, if the search ended before it had found all of them.
+    pub(super) beyond: DotSet,
+}
+
+/// Builds a bundle row by row.
+pub(super) struct BundleBuilder<'a> {
+    donor: &'a Donor<'a>,
+    stage: &'a Stage<'a>,
+    /// The clock of the receiver.
+    have: &'a Clock,
+    /// Events that were asked for, by the rows that are still to be added.
+    wanted: BTreeMap<RowKey, Vec<Event>>,
+    /// The other events that the receiver lacks.
+    others: BTreeMap<RowKey, Vec<Event>>,
+    /// The rows of both.
+    rows_of: BTreeMap<Dot, RowKey>,
+    beyond: DotSet,
+    /// Rows that the caller has read from the store.
+    read: BTreeMap<RowKey, Row>,
+    rows: BTreeSet<RowKey>,
+    dots: BTreeSet<Dot>,
+    /// The operations whose records are in the bundle: one operation may have changed many rows.
+    operations: BTreeSet<OpId>,
+    /// The first dots of the spans in the bundle: a span is looked up once, not for each event.
+    spans: BTreeSet<Dot>,
+    /// All records of the vnode follow.
+    records_follow: bool,
+    bytes: usize,
+    bundle: Bundle,
+}
+
+impl<'a> BundleBuilder<'a> {
+    /// Begins a bundle for a receiver with the clock `have`, which lacks these events.
+    pub(super) fn new(
+        donor: &'a Donor<'a>,
+        lacked: Lacked,
+        have: &'a Clock,
+        stage: &'a Stage<'a>,
+    ) -> Self {
+        let bundle = Bundle {
+            bases: Clock::of(donor.clock.dots().bases()),
+            sender: donor.incarnation,
+            missing_causes: lacked.beyond.clone(),
+            ..Bundle::default()
+        };
+        Self {
+            donor,
+            stage,
+            have,
+            wanted: BTreeMap::new(),
+            rows_of: rows_of(&lacked.events),
+            others: by_row(lacked.events),
+            beyond: lacked.beyond,
+            read: BTreeMap::new(),
+            rows: BTreeSet::new(),
+            dots: BTreeSet::new(),
+            operations: BTreeSet::new(),
+            spans: BTreeSet::new(),
+            records_follow: false,
+            bytes: 0,
+            bundle,
+        }
+    }
+
+    /// Leaves out most records: all of them follow.
+    pub(super) fn before_records(mut self) -> Self {
+        self.records_follow = true;
+        self
+    }
+
+    /// Adds the rows of the wanted events until the bundle is full. True if some were left out.
+    pub(super) fn add_events(
+        &mut self,
+        wanted: Vec<Event>,
+        limits: &Limits,
+    ) -> Result<bool, SourceError> {
+        self.rows_of.extend(rows_of(&wanted));
+        self.wanted = by_row(wanted);
+        while self.bytes < limits.message_bytes {
+            let Some(row) = self.wanted.keys().next().cloned() else {
+                break;
+            };
+            self.add_row(row)?;
+        }
+        Ok(!self.wanted.is_empty())
+    }
+
+    /// Adds rows that were read from the store, and everything that must arrive with them.
+    pub(super) fn add_rows(&mut self, rows: Vec<KeyedRow>) -> Result<(), SourceError> {
+        let keys: Vec<RowKey> = rows.iter().map(|keyed| keyed.key.clone()).collect();
+        self.read = rows
+            .into_iter()
+            .map(|KeyedRow { key, row }| (key, row))
+            .collect();
+        keys.into_iter().try_for_each(|key| self.add_row(key))
+    }
+
+    /// Adds a row and everything that must arrive with it.
+    pub(super) fn add_row(&mut self, key: RowKey) -> Result<(), SourceError> {
+        let mut queue = BTreeSet::from([key]);
+        while let Some(key) = queue.pop_first() {
+            if key.leaf() == Leaf::Rights {
+                self.find_all_rights()?;
+            }
+            let mut events = self.wanted.remove(&key).unwrap_or_default();
+            events.extend(self.others.remove(&key).unwrap_or_default());
+            if self.rows.insert(key.clone()) {
+                queue.extend(self.donor.rows.clears.around(&key).cloned());
+                events.extend(self.put_row(key)?);
+            }
+            for event in events {
+                if self.dots.insert(event.dot) {
+                    queue.extend(self.add_span(&event)?);
+                    self.add_record_of_duplicate(&event)?;
+                    self.bundle.events.push(event);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the finished bundle.
+    pub(super) fn finish(mut self) -> Bundle {
+        let unlogged = self.donor.log.unlogged().missing_from(self.have);
+        self.bundle.trimmed = unlogged.intersection(self.bundle.bases.dots());
+        let causes = self.donor.missing_causes;
+        let missing = causes.missing(self.donor.clock);
+        let missing = missing.difference(self.have.dots());
+        self.bundle.missing_causes.join(&unlogged);
+        self.bundle.missing_causes.join(&missing);
+        self.bundle
+    }
+
+    /// Puts a row into the bundle. Returns the logged events of the versions that it shows: the dot
+    /// of a version must not stay missing when the row that carries it has arrived.
+    fn put_row(&mut self, key: RowKey) -> Result<Vec<Event>, SourceError> {
+        let row = match self.read.remove(&key) {
+            Some(row) => self.donor.rows.without_cleared(&key, row, self.donor.clock),
+            None => self.donor.rows.get(&key, self.donor.clock, self.stage)?,
+        };
+        let row = self.donor.full_sync.with_whole_context(&key, row);
+        let mut events = Vec::new();
+        let lacked = row.versions().iter();
+        for (&dot, version) in lacked.filter(|(dot, _)| !self.have.contains(**dot)) {
+            match self.donor.log.event(dot, self.stage)? {
+                Some(event) => events.push(event),
+                None if self.records_follow && !key.leaf().is_total() => {}
+                None => self.add_record(version.op)?,
+            }
+        }
+        let versions = row.versions().values();
+        let bodies = versions.map(|version| version.body.len() + BYTES_PER_VERSION);
+        self.bytes += key.as_bytes().len() + bodies.sum::<usize>();
+        self.bundle.rows.push(KeyedRow { key, row });
+        Ok(events)
+    }
+
+    /// Finds the events of bounded counters that the search for lacked events did not reach. The
+    /// row of such a counter is a running total, which must not arrive without its increments.
+    fn find_all_rights(&mut self) -> Result<(), SourceError> {
+        if self.beyond.is_empty() {
+            return Ok(());
+        }
+        let beyond = std::mem::take(&mut self.beyond);
+        let is_right =
+            |event: &Event| event.row.leaf() == Leaf::Rights && beyond.contains(event.dot);
+        let rights = self.donor.log.filter(MAX_RIGHTS, self.stage, is_right)?;
+        for (row, events) in by_row(rights) {
+            self.others.entry(row).or_default().extend(events);
+        }
+        Ok(())
+    }
+
+    /// Adds the record of an increment of a bounded counter that was applied more than once: the
+    /// receiver may have to take back a copy of which no event tells any more.
+    fn add_record_of_duplicate(&mut self, event: &Event) -> Result<(), SourceError> {
+        let id = event.operation.map(|operation| operation.id);
+        let is_duplicate = |id: &OpId| self.donor.records.duplicates.contains(*id);
+        let id = id.filter(|id| event.row.leaf() == Leaf::Rights && is_duplicate(id));
+        self.add_record(id)
+    }
+
+    /// Adds the record of an operation, if there is one.
+    fn add_record(&mut self, id: Option<OpId>) -> Result<(), SourceError> {
+        let Some(id) = id.filter(|&id| self.operations.insert(id)) else {
+            return Ok(());
+        };
+        let key = record_key(self.donor.id, id);
+        if let Some(value) = self.stage.get(Table::Records, &key)? {
+            self.bytes += key.len() + value.len();
+            self.bundle.records.push(KeyedRecord {
+                key: ByteBuf::from(key),
+                value: ByteBuf::from(value),
+            });
+        }
+        Ok(())
+    }
+
+    /// Queues the other events of an event's span. Returns their rows.
+    fn add_span(&mut self, event: &Event) -> Result<Vec<RowKey>, SourceError> {
+        let mut rows = Vec::new();
+        mutant!(BatchPulledInParts => return Ok(rows));
+        if !self.spans.insert(Dot::new(event.dot.actor, event.first)) {
+            return Ok(rows);
+        }
+        for counter in event.first..=event.last {
+            let dot = Dot::new(event.dot.actor, counter);
+            if dot == event.dot || self.dots.contains(&dot) || self.have.contains(dot) {
+                continue;
+            }
+            if let Some(row) = self.rows_of.get(&dot) {
+                rows.push(row.clone());
+            } else if let Some(other) = self.donor.log.event(dot, self.stage)? {
+                rows.push(other.row.clone());
+                let wanted = self.wanted.entry(other.row.clone());
+                wanted.or_default().push(other);
+            }
+        }
+        Ok(rows)
+    }
+}
+
+fn rows_of(events: &[Event]) -> BTreeMap<Dot, RowKey> {
+    let rows = events.iter().map(|event| (event.dot, event.row.clone()));
+    rows.collect()
+}
+
+fn by_row(events: Vec<Event>) -> BTreeMap<RowKey, Vec<Event>> {
+    let mut by_row: BTreeMap<RowKey, Vec<Event>> = BTreeMap::new();
+    for event in events {
+        by_row.entry(event.row.clone()).or_default().push(event);
+    }
+    by_row
+}
+
+/// About how many bytes a version takes beside its body.
+const BYTES_PER_VERSION: usize = 96;
+/// Events of bounded counters that go with rows although the first search did not reach them. A
+/// peer that lacks more gets the rest later.
+const MAX_RIGHTS: usize = 16_384;

@@ -1,0 +1,136 @@
+//! The pages that the source of a full sync sends.
+
+use std::ops::ControlFlow;
+
+use serde_bytes::ByteBuf;
+
+use crate::base::keys::{RowKey, successor, vnode_end, vnode_prefix};
+use crate::base::messages::{Bundle, Cursor, KeyedRecord, Page, Sync};
+use crate::base::storage::{Budget, Source, SourceError, Stage, Table, decode_keyed};
+use crate::partition::vnode::Limits;
+use crate::partition::vnode::donor::Donor;
+use crate::partition::vnode::donor::bundle::BundleBuilder;
+
+/// Is this page much smaller than its source may send, although more rows follow? Then the source
+/// is busy with clients.
+pub(crate) fn is_short(page: &Page, limits: &Limits) -> bool {
+    let (rows, bytes) = (page.bundle.rows.len(), page.bundle.size());
+    matches!(page.next, Some(Cursor::RowsAfter(_)))
+        && rows < limits.rows_per_page / 2
+        && bytes < rows_budget(limits).bytes() / 2
+}
+
+/// Returns what fits into a page of rows.
+fn rows_budget(limits: &Limits) -> Budget {
+    Budget::batch(limits.rows_per_page).within(limits.message_bytes)
+}
+
+/// What a page holds, and where the next one begins.
+struct Content {
+    bundle: Bundle,
+    records: Vec<KeyedRecord>,
+    next: Option<Cursor>,
+}
+
+impl Donor<'_> {
+    /// Returns a page of this vnode for another owner.
+    pub(in crate::partition::vnode) fn answer_sync(
+        &self,
+        sync: &Sync,
+        limits: &Limits,
+        stage: &Stage<'_>,
+    ) -> Result<Page, SourceError> {
+        let content = match &sync.from {
+            Cursor::Rows => rows(self, None, sync, limits, stage)?,
+            Cursor::RowsAfter(after) => rows(self, Some(after), sync, limits, stage)?,
+            Cursor::Records => records(self, None, limits, stage)?,
+            Cursor::RecordsAfter(after) => records(self, Some(after), limits, stage)?,
+        };
+        Ok(Page {
+            vnode: self.id,
+            incarnation: sync.incarnation,
+            sender: self.incarnation,
+            bundle: content.bundle,
+            records: content.records,
+            from: sync.from.clone(),
+            next: content.next,
+            unlogged: self.log.unlogged().clone(),
+        })
+    }
+}
+
+/// Returns the rows after a key.
+fn rows(
+    donor: &Donor<'_>,
+    after: Option<&[u8]>,
+    sync: &Sync,
+    limits: &Limits,
+    stage: &Stage<'_>,
+) -> Result<Content, SourceError> {
+    let (start, end) = donor.rows.range();
+    let from = after.map_or_else(|| start.clone(), successor).max(start);
+    let mut rows = Vec::new();
+    let mut budget = rows_budget(limits);
+    let last = stage.pass(Table::Data, &from, &end, &mut budget, &mut |key, stored| {
+        rows.push(decode_keyed(key, stored)?);
+        Ok(ControlFlow::Continue(()))
+    })?;
+    let to = last.as_deref().map_or(end, successor);
+    let missing = donor.clock.missing_from(&sync.have);
+    let lacked = donor.lacked(missing, limits, stage)?;
+    // A row that is gone here is not among the keys, but the events that removed it are logged.
+    let is_in_page = |key: &&RowKey| (&from[..]..&to[..]).contains(&key.as_bytes());
+    let logged = lacked.events.iter().map(|event| &event.row);
+    let mut gone: Vec<RowKey> = logged.filter(is_in_page).cloned().collect();
+    // The clears say why other rows of the page are gone.
+    let range = (from, to);
+    gone.extend(donor.rows.clears_lacked(&range, &sync.have, stage)?);
+    let builder = BundleBuilder::new(donor, lacked, &sync.have, stage);
+    let mut builder = builder.before_records();
+    builder.add_rows(rows)?;
+    for key in gone {
+        builder.add_row(key)?;
+    }
+    let next = last.map_or(Cursor::Records, |last| {
+        Cursor::RowsAfter(ByteBuf::from(last))
+    });
+    Ok(Content {
+        bundle: builder.finish(),
+        records: Vec::new(),
+        next: Some(next),
+    })
+}
+
+/// Returns the records of operations after a key.
+fn records(
+    donor: &Donor<'_>,
+    after: Option<&[u8]>,
+    limits: &Limits,
+    stage: &Stage<'_>,
+) -> Result<Content, SourceError> {
+    let start = vnode_prefix(donor.id).to_vec();
+    let from = after.map_or_else(|| start.clone(), successor).max(start);
+    let end = vnode_end(donor.id);
+    let mut records = Vec::new();
+    // Records are small, and a busy cluster has many more of them than rows.
+    let mut budget = Budget::batch(8 * limits.rows_per_page).within(rows_budget(limits).bytes());
+    let last = stage.pass(
+        Table::Records,
+        &from,
+        &end,
+        &mut budget,
+        &mut |key, value| {
+            records.push(KeyedRecord {
+                key: ByteBuf::from(key),
+                value: ByteBuf::from(value),
+            });
+            Ok(ControlFlow::Continue(()))
+        },
+    )?;
+    let next = last.map(|last| Cursor::RecordsAfter(ByteBuf::from(last)));
+    Ok(Content {
+        bundle: Bundle::default(),
+        records,
+        next,
+    })
+}

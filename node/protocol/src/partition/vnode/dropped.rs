@@ -1,0 +1,52 @@
+//! What a vnode does about buckets that were dropped or emptied.
+//!
+//! | what | what happens | otherwise |
+//! |---|---|---|
+//! | an event | its dot enters the clock, its row is discarded | the clock would keep a gap |
+//! | a write or a read | it is refused | a coordinator that has not heard would lose writes |
+//! | a stored row | it is hidden, and the sweep in `expiry` deletes it | |
+//! | a duplicate increment | it is left alone | its event would wait for a row that is gone |
+//! | a scrub | it waits until all owners have heard | it would restore the rows |
+//!
+//! No event records a drop. Each owner learns it from the agreed state, at another time.
+
+use std::sync::Arc;
+
+use crate::base::keys::DroppedBuckets;
+use crate::base::storage::Stage;
+use crate::mutants::mutant;
+use crate::partition::retries::Record;
+use crate::partition::vnode::Vnode;
+use crdt::dots::DotSet;
+
+impl Vnode {
+    /// Hides the rows of these buckets from now on, and has them deleted.
+    pub(crate) fn set_dropped(&mut self, dropped: &DroppedBuckets) {
+        if self.dropped() != dropped {
+            Arc::make_mut(&mut self.rows.clears).dropped = dropped.clone();
+            self.rows.expiry.repeat();
+        }
+    }
+
+    /// Returns the buckets whose rows it deletes.
+    pub(crate) fn dropped(&self) -> &DroppedBuckets {
+        &self.rows.clears.dropped
+    }
+
+    /// Returns whether these dots are the events of one write to a dropped bucket.
+    pub(crate) fn is_dropped_write(&self, dots: &DotSet, stage: &Stage<'_>) -> bool {
+        let first = dots.iter().next().filter(|_| !self.dropped().is_empty());
+        let event = first.and_then(|dot| self.log.event(dot, stage).ok().flatten());
+        event.is_some_and(|event| {
+            let is_whole = dots.len() == event.last.saturating_sub(event.first) + 1;
+            is_whole && self.dropped().has_key(event.row.as_bytes())
+        })
+    }
+
+    /// Returns whether an operation has increments, and their bucket is dropped.
+    pub(super) fn is_dropped_operation(&self, record: &Record) -> bool {
+        mutant!(DroppedDuplicateWaits => return false);
+        let mut increments = record.increments.iter();
+        increments.any(|increment| self.dropped().has_key(increment.row.as_bytes()))
+    }
+}

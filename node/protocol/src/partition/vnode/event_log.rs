@@ -1,0 +1,438 @@
+//! The event log ("dotlog"): the events that another owner may still have to pull.
+//!
+//! ```text
+//!   clock      all events that the rows reflect
+//!   logged     those with an entry here: it names the row that another owner has to pull
+//!   unlogged   the rest:
+//!                trimmed events, which every owner holds durably
+//!                events that were cut at the cap (`cap`)
+//!                events that came by a full sync, which brings rows without their events
+//!                no-ops for lost events (`missing_causes`)
+//! ```
+//!
+//! The unlogged dots are stored as the vnode's *checkpoint*, in the batch that removes the entries.
+//! So the clock is always the checkpoint and the dots of the log.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use crate::base::event::Event;
+use crate::base::keys::{
+    Bounds, checkpoint_key, dot_of_event_key, event_key, successor, vnode_end, vnode_prefix,
+};
+use crate::base::storage::{Source, SourceError, Stage, Table};
+use crate::partition::vnode::trim::has_work_at_trim;
+use crdt::dots::{Archive, DotSet};
+use crdt::{Actor, Clock, Dot};
+use ring::VnodeId;
+
+/// The event log of one vnode.
+#[derive(Debug)]
+pub(crate) struct EventLog {
+    vnode: VnodeId,
+    unlogged: Clock,
+    /// How often housekeeping has left entries that may be trimmed, because they are few.
+    postponed: u8,
+    /// The entries that must be read before they are trimmed, and all earlier ones of their actors.
+    to_read: DotSet,
+    size: LogSize,
+}
+
+/// How large a log is. Most entries are deleted unread, so each counts as one of average size then.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct LogSize {
+    pub(super) entries: u64,
+    /// With the records that the entries hold back.
+    pub(super) bytes: u64,
+}
+
+impl LogSize {
+    /// Adds an entry with this key and value.
+    pub(super) fn add(&mut self, key: &[u8], value: &[u8]) {
+        self.entries += 1;
+        self.bytes += (key.len() + value.len()) as u64 + RECORD_BYTES;
+    }
+
+    /// Returns the size of so many average entries.
+    pub(super) fn of(self, entries: u64) -> Self {
+        let bytes = u128::from(self.bytes) * u128::from(entries) / u128::from(self.entries.max(1));
+        let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
+        Self { entries, bytes }
+    }
+
+    fn remove(&mut self, entries: u64) {
+        *self = self.of(self.entries.saturating_sub(entries));
+    }
+}
+
+/// What an entry says beside its event.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Marks {
+    /// The row had a context when the event was logged: the clock did not explain all removals yet.
+    /// The row has to be settled before the entry may go.
+    pub(crate) is_unsettled: bool,
+    /// This vnode made the event for a retry, so another owner may have applied the first try.
+    pub(crate) is_retry: bool,
+}
+
+/// An entry of the event log.
+#[derive(Debug)]
+pub(crate) struct LogEntry {
+    pub(crate) event: Event,
+    pub(crate) marks: Marks,
+}
+
+/// What the log holds of some dots.
+#[derive(Debug, Default)]
+pub(crate) struct LogSearch {
+    pub(crate) events: Vec<Event>,
+    /// The dots among them that the vnode has seen and no longer logs.
+    pub(crate) unlogged: DotSet,
+    /// The search ended at its limit, before the last dot.
+    pub(crate) is_cut: bool,
+}
+
+impl EventLog {
+    /// Returns the log of a vnode with this checkpoint and this clock.
+    pub(super) fn new(vnode: VnodeId, unlogged: Clock, clock: &Clock, size: LogSize) -> Self {
+        Self {
+            vnode,
+            to_read: clock.missing_from(&unlogged),
+            unlogged,
+            postponed: 0,
+            size,
+        }
+    }
+
+    /// Reads the checkpoint of a vnode; `None` if the vnode has never been created.
+    pub(super) fn read_checkpoint(
+        vnode: VnodeId,
+        source: &dyn Source,
+    ) -> Result<Option<Clock>, SourceError> {
+        let key = checkpoint_key(vnode);
+        let stored = source.get(Table::Meta, &key)?;
+        let decoded = stored.map(|bytes| Clock::decode(&bytes)).transpose();
+        decoded.map_err(|error| SourceError::corrupt(&key, error))
+    }
+
+    /// Writes the checkpoint. For a new vnode it says that the vnode exists.
+    pub(crate) fn checkpoint(&self, stage: &mut Stage<'_>) {
+        let key = checkpoint_key(self.vnode);
+        stage.put(Table::Meta, key, self.unlogged.encode());
+    }
+
+    /// The dots without an entry.
+    pub(crate) fn unlogged(&self) -> &Clock {
+        &self.unlogged
+    }
+
+    /// Lets the checkpoint share an archive, if it has all of its events.
+    pub(super) fn share(&mut self, archive: &Arc<Archive>) {
+        self.unlogged.share(archive);
+    }
+
+    pub(super) fn size(&self) -> LogSize {
+        self.size
+    }
+
+    /// Adds dots that never get an entry.
+    pub(super) fn add_unlogged(&mut self, dots: &DotSet, stage: &mut Stage<'_>) {
+        self.unlogged.join(dots);
+        self.checkpoint(stage);
+    }
+
+    /// Writes the entry of an event.
+    pub(super) fn append(&mut self, event: &Event, marks: Marks, stage: &mut Stage<'_>) {
+        if marks.is_unsettled || has_work_at_trim(event) {
+            self.to_read
+                .insert_range(event.dot.actor, 1, event.dot.counter);
+        }
+        let mut entry = event.encode_value();
+        entry.insert(
+            0,
+            u8::from(marks.is_unsettled) * UNSETTLED + u8::from(marks.is_retry) * RETRY,
+        );
+        let key = event_key(self.vnode, event.dot);
+        self.size.add(&key, &entry);
+        stage.put(Table::Dotlog, key, entry);
+    }
+
+    /// Deletes the entry of an event. The caller writes the checkpoint in the same batch.
+    pub(super) fn remove(&mut self, dot: Dot, stage: &mut Stage<'_>) {
+        stage.delete(Table::Dotlog, event_key(self.vnode, dot));
+        self.unlogged.insert(dot);
+        self.size.remove(1);
+    }
+
+    /// Deletes the entries of these events, as ranges where at least `shortest` follow each other.
+    pub(super) fn remove_all(&mut self, dots: &DotSet, shortest: u64, stage: &mut Stage<'_>) {
+        for (actor, first, last) in dots.ranges() {
+            if last - first + 1 >= shortest {
+                self.remove_range(actor, first, last, stage);
+            } else {
+                (first..=last).for_each(|counter| self.remove(Dot::new(actor, counter), stage));
+            }
+        }
+        self.checkpoint(stage);
+    }
+
+    fn remove_range(&mut self, actor: Actor, first: u64, last: u64, stage: &mut Stage<'_>) {
+        let (from, to) = self.keys(actor, first, last);
+        stage.delete_range(Table::Dotlog, from..to);
+        let mut removed = DotSet::default();
+        removed.insert_range(actor, first, last);
+        self.unlogged.join(&removed);
+        self.size.remove(removed.len());
+    }
+
+    /// Deletes the entries of these dots that need not be read, if at least `shortest` follow each
+    /// other. Returns how many ranges it deleted.
+    pub(super) fn remove_ranges(
+        &mut self,
+        dots: &DotSet,
+        shortest: u64,
+        stage: &mut Stage<'_>,
+    ) -> usize {
+        let mut ranges = 0;
+        for (actor, first, last) in dots.difference(&self.to_read).ranges() {
+            if last - first + 1 >= shortest {
+                self.remove_range(actor, first, last, stage);
+                ranges += 1;
+            }
+        }
+        if ranges > 0 {
+            self.checkpoint(stage);
+        }
+        ranges
+    }
+
+    /// Is it time to trim, if so many entries may go? To find them costs more than to delete them,
+    /// so a few wait for more.
+    pub(super) fn is_trim_due(&mut self, trimmable: u64) -> bool {
+        let is_due = trimmable >= ENOUGH || (trimmable > 0 && self.postponed >= MOST_POSTPONED);
+        self.postponed = if is_due || trimmable == 0 {
+            0
+        } else {
+            self.postponed + 1
+        };
+        is_due
+    }
+
+    /// Reads the event of a dot; `None` if the dot has no entry.
+    pub(crate) fn event(&self, dot: Dot, stage: &Stage<'_>) -> Result<Option<Event>, SourceError> {
+        if self.unlogged.contains(dot) {
+            return Ok(None);
+        }
+        let key = event_key(self.vnode, dot);
+        let stored = stage.get(Table::Dotlog, &key)?;
+        let entry = stored.map(|stored| LogEntry::decode(&key, &stored));
+        Ok(entry.transpose()?.map(|entry| entry.event))
+    }
+
+    /// Reads the entries of some dots: about `limit`, and at least one for each range of dots that
+    /// has any.
+    pub(crate) fn entries(
+        &self,
+        dots: &DotSet,
+        limit: usize,
+        stage: &Stage<'_>,
+    ) -> Result<Vec<LogEntry>, SourceError> {
+        let mut entries = Vec::new();
+        for (actor, first, last) in dots.ranges() {
+            let (from, to) = self.keys(actor, first, last);
+            stage.try_scan(Table::Dotlog, &from, &to, &mut |key, stored| {
+                entries.push(LogEntry::decode(key, stored)?);
+                Ok(if entries.len() >= limit {
+                    ControlFlow::Break(())
+                } else {
+                    ControlFlow::Continue(())
+                })
+            })?;
+        }
+        Ok(entries)
+    }
+
+    /// Reads the logged events that `accepts` accepts, `limit` at most.
+    pub(crate) fn filter(
+        &self,
+        limit: usize,
+        stage: &Stage<'_>,
+        accepts: impl Fn(&Event) -> bool,
+    ) -> Result<Vec<Event>, SourceError> {
+        let mut events = Vec::new();
+        let (from, to) = (vnode_prefix(self.vnode), vnode_end(self.vnode));
+        stage.try_scan(Table::Dotlog, &from, &to, &mut |key, stored| {
+            let LogEntry { event, .. } = LogEntry::decode(key, stored)?;
+            events.extend(Some(event).filter(&accepts));
+            Ok(if events.len() >= limit {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            })
+        })?;
+        Ok(events)
+    }
+
+    /// Looks up to `limit` of the wanted dots up. `clock` is that of the vnode.
+    pub(crate) fn search(
+        &self,
+        wanted: &DotSet,
+        clock: &Clock,
+        limit: usize,
+        stage: &Stage<'_>,
+    ) -> Result<LogSearch, SourceError> {
+        let unseen = wanted.difference(clock.dots());
+        let seen = wanted.difference(&unseen);
+        // Only the dots with an entry are looked up. A receiver that is filled lacks very many
+        // others, each of them between two that it has.
+        let logged = seen.difference(self.unlogged.dots());
+        let mut found = LogSearch {
+            unlogged: seen.difference(&logged),
+            ..LogSearch::default()
+        };
+        for (actor, first, last) in logged.ranges() {
+            let left = limit.saturating_sub(found.events.len());
+            let (from, to) = self.keys(actor, first, last);
+            let entries = stage.range(Table::Dotlog, &from, &to, left)?;
+            for (key, stored) in &entries {
+                found.events.push(LogEntry::decode(key, stored)?.event);
+            }
+            let reached = found.events.last().map(|event| event.dot);
+            if entries.len() == left && reached != Some(Dot::new(actor, last)) {
+                found.is_cut = true;
+                found.unlogged = found.unlogged.up_to(reached);
+                break;
+            }
+        }
+        Ok(found)
+    }
+
+    fn keys(&self, actor: Actor, first: u64, last: u64) -> Bounds {
+        let last = event_key(self.vnode, Dot::new(actor, last));
+        (
+            event_key(self.vnode, Dot::new(actor, first)),
+            successor(&last),
+        )
+    }
+}
+
+impl LogEntry {
+    /// Reads an entry: a byte with its marks, and the event.
+    pub(crate) fn decode(key: &[u8], stored: &[u8]) -> Result<Self, SourceError> {
+        let corrupt = |error| SourceError::corrupt(key, error);
+        let dot = dot_of_event_key(key).map_err(corrupt)?;
+        let Some((&mark, event)) = stored.split_first() else {
+            return Err(SourceError::corrupt(key, "the entry of an event is empty"));
+        };
+        Ok(Self {
+            event: Event::decode_value(dot, event).map_err(corrupt)?,
+            marks: Marks {
+                is_unsettled: mark & UNSETTLED != 0,
+                is_retry: mark & RETRY != 0,
+            },
+        })
+    }
+}
+
+// The marks of an entry. Earlier releases take any of them for the first, which costs them a read.
+const UNSETTLED: u8 = 1;
+const RETRY: u8 = 2;
+/// About how many bytes the record of an operation takes.
+const RECORD_BYTES: u64 = 96;
+/// This many entries are trimmed at once.
+const ENOUGH: u64 = 64;
+/// Fewer are trimmed after this many rounds of housekeeping, which takes about five seconds.
+const MOST_POSTPONED: u8 = 9;
+
+#[cfg(test)]
+mod tests {
+    use super::{ENOUGH, EventLog, LogSearch, LogSize, Marks};
+    use crate::base::event::Event;
+    use crate::base::keys::KeyPrefix;
+    use crate::base::storage::Stage;
+    use crate::base::storage::empty::EmptyStore;
+    use crdt::dots::DotSet;
+    use crdt::kinds::Leaf;
+    use crdt::{Actor, Clock, Dot, Hlc};
+    use ring::{BucketId, PartitionId, ReplicaCount, Token, VnodeId};
+
+    const ID: VnodeId = VnodeId {
+        n: ReplicaCount::DEFAULT,
+        partition: PartitionId(0),
+    };
+
+    fn empty_log() -> EventLog {
+        EventLog::new(ID, Clock::default(), &Clock::default(), LogSize::default())
+    }
+
+    fn dots(counters: &[u64]) -> DotSet {
+        let mut dots = DotSet::default();
+        counters
+            .iter()
+            .for_each(|&counter| dots.insert(dot(counter)));
+        dots
+    }
+
+    fn dot(counter: u64) -> Dot {
+        Dot::new(Actor { node: 1, nonce: 1 }, counter)
+    }
+
+    fn event(counter: u64) -> Event {
+        Event {
+            dot: dot(counter),
+            row: KeyPrefix::new(3, Token(0), BucketId(1), b"k", b"").row(Leaf::Value, b""),
+            first: counter,
+            last: counter,
+            hlc: Hlc::at(0),
+            operation: None,
+            covers: DotSet::default(),
+        }
+    }
+
+    fn found(search: &LogSearch) -> Vec<u64> {
+        search
+            .events
+            .iter()
+            .map(|event| event.dot.counter)
+            .collect()
+    }
+
+    #[test]
+    fn a_search_tells_logged_events_from_trimmed_and_unknown_ones() {
+        let mut stage = Stage::new(&EmptyStore);
+        let mut log = empty_log();
+        (1..=4).for_each(|counter| log.append(&event(counter), Marks::default(), &mut stage));
+        log.remove(dot(2), &mut stage);
+        let clock = Clock::of(dots(&[1, 2, 3, 4]));
+        let wanted = dots(&[1, 2, 3, 4, 5]);
+        let search = log.search(&wanted, &clock, 10, &stage).unwrap();
+        assert_eq!(found(&search), [1, 3, 4]);
+        assert_eq!((search.unlogged, search.is_cut), (dots(&[2]), false));
+        let search = log.search(&wanted, &clock, 2, &stage).unwrap();
+        assert_eq!((found(&search), search.is_cut), (vec![1, 3], true));
+    }
+
+    #[test]
+    fn a_few_entries_wait_for_more_but_not_for_ever() {
+        let mut log = empty_log();
+        assert!(log.is_trim_due(ENOUGH));
+        let rounds = (0..20).filter(|_| log.is_trim_due(1));
+        assert_eq!(rounds.count(), 2);
+        assert!(!log.is_trim_due(0));
+    }
+
+    #[test]
+    fn an_entry_keeps_its_marks() {
+        let mut stage = Stage::new(&EmptyStore);
+        let mut log = empty_log();
+        let marks = [true, false].map(|is_unsettled| Marks {
+            is_unsettled,
+            is_retry: !is_unsettled,
+        });
+        log.append(&event(1), marks[0], &mut stage);
+        log.append(&event(2), marks[1], &mut stage);
+        let entries = log.entries(&dots(&[1, 2]), 10, &stage).unwrap();
+        assert_eq!([entries[0].marks, entries[1].marks], marks);
+        assert_eq!(entries[0].event, event(1));
+    }
+}

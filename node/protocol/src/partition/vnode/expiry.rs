@@ -1,0 +1,233 @@
+//! Removing expired versions, and the rows of dropped buckets.
+//!
+//! The expiry is part of a version, so readers hide it from that moment on, on every owner alike.
+//! What is left to do is to free the disk space: a sweep goes through the rows and removes the
+//! versions that expired a while ago. That takes no event. The dot stays in the clock, and a row
+//! that does not show it says "gone" to every owner that still has the version. The context of the
+//! row stays until the clock explains it, so nothing that the version had overwritten comes back.
+//!
+//! A node sweeps one vnode after the other, a bounded number of rows and bytes at a time. So
+//! expired data may stay on the disk for a while: about twenty minutes with ten million rows, or
+//! with 20 GB of large ones. While it finds some, it continues without a pause. A vnode in which a
+//! whole sweep found nothing that expires is left alone until such a version is written.
+//!
+//! Watchers learn only of events. So in a bucket with a journal, an event removes what has expired.
+//! The vnode remembers the rows that expire next, and the sweep finds the others. While it may
+//! find any, it goes through as many vnodes at a time as its bound allows.
+
+use std::collections::BTreeSet;
+
+use crate::base::keys::{ALL_BUCKETS, Bounds, RowKey};
+use crate::base::messages::Change;
+use crate::base::storage::{SourceError, Stage, Table, decode_row};
+use crate::mutants::mutant;
+use crate::partition::journal::Journals;
+use crate::partition::vnode::clears::Clears;
+use crate::partition::vnode::{Limits, Vnode};
+use crdt::{Clock, Context, Hlc, Row};
+
+/// The sweep for expired versions of one vnode.
+#[derive(Debug)]
+pub(super) struct ExpirySweep {
+    /// Where the next step begins; empty for the first row.
+    next: Vec<u8>,
+    /// This sweep, or a write since it began, has found a version that expires.
+    has_found: bool,
+    is_needed: bool,
+    /// The rows of watched buckets that expire next, each with its time. Some were renewed since.
+    watched: BTreeSet<(u64, RowKey)>,
+    /// So many more sweeps have to end before `watched` is known to have all such rows.
+    sweeps_wanted: u8,
+    /// How many rows the last step has read.
+    rows_read: usize,
+}
+
+impl Default for ExpirySweep {
+    /// A vnode that has just started does not know whether anything in it expires.
+    fn default() -> Self {
+        Self {
+            next: Vec::new(),
+            has_found: false,
+            is_needed: true,
+            watched: BTreeSet::new(),
+            sweeps_wanted: 1,
+            rows_read: 0,
+        }
+    }
+}
+
+impl ExpirySweep {
+    /// Records whether a row that is read or written has versions that expire.
+    pub(super) fn observe(&mut self, row: &Row) {
+        if row.versions().values().any(|v| v.expires_ms.is_some()) {
+            self.has_found = true;
+            self.is_needed = true;
+        }
+    }
+
+    /// Remembers when a row of a watched bucket expires. Returns that time.
+    pub(super) fn expect(&mut self, key: &RowKey, row: &Row) -> Option<u64> {
+        let at_ms = row
+            .versions()
+            .values()
+            .filter_map(|it| it.expires_ms)
+            .min()?;
+        self.watched.insert((at_ms, key.clone()));
+        if self.watched.len() > MAX_WATCHED {
+            self.watched.pop_last();
+            self.search_watched();
+        }
+        Some(at_ms)
+    }
+
+    /// Notes that rows of watched buckets may expire which are not remembered. The sweep that is
+    /// under way may have passed them.
+    pub(super) fn search_watched(&mut self) {
+        self.sweeps_wanted = 2;
+    }
+
+    /// Has every row looked at again, also those that this sweep has passed.
+    pub(super) fn repeat(&mut self) {
+        self.has_found |= !self.next.is_empty();
+        self.is_needed = true;
+    }
+
+    /// Sweeps the next `rows` of a range. Returns how many rows lost a version.
+    fn step(
+        &mut self,
+        (start, end): Bounds,
+        (clock, clears, journals): (&Clock, &Clears, &Journals),
+        now_ms: u64,
+        rows: usize,
+        stage: &mut Stage<'_>,
+    ) -> Result<usize, SourceError> {
+        let from = self.next.clone().max(start);
+        let step = stage.step(Table::Data, &from, &end, rows)?;
+        (self.next, self.rows_read) = (Vec::new(), step.entries.len());
+        let before_ms = now_ms.saturating_sub(GRACE_MS);
+        let mut changed = 0;
+        for (key, stored) in step.entries.iter() {
+            let row_key = || RowKey::decode(key).map_err(|error| SourceError::corrupt(key, error));
+            if clears.dropped.has_key(key) && clears.is_dropped(&row_key()?) {
+                stage.put_row(&row_key()?, &Row::default());
+                changed += 1;
+                continue;
+            }
+            let mut row = decode_row(key, stored)?;
+            self.observe(&row);
+            if journals.has_row(key)
+                && let Some(at_ms) = self.expect(&row_key()?, &row)
+            {
+                changed += usize::from(at_ms <= now_ms);
+                continue;
+            }
+            let removals = row.context().dots().len();
+            let has_expired = remove_expired(&mut row, clock, before_ms);
+            // A row that only waits for the clock to explain its context is looked at again.
+            self.has_found |= row.versions().is_empty() && !row.is_empty();
+            if has_expired || row.context().dots().len() < removals {
+                stage.put_row(&row_key()?, &row);
+                changed += usize::from(has_expired);
+            }
+        }
+        if let Some(next) = step.next {
+            self.next = next;
+        } else {
+            self.is_needed = std::mem::take(&mut self.has_found);
+            self.sweeps_wanted = self.sweeps_wanted.saturating_sub(1);
+        }
+        Ok(changed)
+    }
+}
+
+impl Vnode {
+    /// May there be versions that expire?
+    #[must_use]
+    pub fn may_expire(&self) -> bool {
+        self.rows.expiry.is_needed
+    }
+
+    /// May a watcher wait for an expiry that only the sweep can find?
+    pub(crate) fn may_expire_unnoticed(&self) -> bool {
+        let is_watched = self.journals.iter().any(|it| it.bucket() != ALL_BUCKETS);
+        self.may_expire() && self.rows.expiry.sweeps_wanted > 0 && is_watched
+    }
+
+    /// Returns how many rows the last step of the sweep has read.
+    pub(crate) fn rows_swept(&self) -> usize {
+        self.rows.expiry.rows_read
+    }
+
+    /// Removes expired versions from the next rows. `now_ms` is a time that has passed by every
+    /// clock. The next call continues where this one ended. Returns how many rows lost a version.
+    ///
+    /// # Errors
+    /// When the store cannot be read. Nothing has changed, and the next call reads there again.
+    pub fn sweep_expired(
+        &mut self,
+        now_ms: u64,
+        limits: &Limits,
+        stage: &mut Stage<'_>,
+    ) -> Result<usize, SourceError> {
+        let (range, rows) = (self.rows.range(), limits.rows_at_once);
+        let (expiry, clears) = (&mut self.rows.expiry, &self.rows.clears);
+        expiry.step(
+            range,
+            (&self.clock, clears, &self.journals),
+            now_ms,
+            rows,
+            stage,
+        )
+    }
+
+    /// Removes the versions of watched buckets that had expired at `now_ms`, and returns the
+    /// events. Each owner does so, and usually finds that another one came first.
+    pub(crate) fn remove_expired_watched(
+        &mut self,
+        hlc: Hlc,
+        now_ms: u64,
+        stage: &mut Stage<'_>,
+    ) -> Result<Vec<Change>, SourceError> {
+        let mut made = Vec::new();
+        mutant!(SilentExpiry => self.rows.expiry.watched.clear());
+        while self.next_expiry_ms().is_some_and(|at_ms| at_ms <= now_ms)
+            && let Some((_, key)) = self.rows.expiry.watched.pop_first()
+        {
+            let (before, mut expired) =
+                (self.rows.get(&key, &self.clock, stage)?, Context::default());
+            let versions = before.versions().iter();
+            versions
+                .filter(|(_, it)| it.is_expired(now_ms))
+                .for_each(|(&dot, _)| expired.insert(dot));
+            if !expired.is_empty() {
+                let removal = self.own_change(hlc, &key, Row::delete(expired), stage)?;
+                let aliases = self.remove_aliases(hlc, &key, &before, &[&removal.event], stage)?;
+                made.push(removal);
+                made.extend(aliases);
+            }
+        }
+        Ok(made)
+    }
+
+    /// Returns when the next row of a watched bucket is known to expire.
+    pub(super) fn next_expiry_ms(&self) -> Option<u64> {
+        self.rows.expiry.watched.first().map(|&(at_ms, _)| at_ms)
+    }
+}
+
+/// Removes the versions of a row that expired before a time. True if there were any. A row without
+/// versions also loses the part of its context that the clock explains by now.
+fn remove_expired(row: &mut Row, clock: &Clock, before_ms: u64) -> bool {
+    mutant!(ExpiryDropsContext => return super::wrong::drop_with_context(row, before_ms));
+    let has_expired = row.remove_expired(before_ms);
+    if has_expired || row.versions().is_empty() {
+        row.strip(clock);
+    }
+    has_expired
+}
+
+/// How long a version is kept after its expiry: longer than any two clocks that agree may differ,
+/// so that no reader with a slower clock would still have shown it.
+const GRACE_MS: u64 = 60_000;
+/// The most rows of watched buckets whose expiry a vnode remembers.
+const MAX_WATCHED: usize = 512;

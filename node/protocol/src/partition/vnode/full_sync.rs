@@ -1,0 +1,343 @@
+//! How a vnode takes in the pages of a full sync ([`crate::partition::transfer`]).
+
+use std::collections::BTreeSet;
+
+use serde_bytes::ByteBuf;
+
+use crate::base::keys::{RowKey, successor};
+use crate::base::messages::{Bundle, Change, Cursor, KeyedRow, Page, Sync};
+use crate::base::storage::{SourceError, Stage, Table, decode_keyed};
+use crate::partition::owners::Clocks;
+use crate::partition::transfer::{FullSync, SettlePass, Unexplained, with_more_context};
+use crate::partition::vnode::{Limits, Vnode};
+use crdt::dots::DotSet;
+use crdt::kinds::Leaf;
+use crdt::{Context, Dot, Hlc, Row};
+use ring::NodeId;
+
+impl Vnode {
+    /// Returns how far the full sync is.
+    pub(crate) fn full_sync(&self) -> &FullSync {
+        &self.full_sync
+    }
+
+    /// Is a full sync needed for events that a pull from `peer` did not bring, because the peer has
+    /// trimmed them?
+    #[must_use]
+    pub fn needs_sync(&self, peer: NodeId, trimmed: &DotSet) -> bool {
+        self.full_sync
+            .is_needed(self.owners.peer(peer), trimmed, &self.clock)
+    }
+
+    /// Begins a full sync from `source`, unless one is under way.
+    pub fn begin_sync(&mut self, source: NodeId) {
+        self.full_sync.begin(source);
+    }
+
+    /// Interrupts a full sync: its source does not answer, or has sent a page that does not fit.
+    pub fn interrupt_sync(&mut self) {
+        self.full_sync.interrupt();
+        self.full_sync.give_up_if_stuck(&self.owners);
+    }
+
+    /// Will the full sync under way bring an event that is not here? Then the event must not come
+    /// by another way.
+    #[must_use]
+    pub fn sync_will_bring(&self, dot: Dot) -> bool {
+        self.full_sync.will_bring(dot, &self.clock)
+    }
+
+    /// Returns the next page to ask for, and whom to ask; `None` if no full sync is under way.
+    #[must_use]
+    pub fn next_page(&self) -> Option<(NodeId, Sync)> {
+        let progress = self.full_sync.progress()?;
+        let sync = Sync {
+            vnode: self.id,
+            incarnation: self.actor.nonce,
+            from: progress.next_page()?.clone(),
+            have: self.clock.clone(),
+        };
+        Some((progress.source(), sync))
+    }
+
+    /// Joins a page. A page that was not asked for is ignored. Returns the events that this vnode
+    /// makes itself in consequence.
+    ///
+    /// # Errors
+    /// When the store cannot be read: the batch is given up.
+    pub fn absorb_page(
+        &mut self,
+        hlc: Hlc,
+        page: &Page,
+        stage: &mut Stage<'_>,
+    ) -> Result<Vec<Change>, SourceError> {
+        if page.incarnation != self.actor.nonce {
+            return Ok(Vec::new());
+        }
+        let progress = self.full_sync.progress_mut();
+        let Some(progress) = progress.filter(|sync| sync.expects(page)) else {
+            return Ok(Vec::new());
+        };
+        let source = progress.source();
+        if !progress.accept(page) {
+            self.interrupt_sync();
+            return Ok(Vec::new());
+        }
+        let mut next = page.next.clone();
+        let own_changes = match &page.from {
+            Cursor::Rows | Cursor::RowsAfter(_) => {
+                self.missing_causes
+                    .add(&page.bundle.missing_causes, &self.clock, stage);
+                let trimmed = trimmed_of(page);
+                next = self.join_absent_rows(page, &trimmed, stage)?.or(next);
+                let taken = self.take_rows(page, &trimmed, stage)?;
+                // All others are joined, also those without events: they show what is removed.
+                let is_left = |keyed: &KeyedRow| !taken.contains(&keyed.key);
+                let rows = self.join_rows(&page.bundle, &trimmed, is_left, stage)?;
+                self.join_records(&page.bundle.records, stage)?;
+                self.put_joined(hlc, &page.bundle.events, rows, stage)?
+            }
+            Cursor::Records | Cursor::RecordsAfter(_) => {
+                if let [first, .., last] = &page.records[..] {
+                    let keys = first.key.to_vec()..successor(&last.key);
+                    stage.read_ahead(Table::Records, keys, 2 * page.records.len())?;
+                }
+                self.join_records(&page.records, stage)?;
+                Vec::new()
+            }
+        };
+        if let (Some(next), Some(progress)) = (next, self.full_sync.progress_mut()) {
+            progress.continue_at(next, self.id, &self.clock, stage);
+        } else {
+            self.end_sync(stage);
+        }
+        self.owners.catch_up_with(source, &self.clock);
+        Ok(own_changes)
+    }
+
+    /// Takes over the rows of a page that need not be joined. Returns their keys.
+    ///
+    /// These rows are new here, and the sync explains them: it will bring all their events. The
+    /// clock gets these at the end, all at once. One by one, in the order of their rows, they would
+    /// leave a gap for each row that has not come yet. Other rows have come before with a write.
+    fn take_rows<'a>(
+        &mut self,
+        page: &'a Page,
+        trimmed: &Context,
+        stage: &mut Stage<'_>,
+    ) -> Result<BTreeSet<&'a RowKey>, SourceError> {
+        let mut taken = BTreeSet::new();
+        if !self.clears().is_empty() {
+            return Ok(taken);
+        }
+        let events = page.bundle.events.iter();
+        let changed: BTreeSet<&RowKey> = events.map(|event| &event.row).collect();
+        let plain = page.bundle.rows.iter().filter(|KeyedRow { key, row }| {
+            // The next total of a counter is accepted only if the clock has this one.
+            let leaf = key.leaf();
+            let is_plain = !leaf.is_total() && leaf != Leaf::Cleared && row.context().is_empty();
+            is_plain && !changed.contains(key)
+        });
+        for KeyedRow { key, row } in plain {
+            let here = stage.row(key)?;
+            let mut shown = row.versions().keys();
+            let mut is_explained =
+                || shown.all(|&dot| trimmed.contains(dot) && self.sync_will_bring(dot));
+            if here.is_empty() && self.rows.owns(key) && is_explained() {
+                self.put_row(key, &mut row.clone(), stage);
+                taken.insert(key);
+            } else if here.versions() == row.versions() {
+                taken.insert(key);
+            }
+        }
+        Ok(taken)
+    }
+
+    /// Adds the events to the clock that a full sync brought and that need not be held back any
+    /// longer.
+    pub(super) fn add_held_back(&mut self, stage: &mut Stage<'_>) {
+        let released = self.full_sync.release(&self.clock);
+        self.add_unlogged(&released, stage);
+    }
+
+    /// Joins the rows that a page lacks although they belong to its range: at the source they are
+    /// empty. A page may lack very many rows. Then this function goes through some of them and
+    /// returns where the next page has to begin.
+    fn join_absent_rows(
+        &mut self,
+        page: &Page,
+        trimmed: &Context,
+        stage: &mut Stage<'_>,
+    ) -> Result<Option<Cursor>, SourceError> {
+        let (start, end) = self.rows.range();
+        let from = match &page.from {
+            Cursor::RowsAfter(after) => successor(after),
+            Cursor::Rows | Cursor::Records | Cursor::RecordsAfter(_) => start,
+        };
+        let to = match &page.next {
+            Some(Cursor::RowsAfter(last)) => successor(last),
+            Some(Cursor::Rows | Cursor::Records | Cursor::RecordsAfter(_)) | None => end,
+        };
+        let sent: BTreeSet<&RowKey> = page.bundle.rows.iter().map(|keyed| &keyed.key).collect();
+        let absent = Row::default();
+        // That also saves a read for each row of the page.
+        let step = stage.read_ahead(Table::Data, from..to, ROWS_PER_STEP)?;
+        for (key, stored) in step.entries.iter() {
+            let KeyedRow { key, row: here } = decode_keyed(key, stored)?;
+            if !sent.contains(&key) {
+                let mut joined = self.joined(&key, &absent, (&page.bundle, trimmed), stage)?;
+                joined.strip(&self.clock);
+                if !joined.context().is_empty() {
+                    self.full_sync.note_context();
+                }
+                if joined != here {
+                    stage.put_row(&key, &joined);
+                }
+            }
+        }
+        let last = step.entries.last().filter(|_| step.next.is_some());
+        Ok(last.map(|(key, _)| Cursor::RowsAfter(ByteBuf::from(key.clone()))))
+    }
+
+    /// Ends a full sync after its last page, or lets its rows get contexts before that.
+    fn end_sync(&mut self, stage: &mut Stage<'_>) {
+        match self.full_sync.progress_mut() {
+            Some(progress) if !progress.explains_rows(&self.clock) => progress.lack_contexts(true),
+            Some(_) | None => self.finish_sync(stage),
+        }
+    }
+
+    fn finish_sync(&mut self, stage: &mut Stage<'_>) {
+        let brought = self.full_sync.finish(self.id, &self.clock, stage);
+        self.add_unlogged(&brought, stage);
+        self.add_held_back(stage);
+    }
+
+    /// Gives the next rows of a full sync their contexts, if they need any. After the last one the
+    /// sync ends. Returns how many rows there were.
+    ///
+    /// A row comes without a context: the sync brings everything that was overwritten in it, and
+    /// keeps that out until its end. Then the clock usually has all of it. It does not if no owner
+    /// can continue the sync, or if an event is missing below those that came. In these cases each
+    /// row that has come gets a context, and the clock gets the events of its versions. A row that
+    /// is sent to another owner before that gets its context on the way.
+    ///
+    /// # Errors
+    /// When the store cannot be read: the batch is given up.
+    pub fn add_contexts(
+        &mut self,
+        limits: &Limits,
+        stage: &mut Stage<'_>,
+    ) -> Result<usize, SourceError> {
+        let progress = self.full_sync.progress();
+        let Some(unexplained) = progress.and_then(|progress| progress.unexplained()) else {
+            return Ok(0);
+        };
+        let Unexplained {
+            from,
+            to,
+            brings,
+            context,
+        } = unexplained;
+        let (start, end) = self.rows.range();
+        let (from, to) = (from.max(start), to.unwrap_or(end));
+        let step = stage.step(Table::Data, &from, &to, limits.rows_at_once / 4)?;
+        let mut shown = DotSet::default();
+        let mut rows = Vec::with_capacity(step.entries.len());
+        for (key, stored) in step.entries.iter() {
+            let keyed = decode_keyed(key, stored)?;
+            let versions = keyed.row.versions().keys().copied();
+            let brought = versions.filter(|&dot| brings.contains(dot));
+            brought.for_each(|dot| shown.insert(dot));
+            rows.push(keyed);
+        }
+        self.add_unlogged(&shown, stage);
+        self.full_sync.note_context();
+        for KeyedRow { key, row } in rows {
+            let mut row = with_more_context(row, &context);
+            row.strip(&self.clock);
+            stage.put_row(&key, &row);
+        }
+        match step.next {
+            Some(next) => {
+                if let Some(progress) = self.full_sync.progress_mut() {
+                    progress.add_contexts_from(next);
+                }
+            }
+            None => self.finish_sync(stage),
+        }
+        Ok(step.entries.len())
+    }
+
+    /// Settles the next rows that no entry of the event log marks. Returns how many it has read.
+    ///
+    /// # Errors
+    /// When the store cannot be read: the batch is given up.
+    pub fn settle_rows(
+        &mut self,
+        limits: &Limits,
+        stage: &mut Stage<'_>,
+    ) -> Result<usize, SourceError> {
+        let (id, range) = (self.id, self.rows.range());
+        let (pass, clocks) = self.settle_pass();
+        pass.step(id, range, clocks, limits.rows_at_once / 4, stage)
+    }
+
+    /// Has rows settled later that keep these dots in their contexts.
+    pub(super) fn settle_later(&mut self, context: &DotSet, stage: &mut Stage<'_>) {
+        let id = self.id;
+        let (pass, clocks) = self.settle_pass();
+        pass.defer(id, context, clocks, stage);
+    }
+
+    fn settle_pass(&mut self) -> (&mut SettlePass, Clocks<'_>) {
+        let clocks = Clocks {
+            actor: self.actor,
+            seen: &self.clock,
+            unlogged: self.log.unlogged(),
+            owners: &self.owners,
+        };
+        (self.full_sync.settle_pass(), clocks)
+    }
+
+    /// Returns the events that are not here and whose effects rows here may show.
+    #[must_use]
+    pub fn missing_causes(&self) -> DotSet {
+        self.missing_causes.missing(&self.clock)
+    }
+
+    /// Deletes missing causes that have arrived, and puts a no-op into the clock for those
+    /// that are lost. True if it put one.
+    pub fn resolve_missing_causes(&mut self, stage: &mut Stage<'_>) -> bool {
+        if self.full_sync.lacks_contexts() {
+            // The rows that have come may still show some of them.
+            return false;
+        }
+        let (next, have_all_told) = (self.next_dot(), self.awaited().is_none());
+        let causes = &mut self.missing_causes;
+        let is_needed = causes.resolve(next, &self.clock, &self.owners, have_all_told, stage);
+        if is_needed {
+            let mut no_op = DotSet::default();
+            no_op.insert(next);
+            self.add_unlogged(&no_op, stage);
+        }
+        is_needed
+    }
+
+    /// Does another owner send an event too early that the full sync will bring?
+    pub(crate) fn sends_too_early(&self, owner: NodeId, bundle: &Bundle) -> bool {
+        self.full_sync
+            .sends_too_early(self.owners.peer(owner), bundle, &self.clock)
+    }
+}
+
+/// Returns the events that the source of a page has trimmed and that its bases explain.
+///
+/// Each row here stores them until it is settled. So they include those that have arrived with
+/// earlier pages: without these, the set would have a gap for each row.
+fn trimmed_of(page: &Page) -> Context {
+    Context::of(page.unlogged.dots().intersection(page.bundle.bases.dots()))
+}
+
+/// Rows here that one page is compared with at most.
+const ROWS_PER_STEP: usize = 2_048;

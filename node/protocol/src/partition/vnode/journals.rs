@@ -1,0 +1,148 @@
+//! How a vnode keeps its journals ([`crate::journal`]): it subscribes, copies, and deletes.
+
+use crate::base::keys::subscription_key;
+use crate::base::messages::{Change, ChangedRows, CopyJournal};
+use crate::base::storage::{SourceError, Stage, versions_of};
+use crate::partition::journal::{Journal, Journals, News, Subscription};
+use crate::partition::vnode::{Limits, Vnode};
+use crdt::{Context, Hlc, Row, Version};
+use ring::{BucketId, NodeId};
+
+impl Vnode {
+    pub(crate) fn journals(&self) -> &Journals {
+        &self.journals
+    }
+
+    /// Returns once what has changed in the buckets with a journal.
+    pub(crate) fn take_news(&mut self) -> News {
+        self.journals.take_news()
+    }
+
+    /// Writes a subscription in place of those that it includes or that have ended.
+    pub(crate) fn subscribe(
+        &mut self,
+        hlc: Hlc,
+        bucket: BucketId,
+        new: Subscription,
+        stage: &mut Stage<'_>,
+    ) -> Result<Change, SourceError> {
+        let key = subscription_key(self.id, self.rows.bits(), bucket);
+        let mut replaced = Context::default();
+        for (dot, old) in Subscription::all_in(&stage.row(&key)?) {
+            if new.includes(old) || old.has_ended(hlc.milliseconds()) {
+                replaced.insert(dot);
+            }
+        }
+        let delta = Row::write(
+            self.next_dot(),
+            Version::new(hlc, None, new.body()),
+            replaced,
+        );
+        self.own_change(hlc, &key, delta, stage)
+    }
+
+    /// Deletes what the journals have kept long enough, and the journals that have ended. Returns
+    /// the events that remove their subscriptions.
+    pub(crate) fn expire_journals(
+        &mut self,
+        hlc: Hlc,
+        passed_ms: u64,
+        stage: &mut Stage<'_>,
+    ) -> Result<Vec<Change>, SourceError> {
+        let mut ended = Vec::new();
+        for journal in self.journals.iter_mut() {
+            if journal.has_ended(passed_ms) || self.rows.clears.dropped.contains(journal.bucket()) {
+                ended.push(journal.bucket());
+            } else {
+                journal.expire((hlc.milliseconds(), passed_ms), &self.clock, stage);
+                journal.end_copy(self.owners.peers().map(|(owner, _)| owner), stage);
+            }
+        }
+        let mut removals = Vec::new();
+        for bucket in ended {
+            let key = subscription_key(self.id, self.rows.bits(), bucket);
+            let mut removed = versions_of(&stage.row(&key)?);
+            if !removed.is_empty() {
+                // An event of this row is otherwise expected to show in it.
+                removed.insert(self.next_dot());
+                removals.push(self.own_change(hlc, &key, Row::delete(removed), stage)?);
+            }
+            self.journals.end(bucket, &self.clock, stage);
+        }
+        Ok(removals)
+    }
+
+    /// Deletes the oldest entries of a journal before their time. Returns how many bytes they took.
+    pub(crate) fn cut_journal(
+        &mut self,
+        now_ms: u64,
+        bucket: BucketId,
+        stage: &mut Stage<'_>,
+    ) -> u64 {
+        self.journals.get_mut(bucket).map_or(0, |journal| {
+            let before = journal.bytes();
+            journal.cut(now_ms, &self.clock, stage);
+            before - journal.bytes()
+        })
+    }
+
+    /// Returns whether another owner may have entries that a journal lacks.
+    pub(crate) fn copies_journals(&self) -> bool {
+        self.journals.iter().any(|it| !it.wanted().is_empty())
+    }
+
+    /// Returns the next request for such entries, and whom to ask. The events of a full sync become
+    /// known at its end, so none is made before that.
+    pub(crate) fn next_copy(
+        &self,
+        is_reachable: impl Fn(NodeId) -> bool,
+    ) -> Option<(NodeId, CopyJournal)> {
+        let ask = |journal: &Journal| {
+            let mut owners = self.peers().map(|(owner, _)| owner);
+            let owner = owners.find(|&it| journal.may_copy_from(it) && is_reachable(it))?;
+            let (vnode, bucket, want) = (self.id, journal.bucket(), journal.wanted().clone());
+            Some((
+                owner,
+                CopyJournal {
+                    vnode,
+                    bucket,
+                    want,
+                },
+            ))
+        };
+        let journals = self.journals.iter();
+        journals
+            .filter(|_| !self.full_sync.is_under_way())
+            .find_map(ask)
+    }
+
+    /// Returns the first of the entries that another owner wants.
+    pub(crate) fn answer_copy(
+        &self,
+        copy: &CopyJournal,
+        limits: &Limits,
+        stage: &Stage<'_>,
+    ) -> Result<ChangedRows, SourceError> {
+        let Some(journal) = self.journals.get(copy.bucket) else {
+            return Ok(ChangedRows::default());
+        };
+        let known = copy
+            .want
+            .intersection(self.clock.dots())
+            .difference(journal.unknown());
+        journal.read(known, 2 * limits.rows_per_page, stage)
+    }
+
+    /// Takes in the answer of an owner to such a request.
+    pub(crate) fn handle_copy(
+        &mut self,
+        (owner, asked): (NodeId, &CopyJournal),
+        copy: &ChangedRows,
+        stage: &mut Stage<'_>,
+    ) {
+        if let Some(journal) = self.journals.get_mut(asked.bucket) {
+            journal.handle_copy((owner, &asked.want), copy, stage);
+            journal.end_copy(self.owners.peers().map(|(owner, _)| owner), stage);
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! How much a vnode keeps, and how much one operation, message or pass may take.
+
+use crate::base::disk_space::Room;
+use crate::partition::retries::RetryWindow;
+
+/// How much a vnode keeps, and how much one operation, message or pass may take.
+#[derive(Debug, Clone)]
+pub struct Limits {
+    /// Concurrent versions of one row. A write that would make more is refused. Default 64.
+    pub siblings: usize,
+    /// Rows that one operation may change. A larger operation is refused. Default 10,000.
+    pub rows_per_operation: usize,
+    /// Bytes of stored values that one operation may write again, because it changes their rows and
+    /// leaves them standing. A larger operation is refused. Default 64 MiB.
+    pub rewritten_bytes: usize,
+    /// Rows that the removal of a whole key or field removes one by one, and twice as many KiB. If
+    /// there are more, one clear removes them all. Default 128.
+    pub rows_cleared_singly: usize,
+    /// Clears that a vnode keeps while an owner is down. Beyond this limit rows are removed one by
+    /// one, up to `rows_per_operation`. Default 1,024.
+    pub clears: usize,
+    /// Bytes of rows in one message. A pull or a full sync continues in the next message; a read
+    /// that needs more is refused. Default 4 MiB.
+    pub message_bytes: usize,
+    /// Rows of one page of a full sync, and twice as many KiB. While a node reads or enters a page,
+    /// its clients wait: a few milliseconds for 512 rows. Default 256.
+    pub rows_per_page: usize,
+    /// Rows that housekeeping reads at a time, while all writes wait. Default 4,096.
+    pub rows_at_once: usize,
+    /// Events that one pull reads from the event log. Default 4,096.
+    pub events_per_pull: usize,
+    /// Events trimmed from the event log in one batch. Default 4,096.
+    pub events_per_trim: usize,
+    /// This many consecutive events are trimmed as one range. Each removed range slows reads of the
+    /// log down until it is compacted. Default 16.
+    pub events_per_range: u64,
+    /// How long after its first try an operation may be retried. A later retry is refused. Default
+    /// 15 minutes.
+    pub retry_window: RetryWindow,
+    /// Operation records of one vnode. Beyond this limit writes are refused until the oldest
+    /// records expire. A record takes about 150 bytes; if the write inserted list items, 20 more
+    /// and 8 for each item. Default 4,194,304.
+    pub records: u64,
+    /// Bytes that the event logs of a node may take, with the records that they hold back. Beyond
+    /// that they are cut. Default 1 GiB.
+    pub event_log_bytes: u64,
+    /// Actors that are in no archive, from which on a vnode writes one. Default 8.
+    pub actors_per_archive: usize,
+    /// Events between two summaries of a vnode. A start reads about so many. Default 256.
+    pub events_per_summary: u64,
+    /// All nodes understand archives, summaries and logs that are cut. Default false.
+    pub is_gate_open: bool,
+    /// How much free disk space there is: it decides which writes are accepted. Default
+    /// [`Room::Ample`].
+    pub room: Room,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            siblings: 64,
+            rows_per_operation: 10_000,
+            rewritten_bytes: 64 << 20,
+            rows_cleared_singly: 128,
+            clears: 1_024,
+            message_bytes: 4 << 20,
+            rows_per_page: 256,
+            rows_at_once: 4_096,
+            events_per_pull: 4_096,
+            events_per_trim: 4_096,
+            events_per_range: 16,
+            retry_window: RetryWindow::DEFAULT,
+            records: 4_194_304,
+            event_log_bytes: 1 << 30,
+            actors_per_archive: 8,
+            events_per_summary: 256,
+            is_gate_open: false,
+            room: Room::Ample,
+        }
+    }
+}

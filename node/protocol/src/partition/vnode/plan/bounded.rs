@@ -1,0 +1,34 @@
+//! Changes of bounded counters: additions and spends.
+
+use crate::base::command::{Rejected, Target};
+use crate::base::storage::versions_of;
+use crate::partition::vnode::plan::{Body, Checked, Planner};
+
+impl Planner<'_> {
+    /// Plans an addition, or with a negative amount a spend. Several in one command count as their
+    /// sum.
+    pub(super) fn change_bounded(&mut self, target: &Target, amount: i64) -> Checked<()> {
+        let rights = self.vnode.rights(self.stage);
+        if let Some(waits_for) = rights.awaited() {
+            return Ok(Err(Rejected::NotWhole { waits_for }));
+        }
+        let key = rights.row(&target.prefix);
+        let planned = self.place_of(&key).map(|place| &self.plans[place].body);
+        let before = match planned {
+            Some(Body::Rights(_, before)) => *before,
+            Some(Body::None | Body::Bytes(_) | Body::Reset(_) | Body::Added(..)) | None => 0,
+        };
+        let Some(amount) = before.checked_add(amount) else {
+            return Ok(Err(Rejected::CounterOverflow));
+        };
+        match rights.changed(&target.prefix, amount)? {
+            Ok(rights) => {
+                let current = self.stage.row(&key)?;
+                let over = versions_of(&current);
+                self.push(key, current, Body::Rights(rights.encode(), amount), over);
+                Ok(Ok(()))
+            }
+            Err(rejected) => Ok(Err(rejected)),
+        }
+    }
+}

@@ -1,0 +1,399 @@
+//! Plans what a command changes, row by row, before any of it is applied.
+//!
+//! Several changes of one row in one command become one event, since a dot names one change. The
+//! later change is made to what the earlier one would leave, and increments add up.
+//!
+//! Changes that follow from the command alone come first, in its order. Those that depend on what
+//! this vnode holds come last. So two applications of one operation correspond by their places
+//! ([`crdt::Applications`]).
+
+mod bounded;
+mod clear;
+mod disagreement;
+mod size;
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+
+use crate::base::command::{Action, Command, FieldEdit, Heard, PENDING, Rejected, Target};
+use crate::base::event::Effect;
+use crate::base::keys::RowKey;
+use crate::base::messages::KeyedRow;
+use crate::base::storage::{Source, SourceError, Stage, Table, decode_keyed, versions_of};
+use crate::mutants::mutant;
+use crate::partition::retries::{Retry, RetrySiblings};
+use crate::partition::vnode::write::share_of;
+use crate::partition::vnode::{Limits, Vnode};
+use crdt::dots::DotSet;
+use crdt::kinds::counter::Share;
+use crdt::kinds::map::Path;
+use crdt::kinds::rules::{Duplicates, Update, UpdateError};
+use crdt::kinds::{Edit, Leaf};
+use crdt::{Context, Hlc, Row, Version};
+use disagreement::Disagreement;
+use wire::Siblings;
+
+/// The change of one row.
+pub(crate) struct Plan {
+    /// The index of the command's target.
+    pub(super) target: usize,
+    pub(super) row: RowKey,
+    /// The row as it is before the change. Versions that it overwrites may lack their bodies.
+    pub(super) before: Row,
+    pub(super) body: Body,
+    /// What the change overwrites.
+    pub(super) context: Context,
+    /// Older versions that a retry leaves standing. The context of the answer covers them, so that
+    /// the client's next write overwrites them, too.
+    pub(super) beside: DotSet,
+}
+
+/// The version that a change writes.
+pub(crate) enum Body {
+    /// No version: a removal.
+    None,
+    Bytes(Bytes),
+    /// The share of a counter with its total reset.
+    Reset(Bytes),
+    /// The share of a counter, and the amount to add. The share names the dot of the event, so it
+    /// is finished when that is known.
+    Added(Share, i64),
+    /// This node's rights in a bounded counter, and by how much the counter changes.
+    Rights(Bytes, i64),
+}
+
+/// The outer error is the store's, the inner one refuses the write.
+pub(crate) type Checked<T> = Result<Result<T, Rejected>, SourceError>;
+
+/// Plans the changes of one command.
+pub(crate) struct Planner<'a> {
+    vnode: &'a Vnode,
+    limits: &'a Limits,
+    stage: &'a Stage<'a>,
+    /// `None` for a first try.
+    retry: Option<Retry>,
+    heard: Option<&'a Heard>,
+    /// `None` unless the command removes something while the owners differ.
+    disagreement: Option<Disagreement<'a>>,
+    /// The index of the target at hand.
+    target: usize,
+    plans: Vec<Plan>,
+    /// Where the plan of a row is in `plans`, but for the first one: most commands have no other.
+    places: BTreeMap<RowKey, usize>,
+    /// The bytes of the bodies that these other plans keep of their rows.
+    rewritten_bytes: usize,
+}
+
+impl Plan {
+    /// Returns the versions of other operations that the change overwrites although the client has
+    /// not seen them.
+    pub(super) fn covers(&self, command: &Command) -> DotSet {
+        let mut covers = DotSet::default();
+        let may_have_aliases = self.row.leaf().rules().duplicates == Duplicates::Aliases;
+        let target = command.targets.get(self.target);
+        let is_written = may_have_aliases && matches!(self.body, Body::Bytes(_));
+        let Some(target) = target.filter(|_| is_written) else {
+            return covers;
+        };
+        let others = self.before.versions().iter();
+        let others = others.filter(|(_, version)| version.op != Some(command.operation));
+        others
+            .map(|(&dot, _)| dot)
+            .filter(|&dot| self.context.contains(dot) && !target.context.contains(dot))
+            .for_each(|dot| covers.insert(dot));
+        covers
+    }
+
+    /// Does the change depend on what this vnode holds, and not on the command alone?
+    fn depends_on_rows(&self) -> bool {
+        match &self.body {
+            Body::None | Body::Reset(_) => true,
+            Body::Bytes(_) => self.row.leaf().rules().duplicates == Duplicates::Idempotent,
+            Body::Added(..) | Body::Rights(..) => false,
+        }
+    }
+}
+
+impl Body {
+    /// The effect by which a retry is recognised.
+    pub(super) fn effect(&self) -> Effect {
+        match self {
+            Self::None | Self::Reset(_) => Effect::Removal,
+            Self::Bytes(_) => Effect::Carried,
+            Self::Added(_, amount) | Self::Rights(_, amount) => Effect::Increment(*amount),
+        }
+    }
+}
+
+impl<'a> Planner<'a> {
+    pub(super) fn new(vnode: &'a Vnode, limits: &'a Limits, stage: &'a Stage<'a>) -> Self {
+        Self {
+            vnode,
+            limits,
+            stage,
+            retry: None,
+            heard: None,
+            disagreement: None,
+            target: 0,
+            plans: Vec::with_capacity(1),
+            places: BTreeMap::new(),
+            rewritten_bytes: 0,
+        }
+    }
+
+    /// Returns the changes of a command. `now_ms` is the time by the wall clock.
+    pub(super) fn plan(mut self, now_ms: u64, command: &'a Command) -> Checked<Vec<Plan>> {
+        self.retry = Retry::of(command, now_ms);
+        self.heard = command.heard.as_deref();
+        self.disagreement = Disagreement::of(command, &self.vnode.clock);
+        let prevents = |disagreement: &Disagreement<'_>| disagreement.prevents(command);
+        if self.disagreement.as_ref().is_some_and(prevents) {
+            return Ok(Err(Rejected::OwnersDiffer));
+        }
+        for (index, target) in command.targets.iter().enumerate() {
+            self.target = index;
+            if target.only_if_current && !self.is_current(now_ms, target)? {
+                return Ok(Err(Rejected::NotCurrent));
+            }
+            for edit in &target.edits {
+                if let Err(rejected) = self.edit(target, edit)?.and_then(|()| self.check_size()) {
+                    return Ok(Err(rejected));
+                }
+            }
+        }
+        self.plans.sort_by_key(Plan::depends_on_rows);
+        Ok(Ok(self.plans))
+    }
+
+    fn edit(&mut self, target: &Target, edit: &FieldEdit) -> Checked<()> {
+        let path = &edit.path;
+        let row = |leaf, part: &[u8]| target.prefix.row_at(path, leaf, part);
+        match &edit.action {
+            Action::Put(value) => self.put(target, &row(Leaf::Value, &[]), value),
+            Action::Increment(amount) => self.increment(target, path, *amount),
+            Action::Bounded(amount) => self.change_bounded(target, *amount),
+            Action::Update(leaf, updates) => {
+                for (part, update) in updates {
+                    let updated = self.update(target, &edit.action, &row(*leaf, part), update)?;
+                    if let Err(rejected) = updated.and_then(|()| self.check_size()) {
+                        return Ok(Err(rejected));
+                    }
+                }
+                Ok(Ok(()))
+            }
+            Action::Clear(leaf) => self.clear(target, path, *leaf),
+        }
+    }
+
+    fn put(&mut self, target: &Target, key: &RowKey, value: &Bytes) -> Checked<()> {
+        let overwrites = |dot| target.put_overwrites(dot, self.retry.is_some());
+        let current = match self.stage.overwritten(key.as_bytes(), &overwrites) {
+            Some(outline) if self.place_of(key).is_none() => {
+                self.vnode
+                    .rows
+                    .without_cleared(key, outline, &self.vnode.clock)
+            }
+            Some(_) | None => self.row(key)?,
+        };
+        let mut context = target.context.clone();
+        let mut siblings = RetrySiblings::default();
+        match target.siblings {
+            Siblings::Keep(at_most) => {
+                let limit = self.limits.siblings.min(usize::from(at_most.get()));
+                let staying = current.versions().keys();
+                let staying = staying.filter(|&&dot| dot != PENDING && !context.contains(dot));
+                if staying.count() >= limit {
+                    return Ok(Err(Rejected::TooManySiblings { limit }));
+                }
+            }
+            Siblings::Latest => {
+                let all = versions_of(&current);
+                siblings = self.retry_siblings(target, key, &current);
+                context.join(&Context::of(all.dots().difference(&siblings.all)));
+            }
+        }
+        mutant!(OwnDotAsVector => {
+            crate::partition::vnode::wrong::cover_all_before(&mut context, self.vnode.next_dot());
+        });
+        self.push(key.clone(), current, Body::Bytes(value.clone()), context);
+        self.leave_beside(key, &siblings);
+        Ok(Ok(()))
+    }
+
+    fn increment(&mut self, target: &Target, path: &Path, amount: i64) -> Checked<()> {
+        let key = target.prefix.share(path, self.vnode.actor);
+        let planned = self.place_of(&key).map(|place| &self.plans[place].body);
+        let before = match planned {
+            Some(Body::Added(_, before)) => *before,
+            Some(Body::None | Body::Bytes(_) | Body::Reset(_) | Body::Rights(..)) | None => 0,
+        };
+        let current = self.stage.row(&key)?;
+        let share = share_of(&key, &current)?;
+        let Some(amount) = before.checked_add(amount) else {
+            return Ok(Err(Rejected::CounterOverflow));
+        };
+        let total = share.added().total.checked_add(i128::from(amount));
+        if total.and_then(|total| i64::try_from(total).ok()).is_none() {
+            return Ok(Err(Rejected::CounterOverflow));
+        }
+        let context = versions_of(&current);
+        self.push(key, current, Body::Added(share, amount), context);
+        Ok(Ok(()))
+    }
+
+    /// Plans an update of a row as the rules of its kind say. An update that changes nothing is not
+    /// written if every owner holds the row durably. Otherwise it is written once more, so that the
+    /// owners can acknowledge it.
+    fn update(
+        &mut self,
+        target: &Target,
+        action: &Action,
+        key: &RowKey,
+        update: &Update,
+    ) -> Checked<()> {
+        let row = self.row(key)?;
+        let apply = key.leaf().rules().apply;
+        let mut compared = Cow::Borrowed(&row);
+        if target.follows_removal && [Leaf::Max, Leaf::Min, Leaf::Sketch].contains(&key.leaf()) {
+            compared.to_mut().hide(target.context.dots());
+        }
+        let made = match apply(&compared, update) {
+            Ok(None) if !self.vnode.owners.hold_durably(&row) => apply(&planned(&row), update),
+            made => made,
+        };
+        let Edit { body, context } = match made {
+            Ok(Some(edit)) => edit,
+            Ok(None) => return Ok(Ok(())),
+            Err(UpdateError::NotOfKind) => return Ok(Err(Rejected::NotOfKind)),
+            Err(UpdateError::Damaged(error)) => {
+                return Err(SourceError::senseless(key.as_bytes(), error));
+            }
+        };
+        let mut siblings = RetrySiblings::default();
+        let mut context = self.widened(target, action, &row, context);
+        if body.is_some() {
+            siblings = self.retry_siblings(target, key, &row);
+            context = Context::of(context.dots().difference(&siblings.all));
+        } else if *update == Update::Remove && !target.is_blind() {
+            context = target.context.clone();
+        } else {
+            context.join(&target.context);
+        }
+        let body = body.map_or(Body::None, Body::Bytes);
+        self.push(key.clone(), row, body, context);
+        self.leave_beside(key, &siblings);
+        Ok(Ok(()))
+    }
+
+    /// Returns what an action covers in a row, where it would cover `shown` if all owners agreed.
+    fn widened(&self, target: &Target, action: &Action, row: &Row, mut shown: Context) -> Context {
+        if let Some(disagreement) = &self.disagreement
+            && target.removes_blindly(action)
+        {
+            disagreement.widen(&mut shown, row, &self.vnode.clock);
+        }
+        shown
+    }
+
+    /// Returns what the command must leave standing in a row because it is a retry.
+    fn retry_siblings(&self, target: &Target, key: &RowKey, row: &Row) -> RetrySiblings {
+        let retry = self.retry.as_ref();
+        retry.map_or_else(RetrySiblings::default, |retry| {
+            retry.siblings(key, row, &target.context)
+        })
+    }
+
+    /// Notes in the plan of a row what a retry leaves standing there.
+    fn leave_beside(&mut self, row: &RowKey, siblings: &RetrySiblings) {
+        if let Some(place) = self.place_of(row) {
+            self.plans[place].beside.join(&siblings.older);
+        }
+    }
+
+    /// Reads a row and joins what is planned for it already.
+    fn row(&self, key: &RowKey) -> Result<Row, SourceError> {
+        let mut row = self.vnode.rows.get(key, &self.vnode.clock, self.stage)?;
+        if let Some(place) = self.place_of(key) {
+            let plan = &self.plans[place];
+            let delta = match &plan.body {
+                Body::Bytes(body) => {
+                    let version = Version::new(Hlc::at(0), None, body.clone());
+                    Row::write(PENDING, version, plan.context.clone())
+                }
+                Body::None | Body::Reset(_) | Body::Added(..) | Body::Rights(..) => {
+                    Row::delete(plan.context.clone())
+                }
+            };
+            row.join(&delta);
+        }
+        Ok(row)
+    }
+
+    /// Adds the plan of a row, which is given as it is now. If the row has a plan, the new version
+    /// replaces the planned one, and the contexts are joined.
+    fn push(&mut self, row: RowKey, mut before: Row, body: Body, context: Context) {
+        if let Some(place) = self.place_of(&row) {
+            let plan = &mut self.plans[place];
+            let mut pending = DotSet::default();
+            pending.insert(PENDING);
+            let context = Context::of(context.dots().difference(&pending));
+            plan.context.join(&context);
+            plan.body = body;
+            return;
+        }
+        if !self.plans.is_empty() {
+            self.places.insert(row.clone(), self.plans.len());
+            self.shrink(&mut before, &context);
+        }
+        self.plans.push(Plan {
+            target: self.target,
+            row,
+            before,
+            body,
+            context,
+            beside: DotSet::default(),
+        });
+    }
+
+    fn place_of(&self, row: &RowKey) -> Option<usize> {
+        let is_first = self.plans.first()?.row == *row;
+        if is_first {
+            Some(0)
+        } else {
+            self.places.get(row).copied()
+        }
+    }
+
+    /// Does the client's context cover all versions that the key shows here?
+    fn is_current(&self, now_ms: u64, target: &Target) -> Result<bool, SourceError> {
+        let (from, to) = target.prefix.field_range(&Path::root());
+        let mut is_current = true;
+        let table = Table::Data;
+        self.stage.try_scan(table, &from, &to, &mut |key, stored| {
+            let KeyedRow { key, mut row } = decode_keyed(key, stored)?;
+            self.vnode.clears().hide(&key, &mut row);
+            row.hide_expired(now_ms);
+            let mut versions = row.versions().keys();
+            // Readers do not see the rows of clears.
+            is_current =
+                key.leaf() == Leaf::Cleared || versions.all(|&dot| target.context.contains(dot));
+            Ok(if is_current {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            })
+        })?;
+        Ok(is_current)
+    }
+}
+
+/// Returns the part of a row that is only planned.
+fn planned(row: &Row) -> Row {
+    let version = row.versions().get(&PENDING).cloned();
+    version.map_or_else(Row::default, |version| {
+        Row::write(PENDING, version, Context::default())
+    })
+}

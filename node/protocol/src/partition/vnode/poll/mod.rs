@@ -1,0 +1,149 @@
+//! Answers the poll of a watch: subtracts its position from the clock, finds the keys of the
+//! events that remain, and reads them as they are now.
+
+mod page;
+
+use crate::base::event::Event;
+use crate::base::keys::ALL_BUCKETS;
+use crate::base::messages::{
+    ChangePage, ChangedRow, ChangedRows, Poll, PollAnswer, Position, Shape, Start,
+};
+use crate::base::storage::{SourceError, Stage};
+use crate::mutants::mutant;
+use crate::partition::vnode::{Limits, Vnode};
+use crdt::dots::DotSet;
+use page::PageReader;
+use ring::BucketId;
+
+impl Vnode {
+    /// Returns the next page for a watcher, or why this vnode has none.
+    pub(crate) fn poll(
+        &self,
+        poll: &Poll,
+        now_ms: u64,
+        limits: &Limits,
+        stage: &Stage<'_>,
+    ) -> Result<PollAnswer, SourceError> {
+        if !self.serves_polls() {
+            return Ok(PollAnswer::CatchingUp);
+        }
+        let Some(mut position) = self.position_of(poll).filter(|_| self.has_heard(poll)) else {
+            return Ok(PollAnswer::Behind);
+        };
+        let mut page = PageReader::new(poll, self.clears(), limits, stage);
+        let is_scanned = position.scan.is_some();
+        if let Some(rows) = position.scan.take() {
+            position.scan = page.scan(rows)?;
+            mutant!(ClockAfterSnapshot => position.unseen = DotSet::default());
+        } else if !position.unseen.is_empty() {
+            let changed =
+                match self.changed_rows(poll.scope.bucket, &position.unseen, limits, stage)? {
+                    Ok(changed) => changed,
+                    Err(answer) => return Ok(answer),
+                };
+            let (sent, scan) = page.add_changes(&changed)?;
+            (position.unseen, position.scan) = (position.unseen.difference(&sent), scan);
+        }
+        mutant!(ShownForgotten => super::wrong::forget_unseen(&mut position));
+        let (updates, bytes) = page.finish();
+        let (term, counted_twice) = if poll.shape == Shape::Parts {
+            (
+                self.promised(|_| true, stage)?.term,
+                self.counted_twice(stage)?,
+            )
+        } else {
+            Default::default()
+        };
+        Ok(PollAnswer::Page(Box::new(ChangePage {
+            updates,
+            position,
+            is_scanned,
+            read_ms: now_ms,
+            bytes,
+            term,
+            counted_twice,
+        })))
+    }
+
+    /// Does it have all that the other owners had when a backup began?
+    fn has_heard(&self, poll: &Poll) -> bool {
+        mutant!(OneOwnerAsked => return true);
+        self.clock.dots().covers(&poll.covers)
+    }
+
+    /// Do the rows show exactly what the clock says?
+    pub(crate) fn serves_polls(&self) -> bool {
+        mutant!(PolledWhileSyncing => return true);
+        self.may_be_compared()
+    }
+
+    /// Returns where a poll begins, as seen from this vnode. `None` if that would be a step back.
+    fn position_of(&self, poll: &Poll) -> Option<Position> {
+        let mut here = Position::after(self.clock.dots());
+        match &poll.start {
+            Start::Snapshot => here.scan = Some(poll.scope.rows.clone()),
+            Start::Now => {}
+            Start::At(before) if self.is_behind(before) => return None,
+            Start::At(before) => {
+                here.unseen = here.shown.difference(&seen_by(before));
+                here.unseen.join(&before.unseen.intersection(&here.shown));
+                here.scan.clone_from(&before.scan);
+            }
+        }
+        Some(here)
+    }
+
+    fn is_behind(&self, position: &Position) -> bool {
+        mutant!(OwnerBehindServes => return false);
+        !self.clock.dots().covers(&position.shown)
+    }
+
+    /// Returns the rows of the first of these events. The event log stands in for the journal where
+    /// that has begun too late, unless a subscription has ended in between.
+    fn changed_rows(
+        &self,
+        bucket: BucketId,
+        events: &DotSet,
+        limits: &Limits,
+        stage: &Stage<'_>,
+    ) -> Result<Result<ChangedRows, PollAnswer>, SourceError> {
+        let (journal, limit) = (self.journals.get(bucket), 2 * limits.rows_per_page);
+        let unknown =
+            journal.map_or_else(|| events.clone(), |it| events.intersection(it.unknown()));
+        if let Some(journal) = journal.filter(|_| unknown.is_empty()) {
+            return journal.read(events.clone(), limit, stage).map(Ok);
+        }
+        let lacking = |dots: &DotSet| match journal.is_some_and(|it| it.wanted().covers(dots)) {
+            true => PollAnswer::Behind,
+            false => PollAnswer::Gap,
+        };
+        let trimmed = unknown.intersection(self.log.unlogged().dots());
+        if !trimmed.is_empty() {
+            return Ok(Err(lacking(&trimmed)));
+        }
+        let logged = self.log.search(&unknown, &self.clock, limit, stage)?.events;
+        // Without a subscription, versions expire without events. Backups do not need those.
+        let is_watch =
+            |event: &&Event| event.row.subscribed_bucket() == Some(bucket) && bucket != ALL_BUCKETS;
+        for event in logged.iter().filter(is_watch) {
+            if !stage.row(&event.row)?.versions().contains_key(&event.dot) {
+                return Ok(Err(lacking(&unknown)));
+            }
+        }
+        let events = unknown.up_to(logged.last().map(|event| event.dot));
+        let entries = logged.into_iter().map(|it| ChangedRow {
+            dot: it.dot,
+            row: it.row,
+        });
+        Ok(Ok(ChangedRows {
+            events,
+            entries: entries.collect(),
+        }))
+    }
+}
+
+/// Returns the events that a watcher was shown.
+fn seen_by(position: &Position) -> DotSet {
+    mutant!(HighestCounterSeen => return super::wrong::without_gaps(&position.shown));
+    position.shown.clone()
+}

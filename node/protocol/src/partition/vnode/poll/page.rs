@@ -1,0 +1,260 @@
+//! Reads the keys for one page of a watch: small ones whole, large ones part by part.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+
+use serde_bytes::ByteBuf;
+
+use crate::base::keys::{Bounds, KeyPrefix, RowKey, StrongRow, successor};
+use crate::base::messages::{ChangedRows, KeyUpdate, KeyedRow, Poll, Range, Selection, Shape};
+use crate::base::storage::{Budget, Source, SourceError, Stage, Table, decode_keyed};
+use crate::mutants::mutant;
+use crate::partition::vnode::clears::Clears;
+use crate::partition::vnode::{Limits, read_rows};
+use crdt::Row;
+use crdt::dots::DotSet;
+use crdt::kinds::Leaf;
+use crdt::kinds::rules::RowLayout;
+
+/// A page in the making.
+pub(super) struct PageReader<'a> {
+    poll: &'a Poll,
+    clears: &'a Clears,
+    limits: &'a Limits,
+    source: &'a dyn Source,
+    updates: Vec<KeyUpdate>,
+    /// The rows and bytes that were read for them.
+    rows: usize,
+    bytes: usize,
+    /// The range of the rows of each update.
+    sent: BTreeMap<Vec<u8>, Vec<u8>>,
+    /// The keys that were found to be large.
+    large: BTreeSet<KeyPrefix>,
+}
+
+type Rows = BTreeMap<RowKey, Row>;
+
+impl<'a> PageReader<'a> {
+    pub(super) fn new(
+        poll: &'a Poll,
+        clears: &'a Clears,
+        limits: &'a Limits,
+        stage: &'a Stage<'_>,
+    ) -> Self {
+        Self {
+            poll,
+            clears,
+            limits,
+            source: stage,
+            updates: Vec::new(),
+            rows: 0,
+            bytes: 0,
+            sent: BTreeMap::new(),
+            large: BTreeSet::new(),
+        }
+    }
+
+    /// Returns the updates and their bytes.
+    pub(super) fn finish(self) -> (Vec<KeyUpdate>, usize) {
+        (self.updates, self.bytes)
+    }
+
+    /// Adds the keys of the first of these events. Returns those events, and the rows that have to
+    /// be scanned before the next one.
+    pub(super) fn add_changes(
+        &mut self,
+        changed: &ChangedRows,
+    ) -> Result<(DotSet, Option<Bounds>), SourceError> {
+        let watched = changed
+            .entries
+            .iter()
+            .filter(|it| self.poll.scope.contains(&it.row));
+        for entry in watched {
+            let scan = if entry.row.leaf() == Leaf::Cleared {
+                self.add_clear(entry.row.prefix())?
+            } else {
+                self.add(&entry.row).map(|()| None)?
+            };
+            if scan.is_some() || self.is_full() {
+                return Ok((changed.events.up_to(Some(entry.dot)), scan));
+            }
+        }
+        Ok((changed.events.clone(), None))
+    }
+
+    /// Adds the first keys of a range. Returns the rest of it.
+    pub(super) fn scan(&mut self, (from, to): Bounds) -> Result<Option<Bounds>, SourceError> {
+        // The rows of other buckets lie in between, so a page may find nothing.
+        let (mut budget, source) = (Budget::step(self.limits.rows_at_once), self.source);
+        let mut full_at = None;
+        let last = source.pass(Table::Data, &from, &to, &mut budget, &mut |key, stored| {
+            if !self.poll.scope.has_bucket_of(key) || self.end_of_sent(key).is_some() {
+                return Ok(ControlFlow::Continue(()));
+            }
+            self.add_scanned(decode_keyed(key, stored)?)?;
+            if self.is_full() {
+                full_at = Some(key.to_vec());
+                return Ok(ControlFlow::Break(()));
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
+        let next = |last: Vec<u8>| {
+            self.end_of_sent(&last)
+                .cloned()
+                .unwrap_or_else(|| successor(&last))
+        };
+        Ok(full_at.or(last).map(|last| (next(last), to)))
+    }
+
+    fn add_scanned(&mut self, KeyedRow { key, mut row }: KeyedRow) -> Result<(), SourceError> {
+        self.clears.hide(&key, &mut row);
+        if row.versions().is_empty() || key.leaf() == Leaf::Cleared {
+            return Ok(());
+        }
+        let keyed = KeyedRow { key, row };
+        if self.poll.shape == Shape::Row(keyed.key.leaf()) && keyed.size() <= PAGE_BYTES {
+            let prefix = keyed.key.prefix();
+            let rows = self.count(vec![keyed]);
+            self.updates.push(KeyUpdate::Whole(prefix, rows));
+            return Ok(());
+        }
+        let is_part = keyed.key.strong().is_none()
+            && !matches!(keyed.key.leaf().rules().rows, RowLayout::Parts);
+        if self.poll.shape == Shape::Parts && is_part && keyed.size() <= PAGE_BYTES {
+            let key = keyed.key.clone();
+            let rows = self.count(vec![keyed]);
+            self.updates.push(KeyUpdate::Part(key, rows));
+            return Ok(());
+        }
+        self.add(&keyed.key)
+    }
+
+    /// Adds the key of a row, or only its part, unless the page has that.
+    fn add(&mut self, row: &RowKey) -> Result<(), SourceError> {
+        let is_strong = self.poll.shape == Shape::Parts && row.strong().is_some();
+        let shape = if is_strong {
+            Shape::Strong
+        } else {
+            self.poll.shape
+        };
+        let is_other = shape == Shape::Strong && row.strong() != Some(StrongRow::Value);
+        if is_other
+            || self.end_of_sent(row.as_bytes()).is_some()
+            || self.add_whole(row.prefix(), shape)?
+        {
+            return Ok(());
+        }
+        let (from, to) = if row.leaf().rules().rows.presence().is_some() {
+            (row.as_bytes().to_vec(), successor(row.as_bytes()))
+        } else {
+            row.prefix().leaf_range(&row.path(), row.leaf())
+        };
+        let update = match self.read(&range(&from, &to, None), self.limits)? {
+            Some(rows) => KeyUpdate::Part(row.clone(), rows),
+            None => KeyUpdate::TooLarge(row.prefix()),
+        };
+        self.updates.push(update);
+        self.sent.insert(from, to);
+        Ok(())
+    }
+
+    /// Adds a key in which a clear has removed rows that no event names. Returns its range if it is
+    /// still large: concurrent writes survive a clear.
+    fn add_clear(&mut self, key: KeyPrefix) -> Result<Option<Bounds>, SourceError> {
+        mutant!(ClearTakenForDelete => return Ok({
+            self.updates.push(KeyUpdate::Whole(key, Rows::new()));
+            None
+        }));
+        if self.sent.get(key.as_bytes()) == Some(&key.end())
+            || self.add_whole(key.clone(), self.poll.shape)?
+        {
+            return Ok(None);
+        }
+        let rows = (key.as_bytes().to_vec(), key.end());
+        self.updates.push(KeyUpdate::Cleared(key));
+        Ok(Some(rows))
+    }
+
+    /// Adds all of a key. False if it is to be sent in parts.
+    fn add_whole(&mut self, key: KeyPrefix, shape: Shape) -> Result<bool, SourceError> {
+        let (from, to) = (key.as_bytes().to_vec(), key.end());
+        let rows = match shape {
+            Shape::Parts => return Ok(false),
+            Shape::Strong => Some(self.count(Vec::new())),
+            Shape::Row(leaf) => self.read(&Selection::Row(key.row(leaf, &[])), self.limits)?,
+            Shape::Sum => self.read(&range(&from, &to, None), self.limits)?,
+            Shape::Collection if self.large.contains(&key) => return Ok(false),
+            Shape::Collection => {
+                let small = range(
+                    &from,
+                    &to,
+                    u32::try_from(self.limits.rows_cleared_singly).ok(),
+                );
+                let limits = Limits {
+                    message_bytes: PAGE_BYTES,
+                    ..self.limits.clone()
+                };
+                let Some(rows) = self.read(&small, &limits)? else {
+                    self.large.insert(key);
+                    return Ok(false);
+                };
+                Some(rows)
+            }
+        };
+        self.updates.push(match rows {
+            Some(rows) => KeyUpdate::Whole(key, rows),
+            None => KeyUpdate::TooLarge(key),
+        });
+        self.sent.insert(from, to);
+        Ok(true)
+    }
+
+    /// Reads all rows of a selection. `None` if there are too many.
+    fn read(
+        &mut self,
+        selection: &Selection,
+        limits: &Limits,
+    ) -> Result<Option<Rows>, SourceError> {
+        let selected = read_rows(self.source, selection, self.clears, limits)?.ok();
+        let rows = selected.filter(|it| it.until.is_none()).map(|it| it.rows);
+        if rows.is_none() {
+            self.rows += self.limits.rows_cleared_singly;
+        }
+        Ok(rows.map(|rows| self.count(rows)))
+    }
+
+    fn count(&mut self, rows: Vec<KeyedRow>) -> Rows {
+        self.rows += rows.len().max(1);
+        self.bytes += rows.iter().map(KeyedRow::size).sum::<usize>();
+        let shown = rows.into_iter().filter(|it| it.key.leaf() != Leaf::Cleared);
+        shown.map(|it| (it.key, it.row)).collect()
+    }
+
+    /// Returns the end of the update that has this row, if there is one.
+    fn end_of_sent(&self, row: &[u8]) -> Option<&Vec<u8>> {
+        let (_, end) = self.sent.range(..=row.to_vec()).next_back()?;
+        (row < &end[..]).then_some(end)
+    }
+
+    /// All partitions of a bucket may answer a waiting watcher at once, so those pages are small.
+    fn is_full(&self) -> bool {
+        let bytes = if self.poll.wait_until.is_some() {
+            PAGE_BYTES / 16
+        } else {
+            PAGE_BYTES
+        };
+        self.rows >= 2 * self.limits.rows_per_page || self.bytes >= bytes
+    }
+}
+
+fn range(from: &[u8], to: &[u8], limit: Option<u32>) -> Selection {
+    Selection::Range(Range {
+        from: ByteBuf::from(from),
+        to: ByteBuf::from(to),
+        reverse: false,
+        limit,
+    })
+}
+
+/// The bytes of a page, which its last key may exceed.
+const PAGE_BYTES: usize = 1 << 20;

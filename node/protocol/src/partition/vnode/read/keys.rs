@@ -1,0 +1,66 @@
+//! Listing the keys of a bucket.
+
+use std::ops::ControlFlow;
+
+use serde_bytes::ByteBuf;
+
+use crate::base::keys::KeyPrefix;
+use crate::base::messages::{KeyedRow, Range};
+use crate::base::storage::{Budget, Source, SourceError, Table, decode_keyed};
+use crate::partition::vnode::Limits;
+use crate::partition::vnode::clears::Clears;
+use crate::partition::vnode::read::{Selected, without_bodies};
+use crate::partition::vnode::write::share_of;
+use crdt::kinds::Leaf;
+use ring::BucketId;
+
+/// Reads for each key of a bucket the first row that shows a version, and further rows that expire
+/// later. The reader's clock may be ahead: then the first row has expired for it, and the key is
+/// still there. Rows of other buckets lie in between and are read, too, so a step is limited by
+/// what it reads, and may find no key.
+pub(super) fn read(
+    source: &dyn Source,
+    bucket: BucketId,
+    range: &Range,
+    clears: &Clears,
+    limits: &Limits,
+) -> Result<Selected, SourceError> {
+    let mut selected = Selected::default();
+    let limit = range.limit.unwrap_or(ROWS_PER_STEP).min(ROWS_PER_STEP);
+    let mut budget = Budget::step(limit as usize).within(limits.message_bytes);
+    let mut last: Option<(KeyPrefix, u64)> = None;
+    let (from, to) = (&range.from, &range.to);
+    let until = source.pass(Table::Data, from, to, &mut budget, &mut |key, stored| {
+        let mut row = decode_keyed(key, stored)?;
+        clears.hide(&row.key, &mut row.row);
+        // A strong key and a lease of the same name are listed separately.
+        let is_same = |prefix| row.key.is_of(prefix) && row.key.strong().is_none();
+        let latest = last.as_ref().filter(|(prefix, _)| is_same(prefix));
+        let latest = latest.map(|&(_, expiry)| expiry);
+        if let Some(expiry) = expiry_of(&row)?.filter(|&expiry| Some(expiry) > latest)
+            && row.key.bucket() == Some(bucket)
+            && row.key.leaf() != Leaf::Cleared
+        {
+            last = Some((row.key.prefix(), expiry));
+            selected.rows.push(without_bodies(&row));
+        }
+        Ok(ControlFlow::Continue(()))
+    })?;
+    selected.until = until.map(ByteBuf::from);
+    Ok(selected)
+}
+
+/// Returns when the last version of a row expires, [`u64::MAX`] for never; `None` if the row shows
+/// nothing. The share of a counter that was reset shows nothing: a deleted counter leaves it.
+pub(super) fn expiry_of(KeyedRow { key, row }: &KeyedRow) -> Result<Option<u64>, SourceError> {
+    if key.leaf() == Leaf::Share && share_of(key, row)?.is_reset() {
+        return Ok(None);
+    }
+    let versions = row.versions().values();
+    Ok(versions
+        .map(|version| version.expires_ms.unwrap_or(u64::MAX))
+        .max())
+}
+
+/// Rows that one step reads.
+const ROWS_PER_STEP: u32 = 4_096;

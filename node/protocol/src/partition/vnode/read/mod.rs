@@ -1,0 +1,319 @@
+//! Reading rows together with the clock that belongs to them.
+
+mod keys;
+mod map_fields;
+mod samples;
+
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use serde_bytes::ByteBuf;
+
+use crate::base::keys::{RowKey, successor};
+use crate::base::messages::{KeyedRow, Range, ReadRows, Refusal, RowsRead, Selection};
+use crate::base::storage::{
+    Budget, KeyRange, Source, SourceError, Stage, Table, decode_keyed, decode_row,
+};
+use crate::mutants::mutant;
+use crate::partition::vnode::clears::Clears;
+use crate::partition::vnode::{Limits, Vnode};
+use crdt::dots::DotSet;
+use crdt::{Clock, Row};
+
+/// The rows of a selection.
+#[derive(Debug, Default)]
+pub struct Selected {
+    /// The rows, in the order of their keys.
+    pub rows: Vec<KeyedRow>,
+    /// The last key up to which they are complete; `None` if they are complete.
+    pub until: Option<ByteBuf>,
+    /// For a sample, the bound of the hashes: it has all rows whose part, or name in a map, has a
+    /// smaller hash.
+    pub sampled: Option<u64>,
+    /// The versions whose bodies were not read.
+    pub left_out: DotSet,
+}
+
+impl Vnode {
+    /// Reads the rows of a selection and the clock, as one atomic pair.
+    ///
+    /// # Errors
+    /// The outer error is the store's. The inner one refuses an answer that is over the limit.
+    pub fn read(
+        &self,
+        read: &ReadRows,
+        limits: &Limits,
+        stage: &Stage<'_>,
+    ) -> Result<Result<RowsRead, Refusal>, SourceError> {
+        let source = source_of(stage);
+        let selected = select(source, read, self.clears(), limits)?;
+        let clock = if read.whole_clock {
+            self.clock.clone()
+        } else {
+            Clock::of(self.clock.dots().bases())
+        };
+        let catching_up = self.is_catching_up();
+        Ok(selected.map(|selected| selected.answer(read, clock, catching_up)))
+    }
+}
+
+/// Returns where the rows of a read come from: the store with the changes of this batch, since the
+/// clock has these changes, too.
+fn source_of<'a>(stage: &'a Stage<'_>) -> &'a dyn Source {
+    mutant!(ClockNewerThanRow => return stage.source());
+    stage
+}
+
+impl Selected {
+    /// Returns the answer to a read. The clock must belong to the rows.
+    #[must_use]
+    pub fn answer(mut self, read: &ReadRows, clock: Clock, catching_up: bool) -> RowsRead {
+        if let Some(most) = read.bodies_up_to {
+            for keyed in &mut self.rows {
+                leave_bodies_out(keyed, most, &mut self.left_out);
+            }
+        }
+        let mut answer = RowsRead {
+            rows: self.rows,
+            clock,
+            catching_up,
+            until: self.until,
+            sampled: self.sampled,
+            left_out: self.left_out,
+            archive: None,
+        };
+        answer.shorten(read.archive);
+        answer
+    }
+}
+
+/// Empties the bodies of a row that are longer than `most` bytes, and adds the dots of their
+/// versions to `left_out`.
+fn leave_bodies_out(keyed: &mut KeyedRow, most: u32, left_out: &mut DotSet) {
+    let is_long = |body: &Bytes| is_longer(body.len(), most);
+    let versions = keyed.row.versions().iter();
+    let mut long = versions
+        .filter(|(_, version)| is_long(&version.body))
+        .peekable();
+    if long.peek().is_some() {
+        long.for_each(|(&dot, _)| left_out.insert(dot));
+        let shortened = |body: &Bytes| {
+            if is_long(body) {
+                Bytes::new()
+            } else {
+                body.clone()
+            }
+        };
+        keyed.row = keyed.row.map_bodies(shortened);
+    }
+}
+
+fn is_longer(length: usize, most: u32) -> bool {
+    u32::try_from(length).unwrap_or(u32::MAX) > most
+}
+
+/// Returns a row without its bodies.
+fn without_bodies(keyed: &KeyedRow) -> KeyedRow {
+    KeyedRow {
+        key: keyed.key.clone(),
+        row: keyed.row.map_bodies(|_| Bytes::new()),
+    }
+}
+
+/// Reads what a request selects, as [`read_rows`] does, unless its bucket is dropped. A row whose
+/// bodies would all be left out of the answer is not read if the store has its outline.
+///
+/// # Errors
+/// As for [`read_rows`].
+pub fn select(
+    source: &dyn Source,
+    read: &ReadRows,
+    clears: &Clears,
+    limits: &Limits,
+) -> Result<Result<Selected, Refusal>, SourceError> {
+    let bucket = read.selection.bucket();
+    if bucket.is_some_and(|bucket| clears.dropped.contains(bucket)) {
+        return Ok(Err(Refusal::Dropped));
+    }
+    if let (Selection::Row(key), Some(most)) = (&read.selection, read.bodies_up_to)
+        && let Some(outline) = source.outline(key.as_bytes())
+        && is_longer(outline.shortest_body, most)
+    {
+        let row = visible(key, outline.row, clears);
+        let mut left_out = DotSet::default();
+        let dots = row.iter().flat_map(|keyed| keyed.row.versions().keys());
+        dots.for_each(|&dot| left_out.insert(dot));
+        let selected = with_clears(source, key, row, clears)?;
+        return Ok(Ok(Selected {
+            left_out,
+            ..selected
+        }));
+    }
+    read_rows(source, &read.selection, clears, limits)
+}
+
+/// Reads the rows of a selection without the versions that a clear has removed. The rows of the
+/// clears come along, since another owner may still show what they removed. The caller pairs the
+/// rows with the clock that belongs to them.
+///
+/// # Errors
+/// The outer error is the store's. The inner one refuses an answer that is over the limit.
+pub fn read_rows(
+    source: &dyn Source,
+    selection: &Selection,
+    clears: &Clears,
+    limits: &Limits,
+) -> Result<Result<Selected, Refusal>, SourceError> {
+    let range = |from: &[u8], to: Vec<u8>| Range {
+        from: ByteBuf::from(from),
+        to: ByteBuf::from(to),
+        reverse: false,
+        limit: None,
+    };
+    match selection {
+        Selection::Row(key) => read_row(source, key, clears, limits),
+        Selection::Key(prefix) => {
+            let key = range(prefix.as_bytes(), prefix.end());
+            read_range(source, &key, clears, limits)
+        }
+        Selection::Range(range) => read_range(source, range, clears, limits),
+        Selection::Keys { bucket, range } => {
+            keys::read(source, *bucket, range, clears, limits).map(Ok)
+        }
+        Selection::Sample(range) => samples::read(source, range, clears, limits),
+        Selection::Names { range, depth } => {
+            let depth = usize::from(*depth);
+            let mut names = map_fields::read(source, range, depth, clears, limits)?;
+            add_clears(source, &range.from, &range.to, clears, &mut names.rows)?;
+            Ok(Ok(names))
+        }
+    }
+}
+
+/// Reads one row. A store finds a single key by its filters, without a search of every file.
+fn read_row(
+    source: &dyn Source,
+    key: &RowKey,
+    clears: &Clears,
+    limits: &Limits,
+) -> Result<Result<Selected, Refusal>, SourceError> {
+    let mut row = None;
+    if let Some(stored) = source.get(Table::Data, key.as_bytes())? {
+        row = visible(key, decode_row(key.as_bytes(), &stored)?, clears);
+        if row.is_some() && key.as_bytes().len() + stored.len() > limits.message_bytes {
+            return Ok(Err(Refusal::TooLarge));
+        }
+    }
+    with_clears(source, key, row, clears).map(Ok)
+}
+
+/// Returns a row without the versions that a clear has removed; `None` if nothing is left of it.
+fn visible(key: &RowKey, mut row: Row, clears: &Clears) -> Option<KeyedRow> {
+    let is_gone = clears.hide(key, &mut row) && row.is_empty();
+    let key = key.clone();
+    (!is_gone).then_some(KeyedRow { key, row })
+}
+
+/// Selects the row of a key and the clears that cover the key.
+fn with_clears(
+    source: &dyn Source,
+    key: &RowKey,
+    row: Option<KeyedRow>,
+    clears: &Clears,
+) -> Result<Selected, SourceError> {
+    let mut selected = Selected::default();
+    selected.rows.extend(row);
+    let (from, to) = (key.as_bytes(), successor(key.as_bytes()));
+    add_clears(source, from, &to, clears, &mut selected.rows)?;
+    Ok(selected)
+}
+
+/// Reads the rows of a range, up to its limit.
+fn read_range(
+    source: &dyn Source,
+    range: &Range,
+    clears: &Clears,
+    limits: &Limits,
+) -> Result<Result<Selected, Refusal>, SourceError> {
+    let mut selected = Selected::default();
+    let limit = range.limit.map_or(usize::MAX, |limit| {
+        usize::try_from(limit).unwrap_or(usize::MAX)
+    });
+    // One byte more than fits into a message tells that the rows are too large.
+    let mut shown = Budget::whole(limit).within(limits.message_bytes.saturating_add(1));
+    let mut hidden = Budget::whole(MAX_HIDDEN_ROWS).within(limits.message_bytes);
+    let (mut last, mut is_cut) = (Vec::new(), false);
+    let mut failed = None;
+    let mut visit = |key: &[u8], stored: &[u8]| {
+        // Only a further row shows that a page is not the last. A read that is not paged has to
+        // pass all hidden rows, until they are purged.
+        if shown.is_spent() || (range.limit.is_some() && hidden.is_spent()) {
+            is_cut = true;
+            return ControlFlow::Break(());
+        }
+        match decode_keyed(key, stored) {
+            Ok(mut keyed) => {
+                if clears.hide(&keyed.key, &mut keyed.row) && keyed.row.is_empty() {
+                    hidden.spend(key, stored);
+                } else {
+                    shown.spend(key, stored);
+                    selected.rows.push(keyed);
+                }
+            }
+            Err(error) => {
+                failed = Some(error);
+                return ControlFlow::Break(());
+            }
+        }
+        if range.limit.is_some() {
+            last.clear();
+            last.extend_from_slice(key);
+        }
+        ControlFlow::Continue(())
+    };
+    let keys = KeyRange {
+        from: &range.from,
+        to: &range.to,
+        reverse: range.reverse,
+    };
+    source.scan_range(Table::Data, keys, &mut visit)?;
+    if let Some(error) = failed {
+        return Err(error);
+    }
+    if range.limit.is_none() && shown.is_spent() {
+        return Ok(Err(Refusal::TooLarge));
+    }
+    selected.until = is_cut.then(|| ByteBuf::from(last));
+    // A reader joins the answers of several owners in the order of the keys, also after a read in
+    // the reverse order.
+    if range.reverse {
+        selected.rows.reverse();
+    }
+    add_clears(source, &range.from, &range.to, clears, &mut selected.rows)?;
+    Ok(Ok(selected))
+}
+
+/// Adds the rows of the clears that overlap the range `from <= key < to`.
+fn add_clears(
+    source: &dyn Source,
+    from: &[u8],
+    to: &[u8],
+    clears: &Clears,
+    rows: &mut Vec<KeyedRow>,
+) -> Result<(), SourceError> {
+    let mut is_sorted = true;
+    for key in clears.overlapping(from, to) {
+        if let Some(stored) = source.get(Table::Data, key.as_bytes())? {
+            rows.push(decode_keyed(key.as_bytes(), &stored)?);
+            is_sorted = false;
+        }
+    }
+    if !is_sorted {
+        rows.sort_by(|a, b| a.key.cmp(&b.key));
+        rows.dedup_by(|a, b| a.key == b.key);
+    }
+    Ok(())
+}
+
+/// Rows without any version left that one page passes over.
+const MAX_HIDDEN_ROWS: usize = 16_384;

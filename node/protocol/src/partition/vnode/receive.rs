@@ -1,0 +1,81 @@
+//! Receiving the deltas that other owners send when they coordinate a write.
+
+use crate::base::event::Event;
+use crate::base::keys::{KeyPrefix, StrongRow};
+use crate::base::messages::Change;
+use crate::base::storage::{Source, SourceError, Stage};
+use crate::mutants::mutant;
+use crate::partition::vnode::Vnode;
+use crdt::Hlc;
+use crdt::dots::DotSet;
+
+impl Vnode {
+    /// Applies the deltas that are new here and ignores the others. Returns the events that this
+    /// vnode makes itself in consequence: removals of aliases.
+    ///
+    /// # Errors
+    /// When the store cannot be read: the batch is given up.
+    pub fn receive(
+        &mut self,
+        hlc: Hlc,
+        changes: &[Change],
+        stage: &mut Stage<'_>,
+    ) -> Result<Vec<Change>, SourceError> {
+        let events = changes.iter().map(|change| &change.event);
+        let new: Vec<&Event> = events.filter(|event| self.is_new(event)).collect();
+        self.record_events(&new, stage)?;
+        let mut own_changes = Vec::new();
+        for change @ Change { event, delta } in changes {
+            // One message may hold an event twice.
+            if self.is_new(event) {
+                let outline =
+                    stage.overwritten(event.row.as_bytes(), &|dot| change.overwrites(dot));
+                let before = outline.map_or_else(|| stage.row(&event.row), Ok)?;
+                if !self.records.may_have_aliases(&event.row) {
+                    self.apply(event, before, delta, false, stage);
+                    continue;
+                }
+                self.apply(event, before.clone(), delta, false, stage);
+                own_changes.extend(self.remove_aliases(
+                    hlc,
+                    &event.row,
+                    &before,
+                    &[event],
+                    stage,
+                )?);
+            }
+        }
+        self.add_held_back(stage);
+        Ok(own_changes)
+    }
+
+    fn is_new(&self, event: &Event) -> bool {
+        !self.clock.contains(event.dot) && self.rows.owns(&event.row)
+    }
+
+    /// Returns the first counter of which these deltas hold a running total without all of its
+    /// increments.
+    ///
+    /// The row of a counter is a running total. Stored without the events of all its increments, it
+    /// would count increments that have no record here. If those events were lost with a disk,
+    /// their retries would count once more. The same holds for a proposal of a strong key, which
+    /// stands for all writes that it builds on.
+    #[must_use]
+    pub fn lacks_increments(&self, changes: &[Change]) -> Option<KeyPrefix> {
+        let mut sent = DotSet::default();
+        changes.iter().for_each(|c| sent.insert(c.event.dot));
+        // The owner that has the total before this one has its increments, too: both came in this
+        // same way, or the row came with its events.
+        let lacks_previous = |Change { event, delta }: &&Change| {
+            let unseen = delta.context().dots().difference(self.clock.dots());
+            !self.clock.contains(event.dot) && !sent.covers(&unseen)
+        };
+        let is_total = |change: &&Change| {
+            mutant!(ProposalStoredAfterGap => return change.event.row.leaf().is_total());
+            change.event.row.leaf().is_total()
+                || change.event.row.strong() == Some(StrongRow::Value)
+        };
+        let lacking = changes.iter().filter(is_total).find(lacks_previous);
+        lacking.map(|change| change.event.row.prefix())
+    }
+}

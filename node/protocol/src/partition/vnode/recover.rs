@@ -1,0 +1,203 @@
+//! Starting a vnode from the store, under an actor that has never been used.
+
+use std::ops::ControlFlow;
+
+use crate::base::archives::Archives;
+use crate::base::event::Event;
+use crate::base::keys::{
+    catch_up_key, dot_of_event_key, event_key, successor, vnode_end, vnode_prefix,
+};
+use crate::base::proposals::Voting;
+use crate::base::storage::{Source, SourceError, Table};
+use crate::mutants::mutant;
+use crate::partition::counters::rights::BoundedCounters;
+use crate::partition::journal::Journals;
+use crate::partition::owners::{CatchUp, Owners};
+use crate::partition::retries::Records;
+use crate::partition::transfer::{FullSync, MissingCauses};
+use crate::partition::vnode::cap::Cuts;
+use crate::partition::vnode::clears::Clears;
+use crate::partition::vnode::event_log::{EventLog, LogSize};
+use crate::partition::vnode::rows::Rows;
+use crate::partition::vnode::summary::{Summarised, Summary};
+use crate::partition::vnode::{LogEntry, Vnode};
+use crdt::kinds::Leaf;
+use crdt::{Actor, Clock, Dot};
+use ring::{NodeId, QBits, VnodeId};
+
+/// What a node tells a vnode that starts.
+#[derive(Debug, Clone, Copy)]
+pub struct VnodeSetup {
+    /// The node.
+    pub node: NodeId,
+    /// Into how many partitions the ring is cut.
+    pub bits: QBits,
+    /// A random number, drawn for this start and used for nothing else.
+    pub nonce: u64,
+    /// The vnode may lack acknowledged writes, after a machine crash or a quarantine, and has to
+    /// catch up. A vnode without a checkpoint is new and catches up in any case.
+    pub may_lack_writes: bool,
+}
+
+impl Vnode {
+    /// Recovers a vnode from the store, or creates an empty one.
+    ///
+    /// The store must have been synced to the disk before: what is in it is taken for durable.
+    ///
+    /// # Errors
+    /// When the store cannot be read or the checkpoint is damaged: the vnode must not serve.
+    pub fn recover(
+        id: VnodeId,
+        setup: VnodeSetup,
+        source: &dyn Source,
+    ) -> Result<Self, SourceError> {
+        let checkpoint = EventLog::read_checkpoint(id, source)?;
+        let must_catch_up = setup.may_lack_writes || checkpoint.is_none();
+        let is_marked = source.get(Table::Meta, &catch_up_key(id))?.is_some();
+        let unlogged = checkpoint.unwrap_or_default();
+        let summary = Summary::read(id, source)?;
+        let records = Records::recover(id, summary.as_ref().map(|it| it.records), source)?;
+        let summary = summary.unwrap_or_default();
+        let Logged { clock, own, size } =
+            Logged::read(id, setup.node, &unlogged, &summary, source)?;
+        let counters = BoundedCounters::recover(setup.node, &own, &records, source)?;
+        let full_sync = FullSync::recover(id, &clock, source)?;
+        let catch_up = CatchUp::new(must_catch_up, is_marked);
+        let archives = Archives::recover(id, setup.bits, source)?;
+        let archive = archives.successor(&clock, |dot| unlogged.contains(dot));
+        let mut vnode = Self {
+            id,
+            actor: Actor {
+                node: setup.node.0,
+                nonce: nonce(id, setup),
+            },
+            owners: Owners::new(clock.clone(), catch_up),
+            summarised: Summarised {
+                events: unlogged.dots().len() + summary.logged.difference(unlogged.dots()).len(),
+                records: summary.records,
+            },
+            cuts: Cuts::with_retries(summary.retries),
+            log: EventLog::new(id, unlogged, &clock, size),
+            journals: Journals::recover(id, source)?,
+            clock,
+            rows: Rows::new(id, setup.bits, Clears::recover(id, source)?, archives),
+            full_sync,
+            filling: None,
+            missing_causes: MissingCauses::recover(id, source)?,
+            records,
+            counters,
+            voting: Voting::Unknown,
+            lacks_voters: false,
+        };
+        vnode.use_archive(archive);
+        Ok(vnode)
+    }
+}
+
+/// Returns the nonce of the new actor.
+#[cfg_attr(
+    not(feature = "mutants"),
+    expect(unused_variables, reason = "only the deliberate bug needs the vnode")
+)]
+fn nonce(id: VnodeId, setup: VnodeSetup) -> u64 {
+    mutant!(ActorReused => return 1 + u64::from(id.partition.0));
+    setup.nonce
+}
+
+/// What can still be read of a damaged vnode.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Remains {
+    /// The events without an entry in the event log: every owner that kept up held them durably, or
+    /// they came by a full sync from an owner for which that is true. No-ops are left out, since no
+    /// other owner may ever have had them. `None` if the checkpoint is damaged or missing.
+    pub(crate) settled: Option<Clock>,
+    /// All events that the vnode had seen; `None` if that can no longer be read.
+    pub(crate) seen: Option<Clock>,
+}
+
+impl Remains {
+    /// Reads what is left of a vnode.
+    pub(crate) fn of(id: VnodeId, node: NodeId, source: &dyn Source) -> Self {
+        let Ok(Some(unlogged)) = EventLog::read_checkpoint(id, source) else {
+            return Self::default();
+        };
+        let seen = Logged::read(id, node, &unlogged, &Summary::default(), source);
+        let causes = MissingCauses::recover(id, source);
+        let settled = match causes {
+            Ok(causes) => unlogged.dots().difference(causes.no_ops()),
+            // Some of them may be no-ops: waiting for too many events loses nothing.
+            Err(_damaged) => unlogged.dots().clone(),
+        };
+        Self {
+            seen: seen.ok().map(|logged| logged.clock),
+            settled: Some(Clock::of(settled)),
+        }
+    }
+}
+
+/// What the event log says when a vnode starts.
+struct Logged {
+    /// The unlogged dots and those of the log.
+    clock: Clock,
+    /// The events of the node's own rows of bounded counters that may have reserved something.
+    own: Vec<Event>,
+    size: LogSize,
+}
+
+impl Logged {
+    /// Reads the entries that the summary does not stand for.
+    ///
+    /// The clock must not contain an event whose rows are lost: it would count as removed. That
+    /// holds even if a log of the engine is missing, which RocksDB does not notice for the log that
+    /// it closed last. Rows and events are in the same batches, so they are lost together, and
+    /// events are trimmed only after a sync, which covers all logs before it.
+    fn read(
+        id: VnodeId,
+        node: NodeId,
+        unlogged: &Clock,
+        summary: &Summary,
+        source: &dyn Source,
+    ) -> Result<Self, SourceError> {
+        let known = summary
+            .logged
+            .difference(&summary.reserved)
+            .difference(unlogged.dots());
+        let size = LogSize {
+            entries: summary.logged.len(),
+            bytes: summary.bytes,
+        };
+        let mut logged = Self {
+            clock: unlogged.clone(),
+            own: Vec::new(),
+            size: size.of(known.len()),
+        };
+        logged.clock.join(&known);
+        let mut from = vnode_prefix(id).to_vec();
+        for (actor, first, last) in known.ranges() {
+            logged.scan(node, &from, &event_key(id, Dot::new(actor, first)), source)?;
+            from = successor(&event_key(id, Dot::new(actor, last)));
+        }
+        logged.scan(node, &from, &vnode_end(id), source)?;
+        Ok(logged)
+    }
+
+    fn scan(
+        &mut self,
+        node: NodeId,
+        from: &[u8],
+        to: &[u8],
+        source: &dyn Source,
+    ) -> Result<(), SourceError> {
+        source.try_scan(Table::Dotlog, from, to, &mut |key, stored| {
+            let dot = dot_of_event_key(key).map_err(|error| SourceError::corrupt(key, error))?;
+            self.clock.insert(dot);
+            self.size.add(key, stored);
+            if dot.actor.node == node.0 {
+                let LogEntry { event, .. } = LogEntry::decode(key, stored)?;
+                self.own
+                    .extend(Some(event).filter(|event| event.row.leaf() == Leaf::Rights));
+            }
+            Ok(ControlFlow::Continue(()))
+        })
+    }
+}

@@ -1,0 +1,90 @@
+//! The rows of a vnode: which keys are its own, what readers see of a row, how a row is stored.
+
+use std::sync::Arc;
+
+use crate::base::archives::Archives;
+use crate::base::keys::{Bounds, RowKey, data_range};
+use crate::base::storage::{SourceError, Stage};
+use crate::mutants::mutant;
+use crate::partition::vnode::clears::Clears;
+use crate::partition::vnode::expiry::ExpirySweep;
+use crdt::{Clock, Row};
+use ring::{QBits, VnodeId};
+
+/// The rows of one vnode.
+#[derive(Debug)]
+pub(crate) struct Rows {
+    vnode: VnodeId,
+    bits: QBits,
+    pub(super) clears: Arc<Clears>,
+    pub(super) archives: Arc<Archives>,
+    /// The rest of the node has not been told of them yet.
+    pub(super) are_archives_new: bool,
+    pub(super) expiry: ExpirySweep,
+}
+
+impl Rows {
+    pub(super) fn new(vnode: VnodeId, bits: QBits, clears: Clears, archives: Archives) -> Self {
+        Self {
+            vnode,
+            bits,
+            clears: Arc::new(clears),
+            are_archives_new: archives != Archives::default(),
+            archives: Arc::new(archives),
+            expiry: ExpirySweep::default(),
+        }
+    }
+
+    /// Into how many partitions the ring is cut.
+    pub(crate) fn bits(&self) -> QBits {
+        self.bits
+    }
+
+    /// The range of their keys.
+    pub(crate) fn range(&self) -> Bounds {
+        data_range(self.vnode, self.bits)
+    }
+
+    /// Does a row belong to this vnode?
+    pub(crate) fn owns(&self, key: &RowKey) -> bool {
+        key.vnode(self.bits) == Some((u8::from(self.vnode.n), self.vnode.partition))
+    }
+
+    /// Reads a row without the versions that a clear has removed. `clock` is that of the vnode.
+    pub(crate) fn get(
+        &self,
+        key: &RowKey,
+        clock: &Clock,
+        stage: &Stage<'_>,
+    ) -> Result<Row, SourceError> {
+        Ok(self.without_cleared(key, stage.row(key)?, clock))
+    }
+
+    /// Returns a row from the store without the versions that a clear has removed.
+    pub(crate) fn without_cleared(&self, key: &RowKey, mut row: Row, clock: &Clock) -> Row {
+        self.clears.remove(key, &mut row, clock);
+        row
+    }
+
+    /// Stages a row that may show new versions, without those that a clear has removed. If the row
+    /// is that of a clear, what it clears is hidden from now on.
+    pub(super) fn put(
+        &mut self,
+        key: &RowKey,
+        row: &mut Row,
+        clock: &Clock,
+        stage: &mut Stage<'_>,
+    ) {
+        mutant!(JoinChooses => super::wrong::keep_latest_register(key, row));
+        self.clears.remove(key, row, clock);
+        if key.cleared().is_some() && Arc::make_mut(&mut self.clears).observe(key, row) {
+            self.clears.mark(self.vnode, key, stage);
+        }
+        if Archives::is_row(key) {
+            Arc::make_mut(&mut self.archives).observe(key, row);
+            self.are_archives_new = true;
+        }
+        self.expiry.observe(row);
+        stage.put_row(key, row);
+    }
+}

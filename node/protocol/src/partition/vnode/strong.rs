@@ -1,0 +1,111 @@
+//! What [`crate::strong`] reads and writes in a vnode.
+
+use bytes::Bytes;
+
+use crate::base::event::Operation;
+use crate::base::keys::{RowKey, StrongRow, term_prefix, voter_key, voter_range};
+use crate::base::messages::Change;
+use crate::base::proposals::{Claim, Top, Voting};
+use crate::base::storage::{Source, SourceError, Stage, Table, WriteBatch, versions_of};
+use crate::mutants::mutant;
+use crate::partition::retries::Record;
+use crate::partition::vnode::Vnode;
+use crdt::{Dot, Hlc, OpId, Row, Version};
+
+impl Vnode {
+    /// Is it known to remember every vote that its node has given in the partition?
+    #[must_use]
+    pub fn is_voter(&self) -> bool {
+        self.voting == Voting::Voter
+    }
+
+    /// Does it wait for an operator, because too few owners remember their votes?
+    #[must_use]
+    pub fn lacks_voters(&self) -> bool {
+        self.lacks_voters
+    }
+
+    pub(crate) fn voting(&self) -> Voting {
+        self.voting
+    }
+
+    /// Reads from the store whether it is a voter.
+    pub(crate) fn load_voting(&mut self, stage: &Stage<'_>) -> Result<(), SourceError> {
+        let stored = stage.get(Table::Meta, &voter_key(self.id))?;
+        self.voting = stored.map_or(Voting::Unknown, |stored| Voting::decode(&stored));
+        Ok(())
+    }
+
+    /// Stores what a recovery has found; `None` if too few owners vote. The mark follows what it
+    /// has recovered in the log, so no crash leaves the mark without that.
+    pub(crate) fn end_recovery(&mut self, voting: Option<Voting>, stage: &mut Stage<'_>) {
+        self.lacks_voters = voting.is_none();
+        if let Some(voting) = voting.filter(|&it| it != self.voting) {
+            self.voting = voting;
+            stage.put(Table::Meta, voter_key(self.id), vec![voting as u8]);
+            self.end_catch_up();
+        }
+    }
+
+    /// The key of the row with its claims.
+    pub(crate) fn term_row(&self) -> RowKey {
+        term_prefix(self.id, self.rows.bits()).strong_row(StrongRow::Term)
+    }
+
+    /// Returns its greatest claim among those whose dots count.
+    pub(crate) fn promised(
+        &self,
+        counts: impl Fn(Dot) -> bool,
+        stage: &Stage<'_>,
+    ) -> Result<Claim, SourceError> {
+        let key = self.term_row();
+        Claim::greatest(&stage.row(&key)?, counts)
+            .map_err(|error| SourceError::senseless(key.as_bytes(), error))
+    }
+
+    /// Returns the proposal with the greatest ballot in a row.
+    pub(crate) fn top(&self, key: &RowKey, stage: &Stage<'_>) -> Result<Option<Top>, SourceError> {
+        Top::of(&self.rows.get(key, &self.clock, stage)?)
+            .map_err(|error| SourceError::senseless(key.as_bytes(), error))
+    }
+
+    /// Returns the record of an operation.
+    pub(crate) fn record(
+        &self,
+        id: OpId,
+        stage: &Stage<'_>,
+    ) -> Result<Option<Record>, SourceError> {
+        self.records.get(id, stage)
+    }
+
+    /// Writes a version over all that a row has. Without a body it only removes them.
+    pub(crate) fn overwrite(
+        &mut self,
+        hlc: Hlc,
+        key: &RowKey,
+        body: Option<Bytes>,
+        operation: Option<Operation>,
+        stage: &mut Stage<'_>,
+    ) -> Result<Change, SourceError> {
+        let replaced = versions_of(&stage.row(key)?);
+        let delta = match body {
+            Some(body) => Row::write(self.next_dot(), Version::new(hlc, None, body), replaced),
+            None => Row::delete(replaced),
+        };
+        self.own_change_of(hlc, key, delta, operation, stage)
+    }
+}
+
+/// Returns the change by which no vnode of a store votes until it has recovered. A node writes it
+/// before it starts from a backup, which lacks the votes that it has given since.
+///
+/// # Errors
+/// If the store cannot be read.
+pub fn forget_votes(source: &dyn Source) -> Result<WriteBatch, SourceError> {
+    let (mut stage, (from, to)) = (Stage::new(source), voter_range());
+    mutant!(RestoredDiskVotes => return Ok(stage.into_changes()));
+    for (mark, _) in stage.range(Table::Meta, &from, &to, usize::MAX)? {
+        stage.put(Table::Meta, mark, vec![Voting::Restored as u8]);
+    }
+    Ok(stage.into_changes())
+}

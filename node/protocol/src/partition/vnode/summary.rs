@@ -1,0 +1,111 @@
+//! The summary of a vnode's event log and records, by which a start reads neither.
+//!
+//! ```text
+//!   meta "summary"   u8 format = 1 | logged dots | reserved adds | cut retries
+//!                    | varint bytes of the logged entries | varint records
+//! ```
+//!
+//! A start reads only the entries that the summary does not name, and the reserved adds. The
+//! records that it needs have marks (`retries/records`).
+
+use crate::base::keys::summary_key;
+use crate::base::storage::{Source, SourceError, Stage, Table};
+use crate::mutants::mutant;
+use crate::partition::vnode::{Limits, Vnode};
+use crdt::codec::{DecodeError, Decoder, Encoder};
+use crdt::dots::DotSet;
+use ring::VnodeId;
+
+/// What a vnode knew when it wrote its summary.
+#[derive(Debug, Default)]
+pub(super) struct Summary {
+    /// Events with an entry, all of them durable: a log of the engine may be lost although a later
+    /// one is not, and the clock must not name events whose rows were lost with it.
+    pub(super) logged: DotSet,
+    /// What this node had added to bounded counters, and could not spend yet.
+    pub(super) reserved: DotSet,
+    /// The retries that were cut from the log, and whose records stay.
+    pub(super) retries: DotSet,
+    /// About how many bytes the entries of `logged` take.
+    pub(super) bytes: u64,
+    /// About how many records there were.
+    pub(super) records: u64,
+}
+
+/// How far a vnode was when it wrote its summary.
+#[derive(Debug, Default)]
+pub(super) struct Summarised {
+    pub(super) events: u64,
+    pub(super) records: u64,
+}
+
+impl Summary {
+    /// Reads the summary of a vnode, if it has one.
+    pub(super) fn read(vnode: VnodeId, source: &dyn Source) -> Result<Option<Self>, SourceError> {
+        let key = summary_key(vnode);
+        let stored = source.get(Table::Meta, &key)?;
+        let decoded = stored.map(|stored| Self::decode(&stored)).transpose();
+        decoded.map_err(|error| SourceError::corrupt(&key, error))
+    }
+
+    fn decode(stored: &[u8]) -> Result<Self, DecodeError> {
+        let mut decoder = Decoder::new(stored);
+        decoder.format(FORMAT, "summary")?;
+        let summary = Self {
+            logged: DotSet::decode(&mut decoder)?,
+            reserved: DotSet::decode(&mut decoder)?,
+            retries: DotSet::decode(&mut decoder)?,
+            bytes: decoder.varint("bytes of the event log")?,
+            records: decoder.varint("number of records")?,
+        };
+        decoder.finish().map(|()| summary)
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let mut encoder = Encoder::with_capacity(128);
+        encoder.u8(FORMAT);
+        for dots in [&self.logged, &self.reserved, &self.retries] {
+            dots.encode(&mut encoder);
+        }
+        encoder.varint(self.bytes);
+        encoder.varint(self.records);
+        encoder.finish()
+    }
+}
+
+impl Vnode {
+    /// Writes the summary if much has changed since the last one.
+    pub(crate) fn update_summary(&mut self, limits: &Limits, stage: &mut Stage<'_>) {
+        let Summarised { events, records } = self.summarised;
+        let events = self.owners.durable().dots().len().saturating_sub(events);
+        let changes = events.max(self.records().abs_diff(records));
+        if limits.is_gate_open && changes >= limits.events_per_summary {
+            self.write_summary(stage);
+        }
+    }
+
+    pub(super) fn write_summary(&mut self, stage: &mut Stage<'_>) {
+        self.records.mark_duplicates(stage);
+        let durable = self.owners.durable();
+        let logged = durable.missing_from(self.log.unlogged());
+        let summary = Summary {
+            bytes: self.log.size().of(logged.len()).bytes,
+            logged,
+            reserved: self.reserved_adds(),
+            retries: self.cuts.retries.clone(),
+            records: self.records(),
+        };
+        self.summarised = Summarised {
+            events: durable.dots().len(),
+            records: summary.records,
+        };
+        stage.put(Table::Meta, summary_key(self.id), summary.encode());
+    }
+
+    fn reserved_adds(&self) -> DotSet {
+        mutant!(SummaryForgetsReserved => return DotSet::default());
+        self.counters.own_reserved()
+    }
+}
+
+const FORMAT: u8 = 1;

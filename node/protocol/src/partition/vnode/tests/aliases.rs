@@ -1,0 +1,223 @@
+//! A write that two coordinators applied is one version with two aliases: what covers one of them
+//! covers both, in whatever order they arrive.
+
+use bytes::Bytes;
+
+use crate::base::keys::RowKey;
+use crate::base::messages::Change;
+use crate::partition::vnode::Action;
+use crate::partition::vnode::tests::{NODES, Owner, changes, key, pull_all, put};
+use crdt::Context;
+use crdt::kinds::rules::Update;
+use crdt::kinds::{Leaf, value};
+
+/// A write that is applied twice, its removal, another write over it, and its row.
+struct Case {
+    write: Action,
+    remove: Action,
+    overwrite: Action,
+    row: RowKey,
+}
+
+fn cases() -> [Case; 4] {
+    let e = || vec![Bytes::from("e")];
+    [
+        Case {
+            write: put("a"),
+            remove: Action::Clear(Some(Leaf::Value)),
+            overwrite: put("b"),
+            row: key().row(Leaf::Value, b""),
+        },
+        Case {
+            write: Action::each(Leaf::Element, e(), &Update::Add),
+            remove: Action::each(Leaf::Element, e(), &Update::Remove),
+            overwrite: Action::each(Leaf::Element, e(), &Update::Add),
+            row: key().row(Leaf::Element, b"e"),
+        },
+        Case {
+            write: Action::each(Leaf::Item, e(), &Update::Insert("a".into())),
+            remove: Action::each(Leaf::Item, e(), &Update::Remove),
+            overwrite: Action::each(Leaf::Item, e(), &Update::Insert("b".into())),
+            row: key().row(Leaf::Item, b"e"),
+        },
+        Case {
+            write: Action::one(Leaf::Register, Update::Assign("a".into())),
+            remove: Action::Clear(Some(Leaf::Register)),
+            overwrite: Action::one(Leaf::Register, Update::Assign("b".into())),
+            row: key().row(Leaf::Register, b""),
+        },
+    ]
+}
+
+/// A write that the first owner applied and, as a retry, the second. Then a write over the retry at
+/// the second owner, which had not heard of the first try.
+struct History {
+    owners: [Owner; 3],
+    first: Vec<Change>,
+    retried: Vec<Change>,
+    after: Vec<Change>,
+}
+
+fn history(write: &Action, after: &Action) -> History {
+    let mut owners = NODES.map(Owner::new);
+    let none = Context::default();
+    let first = owners[0].write(1, &none, write.clone()).unwrap();
+    let retried = owners[1].write(1, &none, write.clone()).unwrap();
+    assert!(!retried.repeated);
+    // This client has seen the dot of the retry and nothing else.
+    let after = owners[1].write(2, &retried.contexts[0], after.clone());
+    History {
+        owners,
+        first: changes(&first).to_vec(),
+        retried: changes(&retried).to_vec(),
+        after: changes(&after.unwrap()).to_vec(),
+    }
+}
+
+#[test]
+fn a_first_try_that_arrives_after_its_retry_was_deleted_stays_deleted() {
+    for Case {
+        write, remove, row, ..
+    } in cases()
+    {
+        let mut history = history(&write, &remove);
+        let third = &mut history.owners[2];
+        third.receive(&history.retried);
+        third.receive(&history.after);
+        let removals = third.receive(&history.first);
+        assert_eq!(removals.len(), 1);
+        assert!(third.row(&row).versions().is_empty(), "{row}");
+        assert_eq!(removals[0].event.operation, None);
+    }
+}
+
+#[test]
+fn a_first_try_is_deleted_with_its_retry() {
+    for Case {
+        write, remove, row, ..
+    } in cases()
+    {
+        let mut history = history(&write, &remove);
+        let third = &mut history.owners[2];
+        assert!(third.receive(&history.first).is_empty());
+        assert!(third.receive(&history.retried).is_empty());
+        assert_eq!(third.row(&row).versions().len(), 2);
+        let removals = third.receive(&history.after);
+        assert_eq!(removals.len(), 1);
+        assert!(third.row(&row).versions().is_empty(), "{row}");
+    }
+}
+
+#[test]
+fn a_retry_that_arrives_after_its_first_try_was_deleted_stays_deleted() {
+    for Case {
+        write, remove, row, ..
+    } in cases()
+    {
+        let mut owners = NODES.map(Owner::new);
+        let none = Context::default();
+        let first = owners[0].write(1, &none, write.clone()).unwrap();
+        let removed = owners[0].write(2, &first.contexts[0], remove).unwrap();
+        let retried = owners[1].write(1, &none, write).unwrap();
+        let third = &mut owners[2];
+        for written in [&first, &removed, &retried] {
+            third.receive(changes(written));
+        }
+        assert!(third.row(&row).versions().is_empty(), "{row}");
+    }
+}
+
+#[test]
+fn the_coordinator_of_the_first_try_removes_it_when_it_pulls_the_delete() {
+    for Case {
+        write, remove, row, ..
+    } in cases()
+    {
+        let mut history = history(&write, &remove);
+        // The owners answer with removals of aliases, which are events and travel too.
+        (0..2).for_each(|_| pull_all(&mut history.owners));
+        for owner in &history.owners {
+            assert!(owner.row(&row).versions().is_empty(), "{row}");
+            assert_eq!(owner.vnode.clock(), history.owners[0].vnode.clock());
+        }
+    }
+}
+
+#[test]
+fn a_write_over_the_retry_replaces_both_aliases() {
+    for Case {
+        write,
+        overwrite,
+        row,
+        ..
+    } in cases()
+    {
+        let mut history = history(&write, &overwrite);
+        let kept = history.after[0].event.dot;
+        (0..2).for_each(|_| pull_all(&mut history.owners));
+        for owner in &history.owners {
+            let shown: Vec<_> = owner.row(&row).versions().keys().copied().collect();
+            assert_eq!(shown, [kept], "{row}");
+        }
+    }
+}
+
+#[test]
+fn a_concurrent_write_of_another_operation_survives_the_delete() {
+    for Case {
+        write,
+        remove,
+        overwrite,
+        row,
+    } in cases()
+    {
+        let mut history = history(&write, &remove);
+        let [_, _, third] = &mut history.owners;
+        let other = third.write(3, &Context::default(), overwrite).unwrap();
+        let kept = changes(&other)[0].event.dot;
+        (0..2).for_each(|_| pull_all(&mut history.owners));
+        for owner in &history.owners {
+            let shown: Vec<_> = owner.row(&row).versions().keys().copied().collect();
+            assert_eq!(shown, [kept], "{row}");
+        }
+    }
+}
+
+#[test]
+fn two_aliases_of_one_write_are_shown_as_one_version() {
+    let mut owners = NODES.map(Owner::new);
+    let none = Context::default();
+    for owner in &mut owners[..2] {
+        owner.write(1, &none, put("a")).unwrap();
+        owner
+            .write(
+                2,
+                &none,
+                Action::one(Leaf::Register, Update::Assign("r".into())),
+            )
+            .unwrap();
+    }
+    pull_all(&mut owners);
+    for owner in &owners {
+        assert_eq!(owner.values(), ["a"]);
+        let row = owner.row(&key().row(Leaf::Register, b""));
+        assert_eq!(row.versions().len(), 2);
+        assert_eq!(value::latest(&row).unwrap().value, "r");
+    }
+}
+
+#[test]
+fn aliases_are_known_after_a_restart() {
+    for Case {
+        write, remove, row, ..
+    } in cases()
+    {
+        let mut history = history(&write, &remove);
+        let third = &mut history.owners[2];
+        third.receive(&history.first);
+        third.receive(&history.retried);
+        third.restart(8);
+        third.receive(&history.after);
+        assert!(third.row(&row).versions().is_empty(), "{row}");
+    }
+}

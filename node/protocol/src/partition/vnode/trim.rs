@@ -1,0 +1,141 @@
+//! Trimming the event log: an event that every owner holds durably needs no entry any more.
+
+use crate::base::event::{Effect, Event};
+use crate::base::messages::Change;
+use crate::base::storage::{SourceError, Stage};
+use crate::mutants::mutant;
+use crate::partition::counters::garbage_collection::{self, Collection};
+use crate::partition::vnode::{Limits, LogEntry, Vnode};
+use crdt::dots::DotSet;
+use crdt::kinds::Leaf;
+use crdt::{Clock, Hlc};
+
+/// What one pass of trimming did.
+#[derive(Debug, Default)]
+pub struct Trimmed {
+    /// Entries that were deleted.
+    pub entries: usize,
+    /// A limit ended the pass early.
+    pub has_more: bool,
+    /// The events that the vnode made itself: removals of its counter shares that are reset.
+    pub own_changes: Vec<Change>,
+}
+
+/// May [`Vnode::trim`] have more to do for this event than to delete its entry?
+pub(super) fn has_work_at_trim(event: &Event) -> bool {
+    let effect = event.operation.map(|operation| operation.effect);
+    let is_increment = matches!(effect, Some(Effect::Increment(_)));
+    let leaf = event.row.leaf();
+    leaf == Leaf::Rights || (leaf == Leaf::Share && !is_increment)
+}
+
+impl Vnode {
+    /// How many entries the event log has.
+    #[must_use]
+    pub fn logged_events(&self) -> u64 {
+        self.clock.missing_from(self.log.unlogged()).len()
+    }
+
+    /// Trims whole ranges of entries without reading them, and leaves the rest to [`Vnode::trim`].
+    /// Returns how many ranges it deleted.
+    pub(crate) fn trim_ranges(&mut self, limits: &Limits, stage: &mut Stage<'_>) -> usize {
+        self.log
+            .remove_ranges(&self.trimmable(), limits.events_per_range, stage)
+    }
+
+    /// Should housekeeping trim the log now?
+    pub(crate) fn is_trim_due(&mut self) -> bool {
+        let trimmable = self.trimmable().len();
+        // Trimming releases what was added to a bounded counter. Until then it is not spread among
+        // the owners, and nobody can spend it if this node fails.
+        self.log.is_trim_due(trimmable) || (trimmable > 0 && self.counters.has_reserved())
+    }
+
+    /// The events that every owner holds durably and that still have an entry.
+    fn trimmable(&self) -> DotSet {
+        let durable = Clock::of(self.owners.durable_everywhere());
+        durable.missing_from(self.log.unlogged())
+    }
+
+    /// Deletes the entries of events that every owner holds durably. Their dots go to the
+    /// checkpoint in the same batch.
+    ///
+    /// Rows that such an entry marks as unsettled are settled, and this vnode's own counter shares
+    /// are removed when they are reset (`garbage_collection`). An entry stays as long as its row
+    /// cannot be settled, or if it is this node's increment of a bounded counter and an unknown
+    /// copy of it may exist (`rights`).
+    ///
+    /// # Errors
+    /// When the store cannot be read: the batch is given up.
+    pub fn trim(
+        &mut self,
+        hlc: Hlc,
+        limits: &Limits,
+        stage: &mut Stage<'_>,
+    ) -> Result<Trimmed, SourceError> {
+        let mut done = Trimmed::default();
+        mutant!(ShareCollectedEarly => done.own_changes = self.collect_early(hlc, limits, stage)?);
+        let limit = limits.events_per_trim;
+        for entry in self.log.entries(&self.trimmable(), limit, stage)? {
+            let event = &entry.event;
+            if !self.rights(stage).may_forget(event, &self.records)?
+                || !self.settle(&entry, stage)?
+            {
+                continue;
+            }
+            match garbage_collection::collect(event, self.clocks(), stage)? {
+                Collection::Keep => {}
+                Collection::Remove(row)
+                    if done.own_changes.len() < garbage_collection::PER_PASS =>
+                {
+                    let delta = garbage_collection::removal_of(&row, self.next_dot());
+                    let removal = self.own_change(hlc, &event.row, delta, stage)?;
+                    done.own_changes.push(removal);
+                }
+                Collection::Remove(_) => {
+                    done.has_more = true;
+                    continue;
+                }
+                Collection::Wait => continue,
+            }
+            self.trim_entry(event, stage);
+            done.entries += 1;
+        }
+        if done.entries > 0 {
+            self.checkpoint(stage);
+        }
+        done.has_more |= done.entries >= limit;
+        Ok(done)
+    }
+
+    /// Deletes the entry of an event. The caller writes the checkpoint in the same batch.
+    pub(super) fn trim_entry(&mut self, event: &Event, stage: &mut Stage<'_>) {
+        self.counters.handle_trimmed(event);
+        self.log.remove(event.dot, stage);
+    }
+
+    /// Settles the row of an entry: strips from its context what the clock explains by now. False
+    /// if the entry has to stay for what is left.
+    pub(super) fn settle(
+        &mut self,
+        entry: &LogEntry,
+        stage: &mut Stage<'_>,
+    ) -> Result<bool, SourceError> {
+        if !entry.marks.is_unsettled {
+            return Ok(true);
+        }
+        let mut row = stage.row(&entry.event.row)?;
+        row.strip(&self.clock);
+        stage.put_row(&entry.event.row, &row);
+        let left = row.context().dots();
+        if left.is_empty() {
+            return Ok(true);
+        }
+        // Above a lasting gap, every write to the row would leave its entry behind.
+        let is_deferred = self.clocks().do_gaps_last(left);
+        if is_deferred {
+            self.settle_later(left, stage);
+        }
+        Ok(is_deferred)
+    }
+}

@@ -1,0 +1,302 @@
+//! Coordinating a write: the vnode gives it dots, applies it, and returns what the other owners
+//! must store.
+
+use crate::base::command::{Action, Command, FieldEdit, Rejected, Sending, Written};
+use crate::base::event::{Event, Operation};
+use crate::base::keys::RowKey;
+use crate::base::messages::{Change, ReadRows, RowsRead};
+use crate::base::storage::{SourceError, Stage};
+use crate::partition::vnode::plan::{Body, Plan, Planner};
+use crate::partition::vnode::{Limits, Vnode};
+use crdt::dots::DotSet;
+use crdt::kinds::Leaf;
+use crdt::kinds::counter::Share;
+use crdt::{Context, Dot, Hlc, Row, Version};
+
+impl Vnode {
+    /// Applies a client's write.
+    ///
+    /// # Errors
+    /// The outer error is the store's: the batch is given up. The inner one refuses the write.
+    pub fn write(
+        &mut self,
+        hlc: Hlc,
+        command: &Command,
+        limits: &Limits,
+        stage: &mut Stage<'_>,
+    ) -> Result<Result<Written, Rejected>, SourceError> {
+        if limits.retry_window.has_passed(command.age_ms) {
+            return Ok(Err(Rejected::TooLate {
+                window_ms: limits.retry_window.milliseconds(),
+            }));
+        }
+        if !limits.room.takes_writes() {
+            return Ok(Err(Rejected::DiskFull));
+        }
+        let renamed = self.under_other_id(command, stage)?;
+        let command = renamed.as_ref().unwrap_or(command);
+        let earlier = match self.earlier(command, stage)? {
+            Ok(earlier) => earlier,
+            Err(rejected) => return Ok(Err(rejected)),
+        };
+        if !earlier.dots.is_empty() {
+            return self.repeat(command, &earlier.dots, stage).map(Ok);
+        }
+        if !limits.room.takes(command.grows()) {
+            return Ok(Err(Rejected::DiskFull));
+        }
+        if self.records() >= limits.records {
+            return Ok(Err(Rejected::TooManyRecords {
+                limit: limits.records,
+            }));
+        }
+        let planner = Planner::new(self, limits, stage);
+        let plans = match planner.plan(hlc.milliseconds(), command)? {
+            Ok(plans) => plans,
+            Err(rejected) => return Ok(Err(rejected)),
+        };
+        let written = self.carry_out(hlc, command, plans, earlier.is_recorded, stage);
+        written.map(Ok)
+    }
+
+    /// Keeps the contexts of a client short that puts again and again without a read: each put adds
+    /// a dot. A context that covers all versions of the value gets the bases of the clock, as it
+    /// would by a read here. Stand-ins must not do this, since they drop rows that are still valid.
+    pub(crate) fn shorten_contexts(
+        &self,
+        command: &Command,
+        written: &mut Written,
+        stage: &Stage<'_>,
+    ) -> Result<(), SourceError> {
+        for (target, context) in command.targets.iter().zip(&mut written.contexts) {
+            let rest = context.dots().without_archive();
+            let exact = rest.ranges().filter(|&(_, first, _)| first > 1);
+            // A value outside of maps is the only row of its key.
+            if exact.count() > MOST_EXACT_DOTS
+                && let [
+                    FieldEdit {
+                        path,
+                        action: Action::Put(_),
+                    },
+                ] = &target.edits[..]
+                && path.names().is_empty()
+            {
+                let row = stage.row(&target.prefix.row(Leaf::Value, &[]))?;
+                if row.versions().keys().all(|&dot| context.contains(dot)) {
+                    context.fill(&self.clock);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads the rows that the client of a write wants to see, before another write changes them.
+    /// The write stands even if they cannot be read, for instance because they do not fit in a
+    /// message.
+    pub(crate) fn read_back(
+        &self,
+        command: &Command,
+        limits: &Limits,
+        stage: &Stage<'_>,
+    ) -> Option<Box<RowsRead>> {
+        let read = ReadRows {
+            vnode: self.id,
+            selection: *command.read_back.clone()?,
+            // A session has seen everything in it.
+            whole_clock: true,
+            durable: None,
+            bodies_up_to: None,
+            archive: None,
+        };
+        self.read(&read, limits, stage).ok()?.ok().map(Box::new)
+    }
+
+    /// Returns the command under its other id, if only that one has a record.
+    fn under_other_id(
+        &self,
+        command: &Command,
+        stage: &Stage<'_>,
+    ) -> Result<Option<Command>, SourceError> {
+        let Some(operation) = command.other_id else {
+            return Ok(None);
+        };
+        let has_record = |id| self.records.get(id, stage).map(|record| record.is_some());
+        let is_other = has_record(operation)? && !has_record(command.operation)?;
+        Ok(is_other.then(|| Command {
+            operation,
+            ..command.clone()
+        }))
+    }
+
+    /// Finds out whether this vnode has applied the operation before.
+    fn earlier(
+        &self,
+        command: &Command,
+        stage: &Stage<'_>,
+    ) -> Result<Result<Earlier, Rejected>, SourceError> {
+        let record = self.records.get(command.operation, stage)?;
+        let mut earlier = Earlier {
+            dots: Vec::new(),
+            is_recorded: record.is_some(),
+        };
+        if let Some(record) = record {
+            if record.digest != command.digest {
+                return Ok(Err(Rejected::OperationReused));
+            }
+            // A record may arrive before the events that it lists.
+            let applied = record.applied.dots();
+            let here = applied.filter(|&dot| self.clock.contains(dot));
+            earlier.dots.extend(here);
+        }
+        // A vnode that lost its records with a disk recognises a retry by the versions that carry
+        // the operation's id.
+        if earlier.dots.is_empty() && command.age_ms > 0 {
+            for row in command.rows_with_id() {
+                let row = stage.row(&row)?;
+                let dot = row.version_of(command.operation).map(|(dot, _)| dot);
+                if dot.is_some_and(|dot| !self.clock.contains(dot)) {
+                    return Ok(Err(Rejected::StillCopying));
+                }
+                earlier.dots.extend(dot);
+            }
+        }
+        Ok(Ok(earlier))
+    }
+
+    /// Answers a retry of an operation that was applied under `dots`: it waits for the
+    /// acknowledgements of the other owners once more.
+    fn repeat(
+        &self,
+        command: &Command,
+        dots: &[Dot],
+        stage: &Stage<'_>,
+    ) -> Result<Written, SourceError> {
+        let mut is_logged = false;
+        for &dot in dots {
+            is_logged |= self.log.event(dot, stage)?.is_some();
+        }
+        let mut all = DotSet::default();
+        dots.iter().for_each(|&dot| all.insert(dot));
+        // Which dot belongs to which key is no longer known when its log entry is trimmed. A dot
+        // covers only the event that it names, so one too many does no harm.
+        let context_of = |given: &Context| {
+            let mut context = given.clone();
+            context.join(&Context::of(all.clone()));
+            context
+        };
+        let targets = command.targets.iter();
+        Ok(Written {
+            contexts: targets.map(|target| context_of(&target.context)).collect(),
+            sending: if is_logged {
+                Sending::Again(all)
+            } else {
+                Sending::Held(self.owners.durable_holders(dots))
+            },
+            repeated: true,
+            rows: None,
+        })
+    }
+
+    /// Gives the planned changes consecutive dots and applies them. `is_recorded` says whether the
+    /// operation has a record already.
+    fn carry_out(
+        &mut self,
+        hlc: Hlc,
+        command: &Command,
+        plans: Vec<Plan>,
+        is_recorded: bool,
+        stage: &mut Stage<'_>,
+    ) -> Result<Written, SourceError> {
+        let targets = command.targets.iter();
+        let mut contexts: Vec<Context> = targets.map(|target| target.context.clone()).collect();
+        let mut changes = Vec::with_capacity(plans.len());
+        let mut changed_rows = Vec::new();
+        let first = self.next_dot().counter;
+        let last = first + (plans.len() as u64).saturating_sub(1);
+        for plan in plans {
+            let event = Event {
+                dot: Dot::new(self.actor, first + changes.len() as u64),
+                covers: plan.covers(command),
+                row: plan.row,
+                first,
+                last,
+                hlc,
+                operation: Some(Operation {
+                    id: command.operation,
+                    digest: command.digest,
+                    effect: plan.body.effect(),
+                }),
+            };
+            if let Some(context) = contexts.get_mut(plan.target) {
+                context.insert(event.dot);
+                context.join(&Context::of(plan.beside));
+            }
+            let delta = delta(plan.body, &event, plan.context, command.remaining_ttl_ms());
+            if is_recorded || self.records.may_have_aliases(&event.row) {
+                // The plan does not show cleared versions, but these may have aliases here, too.
+                changed_rows.push((event.row.clone(), stage.row(&event.row)?));
+            }
+            let is_retry = command.age_ms > 0 && changes.is_empty();
+            self.apply(&event, plan.before, &delta, is_retry, stage);
+            changes.push(Change { event, delta });
+        }
+        let events: Vec<&Event> = changes.iter().map(|change| &change.event).collect();
+        if is_recorded {
+            self.record_events(&events, stage)?;
+        } else {
+            self.record_first_events(command.operation, &events, stage);
+        }
+        // This comes last, since removals of aliases take further dots of this vnode.
+        for (row, before) in changed_rows {
+            changes.extend(self.remove_aliases(hlc, &row, &before, &[], stage)?);
+        }
+        Ok(Written {
+            sending: if changes.is_empty() {
+                Sending::Nothing
+            } else {
+                Sending::Changes(changes)
+            },
+            contexts,
+            repeated: false,
+            rows: None,
+        })
+    }
+}
+
+/// What a vnode knows of an operation before it applies it.
+struct Earlier {
+    /// The dots under which the operation was applied, as far as its events are here.
+    dots: Vec<Dot>,
+    /// The operation has a record.
+    is_recorded: bool,
+}
+
+/// Returns the delta of an event. Its version expires `ttl_ms` after its stamp.
+fn delta(body: Body, event: &Event, context: Context, ttl_ms: Option<u64>) -> Row {
+    let hlc = event.hlc;
+    let body = match body {
+        Body::None => return Row::delete(context),
+        Body::Bytes(body) | Body::Reset(body) | Body::Rights(body, _) => body,
+        Body::Added(mut share, amount) => {
+            share.add(event.dot.counter, amount);
+            share.encode()
+        }
+    };
+    // A clear does not expire: what it removed must not come back.
+    let ttl_ms = ttl_ms.filter(|_| event.row.leaf() != Leaf::Cleared);
+    let version = Version {
+        hlc,
+        op: event.operation.map(|operation| operation.id),
+        expires_ms: ttl_ms.map(|ttl| hlc.milliseconds().saturating_add(ttl)),
+        body,
+    };
+    Row::write(event.dot, version, context)
+}
+
+/// Decodes the share of a counter in a row.
+pub(crate) fn share_of(key: &RowKey, row: &Row) -> Result<Share, SourceError> {
+    Share::of(row).map_err(|error| SourceError::senseless(key.as_bytes(), error))
+}
+
+/// The context of a put is shortened when it has more dots than this beside its version vector.
+const MOST_EXACT_DOTS: usize = 4;

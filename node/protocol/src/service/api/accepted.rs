@@ -1,0 +1,216 @@
+//! What a client's request becomes: an operation for the coordinator with the format of its answer,
+//! or something that the node answers by itself.
+
+use serde_bytes::ByteBuf;
+
+use super::failure::Work;
+use super::fields::FieldPage;
+use super::kinds::StateQuery;
+use super::token::Scope;
+use crate::base::keys::StrongRow;
+use crate::base::time::Moment;
+use crate::coordinator::ClientOperation;
+use crate::service::cluster::{BucketProperties, BucketRecord};
+use crdt::Context;
+use ring::{BucketId, NodeId, PartitionId, Token, VnodeId};
+use wire::{AccessChange, BucketChange, Response, RingRequest};
+
+/// What the event loop must do with a request.
+#[derive(Debug)]
+pub enum Accepted {
+    /// Hand the operation to the coordinator, and its result with the format to
+    /// [`ClientApi::respond`](super::ClientApi::respond).
+    Operation {
+        /// The operation.
+        operation: ClientOperation,
+        /// The format of the answer.
+        format: ResponseFormat,
+    },
+    /// Send this response.
+    Reply(Response),
+    /// The request concerns the whole node or the cluster: hand it to the control machine.
+    Task(NodeTask),
+}
+
+/// What a client asks of a node as a whole.
+#[derive(Debug)]
+pub enum NodeTask {
+    /// Create a bucket.
+    CreateBucket {
+        /// Its name, which is valid.
+        name: String,
+        /// Its properties.
+        properties: BucketProperties,
+    },
+    /// Change, empty or drop a bucket.
+    ChangeBucket {
+        /// Its name, which is valid.
+        name: String,
+        /// The change.
+        change: BucketChange,
+    },
+    /// Send [`ClientApi::status`](super::ClientApi::status) with the reports of the peers.
+    Status,
+    /// Send the status that this node knows by itself.
+    NodeStatus,
+    /// Send what is known of a member.
+    MemberInfo {
+        /// The member.
+        node: NodeId,
+    },
+    /// Send the members that cannot be reached.
+    Unreachable,
+    /// Send the forming that this node belongs to.
+    Forming,
+    /// Send what is known of each vnode of this node.
+    Vnodes {
+        /// Compare the vnodes' content with the other owners now.
+        scrub: bool,
+    },
+    /// Show or change which nodes own data.
+    Ring(RingRequest),
+    /// Start or stop refusing operations, and send the status of this node.
+    Drain(bool),
+    /// Start refusing operations even if no other owner serves some keys.
+    DrainAcceptingOutage,
+    /// Change the access rules.
+    ChangeAccess(AccessChange),
+    /// Send the requests that the access rules do not allow.
+    AuditAccess,
+    /// Turn on the newest format.
+    FinishUpgrade,
+}
+
+/// How to answer an operation: what is kept of the request while the operation is in flight.
+#[derive(Debug)]
+pub struct ResponseFormat {
+    pub(super) answer: Answer,
+    /// What the answer to a session is sealed with.
+    pub(super) session: Option<SessionSeal>,
+    /// Whether the client may read the bucket. If not, a failure must not tell what a key holds.
+    pub(super) may_read: bool,
+}
+
+/// The kind of answer, with what is needed to make it.
+#[derive(Debug)]
+pub(super) enum Answer {
+    /// The state of a key, a field or a part of it.
+    Read {
+        query: StateQuery,
+        /// What the context of the answer speaks for. `None` for a page: it has seen a part of its
+        /// key, and no context can say so.
+        scope: Option<Scope>,
+    },
+    /// A page of a map's fields.
+    Fields(Box<FieldPage>),
+    /// The keys of one partition key.
+    Scan(ScanPage),
+    /// The keys of a bucket.
+    Keys(Listing),
+    /// The number of a bucket's keys in a part of the ring.
+    Sample(SampleQuery),
+    /// The result of a write.
+    Write {
+        query: StateQuery,
+        /// What the contexts of the answer speak for.
+        scopes: Vec<Scope>,
+    },
+    /// The rows of every owner.
+    Inspect(Box<InspectedKey>),
+    /// The changes that would create the key elsewhere.
+    Contents(StateQuery),
+    /// The result of an operation on a strong key or a lease.
+    Strong(Work),
+    /// The change that would create a strong key elsewhere.
+    StrongContents,
+    /// The changes since a cursor.
+    Watch(Watched),
+    /// The changes of all buckets in a vnode.
+    Backup(VnodeId),
+    /// What a restore reads at this moment.
+    Restore(Moment, Box<RestoreAnswer>),
+    /// That the notes of a bucket were changed.
+    NotesWritten,
+}
+
+/// What a restore reads.
+#[derive(Debug)]
+pub(super) enum RestoreAnswer {
+    /// The notes of a bucket.
+    Notes,
+    /// A page of a key, after the earlier pages have shown this.
+    Survey {
+        scope: Scope,
+        context: Context,
+        has_remains: bool,
+    },
+}
+
+/// What a poll watches.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Watched {
+    /// The id of the bucket's name.
+    pub(super) name: BucketId,
+    /// That of its present generation.
+    pub(super) bucket: BucketId,
+    /// A hash of the keys that the poll names.
+    pub(super) scope: u64,
+    pub(super) is_strong: bool,
+    pub(super) query: StateQuery,
+}
+
+/// What a listing shows.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Listing {
+    pub(super) bucket: BucketId,
+    pub(super) now_ms: u64,
+    /// The rows of a strong bucket that are meant.
+    pub(super) rows: Option<StrongRow>,
+}
+
+/// A page of a scan over sort keys.
+#[derive(Debug)]
+pub(super) struct ScanPage {
+    pub(super) query: StateQuery,
+    pub(super) bucket: BucketId,
+    pub(super) partition: ByteBuf,
+    /// The most keys that the page may have.
+    pub(super) limit: usize,
+    pub(super) reverse: bool,
+}
+
+/// What a sample counts.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct SampleQuery {
+    pub(super) bucket: BucketId,
+    /// The first and the last token of the partition.
+    pub(super) tokens: (Token, Token),
+    pub(super) now_ms: u64,
+}
+
+/// The key that is inspected.
+#[derive(Debug)]
+pub(super) struct InspectedKey {
+    pub(super) bucket: BucketRecord,
+    pub(super) token: Token,
+    pub(super) partition: PartitionId,
+}
+
+/// What the answer to a session's request is sealed with.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct SessionSeal {
+    pub(super) vnode: VnodeId,
+    pub(super) until_ms: u64,
+}
+
+impl Accepted {
+    /// Accepts an operation outside of a session.
+    pub(super) fn operation(operation: ClientOperation, answer: Answer) -> Self {
+        let format = ResponseFormat {
+            answer,
+            session: None,
+            may_read: false,
+        };
+        Self::Operation { operation, format }
+    }
+}

@@ -1,0 +1,30 @@
+//! The failures of watches.
+
+use super::refused;
+use wire::{Failure, FailureKind};
+
+pub(in crate::service::api) fn watch_before_upgrade() -> Failure {
+    refused(
+        FailureKind::BadRequest,
+        "watches and backups need a format that the cluster has not turned on; nothing was read: \
+         upgrade all nodes, and run `starling upgrade finish`",
+    )
+}
+
+pub(in crate::service::api) fn watch_catching_up() -> Failure {
+    refused(
+        FailureKind::Unavailable,
+        "this owner is catching up with the others; the cursor still holds: ask another owner, or \
+         try again later",
+    )
+}
+
+pub(in crate::service::api) fn watch_unconfirmed(holding: usize, required: usize) -> Failure {
+    refused(
+        FailureKind::QuorumNotReached,
+        format!(
+            "{holding} of {required} owners hold the next changes, and the others could not fetch \
+             them in time; the cursor still holds: try again later"
+        ),
+    )
+}

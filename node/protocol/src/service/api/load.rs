@@ -1,0 +1,75 @@
+//! Loads: one write of many keys in a vnode, which shares the cost of an operation among them.
+
+use std::collections::BTreeSet;
+use std::num::NonZeroU8;
+
+use serde_bytes::ByteBuf;
+
+use super::accepted::Accepted;
+use super::client_api::ClientApi;
+use super::failure;
+use super::write::{check_ttl, digest_of, edits, op_id};
+use crate::base::time::Moment;
+use crate::coordinator::ClientOperation;
+use crate::partition::vnode::Target;
+use crdt::Context;
+use wire::{Failure, LimitError, LoadRequest, Siblings, WriteItem};
+
+impl ClientApi {
+    pub(super) fn accept_load(&self, now: Moment, load: LoadRequest) -> Result<Accepted, Failure> {
+        load.check().map_err(|error| failure::of_limit(&error))?;
+        let LoadRequest { mut first, others } = load;
+        first.sloppy = Some(false);
+        let (bucket, id) = (first.bucket.clone(), op_id(first.operation));
+        let ttl_ms = first.ttl_ms.filter(|&ttl| ttl != wire::NO_TTL);
+        let only_if_current = first.items.iter().any(|it| it.only_if_current);
+        let mut accepted = self.accept_write(now, first)?;
+        let Accepted::Operation {
+            operation: ClientOperation::Write(write),
+            ..
+        } = &mut accepted
+        else {
+            return Ok(accepted);
+        };
+        let command = &mut write.command;
+        command.digest = digest_of(&(command.digest, &others))?;
+        for (key, changes) in others {
+            let location = self.locate_anywhere(&bucket, &key)?;
+            if location.vnode != write.vnode {
+                return Err(failure::bad_request(
+                    &"the keys of a load lie in several partitions of the ring; nothing was \
+                      written: send one load for each",
+                ));
+            }
+            check_ttl(ttl_ms, &changes)?;
+            let item = WriteItem {
+                sort: key.sort,
+                edits: changes,
+                context: ByteBuf::new(),
+                only_if_current: false,
+            };
+            command.targets.push(Target {
+                edits: edits(&location, item, id)?,
+                prefix: location.prefix,
+                context: Context::default(),
+                has_context: false,
+                follows_removal: false,
+                only_if_current,
+                siblings: location.bucket.siblings,
+            });
+        }
+        for target in &mut command.targets {
+            // A restore has just deleted what it cannot lower, perhaps through another owner.
+            target.follows_removal = true;
+            // A backup may have more siblings than its bucket allows by now.
+            if let Siblings::Keep(at_most) = &mut target.siblings {
+                *at_most = NonZeroU8::MAX;
+            }
+        }
+        let keys: BTreeSet<_> = command.targets.iter().map(|it| &it.prefix).collect();
+        if keys.len() < command.targets.len() {
+            return Err(failure::of_limit(&LimitError::RepeatedKey));
+        }
+        Ok(accepted)
+    }
+}

@@ -1,0 +1,137 @@
+//! Reads of a key, of a field of a map, or of a part of either.
+
+use std::fmt;
+
+use serde_bytes::ByteBuf;
+
+use super::accepted::{Accepted, Answer};
+use super::client_api::ClientApi;
+use super::failure::{self, Work};
+use super::fields::FieldPage;
+use super::kinds::{Detail, StateQuery, state};
+use super::location::{KeyLocation, deadline, path};
+use super::selection::Field;
+use super::token::Scope;
+use crate::base::keys::RowKey;
+use crate::base::marks::samples;
+use crate::base::messages::Selection;
+use crate::base::time::Moment;
+use crate::coordinator::{ClientOperation, OperationError, ReadDone, ReadOperation};
+use wire::{Durability, Failure, Kind, Part, ReadRequest, ReadResponse, Response, State};
+
+impl ClientApi {
+    pub(super) fn accept_read(&self, now: Moment, read: &ReadRequest) -> Result<Accepted, Failure> {
+        let location = self.locate(&read.bucket, &read.key)?;
+        location.check_kind(&read.path, read.kind)?;
+        let path = path(&read.path)?;
+        let field = Field {
+            path: &path,
+            kind: read.kind,
+        };
+        let selection = field.selection(&location.prefix, &read.part)?;
+        let query = StateQuery {
+            depth: path.names().len(),
+            detail: match read.part {
+                Part::Whole | Part::Element(_) | Part::Page(_) => Detail::Values,
+                Part::Count(_) => Detail::Count,
+                Part::Estimate => Detail::Estimate,
+            },
+            reverse: matches!(&read.part, Part::Page(page) if page.reverse),
+            ..StateQuery::new(read.kind, location.bucket.siblings, now)
+        };
+        let answer = match (&read.part, &selection) {
+            (Part::Page(page) | Part::Count(page), Selection::Range(range))
+                if read.kind == Kind::Map =>
+            {
+                let (key, range) = (location.prefix.clone(), range.clone());
+                let page = FieldPage::new(key, path, range, page.limit, query);
+                Answer::Fields(Box::new(page))
+            }
+            (part, _) => {
+                let scope = match part {
+                    Part::Element(element) => Some(location.scope(&read.key, &path, Some(element))),
+                    Part::Whole => Some(location.scope(&read.key, &path, None)),
+                    Part::Page(_) | Part::Count(_) | Part::Estimate => None,
+                };
+                Answer::Read { query, scope }
+            }
+        };
+        let (vnode, r) = (location.vnode, quorum(&location, read)?);
+        let operation = ReadOperation {
+            local: read.local,
+            scope: Some(read.scope),
+            is_costly: matches!(read.part, Part::Count(_)),
+            // The samples of two replicas have different rows, which says nothing of the replicas.
+            repair: (read.part != Part::Estimate).then_some(location.prefix),
+            monotonic: read.monotonic.then_some(Durability::Wal),
+            ..ReadOperation::new(vnode, selection, r, deadline(now, read.timeout_ms)?)
+        };
+        Ok(Accepted::operation(
+            ClientOperation::Read(operation),
+            answer,
+        ))
+    }
+
+    pub(super) fn read_response(
+        &self,
+        query: StateQuery,
+        scope: Option<Scope>,
+        done: Result<ReadDone, OperationError>,
+    ) -> Result<Response, Failure> {
+        let done = done.map_err(|error| failure::of_operation(error, Work::Read))?;
+        let tokens = &self.cluster()?.tokens;
+        let seal = |scope| tokens.seal_read(scope, &done.context, &done.rows);
+        let token = scope.map(|scope| seal(scope).ok_or_else(failure::context_too_large));
+        let next = done.until.and_then(|until| part_of(&until));
+        let mut state = state(query, &done.rows)?;
+        if let (State::Estimate(count), Some(bound)) = (&mut state, done.sampled) {
+            *count = samples::estimate(*count, bound);
+        }
+        Ok(Response::Read(ReadResponse {
+            state,
+            context: ByteBuf::from(token.transpose()?.unwrap_or_default()),
+            answered: done.answered,
+            next,
+        }))
+    }
+}
+
+/// Returns how many owners must answer a read.
+fn quorum(location: &KeyLocation<'_>, read: &ReadRequest) -> Result<u8, Failure> {
+    let bad = |what: &dyn fmt::Display| Err(failure::bad_request(what));
+    match (read.local, read.monotonic, &read.part, read.r) {
+        (true, ..) if !read.scope.is_local() => bad(
+            &"`local` and the scope `each` cannot be combined; nothing was read: a local read has \
+              one replica",
+        ),
+        (true, true, _, _) => bad(
+            &"`local` and `monotonic` cannot be combined; nothing was read: one replica says \
+              nothing of the others",
+        ),
+        (_, true, Part::Page(_) | Part::Count(_) | Part::Estimate, _) => bad(
+            &"pages, lengths and estimates cannot be monotonic; nothing was read: read the whole \
+              key, or single elements",
+        ),
+        (true, false, _, None | Some(1)) => Ok(1),
+        (true, false, _, Some(r)) => bad(&format_args!(
+            "r = {r} and `local` cannot be combined; nothing was read: a local read has one replica"
+        )),
+        (false, is_monotonic, _, r) => {
+            let r = location.read_quorum(r)?;
+            let pr = location.owner_quorum("pr", read.pr)?;
+            let least = if is_monotonic {
+                location.quorum("r", None)?
+            } else {
+                1
+            };
+            Ok(r.max(pr).max(least))
+        }
+    }
+}
+
+/// Returns the part of the row at which a page was cut. The next page continues there.
+fn part_of(until: &[u8]) -> Option<ByteBuf> {
+    RowKey::decode(until)
+        .ok()
+        .map(|key| ByteBuf::from(key.part()))
+}

@@ -1,0 +1,116 @@
+//! Scans: the keys of one partition key in the order of their sort keys.
+
+use std::collections::BTreeMap;
+
+use serde_bytes::ByteBuf;
+
+use super::accepted::{Accepted, Answer, ScanPage};
+use super::client_api::ClientApi;
+use super::failure::{self, Work};
+use super::kinds::{StateQuery, is_one_row, is_something, state};
+use super::location::deadline;
+use super::selection::keys_of_scan;
+use crate::base::keys::{KeyPrefix, RowKey};
+use crate::base::messages::Selection;
+use crate::base::time::Moment;
+use crate::coordinator::{
+    ClientOperation, OperationError, ReadDone, ReadOperation, context_of_reader,
+};
+use crdt::Row;
+use wire::{Failure, Key, Response, ScanRequest, ScanResponse, ScannedKey};
+
+impl ClientApi {
+    pub(super) fn accept_scan(&self, now: Moment, scan: &ScanRequest) -> Result<Accepted, Failure> {
+        let first = Key {
+            partition: scan.partition.clone(),
+            sort: ByteBuf::new(),
+        };
+        let location = self.locate(&scan.bucket, &first)?;
+        location.check_kind(&[], scan.kind)?;
+        scan.page
+            .check()
+            .map_err(|error| failure::of_limit(&error))?;
+        let selection = Selection::Range(keys_of_scan(&location, scan));
+        let (vnode, r) = (location.vnode, location.read_quorum(scan.r)?);
+        let deadline = deadline(now, scan.timeout_ms)?;
+        let operation = ReadOperation {
+            scope: Some(scan.scope),
+            ..ReadOperation::new(vnode, selection, r, deadline)
+        };
+        let page = ScanPage {
+            query: StateQuery::new(scan.kind, location.bucket.siblings, now),
+            bucket: location.bucket.storage_id(),
+            partition: scan.partition.clone(),
+            limit: usize::try_from(scan.page.limit).unwrap_or(usize::MAX),
+            reverse: scan.page.reverse,
+        };
+        Ok(Accepted::operation(
+            ClientOperation::Read(operation),
+            Answer::Scan(page),
+        ))
+    }
+
+    /// Returns a page of keys. If the rows were cut off, the last key may lack rows, so it is left
+    /// to the next page.
+    pub(super) fn scan_response(
+        &self,
+        page: &ScanPage,
+        done: Result<ReadDone, OperationError>,
+    ) -> Result<Response, Failure> {
+        let done = done.map_err(|error| failure::of_operation(error, Work::Read))?;
+        let mut by_key: BTreeMap<KeyPrefix, BTreeMap<RowKey, Row>> = BTreeMap::new();
+        for (key, row) in done.rows {
+            by_key.entry(key.prefix()).or_default().insert(key, row);
+        }
+        let mut by_key: Vec<_> = by_key.into_iter().collect();
+        if page.reverse {
+            by_key.reverse();
+        }
+        let mut next = None;
+        if let Some(until) = &done.until {
+            let cut = RowKey::decode(until).map(|key| key.prefix());
+            let cut = cut.map_err(|error| failure::unshowable(&error.to_string()))?;
+            if is_one_row(page.query.kind) {
+                next = Some(ByteBuf::from(cut.keys().1));
+            } else {
+                if by_key.last().is_some_and(|(prefix, _)| *prefix == cut) {
+                    by_key.pop();
+                }
+                // Without a complete key there is no place to continue from.
+                next = Some(last_sort_key(&by_key).ok_or_else(failure::key_too_large_to_scan)?);
+            }
+        }
+        if by_key.len() > page.limit {
+            by_key.truncate(page.limit);
+            next = last_sort_key(&by_key);
+        }
+        let tokens = &self.cluster()?.tokens;
+        let mut keys = Vec::with_capacity(by_key.len());
+        for (prefix, rows) in by_key {
+            let key = Key {
+                partition: page.partition.clone(),
+                sort: ByteBuf::from(prefix.keys().1),
+            };
+            let scope = tokens.scope(page.bucket, &key, None);
+            let token = tokens.seal_read(scope, &context_of_reader(&done.bases, &rows), &rows);
+            let state = state(page.query, &rows)?;
+            if is_something(&state) {
+                keys.push(ScannedKey {
+                    sort: key.sort,
+                    state,
+                    context: ByteBuf::from(token.ok_or_else(failure::context_too_large)?),
+                });
+            }
+        }
+        Ok(Response::Scanned(ScanResponse {
+            keys,
+            next,
+            answered: done.answered,
+        }))
+    }
+}
+
+fn last_sort_key<T>(by_key: &[(KeyPrefix, T)]) -> Option<ByteBuf> {
+    let (last, _) = by_key.last()?;
+    Some(ByteBuf::from(last.keys().1))
+}

@@ -1,0 +1,457 @@
+//! Writes: from a client's request to a command for the vnode, with everything checked on the way.
+
+use std::borrow::Cow;
+use std::io;
+
+use bytes::Bytes;
+use serde::Serialize;
+use serde_bytes::ByteBuf;
+use xxhash_rust::xxh3::{Xxh3Default, xxh3_64};
+
+use super::accepted::{Accepted, Answer};
+use super::client_api::{ClientApi, ClusterView};
+use super::failure::{self, Work};
+use super::kinds::{KindEntry, StateQuery, kind_entry, state};
+use super::location::{KeyLocation, deadline, path};
+use super::selection::Field;
+use super::token::{Scope, SealedDots};
+use crate::base::messages::Selection;
+use crate::base::time::Moment;
+use crate::coordinator::{ClientOperation, OperationError, WriteDone, WriteOperation};
+use crate::partition::vnode::{Action, Command, FieldEdit, Target};
+use crate::service::cluster::Feature;
+use crdt::kinds::list::Position;
+use crdt::kinds::map::Path;
+use crdt::kinds::rules::Update;
+use crdt::kinds::{Leaf, hll};
+use crdt::{Actor, Context, Dot, OpId};
+use wire::{
+    Edit, Failure, Key, Kind, MAX_TTL_MS, Mutation, NO_TTL, OperationId, Part, Response, WriteItem,
+    WriteRequest, WriteResponse,
+};
+
+impl ClientApi {
+    /// Accepts a write. The values move from the request into the command.
+    pub(super) fn accept_write(
+        &self,
+        now: Moment,
+        write: WriteRequest,
+    ) -> Result<Accepted, Failure> {
+        write.check().map_err(|error| failure::of_limit(&error))?;
+        let first = write.items.first().ok_or_else(failure::no_change)?;
+        let key = Key {
+            partition: write.partition.clone(),
+            sort: first.sort.clone(),
+        };
+        let location = self.locate_anywhere(&write.bucket, &key)?;
+        // A stand-in here would not make up for an owner in another region.
+        let needs_others = !write.scope.is_local() && location.cluster.ring.has_regions();
+        let sloppy = write.sloppy.unwrap_or(location.bucket.sloppy) && !needs_others;
+        if !sloppy {
+            // A node that owns nothing may take a sloppy write if it reaches no owner. Only the
+            // coordinator knows that.
+            self.check_owner(&location)?;
+        }
+        let digest = digest(&write)?;
+        let operation = op_id(write.operation);
+        let (recorded_as, other_id) = self.recorded_ids(now, &location, operation, write.age_ms);
+        let returns_value = write.return_value && write.items.len() == 1;
+        let mut targets = Vec::with_capacity(write.items.len());
+        let mut scopes = Vec::with_capacity(write.items.len());
+        for item in write.items {
+            check_ttl(asked_ttl(write.ttl_ms), &item.edits)?;
+            let (dots, scope) = open_context(&location, &write.partition, &item)?;
+            let context = self.context_of(&location, dots, &item)?;
+            scopes.push(scope);
+            targets.push(Target {
+                prefix: location.prefix_of(&write.partition, &item.sort),
+                context,
+                has_context: !item.context.is_empty(),
+                follows_removal: false,
+                only_if_current: item.only_if_current,
+                siblings: location.bucket.siblings,
+                edits: edits(&location, item, operation)?,
+            });
+        }
+        let (kind, defaults) = (location.bucket.kind, location.bucket.life.defaults);
+        let read_back = returns_value.then(|| whole_key(&location));
+        let operation = WriteOperation {
+            vnode: location.vnode,
+            w: location.quorum("w", write.w.or(defaults.w))?,
+            pw: location.owner_quorum("pw", write.pw)?,
+            scope: write.scope,
+            sloppy,
+            durability: write.durability.unwrap_or_else(|| defaults.durability()),
+            session: None,
+            deadline: deadline(now, write.timeout_ms)?,
+            command: Command {
+                targets,
+                operation: recorded_as,
+                other_id,
+                digest,
+                age_ms: write.age_ms,
+                ttl_ms: asked_ttl(write.ttl_ms.or(defaults.ttl_ms)),
+                read_back: read_back.transpose()?.map(Box::new),
+                heard: None,
+            },
+        };
+        let query = StateQuery::new(kind, location.bucket.siblings, now);
+        Ok(Accepted::operation(
+            ClientOperation::Write(operation),
+            Answer::Write { query, scopes },
+        ))
+    }
+
+    /// Returns the context of a write. An owner that lacks its archive refuses the write, since
+    /// another one has it. A stand-in takes a put without it, which at worst leaves a sibling.
+    fn context_of(
+        &self,
+        location: &KeyLocation<'_>,
+        dots: SealedDots,
+        item: &WriteItem,
+    ) -> Result<Context, Failure> {
+        if let Some(all) = self.expand(location.vnode, &dots) {
+            return Ok(Context::of(all));
+        }
+        let is_put = |edit: &Edit| matches!(edit.mutation, Mutation::Put(_));
+        match self.check_owner(location) {
+            Err(_) if item.edits.iter().all(is_put) => Ok(Context::of(dots.rest)),
+            Err(not_owner) => Err(not_owner),
+            Ok(()) => Err(failure::unknown_archive()),
+        }
+    }
+
+    /// Returns the id under which an operation is recorded, and the one that an earlier attempt may
+    /// have been given on the other side of the gate.
+    fn recorded_ids(
+        &self,
+        now: Moment,
+        location: &KeyLocation<'_>,
+        given: OpId,
+        age_ms: u64,
+    ) -> (OpId, Option<OpId>) {
+        let ClusterView { gate, tokens, .. } = location.cluster;
+        let of_bucket = || tokens.operation_in(location.bucket.storage_id(), given);
+        if !gate.has(Feature::Access) {
+            // The first attempt may have gone to a node that heard of the gate before this one.
+            return (given, (age_ms > 0).then(of_bucket));
+        }
+        let life_ms = self.limits.retry_window.record_life_ms();
+        let is_recent = now.wall_ms.saturating_sub(gate.opened_ms) <= life_ms;
+        (
+            of_bucket(),
+            (is_recent && gate.opened_ms > 0).then_some(given),
+        )
+    }
+
+    pub(super) fn write_response(
+        &self,
+        query: StateQuery,
+        scopes: &[Scope],
+        done: Result<WriteDone, OperationError>,
+    ) -> Result<Response, Failure> {
+        let done = done.map_err(|error| failure::of_operation(error, Work::Write))?;
+        let tokens = &self.cluster()?.tokens;
+        let sealed = scopes.iter().zip(&done.contexts);
+        let sealed = sealed.map(|(scope, context)| tokens.seal_written(*scope, context, self.node));
+        Ok(Response::Written(WriteResponse {
+            contexts: sealed.map(ByteBuf::from).collect(),
+            acks: done.acks,
+            // The write succeeded, even if the state cannot be shown.
+            state: done.rows.and_then(|rows| state(query, &rows).ok()),
+            repeated: done.repeated,
+            stand_ins: done.stand_ins,
+            owners: done.owners,
+        }))
+    }
+}
+
+/// Selects all rows of a key.
+fn whole_key(location: &KeyLocation<'_>) -> Result<Selection, Failure> {
+    let (path, kind) = (&Path::root(), location.bucket.kind);
+    Field { path, kind }.selection(&location.prefix, &Part::Whole)
+}
+
+/// Opens the context token of a write. A write of one element may use the context of a read of that
+/// element, and a write of one field that of a read of the field. Other writes may not: those reads
+/// have seen nothing else of the key.
+fn open_context(
+    location: &KeyLocation<'_>,
+    partition: &ByteBuf,
+    item: &WriteItem,
+) -> Result<(SealedDots, Scope), Failure> {
+    let key = Key {
+        partition: partition.clone(),
+        sort: item.sort.clone(),
+    };
+    let mut scopes = vec![location.scope(&key, &Path::root(), None)];
+    if let [edit] = &item.edits[..] {
+        let path = path(&edit.path)?;
+        if !path.names().is_empty() {
+            scopes.push(location.scope(&key, &path, None));
+        }
+        if let Mutation::Remove(elements) | Mutation::Add(elements) = &edit.mutation
+            && let [element] = &elements[..]
+        {
+            scopes.push(location.scope(&key, &path, Some(element)));
+        }
+    }
+    let opened = location.cluster.tokens.open(&item.context, &scopes);
+    opened.map_err(|bad| failure::bad_context(&bad))
+}
+
+pub(super) fn edits(
+    location: &KeyLocation<'_>,
+    item: WriteItem,
+    operation: OpId,
+) -> Result<Vec<FieldEdit>, Failure> {
+    let mut edits: Vec<FieldEdit> = Vec::with_capacity(item.edits.len());
+    for (index, edit) in item.edits.into_iter().enumerate() {
+        location.check_kind(&edit.path, edit.kind)?;
+        let path = path(&edit.path)?;
+        let is_reset = edit.kind == Kind::Counter && edit.mutation == Mutation::Delete;
+        if is_reset && !item.context.is_empty() {
+            return Err(failure::bad_request(
+                &"a counter is reset by what its owners have; nothing was written: reset it \
+                  without a context",
+            ));
+        }
+        let action = action(edit, operation, index, &location.bucket.name)?;
+        let is_clear = |action: &Action| matches!(action, Action::Clear(_));
+        let overlaps = |other: &FieldEdit| {
+            let (a, b) = (path.names(), other.path.names());
+            (is_clear(&action) && b.starts_with(a)) || (is_clear(&other.action) && a.starts_with(b))
+        };
+        if edits.iter().any(overlaps) {
+            return Err(failure::bad_request(
+                &"a write deletes a field and changes it too; nothing was written: do one after \
+                  the other",
+            ));
+        }
+        edits.push(FieldEdit { path, action });
+    }
+    Ok(edits)
+}
+
+/// Returns the action of a mutation in a field of this kind.
+fn action(edit: Edit, operation: OpId, index: usize, bucket: &str) -> Result<Action, Failure> {
+    let Edit { kind, mutation, .. } = edit;
+    let name = failure::name_of(&mutation);
+    let wrong = || failure::wrong_mutation(bucket, kind, name);
+    let KindEntry {
+        leaf, undeletable, ..
+    } = kind_entry(kind);
+    if mutation == Mutation::Delete {
+        return match undeletable {
+            Some(why) => Err(failure::bad_request(&why)),
+            None => Ok(Action::Clear(leaf)),
+        };
+    }
+    let leaf = leaf.ok_or_else(wrong)?;
+    let action = match (mutation, kind) {
+        (Mutation::Increment(0), Kind::BoundedCounter) => {
+            return Err(failure::bad_request(
+                &"a bounded counter changes by 1 to 2^63 - 1 at a time; nothing was written",
+            ));
+        }
+        (Mutation::Increment(amount), Kind::BoundedCounter) => Action::Bounded(amount),
+        (Mutation::Increment(amount), Kind::Counter) => Action::Increment(amount),
+        (Mutation::Put(value), Kind::Value) => Action::Put(bytes(value)),
+        (Mutation::Put(registers), Kind::Sketch) => {
+            join_registers(leaf, &registers).ok_or_else(wrong)?
+        }
+        (Mutation::Put(value), _) => Action::one(leaf, Update::Assign(bytes(value))),
+        (Mutation::Offer(number), _) => Action::one(leaf, Update::Offer(number)),
+        (Mutation::Switch(on), _) => Action::one(leaf, Update::Switch(on)),
+        (Mutation::Add(things), Kind::Sketch) => {
+            let hashes = things.iter().map(|thing| xxh3_64(thing));
+            Action::Update(leaf, hll::updates(hashes))
+        }
+        (Mutation::Add(elements), _) => Action::each(leaf, all_bytes(elements), &Update::Add),
+        (Mutation::Remove(parts), _) => Action::each(leaf, all_bytes(parts), &Update::Remove),
+        (
+            Mutation::Insert {
+                after,
+                before,
+                items,
+            },
+            Kind::List,
+        ) => {
+            let maker = maker(operation, index);
+            let positions = positions(after.as_ref(), before.as_ref(), items.len(), maker)?;
+            let items = all_bytes(items).into_iter().map(Update::Insert);
+            Action::Update(leaf, positions.into_iter().zip(items).collect())
+        }
+        (Mutation::Delete | Mutation::Increment(_) | Mutation::Insert { .. }, _) => {
+            return Err(wrong());
+        }
+    };
+    if action.is_of_kind() {
+        Ok(action)
+    } else {
+        Err(wrong())
+    }
+}
+
+/// Takes over the memory of a value.
+fn bytes(value: ByteBuf) -> Bytes {
+    Bytes::from(value.into_vec())
+}
+
+fn all_bytes(values: Vec<ByteBuf>) -> Vec<Bytes> {
+    values.into_iter().map(bytes).collect()
+}
+
+/// Returns the action that joins registers into a sketch. The registers come as an export writes
+/// them: the number of a block, then the block. `None` if the bytes are invalid.
+fn join_registers(leaf: Leaf, registers: &[u8]) -> Option<Action> {
+    let (&number, block) = registers.split_first()?;
+    let block = hll::Block::decode(block).ok()?;
+    let ranks = (0..=u8::MAX).zip(*block.ranks());
+    let offers = ranks.filter(|&(_, rank)| rank > 0).collect();
+    let update = (Bytes::from(vec![number]), Update::Observe(offers));
+    (usize::from(number) < hll::BLOCKS).then(|| Action::Update(leaf, vec![update]))
+}
+
+/// Returns positions between two neighbours. They depend on the request alone, so a retry through
+/// another coordinator writes the same items if it names the same neighbours. If it names others
+/// and both tries are applied, there are two items.
+fn positions(
+    after: Option<&ByteBuf>,
+    before: Option<&ByteBuf>,
+    count: usize,
+    maker: Dot,
+) -> Result<Vec<Bytes>, Failure> {
+    let decode = |position: &ByteBuf| {
+        Position::decode(position).map_err(|error| {
+            failure::bad_request(&format_args!(
+                "a list has no such position ({error}); nothing was written: pass a position that \
+                 a read of the list has returned"
+            ))
+        })
+    };
+    let after = after.map(decode).transpose()?;
+    let before = before.map(decode).transpose()?;
+    // The limit on the items of a request is far below this.
+    let count = u16::try_from(count).unwrap_or(u16::MAX);
+    let made = Position::run(after.as_ref(), before.as_ref(), maker, count);
+    let made = made.map_err(|error| {
+        failure::bad_request(&format_args!(
+            "{error}; nothing was written: read the list again"
+        ))
+    })?;
+    Ok(made
+        .iter()
+        .map(|position| position.as_bytes().clone())
+        .collect())
+}
+
+/// Returns the dot that makes the positions of one insertion unique. It comes from the operation's
+/// id and the index of the change. The operations of a client are counted from 0, dots from 1.
+fn maker(operation: OpId, index: usize) -> Dot {
+    let halves = operation.client.to_be_bytes();
+    let half = |at: usize| {
+        let mut bytes = [0; 8];
+        bytes.copy_from_slice(&halves[at..at + 8]);
+        u64::from_be_bytes(bytes)
+    };
+    let nonce = half(8).wrapping_add(index as u64);
+    let (nonce, counter) = match operation.sequence.checked_add(1) {
+        Some(counter) => (nonce, counter),
+        None => (!nonce, u64::MAX),
+    };
+    let node = half(0);
+    Dot::new(Actor { node, nonce }, counter)
+}
+
+/// Returns a time to live, unless it stands for none.
+fn asked_ttl(ttl_ms: Option<u64>) -> Option<u64> {
+    ttl_ms.filter(|&ttl| ttl != NO_TTL)
+}
+
+pub(super) fn check_ttl(ttl_ms: Option<u64>, edits: &[Edit]) -> Result<(), Failure> {
+    let Some(ttl) = ttl_ms else {
+        return Ok(());
+    };
+    if !(1..=MAX_TTL_MS).contains(&ttl) {
+        return Err(failure::bad_request(&format_args!(
+            "a time to live of {ttl} ms is out of range; nothing was written: allow 1 ms to \
+             10 years"
+        )));
+    }
+    match edits.iter().find(|edit| !edit.kind.takes_ttl()) {
+        Some(edit) => Err(failure::bad_request(&format_args!(
+            "a {} has no time to live; nothing was written: write it without one",
+            edit.kind
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Returns a hash of the request, by which a vnode notices that an operation id is used for two
+/// changes. It leaves out what a retry may have learnt since the first try: the contexts, and the
+/// neighbours of a list's new items.
+fn digest(write: &WriteRequest) -> Result<u32, Failure> {
+    let asked = write.items.iter().map(|item| {
+        let edits: Vec<_> = item.edits.iter().map(without_neighbours).collect();
+        (&item.sort, item.only_if_current, edits)
+    });
+    let asked: Vec<_> = asked.collect();
+    // The bucket's default is left out too, because it may change between two tries.
+    let asked = (
+        &write.bucket,
+        &write.partition,
+        asked,
+        asked_ttl(write.ttl_ms),
+    );
+    digest_of(&asked)
+}
+
+pub(super) fn digest_of(asked: &impl Serialize) -> Result<u32, Failure> {
+    let mut hasher = Hasher(Xxh3Default::new());
+    let written = rmp_serde::encode::write(&mut hasher, asked);
+    written.map_err(|error| failure::bad_request(&error))?;
+    // The upper half of the hash.
+    Ok((hasher.0.digest() >> 32) as u32)
+}
+
+/// Computes the hash of all bytes that are written.
+struct Hasher(Xxh3Default);
+
+impl io::Write for Hasher {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.update(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+fn without_neighbours(edit: &Edit) -> Cow<'_, Edit> {
+    let Mutation::Insert { items, .. } = &edit.mutation else {
+        return Cow::Borrowed(edit);
+    };
+    Cow::Owned(Edit {
+        path: edit.path.clone(),
+        kind: edit.kind,
+        mutation: Mutation::Insert {
+            after: None,
+            before: None,
+            items: items.clone(),
+        },
+    })
+}
+
+pub(super) fn op_id(
+    OperationId {
+        client: (high, low),
+        sequence,
+    }: OperationId,
+) -> OpId {
+    OpId {
+        client: (u128::from(high) << 64) | u128::from(low),
+        sequence,
+    }
+}

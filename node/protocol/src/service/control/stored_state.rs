@@ -1,0 +1,86 @@
+//! What a node stores of its cluster, in the file `cluster.state`.
+//!
+//! ```text
+//!   the agreed state, as peers exchange it | how far the node is with the ring | its votes
+//! ```
+//!
+//! The last two are `MessagePack`. Votes are left out until the node has voted, which is behind the
+//! gate. Without them, the progress is left out while the ring is at rest.
+
+use serde::de::DeserializeOwned;
+
+use crate::service::cluster::{ClusterState, MAX_STATE, StateError, Voter};
+use ring::change::Progress;
+
+/// What a node knew of its cluster when it was last running.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoredState {
+    /// The agreed state.
+    pub state: ClusterState,
+    /// How far the node was with a change of the ring.
+    pub progress: Progress,
+    /// What it has promised and accepted. `None` if it remembers no vote.
+    pub voter: Option<Voter>,
+}
+
+impl StoredState {
+    /// The most bytes that are stored. The progress and the votes take less than 1 MiB.
+    pub const MAX_BYTES: usize = MAX_STATE + (1 << 20);
+
+    /// Reads the bytes of an [`Effect::Persist`](super::Effect::Persist).
+    ///
+    /// # Errors
+    /// When the bytes are damaged.
+    pub fn decode(mut bytes: &[u8]) -> Result<Self, StateError> {
+        let state = ClusterState::decode_first(&mut bytes)?;
+        let progress = decode_next(&mut bytes)?.unwrap_or_else(|| progress_at_rest(&state));
+        Ok(Self {
+            state,
+            progress,
+            voter: decode_next(&mut bytes)?,
+        })
+    }
+
+    /// Forgets the votes, and returns the bytes to store then. A node does that before it starts
+    /// from a backup, which lacks the votes that it has given since.
+    ///
+    /// # Errors
+    /// When the state is too large.
+    pub fn forget_votes(&mut self) -> Result<Vec<u8>, StateError> {
+        self.voter = None;
+        let encoded = self.state.encode()?;
+        Ok(encode(&self.state, &encoded, self.progress, None))
+    }
+}
+
+/// Reads one value, if any bytes are left.
+fn decode_next<T: DeserializeOwned>(bytes: &mut &[u8]) -> Result<Option<T>, StateError> {
+    let decoded = (!bytes.is_empty()).then(|| rmp_serde::decode::from_read(bytes));
+    decoded.transpose().map_err(|error| StateError::Malformed {
+        reason: error.to_string(),
+    })
+}
+
+/// Returns the bytes to store. `encoded` are those of the state.
+pub(super) fn encode(
+    state: &ClusterState,
+    encoded: &[u8],
+    progress: Progress,
+    voter: Option<&Voter>,
+) -> Vec<u8> {
+    let mut bytes = encoded.to_vec();
+    // Both consist of numbers and names, so encoding does not fail.
+    if voter.is_some() || progress != progress_at_rest(state) {
+        bytes.extend(rmp_serde::to_vec(&progress).unwrap_or_default());
+    }
+    if let Some(voter) = voter {
+        bytes.extend(rmp_serde::to_vec(voter).unwrap_or_default());
+    }
+    bytes
+}
+
+/// Returns the progress of a node that has nothing to go through.
+fn progress_at_rest(state: &ClusterState) -> Progress {
+    let ring = state.ring.as_ref().filter(|ring| ring.is_single());
+    ring.map_or_else(Progress::default, |ring| Progress::done(ring.newest().id()))
+}
