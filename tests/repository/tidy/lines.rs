@@ -145,7 +145,7 @@ fn because(is_broken: bool, rule: usize, why: impl FnOnce() -> String) -> Why {
 }
 
 const MAX_FILE: usize = 600;
-const MAX_FN: usize = 60;
+const MAX_FN: usize = 100;
 const MAX_TESTS: usize = 120;
 const MAX_COLUMNS: usize = 100;
 

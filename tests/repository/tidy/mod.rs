@@ -100,7 +100,7 @@ fn files_functions_and_lines_have_a_maximum_size() {
         &format!("//! Doc.\nmod tests {{\n{long_tests}}}\n"),
         1,
     );
-    let long_body = "    g();\n".repeat(61);
+    let long_body = "    g();\n".repeat(101);
     assert_broken(path, &format!("//! Doc.\nfn f(\n) {{\n{long_body}}}\n"), 2);
     assert_broken(path, &format!("//! {}\n", "x".repeat(100)), 3);
 }
