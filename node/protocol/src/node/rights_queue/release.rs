@@ -68,7 +68,7 @@ impl RightsHandler<'_> {
         let unresponsive = &mut self.queue.searches.unresponsive;
         unresponsive.extend(overdue.map(|&(owner, _)| owner));
         let vnode = self.vnodes.get(id)?;
-        let events = vnode.rights(&batch.stage).reserved_events(counter);
+        let events = vnode.state().rights(&batch.stage).reserved_events(counter);
         let owners = self.vnodes.other_owners(*id);
         let are_responsive = owners
             .iter()

@@ -159,7 +159,7 @@ impl RightsHandler<'_> {
         let Some(vnode) = self.vnodes.get_mut(&id).filter(|_| are_enough) else {
             return Ok(None);
         };
-        let shortage = vnode.rights(&batch.stage).shortage(command);
+        let shortage = vnode.state().rights(&batch.stage).shortage(command);
         if let Ok(Some(shortage)) = &shortage {
             vnode.note_uneven(&shortage.counter);
         }
@@ -197,7 +197,7 @@ impl RightsHandler<'_> {
             return Ok(None);
         };
         vnode.note_uneven(&grant.prefix);
-        let spendable = vnode.rights(&batch.stage).spendable(&grant.prefix);
+        let spendable = vnode.state().rights(&batch.stage).spendable(&grant.prefix);
         let spendable = self.vnodes.checked(grant.vnode, spendable)?;
         if spendable.is_ok_and(|spendable| spendable < grant.lacking) {
             let counter = (grant.vnode, grant.prefix.clone());

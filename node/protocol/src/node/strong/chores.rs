@@ -282,7 +282,7 @@ impl Owner<'_, '_> {
     fn remove(&mut self, row: &RowKey) -> Result<(), Halt> {
         let removal = self.change(|vnode, hlc, stage| {
             // An event of a strong key counts as a proposal unless its operation is a removal.
-            let dot = vnode.next_dot();
+            let dot = vnode.state().next_dot();
             let id = OpId {
                 client: dot.actor.nonce.into(),
                 sequence: dot.counter,

@@ -30,19 +30,19 @@ impl Vnode {
         stage: &mut Stage<'_>,
     ) -> Result<Vec<Change>, SourceError> {
         let events = bundle.events.iter();
-        let missing = events.filter(|event| !self.clock.contains(event.dot));
+        let missing = events.filter(|event| !self.state.clock.contains(event.dot));
         let missing: BTreeSet<&RowKey> = missing.map(|event| &event.row).collect();
         let brings_something = |keyed: &KeyedRow| {
             let mut shown = keyed.row.versions().keys();
-            missing.contains(&keyed.key) || shown.any(|&dot| !self.clock.contains(dot))
+            missing.contains(&keyed.key) || shown.any(|&dot| !self.state.clock.contains(dot))
         };
         let trimmed = Context::of(bundle.trimmed.clone());
         let rows = self.join_rows(bundle, &trimmed, brings_something, stage)?;
         if !rows.is_empty() {
             self.missing_causes
-                .add(&bundle.missing_causes, &self.clock, stage);
+                .add(&bundle.missing_causes, &self.state.clock, stage);
         }
-        self.join_records(&bundle.records, stage)?;
+        self.state.join_records(&bundle.records, stage)?;
         let own_changes = self.put_joined(hlc, &bundle.events, rows, stage)?;
         self.add_held_back(stage);
         Ok(own_changes)
@@ -58,7 +58,10 @@ impl Vnode {
         stage: &Stage<'_>,
     ) -> Result<BTreeMap<RowKey, Row>, SourceError> {
         let mut rows = BTreeMap::new();
-        let own = bundle.rows.iter().filter(|row| self.rows.owns(&row.key));
+        let own = bundle
+            .rows
+            .iter()
+            .filter(|row| self.state.rows.owns(&row.key));
         for KeyedRow { key, row } in own.filter(|row| selects(row)) {
             rows.insert(
                 key.clone(),
@@ -91,28 +94,29 @@ impl Vnode {
     ) -> Result<Vec<Change>, SourceError> {
         // An event whose row did not come along is not reflected here, and stays missing.
         let is_new =
-            |event: &&Event| rows.contains_key(&event.row) && !self.clock.contains(event.dot);
+            |event: &&Event| rows.contains_key(&event.row) && !self.state.clock.contains(event.dot);
         let new: Vec<&Event> = events.iter().filter(is_new).collect();
-        new.iter().for_each(|event| self.clock.insert(event.dot));
+        new.iter()
+            .for_each(|event| self.state.clock.insert(event.dot));
         // A version whose event did not come along was trimmed by its sender, so every owner held
         // it durably once. From now on the row here reflects it.
         let mut trimmed = DotSet::default();
         for row in rows.values() {
             let unseen = row.versions().keys().copied();
-            let unseen = unseen.filter(|&dot| !self.clock.contains(dot));
+            let unseen = unseen.filter(|&dot| !self.state.clock.contains(dot));
             unseen.for_each(|dot| trimmed.insert(dot));
         }
-        self.add_unlogged(&trimmed, stage);
+        self.state.add_unlogged(&trimmed, stage);
         let mut before = BTreeMap::new();
         for (key, row) in &mut rows {
             before.insert(key.clone(), stage.row(key)?);
-            row.strip(&self.clock);
-            self.put_row(key, row, stage);
+            row.strip(&self.state.clock);
+            self.state.put_row(key, row, stage);
         }
         for event in &new {
             let row = rows.get(&event.row);
             let is_unsettled = row.is_some_and(|row| !row.context().is_empty());
-            self.log_event(
+            self.state.log_event(
                 event,
                 Marks {
                     is_unsettled,
@@ -121,7 +125,7 @@ impl Vnode {
                 stage,
             );
         }
-        self.record_events(&new, stage)?;
+        self.state.record_events(&new, stage)?;
         let mut own_changes = Vec::new();
         let mut by_row: BTreeMap<&RowKey, Vec<&Event>> = BTreeMap::new();
         for event in &new {
@@ -133,7 +137,10 @@ impl Vnode {
             if has_context && of_row.is_empty() {
                 self.full_sync.note_context();
             }
-            own_changes.extend(self.remove_aliases(hlc, key, before, &of_row, stage)?);
+            own_changes.extend(
+                self.state
+                    .remove_aliases(hlc, key, before, &of_row, stage)?,
+            );
         }
         Ok(own_changes)
     }
@@ -154,10 +161,10 @@ impl Vnode {
         stage: &Stage<'_>,
     ) -> Result<Row, SourceError> {
         mutant!(RepairOverwrites => return Ok(theirs.clone()));
-        let mine = self.rows.get(key, &self.clock, stage)?;
+        let mine = self.state.rows.get(key, &self.state.clock, stage)?;
         let kept = kept_clear(key, &mine, theirs);
         let mut joined = mine.clone();
-        joined.fill(&self.clock);
+        joined.fill(&self.state.clock);
         joined.join(&filled(theirs, bundle));
         let mut context = mine.context().clone();
         context.join(theirs.context());
@@ -172,20 +179,6 @@ impl Vnode {
         joined.set_context(context);
         joined.join(&kept);
         Ok(joined)
-    }
-
-    /// Joins a version into its row that only this owner had lost. The vnode has seen its event.
-    pub(crate) fn restore(
-        &mut self,
-        key: &RowKey,
-        version: &Row,
-        stage: &mut Stage<'_>,
-    ) -> Result<(), SourceError> {
-        let mut row = stage.row(key)?;
-        row.join(version);
-        row.strip(&self.clock);
-        self.put_row(key, &mut row, stage);
-        Ok(())
     }
 }
 

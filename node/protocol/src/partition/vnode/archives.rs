@@ -15,17 +15,17 @@ impl Vnode {
     /// Its archives.
     #[must_use]
     pub fn archives(&self) -> &Arc<Archives> {
-        &self.rows.archives
+        &self.state.rows.archives
     }
 
     /// Have they changed since [`Vnode::take_archives`] returned them?
     pub(crate) fn has_new_archives(&self) -> bool {
-        self.rows.are_archives_new
+        self.state.rows.are_archives_new
     }
 
     /// Returns them once after each change.
     pub(crate) fn take_archives(&mut self) -> Option<Arc<Archives>> {
-        std::mem::take(&mut self.rows.are_archives_new).then(|| Arc::clone(self.archives()))
+        std::mem::take(&mut self.state.rows.are_archives_new).then(|| Arc::clone(self.archives()))
     }
 
     /// Uses the largest archive that every owner has, and writes the next one when it is due.
@@ -36,35 +36,40 @@ impl Vnode {
         limits: &Limits,
         stage: &mut Stage<'_>,
     ) -> Result<Option<Change>, SourceError> {
-        let is_held =
-            |dot| self.log.unlogged().contains(dot) || self.owners.is_durable_everywhere(dot);
-        self.use_archive(self.archives().successor(&self.clock, is_held));
+        let is_held = |dot| {
+            self.state.log.unlogged().contains(dot) || self.state.owners.is_durable_everywhere(dot)
+        };
+        self.use_archive(self.archives().successor(&self.state.clock, is_held));
         if !self.is_archive_due(limits) {
             return Ok(None);
         }
-        let (key, body) = new_row(self.id, self.rows.bits(), &self.clock.dots().bases());
+        let (key, body) = new_row(
+            self.state.id,
+            self.state.rows.bits(),
+            &self.state.clock.dots().bases(),
+        );
         let delta = Row::write(
-            self.next_dot(),
+            self.state.next_dot(),
             Version::new(hlc, None, body),
             Context::default(),
         );
-        self.own_change(hlc, &key, delta, stage).map(Some)
+        self.state.own_change(hlc, &key, delta, stage).map(Some)
     }
 
     /// Lets all clocks share the archive in use, or its successor. The checkpoint and the clocks of
     /// other owners may lack some of its events at first, so each call tries again.
     pub(super) fn use_archive(&mut self, successor: Option<Arc<Archive>>) {
         if let Some(archive) = successor {
-            Arc::make_mut(&mut self.rows.archives).set_used(archive);
-            self.rows.are_archives_new = true;
+            Arc::make_mut(&mut self.state.rows.archives).set_used(archive);
+            self.state.rows.are_archives_new = true;
         }
-        if let Some(archive) = self.rows.archives.used() {
+        if let Some(archive) = self.state.rows.archives.used() {
             mutant!(ArchiveUsedUncovered => {
-                self.clock.join(&crate::base::archives::dots_of(archive));
+                self.state.clock.join(&crate::base::archives::dots_of(archive));
             });
-            self.clock.share(archive);
-            self.log.share(archive);
-            self.owners.share(archive);
+            self.state.clock.share(archive);
+            self.state.log.share(archive);
+            self.state.owners.share(archive);
         }
     }
 
@@ -72,10 +77,13 @@ impl Vnode {
     fn is_archive_due(&self, limits: &Limits) -> bool {
         let used = self.archives().used();
         let is_new = |actor: &Actor| used.is_none_or(|used| !used.has_actor(*actor));
-        let rest = self.clock.dots().bases().without_archive();
+        let rest = self.state.clock.dots().bases().without_archive();
         limits.is_gate_open
             && rest.actors().filter(is_new).count() >= limits.actors_per_archive
             && self.may_be_compared()
-            && self.archives().successor(&self.clock, |_| true).is_none()
+            && self
+                .archives()
+                .successor(&self.state.clock, |_| true)
+                .is_none()
     }
 }

@@ -8,7 +8,7 @@ use crate::base::keys::{KeyPrefix, RowKey};
 use crate::base::messages::{Bundle, Change};
 use crate::base::storage::{SourceError, Stage, versions_of};
 use crate::mutants::mutant;
-use crate::partition::counters::rights::{Inheritance, OwnRights};
+use crate::partition::counters::rights::Inheritance;
 use crate::partition::owners::Filling;
 use crate::partition::retries::Record;
 use crate::partition::vnode::{Limits, Vnode};
@@ -24,18 +24,16 @@ impl Vnode {
     #[must_use]
     pub fn awaited(&self) -> Option<NodeId> {
         mutant!(SpentBeforeSynced => return None);
-        let owners = self.owners.peers().map(|(node, _)| node);
-        self.counters.first_clocks.awaited(owners, &self.clock)
-    }
-
-    /// This node's rights, as the store and the clocks say now.
-    pub(crate) fn rights<'a>(&'a self, stage: &'a Stage<'a>) -> OwnRights<'a> {
-        OwnRights::new(&self.counters, self.clocks(), stage)
+        let owners = self.state.owners.peers().map(|(node, _)| node);
+        self.state
+            .counters
+            .first_clocks
+            .awaited(owners, &self.state.clock)
     }
 
     /// Returns how often rights have changed since the vnode started.
     pub(crate) fn rights_changes(&self) -> u64 {
-        self.counters.changes()
+        self.state.counters.changes()
     }
 
     /// Grants rights to another owner that lacks some. Returns the event, if there is one.
@@ -47,31 +45,31 @@ impl Vnode {
         lacking: u64,
         stage: &mut Stage<'_>,
     ) -> Result<Option<Change>, SourceError> {
-        let row = self.rights(stage).row(counter);
-        if !self.rows.owns(&row) || self.rows.clears.is_dropped(&row) {
+        let row = self.state.rights(stage).row(counter);
+        if !self.state.rows.owns(&row) || self.state.rows.clears.is_dropped(&row) {
             return Ok(None);
         }
-        let granted = self.rights(stage).granted(counter, to, lacking)?;
+        let granted = self.state.rights(stage).granted(counter, to, lacking)?;
         let granted = granted.map(|rights| self.write_rights(hlc, counter, &rights, None, stage));
         granted.transpose()
     }
 
     /// Sets the owner that inherits the rights of former owners; `None` while the owners change.
     pub(crate) fn set_heir(&mut self, heir: Option<NodeId>) {
-        if self.counters.heir != heir {
-            self.counters.heir = heir;
-            self.counters.heard_as_heir = Filling::default();
+        if self.state.counters.heir != heir {
+            self.state.counters.heir = heir;
+            self.state.counters.heard_as_heir = Filling::default();
         }
     }
 
     /// Notes that the rights of a counter may be uneven.
     pub(crate) fn note_uneven(&mut self, counter: &KeyPrefix) {
-        self.counters.uneven.insert(counter.clone());
+        self.state.counters.uneven.insert(counter.clone());
     }
 
     /// Are there counters whose rights are to be evened out?
     pub(crate) fn has_uneven_rights(&self) -> bool {
-        !self.counters.uneven.is_empty() && self.awaited().is_none()
+        !self.state.counters.uneven.is_empty() && self.awaited().is_none()
     }
 
     /// Grants to the other `reachable` owners what they lack of their parts, in the counters whose
@@ -86,15 +84,15 @@ impl Vnode {
         if !self.has_uneven_rights() {
             return Ok(grants);
         }
-        for counter in self.counters.uneven.take() {
+        for counter in self.state.counters.uneven.take() {
             if self.dropped().has_key(counter.as_bytes()) {
                 continue;
             }
-            for Inheritance { node, rights } in self.rights(stage).inherited(&counter)? {
+            for Inheritance { node, rights } in self.state.rights(stage).inherited(&counter)? {
                 let row = counter.row(Leaf::Rights, &part(node));
                 grants.push(self.write_rights_of(hlc, &row, &rights, None, stage)?);
             }
-            if let Some(rights) = self.rights(stage).evened_out(&counter, reachable)? {
+            if let Some(rights) = self.state.rights(stage).evened_out(&counter, reachable)? {
                 grants.push(self.write_rights(hlc, &counter, &rights, None, stage)?);
             }
         }
@@ -113,14 +111,14 @@ impl Vnode {
         stage: &mut Stage<'_>,
         changes: &mut Vec<Change>,
     ) -> Result<bool, SourceError> {
-        let rights = self.rights(stage);
+        let rights = self.state.rights(stage);
         let left = rights.duplicates(id, record, hlc, limits.retry_window);
         for (row, dot) in &left.released {
-            self.counters.release(row, *dot);
+            self.state.counters.release(row, *dot);
         }
         let mut is_done = !left.others_open;
         for duplicate in left.own {
-            let Some(rights) = self.rights(stage).without(&duplicate)? else {
+            let Some(rights) = self.state.rights(stage).without(&duplicate)? else {
                 is_done = false;
                 continue;
             };
@@ -147,14 +145,21 @@ impl Vnode {
         stage: &mut Stage<'_>,
     ) -> Result<bool, SourceError> {
         let mut safe = DotSet::default();
-        let reserved = self.rights(stage).reserved_events(counter);
+        let reserved = self.state.rights(stage).reserved_events(counter);
         let reserved = reserved.iter();
         reserved
-            .filter(|&dot| self.owners.is_durable_everywhere(dot))
+            .filter(|&dot| self.state.owners.is_durable_everywhere(dot))
             .for_each(|dot| safe.insert(dot));
         let mut has_released = false;
-        for entry in self.log.entries(&safe, limits.events_per_trim, stage)? {
-            if self.rights(stage).may_forget(&entry.event, &self.records)?
+        for entry in self
+            .state
+            .log
+            .entries(&safe, limits.events_per_trim, stage)?
+        {
+            if self
+                .state
+                .rights(stage)
+                .may_forget(&entry.event, &self.state.records)?
                 && self.settle(&entry, stage)?
             {
                 self.trim_entry(&entry.event, stage);
@@ -176,7 +181,7 @@ impl Vnode {
         operation: Option<Operation>,
         stage: &mut Stage<'_>,
     ) -> Result<Change, SourceError> {
-        let row = self.rights(stage).row(counter);
+        let row = self.state.rights(stage).row(counter);
         self.write_rights_of(hlc, &row, rights, operation, stage)
     }
 
@@ -191,8 +196,8 @@ impl Vnode {
     ) -> Result<Change, SourceError> {
         let over = versions_of(&stage.row(row)?);
         let version = Version::new(hlc, None, rights.encode());
-        let delta = Row::write(self.next_dot(), version, over);
-        self.own_change_of(hlc, row, delta, operation, stage)
+        let delta = Row::write(self.state.next_dot(), version, over);
+        self.state.own_change_of(hlc, row, delta, operation, stage)
     }
 
     /// Do these deltas change a bounded counter, and come from an earlier incarnation of an owner
@@ -201,14 +206,19 @@ impl Vnode {
     pub fn are_outdated(&self, changes: &[Change]) -> bool {
         let rights = changes.iter().filter(|change| is_right(&change.event.row));
         let mut actors = rights.map(|change| change.event.dot.actor);
-        actors.any(|actor| self.owners.has_restarted(NodeId(actor.node), actor.nonce))
+        actors.any(|actor| {
+            self.state
+                .owners
+                .has_restarted(NodeId(actor.node), actor.nonce)
+        })
     }
 
     /// The same for rows, by the incarnation of their sender.
     #[must_use]
     pub fn is_bundle_outdated(&self, from: NodeId, bundle: &Bundle) -> bool {
         let mut rows = bundle.rows.iter();
-        rows.any(|keyed| is_right(&keyed.key)) && self.owners.has_restarted(from, bundle.sender)
+        rows.any(|keyed| is_right(&keyed.key))
+            && self.state.owners.has_restarted(from, bundle.sender)
     }
 }
 

@@ -64,12 +64,12 @@ impl Cuts {
 impl Vnode {
     /// About how many bytes the event log takes, with the records that it holds back.
     pub(crate) fn log_bytes(&self) -> u64 {
-        self.log.size().bytes
+        self.state.log.size().bytes
     }
 
     /// The part of them that is being cut.
     pub(crate) fn bytes_to_cut(&self) -> u64 {
-        self.log.size().of(self.cuts.due.len()).bytes
+        self.state.log.size().of(self.cuts.due.len()).bytes
     }
 
     /// Was the log cut, so that some owner needs a full sync?
@@ -80,12 +80,13 @@ impl Vnode {
     /// Stops waiting for the owners that lack most of the log, if they are silent or do not keep
     /// up. [`Vnode::cut_log`] then deletes the entries.
     pub(crate) fn begin_cut(&mut self, now: Time, is_silent: impl Fn(NodeId) -> bool) {
-        let logged = self.clock.missing_from(self.log.unlogged());
+        let logged = self.state.clock.missing_from(self.state.log.unlogged());
         self.cuts.kept = self.cuts.kept.intersection(&logged);
         self.cuts.unsettled.retain(|_, dot| logged.contains(*dot));
         if !self.cuts.has_too_many_gaps() {
             let logged = logged.difference(&self.cuts.kept);
             let due = self
+                .state
                 .owners
                 .durable_without_laggards(now, &logged, is_silent);
             self.cuts.due = due.unwrap_or_default();
@@ -102,8 +103,11 @@ impl Vnode {
             return Ok(0);
         }
         self.forget_cuts();
-        let due = self.cuts.due.difference(self.log.unlogged().dots());
-        let entries = self.log.entries(&due, limits.events_per_trim, stage)?;
+        let due = self.cuts.due.difference(self.state.log.unlogged().dots());
+        let entries = self
+            .state
+            .log
+            .entries(&due, limits.events_per_trim, stage)?;
         let read: DotSet = entries.iter().map(|entry| entry.event.dot).collect();
         self.cuts.due = if read.is_empty() {
             read
@@ -125,7 +129,9 @@ impl Vnode {
             }
         }
         if !gone.is_empty() {
-            self.log.remove_all(&gone, limits.events_per_range, stage);
+            self.state
+                .log
+                .remove_all(&gone, limits.events_per_range, stage);
             self.cuts.cut.join(&gone);
             self.write_summary(stage);
         }
@@ -155,9 +161,9 @@ impl Vnode {
     /// Forgets the cut events that every owner holds by now. What an owner had applied before is
     /// here once this vnode has all that the owner has reported.
     fn forget_cuts(&mut self) {
-        let everywhere = self.owners.durable_everywhere();
+        let everywhere = self.state.owners.durable_everywhere();
         self.cuts.cut = self.cuts.cut.difference(&everywhere);
-        if self.owners.are_covered_by(&self.clock) {
+        if self.state.owners.are_covered_by(&self.state.clock) {
             self.cuts.retries = self.cuts.retries.difference(&everywhere);
         }
     }

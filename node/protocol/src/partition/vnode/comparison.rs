@@ -26,41 +26,41 @@ impl Vnode {
     /// forgotten.
     pub fn set_owners(&mut self, others: impl IntoIterator<Item = NodeId>) {
         let others: BTreeSet<NodeId> = others.into_iter().collect();
-        let is_synced = self.owners.are_known() && self.awaited().is_none();
+        let is_synced = self.state.owners.are_known() && self.awaited().is_none();
         let new = others
             .iter()
-            .filter(|node| self.owners.peer(**node).is_none());
+            .filter(|node| self.state.owners.peer(**node).is_none());
         for &node in new.filter(|_| is_synced) {
-            self.counters.first_clocks.cover(node);
+            self.state.counters.first_clocks.cover(node);
         }
-        self.owners.set_peers(&others);
-        self.full_sync.give_up_if_stuck(&self.owners);
+        self.state.owners.set_peers(&others);
+        self.full_sync.give_up_if_stuck(&self.state.owners);
     }
 
     /// Sets which nodes are in other regions, after the owners.
     pub(crate) fn set_distant(&mut self, distant: &BTreeSet<NodeId>) {
-        self.owners.set_distant(distant);
+        self.state.owners.set_distant(distant);
     }
 
     /// The other owners and what is known of them.
     pub fn peers(&self) -> impl Iterator<Item = (NodeId, &PeerView)> {
-        self.owners.peers()
+        self.state.owners.peers()
     }
 
     /// Returns what to tell a peer to compare clocks; `None` if it is not an owner.
     #[must_use]
     pub fn fingerprint(&mut self, peer: NodeId) -> Option<Fingerprint> {
-        let known_durable = hash(self.owners.begin_comparison(peer)?);
-        self.counters.heard_as_heir.handle_asked(peer);
+        let known_durable = hash(self.state.owners.begin_comparison(peer)?);
+        self.state.counters.heard_as_heir.handle_asked(peer);
         if let Some(filling) = &mut self.filling {
             filling.handle_asked(peer);
         }
         Some(Fingerprint {
-            vnode: self.id,
-            incarnation: self.actor.nonce,
-            clock: hash(&self.clock),
+            vnode: self.state.id,
+            incarnation: self.state.actor.nonce,
+            clock: hash(&self.state.clock),
             known_durable,
-            archive: name_in(self.clock.dots()),
+            archive: name_in(self.state.clock.dots()),
         })
     }
 
@@ -70,12 +70,12 @@ impl Vnode {
     pub fn difference(&self, fingerprint: &Fingerprint) -> Option<Difference> {
         let whole = self.awaited().is_none();
         let is_equal = whole
-            && fingerprint.clock == hash(&self.clock)
+            && fingerprint.clock == hash(&self.state.clock)
             && fingerprint.known_durable == hash(self.durable_clock());
         let difference = (!is_equal).then(|| Difference {
-            vnode: self.id,
-            incarnation: self.actor.nonce,
-            clock: self.clock.clone(),
+            vnode: self.state.id,
+            incarnation: self.state.actor.nonce,
+            clock: self.state.clock.clone(),
             durable: self.durable_clock().clone(),
             whole,
             archive: None,
@@ -85,8 +85,8 @@ impl Vnode {
 
     /// The part of the clock that the other owners may trim by: it survives power loss.
     fn durable_clock(&self) -> &Clock {
-        mutant!(TrimmedBeforeDurable => return &self.clock);
-        self.owners.durable()
+        mutant!(TrimmedBeforeDurable => return &self.state.clock);
+        self.state.owners.durable()
     }
 
     /// Handles the answer that the clock of a peer differs. An answer from an incarnation that has
@@ -96,25 +96,25 @@ impl Vnode {
             return;
         };
         let (incarnation, clock) = (difference.incarnation, difference.clock.clone());
-        let owners = &mut self.owners;
-        if owners.handle_difference(now, peer, difference, &self.clock) {
+        let owners = &mut self.state.owners;
+        if owners.handle_difference(now, peer, difference, &self.state.clock) {
             self.hear(peer, incarnation, Some(&clock));
-            self.full_sync.resume(peer, &self.owners);
+            self.full_sync.resume(peer, &self.state.owners);
         }
     }
 
     /// Handles the answer that the clock of a peer is equal.
     pub fn handle_equal(&mut self, peer: NodeId) {
-        if let Some(incarnation) = self.owners.handle_equal(peer, &self.clock) {
+        if let Some(incarnation) = self.state.owners.handle_equal(peer, &self.state.clock) {
             self.hear(peer, incarnation, None);
-            self.full_sync.resume(peer, &self.owners);
+            self.full_sync.resume(peer, &self.state.owners);
         }
     }
 
     /// Handles the answer that a peer does not have this vnode now. It may have lost what it held
     /// durably.
     pub fn handle_unknown(&mut self, peer: NodeId) {
-        if let Some(view) = self.owners.peer_mut(peer) {
+        if let Some(view) = self.state.owners.peer_mut(peer) {
             view.forget_durable();
         }
     }
@@ -122,20 +122,20 @@ impl Vnode {
     /// Handles a peer that has been unreachable for so long that this vnode no longer waits for it
     /// to catch up.
     pub fn handle_unreachable(&mut self, peer: NodeId) {
-        self.owners.stop_waiting_for(peer);
-        self.full_sync.resume_without(peer, &self.owners);
+        self.state.owners.stop_waiting_for(peer);
+        self.full_sync.resume_without(peer, &self.state.owners);
     }
 
     /// Records the clock as it is now, so that later it is known which events are overdue at other
     /// owners. To be called about once a second.
     pub fn record_clock(&mut self, now: Time) {
-        self.owners.record_clock(now, &self.clock);
+        self.state.owners.record_clock(now, &self.state.clock);
     }
 
     /// Returns for each other owner how many logged events it is not known to hold durably.
     pub fn lacking(&self) -> impl Iterator<Item = (NodeId, u64)> {
-        let logged = self.clock.missing_from(self.log.unlogged());
-        self.owners.lacking(logged)
+        let logged = self.state.clock.missing_from(self.state.log.unlogged());
+        self.state.owners.lacking(logged)
     }
 
     /// Records the fingerprint of a peer that compares clocks. If the peer has restarted, what its
@@ -146,25 +146,29 @@ impl Vnode {
         let agreed = self.agrees_with(peer);
         mutant!(QuietVnodeNeverWoken => if agreed { return false });
         let has_restarted = self
+            .state
             .owners
             .observe_incarnation(peer, fingerprint.incarnation);
-        if let Some(view) = self.owners.peer_mut(peer).filter(|_| agreed) {
-            view.has_news = fingerprint.clock != hash(&self.clock);
+        if let Some(view) = self.state.owners.peer_mut(peer).filter(|_| agreed) {
+            view.has_news = fingerprint.clock != hash(&self.state.clock);
         }
         has_restarted || (agreed && !self.agrees_with(peer))
     }
 
     /// Would a comparison with a node tell nothing new, as far as is known here?
     pub(crate) fn agrees_with(&self, peer: NodeId) -> bool {
-        let Some(view) = self.owners.peer(peer) else {
+        let Some(view) = self.state.owners.peer(peer) else {
             return true;
         };
-        let (counters, only) = (&self.counters, || std::iter::once(peer));
-        let has_heard = |since: &Filling| since.awaited(only(), &self.clock).is_none();
-        view.rests_at(&self.clock)
+        let (counters, only) = (&self.state.counters, || std::iter::once(peer));
+        let has_heard = |since: &Filling| since.awaited(only(), &self.state.clock).is_none();
+        view.rests_at(&self.state.clock)
             && !self.is_catching_up()
             && !self.full_sync.is_under_way()
-            && counters.first_clocks.awaited(only(), &self.clock).is_none()
+            && counters
+                .first_clocks
+                .awaited(only(), &self.state.clock)
+                .is_none()
             && has_heard(&counters.heard_as_heir)
             && self.filling.as_ref().is_none_or(has_heard)
     }
@@ -172,14 +176,14 @@ impl Vnode {
     /// Does it agree with all other owners, and has housekeeping nothing to do but to sweep records
     /// from time to time?
     pub(crate) fn is_quiet(&self) -> bool {
-        *self.log.unlogged() == self.clock
-            && *self.owners.durable() == self.clock
+        *self.state.log.unlogged() == self.state.clock
+            && *self.state.owners.durable() == self.state.clock
             && self.peers().all(|(peer, _)| self.agrees_with(peer))
-            && self.owners.catch_up().is_over()
-            && self.full_sync.is_over(&self.clock)
+            && self.state.owners.catch_up().is_over()
+            && self.full_sync.is_over(&self.state.clock)
             && self.cuts.are_over()
             && self.missing_causes.is_empty()
-            && self.records.is_idle()
+            && self.state.records.is_idle()
             && self.clears().is_empty()
             && !self.has_uneven_rights()
             && !self.copies_journals()
@@ -187,47 +191,52 @@ impl Vnode {
 
     /// Another owner has reported its clock; `None` if it equals the clock of this vnode.
     fn hear(&mut self, owner: NodeId, incarnation: u64, clock: Option<&Clock>) {
-        let first_clocks = &mut self.counters.first_clocks;
-        first_clocks.hear(owner, incarnation, clock, &self.clock);
-        let heard = &mut self.counters.heard_as_heir;
-        heard.hear(owner, incarnation, clock, &self.clock);
+        let first_clocks = &mut self.state.counters.first_clocks;
+        first_clocks.hear(owner, incarnation, clock, &self.state.clock);
+        let heard = &mut self.state.counters.heard_as_heir;
+        heard.hear(owner, incarnation, clock, &self.state.clock);
         if let Some(filling) = &mut self.filling {
-            filling.hear(owner, incarnation, clock, &self.clock);
+            filling.hear(owner, incarnation, clock, &self.state.clock);
         }
     }
 
     /// May it lack what another owner has, as far as is known here?
     pub(crate) fn may_pull(&self) -> bool {
-        self.full_sync.is_under_way() || self.owners.have_missing_events()
+        self.full_sync.is_under_way() || self.state.owners.have_missing_events()
     }
 
     /// Returns the pull that is due from a peer: for the events that it has and that have been
     /// missing here for `delay`. A vnode that is catching up does not wait.
     pub fn due_pull(&mut self, now: Time, peer: NodeId, delay: Duration) -> Option<Pull> {
-        let want = self.owners.due_from(peer, now, delay, &self.clock)?;
+        let want = self
+            .state
+            .owners
+            .due_from(peer, now, delay, &self.state.clock)?;
         Some(Pull {
-            vnode: self.id,
-            incarnation: self.actor.nonce,
+            vnode: self.state.id,
+            incarnation: self.state.actor.nonce,
             want,
-            have: self.clock.clone(),
+            have: self.state.clock.clone(),
         })
     }
 
     /// Returns since when events are missing here that a peer has.
     pub(crate) fn missing_since(&mut self, peer: NodeId) -> Option<Time> {
-        self.owners.missing_since(peer, &self.clock)
+        self.state.owners.missing_since(peer, &self.state.clock)
     }
 
     /// Handles the end of a pull from a peer, answered or not. `more` says that the peer has more
     /// of what was wanted. What it did not bring otherwise waits for the next comparison.
     pub fn handle_pulled(&mut self, peer: NodeId, more: bool) {
-        self.owners.handle_pulled(peer, more, &self.clock);
+        self.state
+            .owners
+            .handle_pulled(peer, more, &self.state.clock);
     }
 
     /// Is the vnode catching up, so that it does not count towards `r`?
     #[must_use]
     pub fn is_catching_up(&self) -> bool {
-        self.owners.catch_up().is_under_way()
+        self.state.owners.catch_up().is_under_way()
     }
 
     /// Writes or deletes the mark that this vnode is catching up. True if the mark was written.
@@ -236,12 +245,15 @@ impl Vnode {
     /// one that knows of no loss. The mark is deleted in a later batch than the one with the last
     /// missing rows.
     pub(crate) fn update_catch_up_mark(&mut self, stage: &mut Stage<'_>) -> bool {
-        self.owners.catch_up_mut().update_mark(self.id, stage)
+        self.state
+            .owners
+            .catch_up_mut()
+            .update_mark(self.state.id, stage)
     }
 
     /// Lets a filled vnode count for reads at once. Returns whether it was catching up.
     pub(crate) fn end_catch_up(&mut self) -> bool {
-        self.owners.catch_up_mut().end()
+        self.state.owners.catch_up_mut().end()
     }
 
     /// Begins or ends the filling of this vnode.
@@ -267,11 +279,11 @@ impl Vnode {
         let filling = self.filling.as_ref()?;
         let owners = self.peers().map(|(node, _)| node);
         mutant!(FilledByOneOwner => {
-            let mut awaited = owners.map(|owner| filling.awaited([owner].into_iter(), &self.clock));
+            let mut awaited = owners.map(|owner| filling.awaited([owner].into_iter(), &self.state.clock));
             let first = self.peers().next().map(|(owner, _)| owner);
             return first.filter(|_| awaited.all(|owner| owner.is_some()));
         });
-        filling.awaited(owners, &self.clock)
+        filling.awaited(owners, &self.state.clock)
     }
 
     /// Returns what the vnode has heard since its filling began.

@@ -23,20 +23,20 @@ impl Vnode {
     /// Hides the rows of these buckets from now on, and has them deleted.
     pub(crate) fn set_dropped(&mut self, dropped: &DroppedBuckets) {
         if self.dropped() != dropped {
-            Arc::make_mut(&mut self.rows.clears).dropped = dropped.clone();
-            self.rows.expiry.repeat();
+            Arc::make_mut(&mut self.state.rows.clears).dropped = dropped.clone();
+            self.state.rows.expiry.repeat();
         }
     }
 
     /// Returns the buckets whose rows it deletes.
     pub(crate) fn dropped(&self) -> &DroppedBuckets {
-        &self.rows.clears.dropped
+        &self.state.rows.clears.dropped
     }
 
     /// Returns whether these dots are the events of one write to a dropped bucket.
     pub(crate) fn is_dropped_write(&self, dots: &DotSet, stage: &Stage<'_>) -> bool {
         let first = dots.iter().next().filter(|_| !self.dropped().is_empty());
-        let event = first.and_then(|dot| self.log.event(dot, stage).ok().flatten());
+        let event = first.and_then(|dot| self.state.log.event(dot, stage).ok().flatten());
         event.is_some_and(|event| {
             let is_whole = dots.len() == event.last.saturating_sub(event.first) + 1;
             is_whole && self.dropped().has_key(event.row.as_bytes())

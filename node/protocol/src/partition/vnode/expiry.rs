@@ -144,18 +144,22 @@ impl Vnode {
     /// May there be versions that expire?
     #[must_use]
     pub fn may_expire(&self) -> bool {
-        self.rows.expiry.is_needed
+        self.state.rows.expiry.is_needed
     }
 
     /// May a watcher wait for an expiry that only the sweep can find?
     pub(crate) fn may_expire_unnoticed(&self) -> bool {
-        let is_watched = self.journals.iter().any(|it| it.bucket() != ALL_BUCKETS);
-        self.may_expire() && self.rows.expiry.sweeps_wanted > 0 && is_watched
+        let is_watched = self
+            .state
+            .journals
+            .iter()
+            .any(|it| it.bucket() != ALL_BUCKETS);
+        self.may_expire() && self.state.rows.expiry.sweeps_wanted > 0 && is_watched
     }
 
     /// Returns how many rows the last step of the sweep has read.
     pub(crate) fn rows_swept(&self) -> usize {
-        self.rows.expiry.rows_read
+        self.state.rows.expiry.rows_read
     }
 
     /// Removes expired versions from the next rows. `now_ms` is a time that has passed by every
@@ -169,11 +173,11 @@ impl Vnode {
         limits: &Limits,
         stage: &mut Stage<'_>,
     ) -> Result<usize, SourceError> {
-        let (range, rows) = (self.rows.range(), limits.rows_at_once);
-        let (expiry, clears) = (&mut self.rows.expiry, &self.rows.clears);
+        let (range, rows) = (self.state.rows.range(), limits.rows_at_once);
+        let (expiry, clears) = (&mut self.state.rows.expiry, &self.state.rows.clears);
         expiry.step(
             range,
-            (&self.clock, clears, &self.journals),
+            (&self.state.clock, clears, &self.state.journals),
             now_ms,
             rows,
             stage,
@@ -189,19 +193,25 @@ impl Vnode {
         stage: &mut Stage<'_>,
     ) -> Result<Vec<Change>, SourceError> {
         let mut made = Vec::new();
-        mutant!(SilentExpiry => self.rows.expiry.watched.clear());
+        mutant!(SilentExpiry => self.state.rows.expiry.watched.clear());
         while self.next_expiry_ms().is_some_and(|at_ms| at_ms <= now_ms)
-            && let Some((_, key)) = self.rows.expiry.watched.pop_first()
+            && let Some((_, key)) = self.state.rows.expiry.watched.pop_first()
         {
-            let (before, mut expired) =
-                (self.rows.get(&key, &self.clock, stage)?, Context::default());
+            let (before, mut expired) = (
+                self.state.rows.get(&key, &self.state.clock, stage)?,
+                Context::default(),
+            );
             let versions = before.versions().iter();
             versions
                 .filter(|(_, it)| it.is_expired(now_ms))
                 .for_each(|(&dot, _)| expired.insert(dot));
             if !expired.is_empty() {
-                let removal = self.own_change(hlc, &key, Row::delete(expired), stage)?;
-                let aliases = self.remove_aliases(hlc, &key, &before, &[&removal.event], stage)?;
+                let removal = self
+                    .state
+                    .own_change(hlc, &key, Row::delete(expired), stage)?;
+                let aliases =
+                    self.state
+                        .remove_aliases(hlc, &key, &before, &[&removal.event], stage)?;
                 made.push(removal);
                 made.extend(aliases);
             }
@@ -211,7 +221,12 @@ impl Vnode {
 
     /// Returns when the next row of a watched bucket is known to expire.
     pub(super) fn next_expiry_ms(&self) -> Option<u64> {
-        self.rows.expiry.watched.first().map(|&(at_ms, _)| at_ms)
+        self.state
+            .rows
+            .expiry
+            .watched
+            .first()
+            .map(|&(at_ms, _)| at_ms)
     }
 }
 

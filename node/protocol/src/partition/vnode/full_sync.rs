@@ -26,7 +26,7 @@ impl Vnode {
     #[must_use]
     pub fn needs_sync(&self, peer: NodeId, trimmed: &DotSet) -> bool {
         self.full_sync
-            .is_needed(self.owners.peer(peer), trimmed, &self.clock)
+            .is_needed(self.state.owners.peer(peer), trimmed, &self.state.clock)
     }
 
     /// Begins a full sync from `source`, unless one is under way.
@@ -37,14 +37,14 @@ impl Vnode {
     /// Interrupts a full sync: its source does not answer, or has sent a page that does not fit.
     pub fn interrupt_sync(&mut self) {
         self.full_sync.interrupt();
-        self.full_sync.give_up_if_stuck(&self.owners);
+        self.full_sync.give_up_if_stuck(&self.state.owners);
     }
 
     /// Will the full sync under way bring an event that is not here? Then the event must not come
     /// by another way.
     #[must_use]
     pub fn sync_will_bring(&self, dot: Dot) -> bool {
-        self.full_sync.will_bring(dot, &self.clock)
+        self.full_sync.will_bring(dot, &self.state.clock)
     }
 
     /// Returns the next page to ask for, and whom to ask; `None` if no full sync is under way.
@@ -52,10 +52,10 @@ impl Vnode {
     pub fn next_page(&self) -> Option<(NodeId, Sync)> {
         let progress = self.full_sync.progress()?;
         let sync = Sync {
-            vnode: self.id,
-            incarnation: self.actor.nonce,
+            vnode: self.state.id,
+            incarnation: self.state.actor.nonce,
             from: progress.next_page()?.clone(),
-            have: self.clock.clone(),
+            have: self.state.clock.clone(),
         };
         Some((progress.source(), sync))
     }
@@ -71,7 +71,7 @@ impl Vnode {
         page: &Page,
         stage: &mut Stage<'_>,
     ) -> Result<Vec<Change>, SourceError> {
-        if page.incarnation != self.actor.nonce {
+        if page.incarnation != self.state.actor.nonce {
             return Ok(Vec::new());
         }
         let progress = self.full_sync.progress_mut();
@@ -87,14 +87,14 @@ impl Vnode {
         let own_changes = match &page.from {
             Cursor::Rows | Cursor::RowsAfter(_) => {
                 self.missing_causes
-                    .add(&page.bundle.missing_causes, &self.clock, stage);
+                    .add(&page.bundle.missing_causes, &self.state.clock, stage);
                 let trimmed = trimmed_of(page);
                 next = self.join_absent_rows(page, &trimmed, stage)?.or(next);
                 let taken = self.take_rows(page, &trimmed, stage)?;
                 // All others are joined, also those without events: they show what is removed.
                 let is_left = |keyed: &KeyedRow| !taken.contains(&keyed.key);
                 let rows = self.join_rows(&page.bundle, &trimmed, is_left, stage)?;
-                self.join_records(&page.bundle.records, stage)?;
+                self.state.join_records(&page.bundle.records, stage)?;
                 self.put_joined(hlc, &page.bundle.events, rows, stage)?
             }
             Cursor::Records | Cursor::RecordsAfter(_) => {
@@ -102,16 +102,16 @@ impl Vnode {
                     let keys = first.key.to_vec()..successor(&last.key);
                     stage.read_ahead(Table::Records, keys, 2 * page.records.len())?;
                 }
-                self.join_records(&page.records, stage)?;
+                self.state.join_records(&page.records, stage)?;
                 Vec::new()
             }
         };
         if let (Some(next), Some(progress)) = (next, self.full_sync.progress_mut()) {
-            progress.continue_at(next, self.id, &self.clock, stage);
+            progress.continue_at(next, self.state.id, &self.state.clock, stage);
         } else {
             self.end_sync(stage);
         }
-        self.owners.catch_up_with(source, &self.clock);
+        self.state.owners.catch_up_with(source, &self.state.clock);
         Ok(own_changes)
     }
 
@@ -143,8 +143,8 @@ impl Vnode {
             let mut shown = row.versions().keys();
             let mut is_explained =
                 || shown.all(|&dot| trimmed.contains(dot) && self.sync_will_bring(dot));
-            if here.is_empty() && self.rows.owns(key) && is_explained() {
-                self.put_row(key, &mut row.clone(), stage);
+            if here.is_empty() && self.state.rows.owns(key) && is_explained() {
+                self.state.put_row(key, &mut row.clone(), stage);
                 taken.insert(key);
             } else if here.versions() == row.versions() {
                 taken.insert(key);
@@ -156,8 +156,8 @@ impl Vnode {
     /// Adds the events to the clock that a full sync brought and that need not be held back any
     /// longer.
     pub(super) fn add_held_back(&mut self, stage: &mut Stage<'_>) {
-        let released = self.full_sync.release(&self.clock);
-        self.add_unlogged(&released, stage);
+        let released = self.full_sync.release(&self.state.clock);
+        self.state.add_unlogged(&released, stage);
     }
 
     /// Joins the rows that a page lacks although they belong to its range: at the source they are
@@ -169,7 +169,7 @@ impl Vnode {
         trimmed: &Context,
         stage: &mut Stage<'_>,
     ) -> Result<Option<Cursor>, SourceError> {
-        let (start, end) = self.rows.range();
+        let (start, end) = self.state.rows.range();
         let from = match &page.from {
             Cursor::RowsAfter(after) => successor(after),
             Cursor::Rows | Cursor::Records | Cursor::RecordsAfter(_) => start,
@@ -186,7 +186,7 @@ impl Vnode {
             let KeyedRow { key, row: here } = decode_keyed(key, stored)?;
             if !sent.contains(&key) {
                 let mut joined = self.joined(&key, &absent, (&page.bundle, trimmed), stage)?;
-                joined.strip(&self.clock);
+                joined.strip(&self.state.clock);
                 if !joined.context().is_empty() {
                     self.full_sync.note_context();
                 }
@@ -202,14 +202,18 @@ impl Vnode {
     /// Ends a full sync after its last page, or lets its rows get contexts before that.
     fn end_sync(&mut self, stage: &mut Stage<'_>) {
         match self.full_sync.progress_mut() {
-            Some(progress) if !progress.explains_rows(&self.clock) => progress.lack_contexts(true),
+            Some(progress) if !progress.explains_rows(&self.state.clock) => {
+                progress.lack_contexts(true)
+            }
             Some(_) | None => self.finish_sync(stage),
         }
     }
 
     fn finish_sync(&mut self, stage: &mut Stage<'_>) {
-        let brought = self.full_sync.finish(self.id, &self.clock, stage);
-        self.add_unlogged(&brought, stage);
+        let brought = self
+            .full_sync
+            .finish(self.state.id, &self.state.clock, stage);
+        self.state.add_unlogged(&brought, stage);
         self.add_held_back(stage);
     }
 
@@ -239,7 +243,7 @@ impl Vnode {
             brings,
             context,
         } = unexplained;
-        let (start, end) = self.rows.range();
+        let (start, end) = self.state.rows.range();
         let (from, to) = (from.max(start), to.unwrap_or(end));
         let step = stage.step(Table::Data, &from, &to, limits.rows_at_once / 4)?;
         let mut shown = DotSet::default();
@@ -251,11 +255,11 @@ impl Vnode {
             brought.for_each(|dot| shown.insert(dot));
             rows.push(keyed);
         }
-        self.add_unlogged(&shown, stage);
+        self.state.add_unlogged(&shown, stage);
         self.full_sync.note_context();
         for KeyedRow { key, row } in rows {
             let mut row = with_more_context(row, &context);
-            row.strip(&self.clock);
+            row.strip(&self.state.clock);
             stage.put_row(&key, &row);
         }
         match step.next {
@@ -278,24 +282,24 @@ impl Vnode {
         limits: &Limits,
         stage: &mut Stage<'_>,
     ) -> Result<usize, SourceError> {
-        let (id, range) = (self.id, self.rows.range());
+        let (id, range) = (self.state.id, self.state.rows.range());
         let (pass, clocks) = self.settle_pass();
         pass.step(id, range, clocks, limits.rows_at_once / 4, stage)
     }
 
     /// Has rows settled later that keep these dots in their contexts.
     pub(super) fn settle_later(&mut self, context: &DotSet, stage: &mut Stage<'_>) {
-        let id = self.id;
+        let id = self.state.id;
         let (pass, clocks) = self.settle_pass();
         pass.defer(id, context, clocks, stage);
     }
 
     fn settle_pass(&mut self) -> (&mut SettlePass, Clocks<'_>) {
         let clocks = Clocks {
-            actor: self.actor,
-            seen: &self.clock,
-            unlogged: self.log.unlogged(),
-            owners: &self.owners,
+            actor: self.state.actor,
+            seen: &self.state.clock,
+            unlogged: self.state.log.unlogged(),
+            owners: &self.state.owners,
         };
         (self.full_sync.settle_pass(), clocks)
     }
@@ -303,7 +307,7 @@ impl Vnode {
     /// Returns the events that are not here and whose effects rows here may show.
     #[must_use]
     pub fn missing_causes(&self) -> DotSet {
-        self.missing_causes.missing(&self.clock)
+        self.missing_causes.missing(&self.state.clock)
     }
 
     /// Deletes missing causes that have arrived, and puts a no-op into the clock for those
@@ -313,13 +317,19 @@ impl Vnode {
             // The rows that have come may still show some of them.
             return false;
         }
-        let (next, have_all_told) = (self.next_dot(), self.awaited().is_none());
+        let (next, have_all_told) = (self.state.next_dot(), self.awaited().is_none());
         let causes = &mut self.missing_causes;
-        let is_needed = causes.resolve(next, &self.clock, &self.owners, have_all_told, stage);
+        let is_needed = causes.resolve(
+            next,
+            &self.state.clock,
+            &self.state.owners,
+            have_all_told,
+            stage,
+        );
         if is_needed {
             let mut no_op = DotSet::default();
             no_op.insert(next);
-            self.add_unlogged(&no_op, stage);
+            self.state.add_unlogged(&no_op, stage);
         }
         is_needed
     }
@@ -327,7 +337,7 @@ impl Vnode {
     /// Does another owner send an event too early that the full sync will bring?
     pub(crate) fn sends_too_early(&self, owner: NodeId, bundle: &Bundle) -> bool {
         self.full_sync
-            .sends_too_early(self.owners.peer(owner), bundle, &self.clock)
+            .sends_too_early(self.state.owners.peer(owner), bundle, &self.state.clock)
     }
 }
 

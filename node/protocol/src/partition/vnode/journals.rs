@@ -10,12 +10,12 @@ use ring::{BucketId, NodeId};
 
 impl Vnode {
     pub(crate) fn journals(&self) -> &Journals {
-        &self.journals
+        &self.state.journals
     }
 
     /// Returns once what has changed in the buckets with a journal.
     pub(crate) fn take_news(&mut self) -> News {
-        self.journals.take_news()
+        self.state.journals.take_news()
     }
 
     /// Writes a subscription in place of those that it includes or that have ended.
@@ -26,7 +26,7 @@ impl Vnode {
         new: Subscription,
         stage: &mut Stage<'_>,
     ) -> Result<Change, SourceError> {
-        let key = subscription_key(self.id, self.rows.bits(), bucket);
+        let key = subscription_key(self.state.id, self.state.rows.bits(), bucket);
         let mut replaced = Context::default();
         for (dot, old) in Subscription::all_in(&stage.row(&key)?) {
             if new.includes(old) || old.has_ended(hlc.milliseconds()) {
@@ -34,11 +34,11 @@ impl Vnode {
             }
         }
         let delta = Row::write(
-            self.next_dot(),
+            self.state.next_dot(),
             Version::new(hlc, None, new.body()),
             replaced,
         );
-        self.own_change(hlc, &key, delta, stage)
+        self.state.own_change(hlc, &key, delta, stage)
     }
 
     /// Deletes what the journals have kept long enough, and the journals that have ended. Returns
@@ -50,24 +50,29 @@ impl Vnode {
         stage: &mut Stage<'_>,
     ) -> Result<Vec<Change>, SourceError> {
         let mut ended = Vec::new();
-        for journal in self.journals.iter_mut() {
-            if journal.has_ended(passed_ms) || self.rows.clears.dropped.contains(journal.bucket()) {
+        for journal in self.state.journals.iter_mut() {
+            if journal.has_ended(passed_ms)
+                || self.state.rows.clears.dropped.contains(journal.bucket())
+            {
                 ended.push(journal.bucket());
             } else {
-                journal.expire((hlc.milliseconds(), passed_ms), &self.clock, stage);
-                journal.end_copy(self.owners.peers().map(|(owner, _)| owner), stage);
+                journal.expire((hlc.milliseconds(), passed_ms), &self.state.clock, stage);
+                journal.end_copy(self.state.owners.peers().map(|(owner, _)| owner), stage);
             }
         }
         let mut removals = Vec::new();
         for bucket in ended {
-            let key = subscription_key(self.id, self.rows.bits(), bucket);
+            let key = subscription_key(self.state.id, self.state.rows.bits(), bucket);
             let mut removed = versions_of(&stage.row(&key)?);
             if !removed.is_empty() {
                 // An event of this row is otherwise expected to show in it.
-                removed.insert(self.next_dot());
-                removals.push(self.own_change(hlc, &key, Row::delete(removed), stage)?);
+                removed.insert(self.state.next_dot());
+                removals.push(
+                    self.state
+                        .own_change(hlc, &key, Row::delete(removed), stage)?,
+                );
             }
-            self.journals.end(bucket, &self.clock, stage);
+            self.state.journals.end(bucket, &self.state.clock, stage);
         }
         Ok(removals)
     }
@@ -79,16 +84,16 @@ impl Vnode {
         bucket: BucketId,
         stage: &mut Stage<'_>,
     ) -> u64 {
-        self.journals.get_mut(bucket).map_or(0, |journal| {
+        self.state.journals.get_mut(bucket).map_or(0, |journal| {
             let before = journal.bytes();
-            journal.cut(now_ms, &self.clock, stage);
+            journal.cut(now_ms, &self.state.clock, stage);
             before - journal.bytes()
         })
     }
 
     /// Returns whether another owner may have entries that a journal lacks.
     pub(crate) fn copies_journals(&self) -> bool {
-        self.journals.iter().any(|it| !it.wanted().is_empty())
+        self.state.journals.iter().any(|it| !it.wanted().is_empty())
     }
 
     /// Returns the next request for such entries, and whom to ask. The events of a full sync become
@@ -100,7 +105,7 @@ impl Vnode {
         let ask = |journal: &Journal| {
             let mut owners = self.peers().map(|(owner, _)| owner);
             let owner = owners.find(|&it| journal.may_copy_from(it) && is_reachable(it))?;
-            let (vnode, bucket, want) = (self.id, journal.bucket(), journal.wanted().clone());
+            let (vnode, bucket, want) = (self.state.id, journal.bucket(), journal.wanted().clone());
             Some((
                 owner,
                 CopyJournal {
@@ -110,7 +115,7 @@ impl Vnode {
                 },
             ))
         };
-        let journals = self.journals.iter();
+        let journals = self.state.journals.iter();
         journals
             .filter(|_| !self.full_sync.is_under_way())
             .find_map(ask)
@@ -123,12 +128,12 @@ impl Vnode {
         limits: &Limits,
         stage: &Stage<'_>,
     ) -> Result<ChangedRows, SourceError> {
-        let Some(journal) = self.journals.get(copy.bucket) else {
+        let Some(journal) = self.state.journals.get(copy.bucket) else {
             return Ok(ChangedRows::default());
         };
         let known = copy
             .want
-            .intersection(self.clock.dots())
+            .intersection(self.state.clock.dots())
             .difference(journal.unknown());
         journal.read(known, 2 * limits.rows_per_page, stage)
     }
@@ -140,9 +145,9 @@ impl Vnode {
         copy: &ChangedRows,
         stage: &mut Stage<'_>,
     ) {
-        if let Some(journal) = self.journals.get_mut(asked.bucket) {
+        if let Some(journal) = self.state.journals.get_mut(asked.bucket) {
             journal.handle_copy((owner, &asked.want), copy, stage);
-            journal.end_copy(self.owners.peers().map(|(owner, _)| owner), stage);
+            journal.end_copy(self.state.owners.peers().map(|(owner, _)| owner), stage);
         }
     }
 }

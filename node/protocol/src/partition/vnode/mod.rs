@@ -22,7 +22,6 @@ mod absorb;
 mod archives;
 mod bounded_counters;
 mod cap;
-mod change;
 pub mod clears;
 mod comparison;
 mod donor;
@@ -39,6 +38,7 @@ mod read;
 mod receive;
 mod recover;
 mod rows;
+mod state;
 mod strong;
 mod summary;
 mod trim;
@@ -52,18 +52,14 @@ pub use crate::base::command::{
 use crate::base::messages::{Page, Pull, PullKey, Pulled, Sync};
 use crate::base::proposals::Voting;
 use crate::base::storage::{SourceError, Stage};
-use crate::partition::counters::rights::BoundedCounters;
-use crate::partition::journal::Journals;
-use crate::partition::owners::{Clocks, Filling};
+use crate::partition::owners::Filling;
 pub use crate::partition::owners::{Owners, PeerView, mark_all_catching_up};
-use crate::partition::retries::Records;
 use crate::partition::transfer::{FullSync, MissingCauses};
 use cap::Cuts;
 pub(crate) use comparison::{fingerprint_of_nothing, hash};
 use crdt::{Actor, Clock};
 use donor::Donor;
 pub(crate) use donor::is_short;
-use event_log::EventLog;
 pub(crate) use event_log::LogEntry;
 pub use limits::Limits;
 pub use read::{Selected, read_rows, select};
@@ -71,6 +67,7 @@ pub(crate) use recover::Remains;
 pub use recover::VnodeSetup;
 use ring::VnodeId;
 use rows::Rows;
+pub(crate) use state::State;
 pub use strong::forget_votes;
 use summary::Summarised;
 pub use trim::Trimmed;
@@ -78,27 +75,14 @@ pub use trim::Trimmed;
 /// The replica of one partition on this node.
 #[derive(Debug)]
 pub struct Vnode {
-    id: VnodeId,
-    /// The name under which it makes events, drawn again at each start.
-    actor: Actor,
-    /// The events that the rows reflect.
-    clock: Clock,
-    rows: Rows,
-    log: EventLog,
-    journals: Journals,
+    state: State,
     cuts: Cuts,
     summarised: Summarised,
-    /// What is known of the clocks of the other owners.
-    owners: Owners,
     full_sync: FullSync,
     /// What it has heard since this node was given the partition. `None` before and afterwards.
     filling: Option<Filling>,
     /// Events that are not here although the rows may show their effects.
     missing_causes: MissingCauses,
-    /// The records of operations, by which each counts once.
-    records: Records,
-    /// Who may spend from bounded counters, and when.
-    counters: BoundedCounters,
     /// Whether it votes on strong keys, as far as that was looked up.
     voting: Voting,
     /// It has heard all other owners, and too few of them remember their votes.
@@ -109,71 +93,69 @@ impl Vnode {
     /// The partition, and how many replicas it has.
     #[must_use]
     pub fn id(&self) -> VnodeId {
-        self.id
+        self.state.id
     }
 
     /// The actor under which it makes events.
     #[must_use]
     pub fn actor(&self) -> Actor {
-        self.actor
+        self.state.actor
     }
 
     /// The events that it has seen.
     #[must_use]
     pub fn clock(&self) -> &Clock {
-        &self.clock
+        &self.state.clock
     }
 
     /// What is known of the clocks of the other owners.
     #[must_use]
     pub fn owners(&self) -> &Owners {
-        &self.owners
+        &self.state.owners
     }
 
     /// Handles the beginning of a sync that covers all batches so far.
     pub(crate) fn begin_disk_sync(&mut self) {
-        self.owners.begin_sync(&self.clock);
+        self.state.owners.begin_sync(&self.state.clock);
     }
 
     /// Handles the end of this sync: those batches survive power loss.
     pub(crate) fn end_disk_sync(&mut self) {
-        self.owners.end_sync();
+        self.state.owners.end_sync();
     }
 
     /// Handles a sync of the disk: all batches so far survive power loss.
     pub fn handle_synced(&mut self) {
-        self.owners.set_durable(&self.clock);
+        self.state.owners.set_durable(&self.state.clock);
     }
 
     /// Handles a restart of the vnode within one process. What `before` had not synced to the disk
     /// is not synced now either.
     pub(crate) fn handle_restart(&mut self, before: &Self) {
-        let durable = before.owners.durable();
-        let lost = durable.missing_from(&self.clock);
+        let durable = before.state.owners.durable();
+        let lost = durable.missing_from(&self.state.clock);
         let durable = Clock::of(durable.dots().difference(&lost));
-        self.owners.set_durable(&durable);
-        self.owners.keep_incarnations_of(&before.owners);
+        self.state.owners.set_durable(&durable);
+        self.state.owners.keep_incarnations_of(&before.state.owners);
     }
 
     /// Writes the dots that have no entry in the event log. For a new vnode this says that it
     /// exists.
     pub fn checkpoint(&self, stage: &mut Stage<'_>) {
-        self.log.checkpoint(stage);
+        self.state.log.checkpoint(stage);
     }
 
-    /// The clocks of this vnode and of the other owners.
-    fn clocks(&self) -> Clocks<'_> {
-        Clocks {
-            actor: self.actor,
-            seen: &self.clock,
-            unlogged: self.log.unlogged(),
-            owners: &self.owners,
-        }
+    pub(crate) fn state(&self) -> &State {
+        &self.state
+    }
+
+    pub(crate) fn state_mut(&mut self) -> &mut State {
+        &mut self.state
     }
 
     /// Its rows.
     pub(crate) fn rows(&self) -> &Rows {
-        &self.rows
+        &self.state.rows
     }
 
     /// Returns the rows that the wanted events changed, as many as fit into a message.
@@ -218,12 +200,12 @@ impl Vnode {
 
     fn donor(&self) -> Donor<'_> {
         Donor {
-            id: self.id,
-            incarnation: self.actor.nonce,
-            clock: &self.clock,
-            rows: &self.rows,
-            log: &self.log,
-            records: &self.records,
+            id: self.state.id,
+            incarnation: self.state.actor.nonce,
+            clock: &self.state.clock,
+            rows: &self.state.rows,
+            log: &self.state.log,
+            records: &self.state.records,
             full_sync: &self.full_sync,
             missing_causes: &self.missing_causes,
         }

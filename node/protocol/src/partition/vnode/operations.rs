@@ -3,65 +3,22 @@
 
 use std::collections::BTreeMap;
 
-use crate::base::event::Event;
-use crate::base::keys::RowKey;
-use crate::base::messages::{Change, KeyedRecord};
+use crate::base::messages::Change;
 use crate::base::storage::{SourceError, Stage};
 use crate::base::time::Time;
 use crate::mutants::mutant;
 use crate::partition::journal::Journal;
-use crate::partition::retries::{Cancellation, Increment, Record, RowChange, duplicate_increments};
+use crate::partition::retries::{Cancellation, Increment, Record, duplicate_increments};
 use crate::partition::vnode::write::share_of;
 use crate::partition::vnode::{Limits, Vnode};
 use crdt::kinds::{Leaf, counter};
-use crdt::{Dot, Hlc, OpId, Row};
+use crdt::{Dot, Hlc, Row};
 
 impl Vnode {
     /// How many operation records the vnode has.
     #[must_use]
     pub fn records(&self) -> u64 {
-        self.records.count()
-    }
-
-    /// Stores events in the records of their operations.
-    pub(crate) fn record_events(
-        &mut self,
-        events: &[&Event],
-        stage: &mut Stage<'_>,
-    ) -> Result<(), SourceError> {
-        let asked_for = events.iter().filter(|event| event.operation.is_some());
-        asked_for.for_each(|event| self.counters.observe(event));
-        let duplicates = self.records.enter(events, stage)?;
-        self.reserve_duplicates(&duplicates);
-        Ok(())
-    }
-
-    /// Does the same for the events of one operation that has no record yet.
-    pub(crate) fn record_first_events(
-        &mut self,
-        id: OpId,
-        events: &[&Event],
-        stage: &mut Stage<'_>,
-    ) {
-        events.iter().for_each(|event| self.counters.observe(event));
-        let duplicate = self.records.enter_first(id, events, stage);
-        self.reserve_duplicates(duplicate.as_slice());
-    }
-
-    /// Joins the records that another owner sent.
-    pub(crate) fn join_records(
-        &mut self,
-        records: &[KeyedRecord],
-        stage: &mut Stage<'_>,
-    ) -> Result<(), SourceError> {
-        let duplicates = self.records.join(records, stage)?;
-        self.reserve_duplicates(&duplicates);
-        Ok(())
-    }
-
-    fn reserve_duplicates(&mut self, records: &[Record]) {
-        let records = records.iter();
-        records.for_each(|record| self.counters.reserve_duplicates(record));
+        self.state.records.count()
     }
 
     /// Cancels increments that count twice, as far as every owner holds both. Checks a bounded
@@ -75,23 +32,23 @@ impl Vnode {
         limits: &Limits,
         stage: &mut Stage<'_>,
     ) -> Result<Vec<Change>, SourceError> {
-        mutant!(RecordOutsideBatch => self.records.write_late(stage));
+        mutant!(RecordOutsideBatch => self.state.records.write_late(stage));
         mutant!(DuplicateKept => return Ok(Vec::new()));
         let mut changes = Vec::new();
-        for id in self.records.duplicates.next_open() {
-            let Some(record) = self.records.get(id, stage)? else {
-                self.records.duplicates.remove_unrecorded(id);
+        for id in self.state.records.duplicates.next_open() {
+            let Some(record) = self.state.records.get(id, stage)? else {
+                self.state.records.duplicates.remove_unrecorded(id);
                 continue;
             };
             if self.is_dropped_operation(&record) {
-                self.counters.release_duplicates(&record);
-                self.records.duplicates.resolve(id);
+                self.state.counters.release_duplicates(&record);
+                self.state.records.duplicates.resolve(id);
                 continue;
             }
             let taken_back =
                 self.take_back_duplicates(id, &record, hlc, limits, stage, &mut changes)?;
             if self.cancel_increments(hlc, &record, stage, &mut changes)? && taken_back {
-                self.records.duplicates.resolve(id);
+                self.state.records.duplicates.resolve(id);
             }
         }
         Ok(changes)
@@ -108,13 +65,13 @@ impl Vnode {
     ) -> Result<bool, SourceError> {
         let mut is_done = true;
         for duplicate in duplicate_increments(record) {
-            match duplicate.cancel(self.clocks(), stage)? {
+            match duplicate.cancel(self.state.clocks(), stage)? {
                 Cancellation::Done => {}
                 Cancellation::Wait => is_done = false,
                 Cancellation::Write { row, share, over } => {
                     let version = counter::version(&share, hlc, None);
-                    let delta = Row::write(self.next_dot(), version, over);
-                    changes.push(self.own_change(hlc, &row, delta, stage)?);
+                    let delta = Row::write(self.state.next_dot(), version, over);
+                    changes.push(self.state.own_change(hlc, &row, delta, stage)?);
                 }
             }
         }
@@ -129,15 +86,15 @@ impl Vnode {
     ) -> Result<BTreeMap<Vec<u8>, i64>, SourceError> {
         let mut sums: BTreeMap<Vec<u8>, i64> = BTreeMap::new();
         mutant!(DuplicateBackedUp => return Ok(sums));
-        for id in self.records.duplicates.open() {
-            let Some(record) = self.records.get(id, stage)? else {
+        for id in self.state.records.duplicates.open() {
+            let Some(record) = self.state.records.get(id, stage)? else {
                 continue;
             };
             for Increment { place, row, amount } in &record.increments {
                 let here = record
                     .applied
                     .at_offset(*place)
-                    .filter(|&dot| self.clock.contains(dot));
+                    .filter(|&dot| self.state.clock.contains(dot));
                 for dot in here.skip(1) {
                     let counts = if row.leaf() == Leaf::Share {
                         let key = row.share_of(dot.actor);
@@ -156,57 +113,29 @@ impl Vnode {
         Ok(sums)
     }
 
-    /// Removes the versions that stand in a row although an alias of them is gone. `before` is the
-    /// row before `events` changed it. Returns the removal, if there is one.
-    pub(crate) fn remove_aliases(
-        &mut self,
-        hlc: Hlc,
-        key: &RowKey,
-        before: &Row,
-        events: &[&Event],
-        stage: &mut Stage<'_>,
-    ) -> Result<Option<Change>, SourceError> {
-        if !self.records.may_have_aliases(key) {
-            return Ok(None);
-        }
-        let after = stage.row(key)?;
-        let change = RowChange {
-            key,
-            before,
-            after: &after,
-            events,
-        };
-        let outdated = self.records.outdated_aliases(&change, &self.clock, stage)?;
-        if outdated.is_empty() {
-            return Ok(None);
-        }
-        self.own_change(hlc, key, Row::delete(outdated), stage)
-            .map(Some)
-    }
-
     /// Notes that the vnode has its events at this time. Their records age from then on.
     pub fn age_records(&mut self, now: Time, limits: &Limits) {
-        (self.records).age(self.clock.dots(), now, limits.retry_window);
+        (self.state.records).age(self.state.clock.dots(), now, limits.retry_window);
     }
 
     /// Is this event so old that its operation cannot be retried any more?
     pub(crate) fn has_outlived_retries(&self, dot: Dot, now: Time, limits: &Limits) -> bool {
-        self.records.is_old(dot, now, limits.retry_window)
+        self.state.records.is_old(dot, now, limits.retry_window)
     }
 
     /// Returns a term before which no strong write was proposed that may still be retried.
     pub(crate) fn least_retried_term(&self) -> u32 {
-        self.records.least_term()
+        self.state.records.least_term()
     }
 
     /// Returns when to look for expired records next; `None` without records.
     pub(crate) fn next_record_sweep(&self, limits: &Limits) -> Option<Time> {
-        self.records.next_sweep(limits.retry_window)
+        self.state.records.next_sweep(limits.retry_window)
     }
 
     /// Returns when something of a watched bucket is due, in milliseconds since the Unix epoch.
     pub(crate) fn next_sweep_ms(&self) -> Option<u64> {
-        let journals = self.journals.iter().map(Journal::next_due_ms);
+        let journals = self.state.journals.iter().map(Journal::next_due_ms);
         journals.chain(self.next_expiry_ms()).min()
     }
 
@@ -224,19 +153,21 @@ impl Vnode {
         stage: &mut Stage<'_>,
     ) -> Result<usize, SourceError> {
         let window = limits.retry_window;
-        let mut expired = self
-            .records
-            .next_expired(self.clock.dots(), now, window, stage)?;
-        let clocks = self.clocks();
-        let has_room = self.records.count() < limits.records / 2;
+        let mut expired =
+            self.state
+                .records
+                .next_expired(self.state.clock.dots(), now, window, stage)?;
+        let clocks = self.state.clocks();
+        let has_room = self.state.records.count() < limits.records / 2;
         expired.retain(|(_, record)| {
             let is_awaited = |dot| clocks.is_logged(dot) || self.cuts.retries.contains(dot);
             let is_logged = record.applied.dots().any(is_awaited);
-            let is_needed = (has_room && is_logged) || self.counters.needs_record(record, clocks);
+            let is_needed =
+                (has_room && is_logged) || self.state.counters.needs_record(record, clocks);
             !is_needed
         });
         let removed = expired.len();
-        self.records.remove(expired, stage);
+        self.state.records.remove(expired, stage);
         Ok(removed)
     }
 }

@@ -23,7 +23,7 @@ impl Vnode {
     ) -> Result<Vec<Change>, SourceError> {
         let events = changes.iter().map(|change| &change.event);
         let new: Vec<&Event> = events.filter(|event| self.is_new(event)).collect();
-        self.record_events(&new, stage)?;
+        self.state.record_events(&new, stage)?;
         let mut own_changes = Vec::new();
         for change @ Change { event, delta } in changes {
             // One message may hold an event twice.
@@ -31,12 +31,12 @@ impl Vnode {
                 let outline =
                     stage.overwritten(event.row.as_bytes(), &|dot| change.overwrites(dot));
                 let before = outline.map_or_else(|| stage.row(&event.row), Ok)?;
-                if !self.records.may_have_aliases(&event.row) {
-                    self.apply(event, before, delta, false, stage);
+                if !self.state.records.may_have_aliases(&event.row) {
+                    self.state.apply(event, before, delta, false, stage);
                     continue;
                 }
-                self.apply(event, before.clone(), delta, false, stage);
-                own_changes.extend(self.remove_aliases(
+                self.state.apply(event, before.clone(), delta, false, stage);
+                own_changes.extend(self.state.remove_aliases(
                     hlc,
                     &event.row,
                     &before,
@@ -50,7 +50,7 @@ impl Vnode {
     }
 
     fn is_new(&self, event: &Event) -> bool {
-        !self.clock.contains(event.dot) && self.rows.owns(&event.row)
+        !self.state.clock.contains(event.dot) && self.state.rows.owns(&event.row)
     }
 
     /// Returns the first counter of which these deltas hold a running total without all of its
@@ -67,8 +67,8 @@ impl Vnode {
         // The owner that has the total before this one has its increments, too: both came in this
         // same way, or the row came with its events.
         let lacks_previous = |Change { event, delta }: &&Change| {
-            let unseen = delta.context().dots().difference(self.clock.dots());
-            !self.clock.contains(event.dot) && !sent.covers(&unseen)
+            let unseen = delta.context().dots().difference(self.state.clock.dots());
+            !self.state.clock.contains(event.dot) && !sent.covers(&unseen)
         };
         let is_total = |change: &&Change| {
             mutant!(ProposalStoredAfterGap => return change.event.row.leaf().is_total());

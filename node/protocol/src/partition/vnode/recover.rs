@@ -19,6 +19,7 @@ use crate::partition::vnode::cap::Cuts;
 use crate::partition::vnode::clears::Clears;
 use crate::partition::vnode::event_log::{EventLog, LogSize};
 use crate::partition::vnode::rows::Rows;
+use crate::partition::vnode::state::State;
 use crate::partition::vnode::summary::{Summarised, Summary};
 use crate::partition::vnode::{LogEntry, Vnode};
 use crdt::kinds::Leaf;
@@ -65,27 +66,31 @@ impl Vnode {
         let catch_up = CatchUp::new(must_catch_up, is_marked);
         let archives = Archives::recover(id, setup.bits, source)?;
         let archive = archives.successor(&clock, |dot| unlogged.contains(dot));
-        let mut vnode = Self {
+        let summarised = Summarised {
+            events: unlogged.dots().len() + summary.logged.difference(unlogged.dots()).len(),
+            records: summary.records,
+        };
+        let state = State {
             id,
             actor: Actor {
                 node: setup.node.0,
                 nonce: nonce(id, setup),
             },
             owners: Owners::new(clock.clone(), catch_up),
-            summarised: Summarised {
-                events: unlogged.dots().len() + summary.logged.difference(unlogged.dots()).len(),
-                records: summary.records,
-            },
-            cuts: Cuts::with_retries(summary.retries),
             log: EventLog::new(id, unlogged, &clock, size),
             journals: Journals::recover(id, source)?,
             clock,
             rows: Rows::new(id, setup.bits, Clears::recover(id, source)?, archives),
+            records,
+            counters,
+        };
+        let mut vnode = Self {
+            state,
+            summarised,
+            cuts: Cuts::with_retries(summary.retries),
             full_sync,
             filling: None,
             missing_causes: MissingCauses::recover(id, source)?,
-            records,
-            counters,
             voting: Voting::Unknown,
             lacks_voters: false,
         };

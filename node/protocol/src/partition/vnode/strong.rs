@@ -31,7 +31,7 @@ impl Vnode {
 
     /// Reads from the store whether it is a voter.
     pub(crate) fn load_voting(&mut self, stage: &Stage<'_>) -> Result<(), SourceError> {
-        let stored = stage.get(Table::Meta, &voter_key(self.id))?;
+        let stored = stage.get(Table::Meta, &voter_key(self.state.id))?;
         self.voting = stored.map_or(Voting::Unknown, |stored| Voting::decode(&stored));
         Ok(())
     }
@@ -42,14 +42,14 @@ impl Vnode {
         self.lacks_voters = voting.is_none();
         if let Some(voting) = voting.filter(|&it| it != self.voting) {
             self.voting = voting;
-            stage.put(Table::Meta, voter_key(self.id), vec![voting as u8]);
+            stage.put(Table::Meta, voter_key(self.state.id), vec![voting as u8]);
             self.end_catch_up();
         }
     }
 
     /// The key of the row with its claims.
     pub(crate) fn term_row(&self) -> RowKey {
-        term_prefix(self.id, self.rows.bits()).strong_row(StrongRow::Term)
+        term_prefix(self.state.id, self.state.rows.bits()).strong_row(StrongRow::Term)
     }
 
     /// Returns its greatest claim among those whose dots count.
@@ -65,7 +65,7 @@ impl Vnode {
 
     /// Returns the proposal with the greatest ballot in a row.
     pub(crate) fn top(&self, key: &RowKey, stage: &Stage<'_>) -> Result<Option<Top>, SourceError> {
-        Top::of(&self.rows.get(key, &self.clock, stage)?)
+        Top::of(&self.state.rows.get(key, &self.state.clock, stage)?)
             .map_err(|error| SourceError::senseless(key.as_bytes(), error))
     }
 
@@ -75,7 +75,7 @@ impl Vnode {
         id: OpId,
         stage: &Stage<'_>,
     ) -> Result<Option<Record>, SourceError> {
-        self.records.get(id, stage)
+        self.state.records.get(id, stage)
     }
 
     /// Writes a version over all that a row has. Without a body it only removes them.
@@ -89,10 +89,14 @@ impl Vnode {
     ) -> Result<Change, SourceError> {
         let replaced = versions_of(&stage.row(key)?);
         let delta = match body {
-            Some(body) => Row::write(self.next_dot(), Version::new(hlc, None, body), replaced),
+            Some(body) => Row::write(
+                self.state.next_dot(),
+                Version::new(hlc, None, body),
+                replaced,
+            ),
             None => Row::delete(replaced),
         };
-        self.own_change_of(hlc, key, delta, operation, stage)
+        self.state.own_change_of(hlc, key, delta, operation, stage)
     }
 }
 

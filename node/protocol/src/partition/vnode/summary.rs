@@ -77,7 +77,13 @@ impl Vnode {
     /// Writes the summary if much has changed since the last one.
     pub(crate) fn update_summary(&mut self, limits: &Limits, stage: &mut Stage<'_>) {
         let Summarised { events, records } = self.summarised;
-        let events = self.owners.durable().dots().len().saturating_sub(events);
+        let events = self
+            .state
+            .owners
+            .durable()
+            .dots()
+            .len()
+            .saturating_sub(events);
         let changes = events.max(self.records().abs_diff(records));
         if limits.is_gate_open && changes >= limits.events_per_summary {
             self.write_summary(stage);
@@ -85,11 +91,11 @@ impl Vnode {
     }
 
     pub(super) fn write_summary(&mut self, stage: &mut Stage<'_>) {
-        self.records.mark_duplicates(stage);
-        let durable = self.owners.durable();
-        let logged = durable.missing_from(self.log.unlogged());
+        self.state.records.mark_duplicates(stage);
+        let durable = self.state.owners.durable();
+        let logged = durable.missing_from(self.state.log.unlogged());
         let summary = Summary {
-            bytes: self.log.size().of(logged.len()).bytes,
+            bytes: self.state.log.size().of(logged.len()).bytes,
             logged,
             reserved: self.reserved_adds(),
             retries: self.cuts.retries.clone(),
@@ -99,12 +105,12 @@ impl Vnode {
             events: durable.dots().len(),
             records: summary.records,
         };
-        stage.put(Table::Meta, summary_key(self.id), summary.encode());
+        stage.put(Table::Meta, summary_key(self.state.id), summary.encode());
     }
 
     fn reserved_adds(&self) -> DotSet {
         mutant!(SummaryForgetsReserved => return DotSet::default());
-        self.counters.own_reserved()
+        self.state.counters.own_reserved()
     }
 }
 

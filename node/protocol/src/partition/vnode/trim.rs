@@ -33,13 +33,17 @@ impl Vnode {
     /// How many entries the event log has.
     #[must_use]
     pub fn logged_events(&self) -> u64 {
-        self.clock.missing_from(self.log.unlogged()).len()
+        self.state
+            .clock
+            .missing_from(self.state.log.unlogged())
+            .len()
     }
 
     /// Trims whole ranges of entries without reading them, and leaves the rest to [`Vnode::trim`].
     /// Returns how many ranges it deleted.
     pub(crate) fn trim_ranges(&mut self, limits: &Limits, stage: &mut Stage<'_>) -> usize {
-        self.log
+        self.state
+            .log
             .remove_ranges(&self.trimmable(), limits.events_per_range, stage)
     }
 
@@ -48,13 +52,14 @@ impl Vnode {
         let trimmable = self.trimmable().len();
         // Trimming releases what was added to a bounded counter. Until then it is not spread among
         // the owners, and nobody can spend it if this node fails.
-        self.log.is_trim_due(trimmable) || (trimmable > 0 && self.counters.has_reserved())
+        self.state.log.is_trim_due(trimmable)
+            || (trimmable > 0 && self.state.counters.has_reserved())
     }
 
     /// The events that every owner holds durably and that still have an entry.
     fn trimmable(&self) -> DotSet {
-        let durable = Clock::of(self.owners.durable_everywhere());
-        durable.missing_from(self.log.unlogged())
+        let durable = Clock::of(self.state.owners.durable_everywhere());
+        durable.missing_from(self.state.log.unlogged())
     }
 
     /// Deletes the entries of events that every owner holds durably. Their dots go to the
@@ -76,20 +81,23 @@ impl Vnode {
         let mut done = Trimmed::default();
         mutant!(ShareCollectedEarly => done.own_changes = self.collect_early(hlc, limits, stage)?);
         let limit = limits.events_per_trim;
-        for entry in self.log.entries(&self.trimmable(), limit, stage)? {
+        for entry in self.state.log.entries(&self.trimmable(), limit, stage)? {
             let event = &entry.event;
-            if !self.rights(stage).may_forget(event, &self.records)?
+            if !self
+                .state
+                .rights(stage)
+                .may_forget(event, &self.state.records)?
                 || !self.settle(&entry, stage)?
             {
                 continue;
             }
-            match garbage_collection::collect(event, self.clocks(), stage)? {
+            match garbage_collection::collect(event, self.state.clocks(), stage)? {
                 Collection::Keep => {}
                 Collection::Remove(row)
                     if done.own_changes.len() < garbage_collection::PER_PASS =>
                 {
-                    let delta = garbage_collection::removal_of(&row, self.next_dot());
-                    let removal = self.own_change(hlc, &event.row, delta, stage)?;
+                    let delta = garbage_collection::removal_of(&row, self.state.next_dot());
+                    let removal = self.state.own_change(hlc, &event.row, delta, stage)?;
                     done.own_changes.push(removal);
                 }
                 Collection::Remove(_) => {
@@ -110,8 +118,8 @@ impl Vnode {
 
     /// Deletes the entry of an event. The caller writes the checkpoint in the same batch.
     pub(super) fn trim_entry(&mut self, event: &Event, stage: &mut Stage<'_>) {
-        self.counters.handle_trimmed(event);
-        self.log.remove(event.dot, stage);
+        self.state.counters.handle_trimmed(event);
+        self.state.log.remove(event.dot, stage);
     }
 
     /// Settles the row of an entry: strips from its context what the clock explains by now. False
@@ -125,14 +133,14 @@ impl Vnode {
             return Ok(true);
         }
         let mut row = stage.row(&entry.event.row)?;
-        row.strip(&self.clock);
+        row.strip(&self.state.clock);
         stage.put_row(&entry.event.row, &row);
         let left = row.context().dots();
         if left.is_empty() {
             return Ok(true);
         }
         // Above a lasting gap, every write to the row would leave its entry behind.
-        let is_deferred = self.clocks().do_gaps_last(left);
+        let is_deferred = self.state.clocks().do_gaps_last(left);
         if is_deferred {
             self.settle_later(left, stage);
         }

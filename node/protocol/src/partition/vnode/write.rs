@@ -50,7 +50,7 @@ impl Vnode {
                 limit: limits.records,
             }));
         }
-        let planner = Planner::new(self, limits, stage);
+        let planner = Planner::new(&self.state, limits, stage);
         let plans = match planner.plan(hlc.milliseconds(), command)? {
             Ok(plans) => plans,
             Err(rejected) => return Ok(Err(rejected)),
@@ -83,7 +83,7 @@ impl Vnode {
             {
                 let row = stage.row(&target.prefix.row(Leaf::Value, &[]))?;
                 if row.versions().keys().all(|&dot| context.contains(dot)) {
-                    context.fill(&self.clock);
+                    context.fill(&self.state.clock);
                 }
             }
         }
@@ -100,7 +100,7 @@ impl Vnode {
         stage: &Stage<'_>,
     ) -> Option<Box<RowsRead>> {
         let read = ReadRows {
-            vnode: self.id,
+            vnode: self.state.id,
             selection: *command.read_back.clone()?,
             // A session has seen everything in it.
             whole_clock: true,
@@ -120,7 +120,12 @@ impl Vnode {
         let Some(operation) = command.other_id else {
             return Ok(None);
         };
-        let has_record = |id| self.records.get(id, stage).map(|record| record.is_some());
+        let has_record = |id| {
+            self.state
+                .records
+                .get(id, stage)
+                .map(|record| record.is_some())
+        };
         let is_other = has_record(operation)? && !has_record(command.operation)?;
         Ok(is_other.then(|| Command {
             operation,
@@ -134,7 +139,7 @@ impl Vnode {
         command: &Command,
         stage: &Stage<'_>,
     ) -> Result<Result<Earlier, Rejected>, SourceError> {
-        let record = self.records.get(command.operation, stage)?;
+        let record = self.state.records.get(command.operation, stage)?;
         let mut earlier = Earlier {
             dots: Vec::new(),
             is_recorded: record.is_some(),
@@ -145,7 +150,7 @@ impl Vnode {
             }
             // A record may arrive before the events that it lists.
             let applied = record.applied.dots();
-            let here = applied.filter(|&dot| self.clock.contains(dot));
+            let here = applied.filter(|&dot| self.state.clock.contains(dot));
             earlier.dots.extend(here);
         }
         // A vnode that lost its records with a disk recognises a retry by the versions that carry
@@ -154,7 +159,7 @@ impl Vnode {
             for row in command.rows_with_id() {
                 let row = stage.row(&row)?;
                 let dot = row.version_of(command.operation).map(|(dot, _)| dot);
-                if dot.is_some_and(|dot| !self.clock.contains(dot)) {
+                if dot.is_some_and(|dot| !self.state.clock.contains(dot)) {
                     return Ok(Err(Rejected::StillCopying));
                 }
                 earlier.dots.extend(dot);
@@ -173,7 +178,7 @@ impl Vnode {
     ) -> Result<Written, SourceError> {
         let mut is_logged = false;
         for &dot in dots {
-            is_logged |= self.log.event(dot, stage)?.is_some();
+            is_logged |= self.state.log.event(dot, stage)?.is_some();
         }
         let mut all = DotSet::default();
         dots.iter().for_each(|&dot| all.insert(dot));
@@ -190,7 +195,7 @@ impl Vnode {
             sending: if is_logged {
                 Sending::Again(all)
             } else {
-                Sending::Held(self.owners.durable_holders(dots))
+                Sending::Held(self.state.owners.durable_holders(dots))
             },
             repeated: true,
             rows: None,
@@ -211,11 +216,11 @@ impl Vnode {
         let mut contexts: Vec<Context> = targets.map(|target| target.context.clone()).collect();
         let mut changes = Vec::with_capacity(plans.len());
         let mut changed_rows = Vec::new();
-        let first = self.next_dot().counter;
+        let first = self.state.next_dot().counter;
         let last = first + (plans.len() as u64).saturating_sub(1);
         for plan in plans {
             let event = Event {
-                dot: Dot::new(self.actor, first + changes.len() as u64),
+                dot: Dot::new(self.state.actor, first + changes.len() as u64),
                 covers: plan.covers(command),
                 row: plan.row,
                 first,
@@ -232,23 +237,25 @@ impl Vnode {
                 context.join(&Context::of(plan.beside));
             }
             let delta = delta(plan.body, &event, plan.context, command.remaining_ttl_ms());
-            if is_recorded || self.records.may_have_aliases(&event.row) {
+            if is_recorded || self.state.records.may_have_aliases(&event.row) {
                 // The plan does not show cleared versions, but these may have aliases here, too.
                 changed_rows.push((event.row.clone(), stage.row(&event.row)?));
             }
             let is_retry = command.age_ms > 0 && changes.is_empty();
-            self.apply(&event, plan.before, &delta, is_retry, stage);
+            self.state
+                .apply(&event, plan.before, &delta, is_retry, stage);
             changes.push(Change { event, delta });
         }
         let events: Vec<&Event> = changes.iter().map(|change| &change.event).collect();
         if is_recorded {
-            self.record_events(&events, stage)?;
+            self.state.record_events(&events, stage)?;
         } else {
-            self.record_first_events(command.operation, &events, stage);
+            self.state
+                .record_first_events(command.operation, &events, stage);
         }
         // This comes last, since removals of aliases take further dots of this vnode.
         for (row, before) in changed_rows {
-            changes.extend(self.remove_aliases(hlc, &row, &before, &[], stage)?);
+            changes.extend(self.state.remove_aliases(hlc, &row, &before, &[], stage)?);
         }
         Ok(Written {
             sending: if changes.is_empty() {

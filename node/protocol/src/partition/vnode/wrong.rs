@@ -72,12 +72,16 @@ impl Vnode {
         limits: &Limits,
         stage: &mut Stage<'_>,
     ) -> Result<Vec<Change>, SourceError> {
-        let logged = self.clock.missing_from(self.log.unlogged());
+        let logged = self.state.clock.missing_from(self.state.log.unlogged());
         let mut removals = Vec::new();
-        for LogEntry { event, .. } in self.log.entries(&logged, limits.events_per_trim, stage)? {
+        for LogEntry { event, .. } in
+            self.state
+                .log
+                .entries(&logged, limits.events_per_trim, stage)?
+        {
             if let Some(row) = reset_share(&event, stage)? {
-                let delta = removal_of(&row, self.next_dot());
-                removals.push(self.own_change(hlc, &event.row, delta, stage)?);
+                let delta = removal_of(&row, self.state.next_dot());
+                removals.push(self.state.own_change(hlc, &event.row, delta, stage)?);
             }
         }
         Ok(removals)

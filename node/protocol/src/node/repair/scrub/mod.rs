@@ -273,7 +273,7 @@ impl Scrub {
         }
         let restored = vnodes.change(id, &config.limits, batch, |vnode, _, stage| {
             let mut restored = finding.restored.iter();
-            restored.try_for_each(|(key, version)| vnode.restore(key, version, stage))
+            restored.try_for_each(|(key, version)| vnode.state_mut().restore(key, version, stage))
         })?;
         if restored.is_err() {
             return Ok(None);

@@ -16,6 +16,7 @@ use crate::base::storage::{SourceError, Stage, Table, decode_keyed, versions_of}
 use crate::mutants::mutant;
 use crate::partition::vnode::clears::{Clears, remove_versions};
 use crate::partition::vnode::rows::Rows;
+use crate::partition::vnode::state::State;
 use crate::partition::vnode::{Limits, Vnode};
 use crdt::dots::DotSet;
 use crdt::kinds::{Leaf, cleared};
@@ -47,18 +48,7 @@ impl Vnode {
     /// The clears in effect: a reader of this vnode's rows has to hide what they removed.
     #[must_use]
     pub fn clears(&self) -> &Arc<Clears> {
-        &self.rows.clears
-    }
-
-    /// May it make another clear? Those that wait for lost events may never go, and do not count:
-    /// only what had seen such an event before the loss makes one.
-    pub(in crate::partition::vnode) fn has_room_for_clear(&self, limits: &Limits) -> bool {
-        let will_go = |(_, removed): &(_, &DotSet)| {
-            let missing = removed.difference(self.clock.dots());
-            missing.is_empty() || !self.clocks().do_gaps_last(&missing)
-        };
-        let clears = &self.rows.clears;
-        clears.len() < limits.clears || clears.iter().filter(will_go).count() < limits.clears
+        &self.state.rows.clears
     }
 
     /// Purges the next rows of a cleared range. When no range is left, forgets the clears that
@@ -72,10 +62,14 @@ impl Vnode {
         limits: &Limits,
         stage: &mut Stage<'_>,
     ) -> Result<Purged, SourceError> {
-        if self.rows.clears.is_empty() {
+        if self.state.rows.clears.is_empty() {
             return Ok(Purged::default());
         }
-        let Some(purged) = self.rows.purge(&self.clock, limits.rows_at_once, stage)? else {
+        let Some(purged) = self
+            .state
+            .rows
+            .purge(&self.state.clock, limits.rows_at_once, stage)?
+        else {
             return Ok(Purged {
                 is_changed: self.forget_clears(limits, stage)?,
                 ..Purged::default()
@@ -84,7 +78,7 @@ impl Vnode {
         self.settle_later(&purged.contexts, stage);
         let (rows, mut own_changes) = (purged.before.len(), Vec::new());
         for KeyedRow { key, row: before } in purged.before {
-            own_changes.extend(self.remove_aliases(hlc, &key, &before, &[], stage)?);
+            own_changes.extend(self.state.remove_aliases(hlc, &key, &before, &[], stage)?);
         }
         Ok(Purged {
             is_changed: true,
@@ -101,18 +95,20 @@ impl Vnode {
         stage: &mut Stage<'_>,
     ) -> Result<bool, SourceError> {
         let mut done = Vec::new();
-        for (key, removed) in self.rows.clears.iter() {
+        for (key, removed) in self.state.rows.clears.iter() {
             if self.is_clear_done(key, removed, limits, stage)? {
                 done.push((key.clone(), stage.row(key)?));
             }
         }
         for (key, row) in &mut done {
             // The clock has the dots, so a row that does not show them says that they are gone.
-            remove_versions(row, versions_of(row).dots(), &self.clock);
+            remove_versions(row, versions_of(row).dots(), &self.state.clock);
             self.settle_later(row.context().dots(), stage);
             stage.put_row(key, row);
-            stage.delete(Table::Meta, cleared_key(self.id, key));
-            Arc::make_mut(&mut self.rows.clears).by_key.remove(key);
+            stage.delete(Table::Meta, cleared_key(self.state.id, key));
+            Arc::make_mut(&mut self.state.rows.clears)
+                .by_key
+                .remove(key);
         }
         Ok(!done.is_empty())
     }
@@ -129,19 +125,35 @@ impl Vnode {
         stage: &Stage<'_>,
     ) -> Result<bool, SourceError> {
         mutant!(ClearForgotten => return Ok(true));
-        if !self.clock.dots().covers(removed) || !self.clocks().do_gaps_last(removed) {
+        if !self.state.clock.dots().covers(removed) || !self.state.clocks().do_gaps_last(removed) {
             return Ok(false);
         }
         let row = stage.row(key)?;
-        if !self.owners.hold_durably(&row) {
+        if !self.state.owners.hold_durably(&row) {
             return Ok(false);
         }
         let mut dots = versions_of(&row).dots().clone();
         dots.join(removed);
-        let logged = dots.difference(self.log.unlogged().dots());
+        let logged = dots.difference(self.state.log.unlogged().dots());
         let limit = limits.events_per_pull;
-        let found = self.log.search(&logged, &self.clock, limit, stage)?;
+        let found = self
+            .state
+            .log
+            .search(&logged, &self.state.clock, limit, stage)?;
         Ok(!found.is_cut && found.events.iter().all(|event| event.row != *key))
+    }
+}
+
+impl State {
+    /// May it make another clear? Those that wait for lost events may never go, and do not count:
+    /// only what had seen such an event before the loss makes one.
+    pub(in crate::partition::vnode) fn has_room_for_clear(&self, limits: &Limits) -> bool {
+        let will_go = |(_, removed): &(_, &DotSet)| {
+            let missing = removed.difference(self.clock.dots());
+            missing.is_empty() || !self.clocks().do_gaps_last(&missing)
+        };
+        let clears = &self.rows.clears;
+        clears.len() < limits.clears || clears.iter().filter(will_go).count() < limits.clears
     }
 }
 

@@ -202,7 +202,8 @@ impl Planner<'_> {
     /// Plans the removal of one row of a whole.
     fn erase(&mut self, target: &Target, key: RowKey, mut row: Row) -> Result<(), SourceError> {
         self.vnode
-            .clears()
+            .rows
+            .clears
             .remove(&key, &mut row, &self.vnode.clock);
         let erased = map::erase(key.leaf(), &row);
         let erased = erased.map_err(|error| SourceError::senseless(key.as_bytes(), error))?;

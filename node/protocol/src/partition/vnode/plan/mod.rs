@@ -25,8 +25,9 @@ use crate::base::messages::KeyedRow;
 use crate::base::storage::{Source, SourceError, Stage, Table, decode_keyed, versions_of};
 use crate::mutants::mutant;
 use crate::partition::retries::{Retry, RetrySiblings};
+use crate::partition::vnode::Limits;
+use crate::partition::vnode::state::State;
 use crate::partition::vnode::write::share_of;
-use crate::partition::vnode::{Limits, Vnode};
 use crdt::dots::DotSet;
 use crdt::kinds::counter::Share;
 use crdt::kinds::map::Path;
@@ -70,7 +71,7 @@ pub(crate) type Checked<T> = Result<Result<T, Rejected>, SourceError>;
 
 /// Plans the changes of one command.
 pub(crate) struct Planner<'a> {
-    vnode: &'a Vnode,
+    vnode: &'a State,
     limits: &'a Limits,
     stage: &'a Stage<'a>,
     /// `None` for a first try.
@@ -129,7 +130,7 @@ impl Body {
 }
 
 impl<'a> Planner<'a> {
-    pub(super) fn new(vnode: &'a Vnode, limits: &'a Limits, stage: &'a Stage<'a>) -> Self {
+    pub(super) fn new(vnode: &'a State, limits: &'a Limits, stage: &'a Stage<'a>) -> Self {
         Self {
             vnode,
             limits,
@@ -374,7 +375,7 @@ impl<'a> Planner<'a> {
         let table = Table::Data;
         self.stage.try_scan(table, &from, &to, &mut |key, stored| {
             let KeyedRow { key, mut row } = decode_keyed(key, stored)?;
-            self.vnode.clears().hide(&key, &mut row);
+            self.vnode.rows.clears.hide(&key, &mut row);
             row.hide_expired(now_ms);
             let mut versions = row.versions().keys();
             // Readers do not see the rows of clears.

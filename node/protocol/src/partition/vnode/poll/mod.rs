@@ -68,7 +68,7 @@ impl Vnode {
     /// Does it have all that the other owners had when a backup began?
     fn has_heard(&self, poll: &Poll) -> bool {
         mutant!(OneOwnerAsked => return true);
-        self.clock.dots().covers(&poll.covers)
+        self.state.clock.dots().covers(&poll.covers)
     }
 
     /// Do the rows show exactly what the clock says?
@@ -79,7 +79,7 @@ impl Vnode {
 
     /// Returns where a poll begins, as seen from this vnode. `None` if that would be a step back.
     fn position_of(&self, poll: &Poll) -> Option<Position> {
-        let mut here = Position::after(self.clock.dots());
+        let mut here = Position::after(self.state.clock.dots());
         match &poll.start {
             Start::Snapshot => here.scan = Some(poll.scope.rows.clone()),
             Start::Now => {}
@@ -95,7 +95,7 @@ impl Vnode {
 
     fn is_behind(&self, position: &Position) -> bool {
         mutant!(OwnerBehindServes => return false);
-        !self.clock.dots().covers(&position.shown)
+        !self.state.clock.dots().covers(&position.shown)
     }
 
     /// Returns the rows of the first of these events. The event log stands in for the journal where
@@ -107,7 +107,7 @@ impl Vnode {
         limits: &Limits,
         stage: &Stage<'_>,
     ) -> Result<Result<ChangedRows, PollAnswer>, SourceError> {
-        let (journal, limit) = (self.journals.get(bucket), 2 * limits.rows_per_page);
+        let (journal, limit) = (self.state.journals.get(bucket), 2 * limits.rows_per_page);
         let unknown =
             journal.map_or_else(|| events.clone(), |it| events.intersection(it.unknown()));
         if let Some(journal) = journal.filter(|_| unknown.is_empty()) {
@@ -117,11 +117,15 @@ impl Vnode {
             true => PollAnswer::Behind,
             false => PollAnswer::Gap,
         };
-        let trimmed = unknown.intersection(self.log.unlogged().dots());
+        let trimmed = unknown.intersection(self.state.log.unlogged().dots());
         if !trimmed.is_empty() {
             return Ok(Err(lacking(&trimmed)));
         }
-        let logged = self.log.search(&unknown, &self.clock, limit, stage)?.events;
+        let logged = self
+            .state
+            .log
+            .search(&unknown, &self.state.clock, limit, stage)?
+            .events;
         // Without a subscription, versions expire without events. Backups do not need those.
         let is_watch =
             |event: &&Event| event.row.subscribed_bucket() == Some(bucket) && bucket != ALL_BUCKETS;

@@ -48,9 +48,9 @@ impl Vnode {
         let source = source_of(stage);
         let selected = select(source, read, self.clears(), limits)?;
         let clock = if read.whole_clock {
-            self.clock.clone()
+            self.state.clock.clone()
         } else {
-            Clock::of(self.clock.dots().bases())
+            Clock::of(self.state.clock.dots().bases())
         };
         let catching_up = self.is_catching_up();
         Ok(selected.map(|selected| selected.answer(read, clock, catching_up)))

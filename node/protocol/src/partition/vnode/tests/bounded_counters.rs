@@ -294,7 +294,7 @@ fn what_was_added_is_released_as_soon_as_every_owner_has_told_that_it_holds_it()
     };
     let reserved = |owner: &Owner| {
         let stage = Stage::new(&owner.disk);
-        owner.vnode.rights(&stage).reserved_events(&key())
+        owner.vnode.state.rights(&stage).reserved_events(&key())
     };
     assert!(reserved(&owners[0]).contains(added[0].event.dot));
     owners[1].receive(&added);

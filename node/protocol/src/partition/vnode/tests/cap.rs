@@ -94,5 +94,8 @@ fn a_log_with_many_entries_that_must_stay_is_cut_no_further() {
     }
     replicate_and_cut(&mut owners);
     cut(&mut owners[0]);
-    assert_eq!(owners[0].vnode.log.unlogged().dots().ranges().count(), 256);
+    assert_eq!(
+        owners[0].vnode.state.log.unlogged().dots().ranges().count(),
+        256
+    );
 }

@@ -117,7 +117,7 @@ fn an_event_that_a_sync_brings_again_still_leaves_the_log() {
     let mut owners = NODES.map(Owner::new);
     owners[0].write(1, &Context::default(), put("x")).unwrap();
     let logged = owners[0].vnode.clock().dots().clone();
-    owners[0].commit(|vnode, stage, _| vnode.add_unlogged(&logged, stage));
+    owners[0].commit(|vnode, stage, _| vnode.state.add_unlogged(&logged, stage));
     assert_eq!(owners[0].vnode.logged_events(), 1);
 }
 
@@ -144,7 +144,7 @@ fn a_full_sync_begins_again_if_an_event_has_come_by_another_way_since() {
     owners[1].commit(|vnode, stage, _| {
         let mut arrived = DotSet::default();
         arrived.insert(old);
-        vnode.add_unlogged(&arrived, stage);
+        vnode.state.add_unlogged(&arrived, stage);
     });
     owners[1].restart(100);
     owners[1].add_contexts();

@@ -103,6 +103,7 @@ fn an_add_stays_reserved() {
         owner.restart(8);
         owner
             .vnode
+            .state
             .rights(&Stage::new(&owner.disk))
             .spendable(&key())
             == Ok(0)
@@ -122,6 +123,6 @@ fn duplicates_are_found_whether_they_came_before_the_summary_or_after_it() {
             }
         }
         owner.restart(8);
-        owner.vnode.records.duplicates.operations().count() == 2
+        owner.vnode.state.records.duplicates.operations().count() == 2
     });
 }
