@@ -73,7 +73,9 @@ impl Replica {
             let Some(vnode) = self.vnodes.get_mut(&id).filter(|_| excess > 0) else {
                 break;
             };
-            vnode.begin_cut(now, |peer| self.peers.is_silent(peer));
+            vnode
+                .log_cutter()
+                .begin_cut(now, |peer| self.peers.is_silent(peer));
             excess = excess.saturating_sub(vnode.bytes_to_cut());
             has_begun |= vnode.bytes_to_cut() > 0;
         }

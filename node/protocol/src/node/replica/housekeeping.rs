@@ -177,8 +177,12 @@ impl Replica {
                     .change(id, &self.config.limits, batch, |vnode, _, stage| {
                         let mut cleaned = clean(vnode, hlc, (now, passed_ms), limits, stage)?;
                         if may_even_out {
-                            cleaned.add(vnode.even_out_rights(hlc, &reachable, stage)?);
-                            cleaned.has_more |= vnode.has_uneven_rights();
+                            cleaned.add(
+                                vnode
+                                    .rights_writer()
+                                    .even_out_rights(hlc, &reachable, stage)?,
+                            );
+                            cleaned.has_more |= vnode.state().has_uneven_rights();
                         }
                         Ok(cleaned)
                     })?;
@@ -299,10 +303,10 @@ fn clean(
     stage: &mut Stage<'_>,
 ) -> Result<Cleaned, SourceError> {
     let mut made = vnode.cancel_duplicates(hlc, limits, stage)?;
-    let purged = vnode.purge_cleared(hlc, limits, stage)?;
+    let purged = vnode.purger().purge_cleared(hlc, limits, stage)?;
     made.extend(purged.own_changes);
-    let trimmed = if vnode.is_trim_due() {
-        let ranges = vnode.trim_ranges(limits, stage);
+    let trimmed = if vnode.trimmer().is_trim_due() {
+        let ranges = vnode.trimmer().trim_ranges(limits, stage);
         let mut trimmed = vnode.trim(hlc, limits, stage)?;
         trimmed.entries += ranges;
         trimmed
@@ -310,7 +314,7 @@ fn clean(
         Trimmed::default()
     };
     made.extend(trimmed.own_changes);
-    let cut = vnode.cut_log(limits, stage)?;
+    let cut = vnode.log_cutter().cut_log(limits, stage)?;
     made.extend(vnode.update_archives(hlc, limits, stage)?);
     made.extend(vnode.remove_expired_watched(hlc, passed_ms, stage)?);
     made.extend(vnode.expire_journals(hlc, passed_ms, stage)?);

@@ -356,7 +356,11 @@ impl RightsHandler<'_> {
             grant.vnode,
             &self.config.limits,
             batch,
-            |vnode, _, stage| vnode.grant(hlc, &grant.prefix, to, grant.lacking, stage),
+            |vnode, _, stage| {
+                vnode
+                    .rights_writer()
+                    .grant(hlc, &grant.prefix, to, grant.lacking, stage)
+            },
         )?;
         let granted = match granted {
             Ok(granted) => granted,

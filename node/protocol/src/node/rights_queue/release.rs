@@ -116,7 +116,7 @@ impl RightsHandler<'_> {
             let released =
                 self.vnodes
                     .change(id, &self.config.limits, batch, |vnode, limits, stage| {
-                        vnode.release_added(&counter, limits, stage)
+                        vnode.trimmer().release_added(&counter, limits, stage)
                     })?;
             if released == Ok(true) {
                 batch.touched.push(id);

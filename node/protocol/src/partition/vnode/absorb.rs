@@ -7,6 +7,8 @@ use crate::base::keys::RowKey;
 use crate::base::messages::{Bundle, Change, KeyedRow};
 use crate::base::storage::{SourceError, Stage, versions_of};
 use crate::mutants::mutant;
+use crate::partition::transfer::{FullSync, MissingCauses};
+use crate::partition::vnode::State;
 use crate::partition::vnode::Vnode;
 use crate::partition::vnode::clears::purge::kept_clear;
 use crate::partition::vnode::event_log::Marks;
@@ -24,6 +26,24 @@ impl Vnode {
     /// # Errors
     /// When the store cannot be read: the batch is given up.
     pub fn absorb(
+        &mut self,
+        hlc: Hlc,
+        bundle: &Bundle,
+        stage: &mut Stage<'_>,
+    ) -> Result<Vec<Change>, SourceError> {
+        self.absorber().absorb(hlc, bundle, stage)
+    }
+}
+
+/// Takes whole rows into a vnode: those of pulls here, and those of full syncs in `full_sync.rs`.
+pub(super) struct Absorber<'a> {
+    pub(super) state: &'a mut State,
+    pub(super) full_sync: &'a mut FullSync,
+    pub(super) missing_causes: &'a mut MissingCauses,
+}
+
+impl Absorber<'_> {
+    fn absorb(
         &mut self,
         hlc: Hlc,
         bundle: &Bundle,
@@ -50,7 +70,7 @@ impl Vnode {
 
     /// Joins the selected rows of a bundle with those of this vnode. `trimmed` are the events that
     /// the rows reflect and that cannot come with them. Nothing is staged yet.
-    pub(crate) fn join_rows(
+    pub(super) fn join_rows(
         &self,
         bundle: &Bundle,
         trimmed: &Context,
@@ -85,7 +105,7 @@ impl Vnode {
 
     /// Stages joined rows, and adds their events to the clock, the event log and the records.
     /// Returns the events that this vnode makes itself in consequence.
-    pub(crate) fn put_joined(
+    pub(super) fn put_joined(
         &mut self,
         hlc: Hlc,
         events: &[Event],
@@ -153,7 +173,7 @@ impl Vnode {
     /// join drops. The rest is about other rows, and about events that may yet be lost; the events
     /// that matter come with the bundle. Those that the sender has trimmed cannot come, so they are
     /// kept in the context, too.
-    pub(crate) fn joined(
+    pub(super) fn joined(
         &self,
         key: &RowKey,
         theirs: &Row,

@@ -11,31 +11,67 @@ use crate::mutants::mutant;
 use crate::partition::counters::rights::Inheritance;
 use crate::partition::owners::Filling;
 use crate::partition::retries::Record;
+use crate::partition::vnode::State;
 use crate::partition::vnode::{Limits, Vnode};
-use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::kinds::bounded::{Rights, part};
 use crdt::{Hlc, OpId, Row, Version};
 use ring::NodeId;
 
 impl Vnode {
-    /// Returns the owner for which this vnode waits before it may change a bounded counter; `None`
-    /// if it is fully synced.
-    #[must_use]
-    pub fn awaited(&self) -> Option<NodeId> {
-        mutant!(SpentBeforeSynced => return None);
-        let owners = self.state.owners.peers().map(|(node, _)| node);
-        self.state
-            .counters
-            .first_clocks
-            .awaited(owners, &self.state.clock)
-    }
-
     /// Returns how often rights have changed since the vnode started.
     pub(crate) fn rights_changes(&self) -> u64 {
         self.state.counters.changes()
     }
 
+    /// Sets the owner that inherits the rights of former owners; `None` while the owners change.
+    pub(crate) fn set_heir(&mut self, heir: Option<NodeId>) {
+        if self.state.counters.heir != heir {
+            self.state.counters.heir = heir;
+            self.state.counters.heard_as_heir = Filling::default();
+        }
+    }
+
+    /// Notes that the rights of a counter may be uneven.
+    pub(crate) fn note_uneven(&mut self, counter: &KeyPrefix) {
+        self.state.counters.uneven.insert(counter.clone());
+    }
+
+    /// Do these deltas change a bounded counter, and come from an earlier incarnation of an owner
+    /// than the one that compares clocks now? It does not matter which node sent them.
+    #[must_use]
+    pub fn are_outdated(&self, changes: &[Change]) -> bool {
+        let rights = changes.iter().filter(|change| is_right(&change.event.row));
+        let mut actors = rights.map(|change| change.event.dot.actor);
+        actors.any(|actor| {
+            self.state
+                .owners
+                .has_restarted(NodeId(actor.node), actor.nonce)
+        })
+    }
+
+    /// The same for rows, by the incarnation of their sender.
+    #[must_use]
+    pub fn is_bundle_outdated(&self, from: NodeId, bundle: &Bundle) -> bool {
+        let mut rows = bundle.rows.iter();
+        rows.any(|keyed| is_right(&keyed.key))
+            && self.state.owners.has_restarted(from, bundle.sender)
+    }
+
+    /// Returns the owner for which this vnode waits before it may change a bounded counter; `None`
+    /// if it is fully synced.
+    #[must_use]
+    pub fn awaited(&self) -> Option<NodeId> {
+        self.state.awaited()
+    }
+}
+
+/// Changes the rights of this node in the bounded counters of a vnode.
+pub(crate) struct RightsWriter<'a> {
+    pub(super) state: &'a mut State,
+}
+
+impl RightsWriter<'_> {
     /// Grants rights to another owner that lacks some. Returns the event, if there is one.
     pub(crate) fn grant(
         &mut self,
@@ -54,24 +90,6 @@ impl Vnode {
         granted.transpose()
     }
 
-    /// Sets the owner that inherits the rights of former owners; `None` while the owners change.
-    pub(crate) fn set_heir(&mut self, heir: Option<NodeId>) {
-        if self.state.counters.heir != heir {
-            self.state.counters.heir = heir;
-            self.state.counters.heard_as_heir = Filling::default();
-        }
-    }
-
-    /// Notes that the rights of a counter may be uneven.
-    pub(crate) fn note_uneven(&mut self, counter: &KeyPrefix) {
-        self.state.counters.uneven.insert(counter.clone());
-    }
-
-    /// Are there counters whose rights are to be evened out?
-    pub(crate) fn has_uneven_rights(&self) -> bool {
-        !self.state.counters.uneven.is_empty() && self.awaited().is_none()
-    }
-
     /// Grants to the other `reachable` owners what they lack of their parts, in the counters whose
     /// rights have changed. Returns the events.
     pub(crate) fn even_out_rights(
@@ -81,11 +99,11 @@ impl Vnode {
         stage: &mut Stage<'_>,
     ) -> Result<Vec<Change>, SourceError> {
         let mut grants = Vec::new();
-        if !self.has_uneven_rights() {
+        if !self.state.has_uneven_rights() {
             return Ok(grants);
         }
         for counter in self.state.counters.uneven.take() {
-            if self.dropped().has_key(counter.as_bytes()) {
+            if self.state.rows.clears.dropped.has_key(counter.as_bytes()) {
                 continue;
             }
             for Inheritance { node, rights } in self.state.rights(stage).inherited(&counter)? {
@@ -133,45 +151,6 @@ impl Vnode {
         Ok(is_done)
     }
 
-    /// Releases what this node added to a counter, as far as every owner holds it durably and a
-    /// duplicate of it would be known. Returns whether there was something.
-    ///
-    /// Trimming does the same twice a second for everything that every owner holds. This does it
-    /// for one counter at the moment at which the last owner has told so.
-    pub(crate) fn release_added(
-        &mut self,
-        counter: &KeyPrefix,
-        limits: &Limits,
-        stage: &mut Stage<'_>,
-    ) -> Result<bool, SourceError> {
-        let mut safe = DotSet::default();
-        let reserved = self.state.rights(stage).reserved_events(counter);
-        let reserved = reserved.iter();
-        reserved
-            .filter(|&dot| self.state.owners.is_durable_everywhere(dot))
-            .for_each(|dot| safe.insert(dot));
-        let mut has_released = false;
-        for entry in self
-            .state
-            .log
-            .entries(&safe, limits.events_per_trim, stage)?
-        {
-            if self
-                .state
-                .rights(stage)
-                .may_forget(&entry.event, &self.state.records)?
-                && self.settle(&entry, stage)?
-            {
-                self.trim_entry(&entry.event, stage);
-                has_released = true;
-            }
-        }
-        if has_released {
-            self.checkpoint(stage);
-        }
-        Ok(has_released)
-    }
-
     /// Writes this node's rights into its row.
     fn write_rights(
         &mut self,
@@ -199,26 +178,18 @@ impl Vnode {
         let delta = Row::write(self.state.next_dot(), version, over);
         self.state.own_change_of(hlc, row, delta, operation, stage)
     }
+}
 
-    /// Do these deltas change a bounded counter, and come from an earlier incarnation of an owner
-    /// than the one that compares clocks now? It does not matter which node sent them.
-    #[must_use]
-    pub fn are_outdated(&self, changes: &[Change]) -> bool {
-        let rights = changes.iter().filter(|change| is_right(&change.event.row));
-        let mut actors = rights.map(|change| change.event.dot.actor);
-        actors.any(|actor| {
-            self.state
-                .owners
-                .has_restarted(NodeId(actor.node), actor.nonce)
-        })
+impl State {
+    pub(super) fn awaited(&self) -> Option<NodeId> {
+        mutant!(SpentBeforeSynced => return None);
+        let owners = self.owners.peers().map(|(node, _)| node);
+        self.counters.first_clocks.awaited(owners, &self.clock)
     }
 
-    /// The same for rows, by the incarnation of their sender.
-    #[must_use]
-    pub fn is_bundle_outdated(&self, from: NodeId, bundle: &Bundle) -> bool {
-        let mut rows = bundle.rows.iter();
-        rows.any(|keyed| is_right(&keyed.key))
-            && self.state.owners.has_restarted(from, bundle.sender)
+    /// Are there counters whose rights are to be evened out?
+    pub(crate) fn has_uneven_rights(&self) -> bool {
+        !self.counters.uneven.is_empty() && self.awaited().is_none()
     }
 }
 

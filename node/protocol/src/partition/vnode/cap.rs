@@ -19,6 +19,10 @@ use crate::base::keys::RowKey;
 use crate::base::storage::{SourceError, Stage};
 use crate::base::time::Time;
 use crate::mutants::mutant;
+use crate::partition::transfer::SettlePass;
+use crate::partition::vnode::State;
+use crate::partition::vnode::summary::Summarised;
+use crate::partition::vnode::trim::settle;
 use crate::partition::vnode::{Limits, LogEntry, Vnode};
 use crdt::Dot;
 use crdt::dots::DotSet;
@@ -76,9 +80,19 @@ impl Vnode {
     pub(crate) fn was_cut(&self) -> bool {
         !self.cuts.cut.is_empty()
     }
+}
 
+/// Cuts the event log of a vnode.
+pub(crate) struct LogCutter<'a> {
+    pub(super) state: &'a mut State,
+    pub(super) settle_pass: &'a mut SettlePass,
+    pub(super) cuts: &'a mut Cuts,
+    pub(super) summarised: &'a mut Summarised,
+}
+
+impl LogCutter<'_> {
     /// Stops waiting for the owners that lack most of the log, if they are silent or do not keep
-    /// up. [`Vnode::cut_log`] then deletes the entries.
+    /// up. [`LogCutter::cut_log`] then deletes the entries.
     pub(crate) fn begin_cut(&mut self, now: Time, is_silent: impl Fn(NodeId) -> bool) {
         let logged = self.state.clock.missing_from(self.state.log.unlogged());
         self.cuts.kept = self.cuts.kept.intersection(&logged);
@@ -133,7 +147,7 @@ impl Vnode {
                 .log
                 .remove_all(&gone, limits.events_per_range, stage);
             self.cuts.cut.join(&gone);
-            self.write_summary(stage);
+            self.summarised.write(self.state, &self.cuts.retries, stage);
         }
         Ok(entries.len())
     }
@@ -143,7 +157,9 @@ impl Vnode {
         if makes_rights(&entry.event) {
             return Ok(true);
         }
-        if self.cuts.unsettled.contains_key(row) || self.settle(entry, stage)? {
+        if self.cuts.unsettled.contains_key(row)
+            || settle(self.state, self.settle_pass, entry, stage)?
+        {
             return Ok(false);
         }
         self.cuts.unsettled.insert(row.clone(), *dot);

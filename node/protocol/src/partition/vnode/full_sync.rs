@@ -7,8 +7,8 @@ use serde_bytes::ByteBuf;
 use crate::base::keys::{RowKey, successor};
 use crate::base::messages::{Bundle, Change, Cursor, KeyedRow, Page, Sync};
 use crate::base::storage::{SourceError, Stage, Table, decode_keyed};
-use crate::partition::owners::Clocks;
-use crate::partition::transfer::{FullSync, SettlePass, Unexplained, with_more_context};
+use crate::partition::transfer::{FullSync, Unexplained, with_more_context};
+use crate::partition::vnode::absorb::Absorber;
 use crate::partition::vnode::{Limits, Vnode};
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
@@ -60,12 +60,93 @@ impl Vnode {
         Some((progress.source(), sync))
     }
 
+    /// Settles the next rows that no entry of the event log marks. Returns how many it has read.
+    ///
+    /// # Errors
+    /// When the store cannot be read: the batch is given up.
+    pub fn settle_rows(
+        &mut self,
+        limits: &Limits,
+        stage: &mut Stage<'_>,
+    ) -> Result<usize, SourceError> {
+        let state = &self.state;
+        let rows = limits.rows_at_once / 4;
+        let pass = self.full_sync.settle_pass();
+        pass.step(state.id, state.rows.range(), state.clocks(), rows, stage)
+    }
+
+    /// Returns the events that are not here and whose effects rows here may show.
+    #[must_use]
+    pub fn missing_causes(&self) -> DotSet {
+        self.missing_causes.missing(&self.state.clock)
+    }
+
+    /// Deletes missing causes that have arrived, and puts a no-op into the clock for those
+    /// that are lost. True if it put one.
+    pub fn resolve_missing_causes(&mut self, stage: &mut Stage<'_>) -> bool {
+        if self.full_sync.lacks_contexts() {
+            // The rows that have come may still show some of them.
+            return false;
+        }
+        let (next, have_all_told) = (self.state.next_dot(), self.awaited().is_none());
+        let causes = &mut self.missing_causes;
+        let is_needed = causes.resolve(
+            next,
+            &self.state.clock,
+            &self.state.owners,
+            have_all_told,
+            stage,
+        );
+        if is_needed {
+            let mut no_op = DotSet::default();
+            no_op.insert(next);
+            self.state.add_unlogged(&no_op, stage);
+        }
+        is_needed
+    }
+
+    /// Does another owner send an event too early that the full sync will bring?
+    pub(crate) fn sends_too_early(&self, owner: NodeId, bundle: &Bundle) -> bool {
+        self.full_sync
+            .sends_too_early(self.state.owners.peer(owner), bundle, &self.state.clock)
+    }
+
     /// Joins a page. A page that was not asked for is ignored. Returns the events that this vnode
     /// makes itself in consequence.
     ///
     /// # Errors
     /// When the store cannot be read: the batch is given up.
     pub fn absorb_page(
+        &mut self,
+        hlc: Hlc,
+        page: &Page,
+        stage: &mut Stage<'_>,
+    ) -> Result<Vec<Change>, SourceError> {
+        self.absorber().absorb_page(hlc, page, stage)
+    }
+
+    /// Gives the next rows of a full sync their contexts, if they need any. After the last one the
+    /// sync ends. Returns how many rows there were.
+    ///
+    /// A row comes without a context: the sync brings everything that was overwritten in it, and
+    /// keeps that out until its end. Then the clock usually has all of it. It does not if no owner
+    /// can continue the sync, or if an event is missing below those that came. In these cases each
+    /// row that has come gets a context, and the clock gets the events of its versions. A row that
+    /// is sent to another owner before that gets its context on the way.
+    ///
+    /// # Errors
+    /// When the store cannot be read: the batch is given up.
+    pub fn add_contexts(
+        &mut self,
+        limits: &Limits,
+        stage: &mut Stage<'_>,
+    ) -> Result<usize, SourceError> {
+        self.absorber().add_contexts(limits, stage)
+    }
+}
+
+impl Absorber<'_> {
+    fn absorb_page(
         &mut self,
         hlc: Hlc,
         page: &Page,
@@ -80,7 +161,8 @@ impl Vnode {
         };
         let source = progress.source();
         if !progress.accept(page) {
-            self.interrupt_sync();
+            self.full_sync.interrupt();
+            self.full_sync.give_up_if_stuck(&self.state.owners);
             return Ok(Vec::new());
         }
         let mut next = page.next.clone();
@@ -115,6 +197,51 @@ impl Vnode {
         Ok(own_changes)
     }
 
+    fn add_contexts(
+        &mut self,
+        limits: &Limits,
+        stage: &mut Stage<'_>,
+    ) -> Result<usize, SourceError> {
+        let progress = self.full_sync.progress();
+        let Some(unexplained) = progress.and_then(|progress| progress.unexplained()) else {
+            return Ok(0);
+        };
+        let Unexplained {
+            from,
+            to,
+            brings,
+            context,
+        } = unexplained;
+        let (start, end) = self.state.rows.range();
+        let (from, to) = (from.max(start), to.unwrap_or(end));
+        let step = stage.step(Table::Data, &from, &to, limits.rows_at_once / 4)?;
+        let mut shown = DotSet::default();
+        let mut rows = Vec::with_capacity(step.entries.len());
+        for (key, stored) in step.entries.iter() {
+            let keyed = decode_keyed(key, stored)?;
+            let versions = keyed.row.versions().keys().copied();
+            let brought = versions.filter(|&dot| brings.contains(dot));
+            brought.for_each(|dot| shown.insert(dot));
+            rows.push(keyed);
+        }
+        self.state.add_unlogged(&shown, stage);
+        self.full_sync.note_context();
+        for KeyedRow { key, row } in rows {
+            let mut row = with_more_context(row, &context);
+            row.strip(&self.state.clock);
+            stage.put_row(&key, &row);
+        }
+        match step.next {
+            Some(next) => {
+                if let Some(progress) = self.full_sync.progress_mut() {
+                    progress.add_contexts_from(next);
+                }
+            }
+            None => self.finish_sync(stage),
+        }
+        Ok(step.entries.len())
+    }
+
     /// Takes over the rows of a page that need not be joined. Returns their keys.
     ///
     /// These rows are new here, and the sync explains them: it will bring all their events. The
@@ -127,7 +254,7 @@ impl Vnode {
         stage: &mut Stage<'_>,
     ) -> Result<BTreeSet<&'a RowKey>, SourceError> {
         let mut taken = BTreeSet::new();
-        if !self.clears().is_empty() {
+        if !self.state.rows.clears.is_empty() {
             return Ok(taken);
         }
         let events = page.bundle.events.iter();
@@ -141,8 +268,11 @@ impl Vnode {
         for KeyedRow { key, row } in plain {
             let here = stage.row(key)?;
             let mut shown = row.versions().keys();
-            let mut is_explained =
-                || shown.all(|&dot| trimmed.contains(dot) && self.sync_will_bring(dot));
+            let mut is_explained = || {
+                shown.all(|&dot| {
+                    trimmed.contains(dot) && self.full_sync.will_bring(dot, &self.state.clock)
+                })
+            };
             if here.is_empty() && self.state.rows.owns(key) && is_explained() {
                 self.state.put_row(key, &mut row.clone(), stage);
                 taken.insert(key);
@@ -203,7 +333,7 @@ impl Vnode {
     fn end_sync(&mut self, stage: &mut Stage<'_>) {
         match self.full_sync.progress_mut() {
             Some(progress) if !progress.explains_rows(&self.state.clock) => {
-                progress.lack_contexts(true)
+                progress.lack_contexts(true);
             }
             Some(_) | None => self.finish_sync(stage),
         }
@@ -215,129 +345,6 @@ impl Vnode {
             .finish(self.state.id, &self.state.clock, stage);
         self.state.add_unlogged(&brought, stage);
         self.add_held_back(stage);
-    }
-
-    /// Gives the next rows of a full sync their contexts, if they need any. After the last one the
-    /// sync ends. Returns how many rows there were.
-    ///
-    /// A row comes without a context: the sync brings everything that was overwritten in it, and
-    /// keeps that out until its end. Then the clock usually has all of it. It does not if no owner
-    /// can continue the sync, or if an event is missing below those that came. In these cases each
-    /// row that has come gets a context, and the clock gets the events of its versions. A row that
-    /// is sent to another owner before that gets its context on the way.
-    ///
-    /// # Errors
-    /// When the store cannot be read: the batch is given up.
-    pub fn add_contexts(
-        &mut self,
-        limits: &Limits,
-        stage: &mut Stage<'_>,
-    ) -> Result<usize, SourceError> {
-        let progress = self.full_sync.progress();
-        let Some(unexplained) = progress.and_then(|progress| progress.unexplained()) else {
-            return Ok(0);
-        };
-        let Unexplained {
-            from,
-            to,
-            brings,
-            context,
-        } = unexplained;
-        let (start, end) = self.state.rows.range();
-        let (from, to) = (from.max(start), to.unwrap_or(end));
-        let step = stage.step(Table::Data, &from, &to, limits.rows_at_once / 4)?;
-        let mut shown = DotSet::default();
-        let mut rows = Vec::with_capacity(step.entries.len());
-        for (key, stored) in step.entries.iter() {
-            let keyed = decode_keyed(key, stored)?;
-            let versions = keyed.row.versions().keys().copied();
-            let brought = versions.filter(|&dot| brings.contains(dot));
-            brought.for_each(|dot| shown.insert(dot));
-            rows.push(keyed);
-        }
-        self.state.add_unlogged(&shown, stage);
-        self.full_sync.note_context();
-        for KeyedRow { key, row } in rows {
-            let mut row = with_more_context(row, &context);
-            row.strip(&self.state.clock);
-            stage.put_row(&key, &row);
-        }
-        match step.next {
-            Some(next) => {
-                if let Some(progress) = self.full_sync.progress_mut() {
-                    progress.add_contexts_from(next);
-                }
-            }
-            None => self.finish_sync(stage),
-        }
-        Ok(step.entries.len())
-    }
-
-    /// Settles the next rows that no entry of the event log marks. Returns how many it has read.
-    ///
-    /// # Errors
-    /// When the store cannot be read: the batch is given up.
-    pub fn settle_rows(
-        &mut self,
-        limits: &Limits,
-        stage: &mut Stage<'_>,
-    ) -> Result<usize, SourceError> {
-        let (id, range) = (self.state.id, self.state.rows.range());
-        let (pass, clocks) = self.settle_pass();
-        pass.step(id, range, clocks, limits.rows_at_once / 4, stage)
-    }
-
-    /// Has rows settled later that keep these dots in their contexts.
-    pub(super) fn settle_later(&mut self, context: &DotSet, stage: &mut Stage<'_>) {
-        let id = self.state.id;
-        let (pass, clocks) = self.settle_pass();
-        pass.defer(id, context, clocks, stage);
-    }
-
-    fn settle_pass(&mut self) -> (&mut SettlePass, Clocks<'_>) {
-        let clocks = Clocks {
-            actor: self.state.actor,
-            seen: &self.state.clock,
-            unlogged: self.state.log.unlogged(),
-            owners: &self.state.owners,
-        };
-        (self.full_sync.settle_pass(), clocks)
-    }
-
-    /// Returns the events that are not here and whose effects rows here may show.
-    #[must_use]
-    pub fn missing_causes(&self) -> DotSet {
-        self.missing_causes.missing(&self.state.clock)
-    }
-
-    /// Deletes missing causes that have arrived, and puts a no-op into the clock for those
-    /// that are lost. True if it put one.
-    pub fn resolve_missing_causes(&mut self, stage: &mut Stage<'_>) -> bool {
-        if self.full_sync.lacks_contexts() {
-            // The rows that have come may still show some of them.
-            return false;
-        }
-        let (next, have_all_told) = (self.state.next_dot(), self.awaited().is_none());
-        let causes = &mut self.missing_causes;
-        let is_needed = causes.resolve(
-            next,
-            &self.state.clock,
-            &self.state.owners,
-            have_all_told,
-            stage,
-        );
-        if is_needed {
-            let mut no_op = DotSet::default();
-            no_op.insert(next);
-            self.state.add_unlogged(&no_op, stage);
-        }
-        is_needed
-    }
-
-    /// Does another owner send an event too early that the full sync will bring?
-    pub(crate) fn sends_too_early(&self, owner: NodeId, bundle: &Bundle) -> bool {
-        self.full_sync
-            .sends_too_early(self.state.owners.peer(owner), bundle, &self.state.clock)
     }
 }
 

@@ -29,6 +29,7 @@ mod dropped;
 mod event_log;
 mod expiry;
 mod full_sync;
+mod handlers;
 mod journals;
 mod limits;
 mod operations;
@@ -58,7 +59,6 @@ use crate::partition::transfer::{FullSync, MissingCauses};
 use cap::Cuts;
 pub(crate) use comparison::{fingerprint_of_nothing, hash};
 use crdt::{Actor, Clock};
-use donor::Donor;
 pub(crate) use donor::is_short;
 pub(crate) use event_log::LogEntry;
 pub use limits::Limits;
@@ -196,19 +196,6 @@ impl Vnode {
         stage: &Stage<'_>,
     ) -> Result<Page, SourceError> {
         self.donor().answer_sync(sync, limits, stage)
-    }
-
-    fn donor(&self) -> Donor<'_> {
-        Donor {
-            id: self.state.id,
-            incarnation: self.state.actor.nonce,
-            clock: &self.state.clock,
-            rows: &self.state.rows,
-            log: &self.state.log,
-            records: &self.state.records,
-            full_sync: &self.full_sync,
-            missing_causes: &self.missing_causes,
-        }
     }
 }
 

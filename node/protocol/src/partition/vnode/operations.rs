@@ -45,8 +45,14 @@ impl Vnode {
                 self.state.records.duplicates.resolve(id);
                 continue;
             }
-            let taken_back =
-                self.take_back_duplicates(id, &record, hlc, limits, stage, &mut changes)?;
+            let taken_back = self.rights_writer().take_back_duplicates(
+                id,
+                &record,
+                hlc,
+                limits,
+                stage,
+                &mut changes,
+            )?;
             if self.cancel_increments(hlc, &record, stage, &mut changes)? && taken_back {
                 self.state.records.duplicates.resolve(id);
             }

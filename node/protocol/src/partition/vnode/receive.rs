@@ -45,7 +45,7 @@ impl Vnode {
                 )?);
             }
         }
-        self.add_held_back(stage);
+        self.absorber().add_held_back(stage);
         Ok(own_changes)
     }
 

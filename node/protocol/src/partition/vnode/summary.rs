@@ -11,6 +11,7 @@
 use crate::base::keys::summary_key;
 use crate::base::storage::{Source, SourceError, Stage, Table};
 use crate::mutants::mutant;
+use crate::partition::vnode::State;
 use crate::partition::vnode::{Limits, Vnode};
 use crdt::codec::{DecodeError, Decoder, Encoder};
 use crdt::dots::DotSet;
@@ -73,45 +74,46 @@ impl Summary {
     }
 }
 
+impl Summarised {
+    /// Writes the summary. `cut_retries` are the retries that were cut from the log.
+    pub(super) fn write(&mut self, state: &mut State, cut_retries: &DotSet, stage: &mut Stage<'_>) {
+        state.records.mark_duplicates(stage);
+        let durable = state.owners.durable();
+        let logged = durable.missing_from(state.log.unlogged());
+        let summary = Summary {
+            bytes: state.log.size().of(logged.len()).bytes,
+            logged,
+            reserved: reserved_adds(state),
+            retries: cut_retries.clone(),
+            records: state.records.count(),
+        };
+        self.events = durable.dots().len();
+        self.records = summary.records;
+        stage.put(Table::Meta, summary_key(state.id), summary.encode());
+    }
+
+    /// Returns by how many events or records the vnode has changed since then.
+    fn changes_in(&self, state: &State) -> u64 {
+        let durable = state.owners.durable().dots().len();
+        let new_events = durable.saturating_sub(self.events);
+        new_events.max(state.records.count().abs_diff(self.records))
+    }
+}
+
 impl Vnode {
     /// Writes the summary if much has changed since the last one.
     pub(crate) fn update_summary(&mut self, limits: &Limits, stage: &mut Stage<'_>) {
-        let Summarised { events, records } = self.summarised;
-        let events = self
-            .state
-            .owners
-            .durable()
-            .dots()
-            .len()
-            .saturating_sub(events);
-        let changes = events.max(self.records().abs_diff(records));
+        let changes = self.summarised.changes_in(&self.state);
         if limits.is_gate_open && changes >= limits.events_per_summary {
-            self.write_summary(stage);
+            self.summarised
+                .write(&mut self.state, &self.cuts.retries, stage);
         }
     }
+}
 
-    pub(super) fn write_summary(&mut self, stage: &mut Stage<'_>) {
-        self.state.records.mark_duplicates(stage);
-        let durable = self.state.owners.durable();
-        let logged = durable.missing_from(self.state.log.unlogged());
-        let summary = Summary {
-            bytes: self.state.log.size().of(logged.len()).bytes,
-            logged,
-            reserved: self.reserved_adds(),
-            retries: self.cuts.retries.clone(),
-            records: self.records(),
-        };
-        self.summarised = Summarised {
-            events: durable.dots().len(),
-            records: summary.records,
-        };
-        stage.put(Table::Meta, summary_key(self.state.id), summary.encode());
-    }
-
-    fn reserved_adds(&self) -> DotSet {
-        mutant!(SummaryForgetsReserved => return DotSet::default());
-        self.state.counters.own_reserved()
-    }
+fn reserved_adds(state: &State) -> DotSet {
+    mutant!(SummaryForgetsReserved => return DotSet::default());
+    state.counters.own_reserved()
 }
 
 const FORMAT: u8 = 1;

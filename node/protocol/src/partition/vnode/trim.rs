@@ -1,10 +1,13 @@
 //! Trimming the event log: an event that every owner holds durably needs no entry any more.
 
 use crate::base::event::{Effect, Event};
+use crate::base::keys::KeyPrefix;
 use crate::base::messages::Change;
 use crate::base::storage::{SourceError, Stage};
 use crate::mutants::mutant;
 use crate::partition::counters::garbage_collection::{self, Collection};
+use crate::partition::transfer::SettlePass;
+use crate::partition::vnode::State;
 use crate::partition::vnode::{Limits, LogEntry, Vnode};
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
@@ -39,6 +42,116 @@ impl Vnode {
             .len()
     }
 
+    /// Deletes the entries of events that every owner holds durably. Their dots go to the
+    /// checkpoint in the same batch.
+    ///
+    /// Rows that such an entry marks as unsettled are settled, and this vnode's own counter shares
+    /// are removed when they are reset (`garbage_collection`). An entry stays as long as its row
+    /// cannot be settled, or if it is this node's increment of a bounded counter and an unknown
+    /// copy of it may exist (`rights`).
+    ///
+    /// # Errors
+    /// When the store cannot be read: the batch is given up.
+    pub fn trim(
+        &mut self,
+        hlc: Hlc,
+        limits: &Limits,
+        stage: &mut Stage<'_>,
+    ) -> Result<Trimmed, SourceError> {
+        self.trimmer().trim(hlc, limits, stage)
+    }
+}
+
+/// Trims the event log of a vnode.
+pub(crate) struct Trimmer<'a> {
+    pub(super) state: &'a mut State,
+    pub(super) settle_pass: &'a mut SettlePass,
+}
+
+impl Trimmer<'_> {
+    fn trim(
+        &mut self,
+        hlc: Hlc,
+        limits: &Limits,
+        stage: &mut Stage<'_>,
+    ) -> Result<Trimmed, SourceError> {
+        let mut done = Trimmed::default();
+        mutant!(ShareCollectedEarly => done.own_changes = self.collect_early(hlc, limits, stage)?);
+        let limit = limits.events_per_trim;
+        for entry in self.state.log.entries(&self.trimmable(), limit, stage)? {
+            let event = &entry.event;
+            if !self
+                .state
+                .rights(stage)
+                .may_forget(event, &self.state.records)?
+                || !settle(self.state, self.settle_pass, &entry, stage)?
+            {
+                continue;
+            }
+            match garbage_collection::collect(event, self.state.clocks(), stage)? {
+                Collection::Keep => {}
+                Collection::Remove(row)
+                    if done.own_changes.len() < garbage_collection::PER_PASS =>
+                {
+                    let delta = garbage_collection::removal_of(&row, self.state.next_dot());
+                    let removal = self.state.own_change(hlc, &event.row, delta, stage)?;
+                    done.own_changes.push(removal);
+                }
+                Collection::Remove(_) => {
+                    done.has_more = true;
+                    continue;
+                }
+                Collection::Wait => continue,
+            }
+            self.trim_entry(event, stage);
+            done.entries += 1;
+        }
+        if done.entries > 0 {
+            self.state.log.checkpoint(stage);
+        }
+        done.has_more |= done.entries >= limit;
+        Ok(done)
+    }
+
+    /// Releases what this node added to a counter, as far as every owner holds it durably and a
+    /// duplicate of it would be known. Returns whether there was something.
+    ///
+    /// Trimming does the same twice a second for everything that every owner holds. This does it
+    /// for one counter at the moment at which the last owner has told so.
+    pub(crate) fn release_added(
+        &mut self,
+        counter: &KeyPrefix,
+        limits: &Limits,
+        stage: &mut Stage<'_>,
+    ) -> Result<bool, SourceError> {
+        let mut safe = DotSet::default();
+        let reserved = self.state.rights(stage).reserved_events(counter);
+        let reserved = reserved.iter();
+        reserved
+            .filter(|&dot| self.state.owners.is_durable_everywhere(dot))
+            .for_each(|dot| safe.insert(dot));
+        let mut has_released = false;
+        for entry in self
+            .state
+            .log
+            .entries(&safe, limits.events_per_trim, stage)?
+        {
+            if self
+                .state
+                .rights(stage)
+                .may_forget(&entry.event, &self.state.records)?
+                && settle(self.state, self.settle_pass, &entry, stage)?
+            {
+                self.trim_entry(&entry.event, stage);
+                has_released = true;
+            }
+        }
+        if has_released {
+            self.state.log.checkpoint(stage);
+        }
+        Ok(has_released)
+    }
+
     /// Trims whole ranges of entries without reading them, and leaves the rest to [`Vnode::trim`].
     /// Returns how many ranges it deleted.
     pub(crate) fn trim_ranges(&mut self, limits: &Limits, stage: &mut Stage<'_>) -> usize {
@@ -62,88 +175,35 @@ impl Vnode {
         durable.missing_from(self.state.log.unlogged())
     }
 
-    /// Deletes the entries of events that every owner holds durably. Their dots go to the
-    /// checkpoint in the same batch.
-    ///
-    /// Rows that such an entry marks as unsettled are settled, and this vnode's own counter shares
-    /// are removed when they are reset (`garbage_collection`). An entry stays as long as its row
-    /// cannot be settled, or if it is this node's increment of a bounded counter and an unknown
-    /// copy of it may exist (`rights`).
-    ///
-    /// # Errors
-    /// When the store cannot be read: the batch is given up.
-    pub fn trim(
-        &mut self,
-        hlc: Hlc,
-        limits: &Limits,
-        stage: &mut Stage<'_>,
-    ) -> Result<Trimmed, SourceError> {
-        let mut done = Trimmed::default();
-        mutant!(ShareCollectedEarly => done.own_changes = self.collect_early(hlc, limits, stage)?);
-        let limit = limits.events_per_trim;
-        for entry in self.state.log.entries(&self.trimmable(), limit, stage)? {
-            let event = &entry.event;
-            if !self
-                .state
-                .rights(stage)
-                .may_forget(event, &self.state.records)?
-                || !self.settle(&entry, stage)?
-            {
-                continue;
-            }
-            match garbage_collection::collect(event, self.state.clocks(), stage)? {
-                Collection::Keep => {}
-                Collection::Remove(row)
-                    if done.own_changes.len() < garbage_collection::PER_PASS =>
-                {
-                    let delta = garbage_collection::removal_of(&row, self.state.next_dot());
-                    let removal = self.state.own_change(hlc, &event.row, delta, stage)?;
-                    done.own_changes.push(removal);
-                }
-                Collection::Remove(_) => {
-                    done.has_more = true;
-                    continue;
-                }
-                Collection::Wait => continue,
-            }
-            self.trim_entry(event, stage);
-            done.entries += 1;
-        }
-        if done.entries > 0 {
-            self.checkpoint(stage);
-        }
-        done.has_more |= done.entries >= limit;
-        Ok(done)
-    }
-
     /// Deletes the entry of an event. The caller writes the checkpoint in the same batch.
-    pub(super) fn trim_entry(&mut self, event: &Event, stage: &mut Stage<'_>) {
+    fn trim_entry(&mut self, event: &Event, stage: &mut Stage<'_>) {
         self.state.counters.handle_trimmed(event);
         self.state.log.remove(event.dot, stage);
     }
+}
 
-    /// Settles the row of an entry: strips from its context what the clock explains by now. False
-    /// if the entry has to stay for what is left.
-    pub(super) fn settle(
-        &mut self,
-        entry: &LogEntry,
-        stage: &mut Stage<'_>,
-    ) -> Result<bool, SourceError> {
-        if !entry.marks.is_unsettled {
-            return Ok(true);
-        }
-        let mut row = stage.row(&entry.event.row)?;
-        row.strip(&self.state.clock);
-        stage.put_row(&entry.event.row, &row);
-        let left = row.context().dots();
-        if left.is_empty() {
-            return Ok(true);
-        }
-        // Above a lasting gap, every write to the row would leave its entry behind.
-        let is_deferred = self.state.clocks().do_gaps_last(left);
-        if is_deferred {
-            self.settle_later(left, stage);
-        }
-        Ok(is_deferred)
+/// Settles the row of an entry: strips from its context what the clock explains by now. False
+/// if the entry has to stay for what is left.
+pub(super) fn settle(
+    state: &State,
+    settle_pass: &mut SettlePass,
+    entry: &LogEntry,
+    stage: &mut Stage<'_>,
+) -> Result<bool, SourceError> {
+    if !entry.marks.is_unsettled {
+        return Ok(true);
     }
+    let mut row = stage.row(&entry.event.row)?;
+    row.strip(&state.clock);
+    stage.put_row(&entry.event.row, &row);
+    let left = row.context().dots();
+    if left.is_empty() {
+        return Ok(true);
+    }
+    // Above a lasting gap, every write to the row would leave its entry behind.
+    let is_deferred = state.clocks().do_gaps_last(left);
+    if is_deferred {
+        settle_pass.defer(state.id, left, state.clocks(), stage);
+    }
+    Ok(is_deferred)
 }

@@ -6,6 +6,7 @@ use crate::base::event::{Event, Operation};
 use crate::base::keys::RowKey;
 use crate::base::messages::{Change, ReadRows, RowsRead};
 use crate::base::storage::{SourceError, Stage};
+use crate::partition::vnode::State;
 use crate::partition::vnode::plan::{Body, Plan, Planner};
 use crate::partition::vnode::{Limits, Vnode};
 use crdt::dots::DotSet;
@@ -14,51 +15,6 @@ use crdt::kinds::counter::Share;
 use crdt::{Context, Dot, Hlc, Row, Version};
 
 impl Vnode {
-    /// Applies a client's write.
-    ///
-    /// # Errors
-    /// The outer error is the store's: the batch is given up. The inner one refuses the write.
-    pub fn write(
-        &mut self,
-        hlc: Hlc,
-        command: &Command,
-        limits: &Limits,
-        stage: &mut Stage<'_>,
-    ) -> Result<Result<Written, Rejected>, SourceError> {
-        if limits.retry_window.has_passed(command.age_ms) {
-            return Ok(Err(Rejected::TooLate {
-                window_ms: limits.retry_window.milliseconds(),
-            }));
-        }
-        if !limits.room.takes_writes() {
-            return Ok(Err(Rejected::DiskFull));
-        }
-        let renamed = self.under_other_id(command, stage)?;
-        let command = renamed.as_ref().unwrap_or(command);
-        let earlier = match self.earlier(command, stage)? {
-            Ok(earlier) => earlier,
-            Err(rejected) => return Ok(Err(rejected)),
-        };
-        if !earlier.dots.is_empty() {
-            return self.repeat(command, &earlier.dots, stage).map(Ok);
-        }
-        if !limits.room.takes(command.grows()) {
-            return Ok(Err(Rejected::DiskFull));
-        }
-        if self.records() >= limits.records {
-            return Ok(Err(Rejected::TooManyRecords {
-                limit: limits.records,
-            }));
-        }
-        let planner = Planner::new(&self.state, limits, stage);
-        let plans = match planner.plan(hlc.milliseconds(), command)? {
-            Ok(plans) => plans,
-            Err(rejected) => return Ok(Err(rejected)),
-        };
-        let written = self.carry_out(hlc, command, plans, earlier.is_recorded, stage);
-        written.map(Ok)
-    }
-
     /// Keeps the contexts of a client short that puts again and again without a read: each put adds
     /// a dot. A context that covers all versions of the value gets the bases of the clock, as it
     /// would by a read here. Stand-ins must not do this, since they drop rows that are still valid.
@@ -109,6 +65,68 @@ impl Vnode {
             archive: None,
         };
         self.read(&read, limits, stage).ok()?.ok().map(Box::new)
+    }
+
+    /// Applies a client's write.
+    ///
+    /// # Errors
+    /// The outer error is the store's: the batch is given up. The inner one refuses the write.
+    pub fn write(
+        &mut self,
+        hlc: Hlc,
+        command: &Command,
+        limits: &Limits,
+        stage: &mut Stage<'_>,
+    ) -> Result<Result<Written, Rejected>, SourceError> {
+        self.writer().write(hlc, command, limits, stage)
+    }
+}
+
+/// Applies the writes of clients to a vnode.
+pub(super) struct Writer<'a> {
+    pub(super) state: &'a mut State,
+}
+
+impl Writer<'_> {
+    fn write(
+        &mut self,
+        hlc: Hlc,
+        command: &Command,
+        limits: &Limits,
+        stage: &mut Stage<'_>,
+    ) -> Result<Result<Written, Rejected>, SourceError> {
+        if limits.retry_window.has_passed(command.age_ms) {
+            return Ok(Err(Rejected::TooLate {
+                window_ms: limits.retry_window.milliseconds(),
+            }));
+        }
+        if !limits.room.takes_writes() {
+            return Ok(Err(Rejected::DiskFull));
+        }
+        let renamed = self.under_other_id(command, stage)?;
+        let command = renamed.as_ref().unwrap_or(command);
+        let earlier = match self.earlier(command, stage)? {
+            Ok(earlier) => earlier,
+            Err(rejected) => return Ok(Err(rejected)),
+        };
+        if !earlier.dots.is_empty() {
+            return self.repeat(command, &earlier.dots, stage).map(Ok);
+        }
+        if !limits.room.takes(command.grows()) {
+            return Ok(Err(Rejected::DiskFull));
+        }
+        if self.state.records.count() >= limits.records {
+            return Ok(Err(Rejected::TooManyRecords {
+                limit: limits.records,
+            }));
+        }
+        let planner = Planner::new(self.state, limits, stage);
+        let plans = match planner.plan(hlc.milliseconds(), command)? {
+            Ok(plans) => plans,
+            Err(rejected) => return Ok(Err(rejected)),
+        };
+        let written = self.carry_out(hlc, command, plans, earlier.is_recorded, stage);
+        written.map(Ok)
     }
 
     /// Returns the command under its other id, if only that one has a record.

@@ -4,8 +4,9 @@ use crate::base::keys::RowKey;
 use crate::base::messages::{Bundle, Change};
 use crate::base::storage::{SourceError, Stage};
 use crate::partition::counters::garbage_collection::{removal_of, reset_share};
+use crate::partition::vnode::LogEntry;
 use crate::partition::vnode::limits::Limits;
-use crate::partition::vnode::{LogEntry, Vnode};
+use crate::partition::vnode::trim::Trimmer;
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::{Actor, Context, Dot, Hlc, Row};
@@ -63,7 +64,7 @@ pub(crate) fn with_new_dots(mut bundle: Bundle) -> Bundle {
     bundle
 }
 
-impl Vnode {
+impl Trimmer<'_> {
     /// For `ShareCollectedEarly`: removes the reset shares of all events in the event log, also
     /// those of other actors, and those whose reset the others have not seen.
     pub(crate) fn collect_early(

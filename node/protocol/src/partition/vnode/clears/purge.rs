@@ -14,6 +14,7 @@ use crate::base::keys::{Bounds, RowKey, cleared_key};
 use crate::base::messages::{Change, KeyedRow};
 use crate::base::storage::{SourceError, Stage, Table, decode_keyed, versions_of};
 use crate::mutants::mutant;
+use crate::partition::transfer::SettlePass;
 use crate::partition::vnode::clears::{Clears, remove_versions};
 use crate::partition::vnode::rows::Rows;
 use crate::partition::vnode::state::State;
@@ -50,7 +51,15 @@ impl Vnode {
     pub fn clears(&self) -> &Arc<Clears> {
         &self.state.rows.clears
     }
+}
 
+/// Purges the cleared rows of a vnode.
+pub(crate) struct Purger<'a> {
+    pub(in crate::partition::vnode) state: &'a mut State,
+    pub(in crate::partition::vnode) settle_pass: &'a mut SettlePass,
+}
+
+impl Purger<'_> {
     /// Purges the next rows of a cleared range. When no range is left, forgets the clears that
     /// every owner is done with.
     ///
@@ -141,6 +150,12 @@ impl Vnode {
             .log
             .search(&logged, &self.state.clock, limit, stage)?;
         Ok(!found.is_cut && found.events.iter().all(|event| event.row != *key))
+    }
+
+    /// Has rows settled later that keep these dots in their contexts.
+    fn settle_later(&mut self, context: &DotSet, stage: &mut Stage<'_>) {
+        self.settle_pass
+            .defer(self.state.id, context, self.state.clocks(), stage);
     }
 }
 

@@ -193,7 +193,9 @@ fn rights_are_granted_by_a_row_and_spent_where_it_has_arrived() {
     };
     assert_eq!(change(&mut owners[1], 2, -3), Err(refused));
     let granted = owners[0].commit(|vnode, stage, _| {
-        let granted = vnode.grant(Hlc::at(4_000), &key(), NODES[1], 3, stage);
+        let granted = vnode
+            .rights_writer()
+            .grant(Hlc::at(4_000), &key(), NODES[1], 3, stage);
         granted.unwrap().unwrap()
     });
     assert_eq!(available(&mut owners[1]), 0);
@@ -213,7 +215,9 @@ fn rights_are_evened_out_among_the_reachable_owners() {
         let reachable = reachable.iter().copied().collect();
         owner.commit(|vnode, stage, _| {
             vnode.note_uneven(&key());
-            let grants = vnode.even_out_rights(Hlc::at(4_000), &reachable, stage);
+            let grants = vnode
+                .rights_writer()
+                .even_out_rights(Hlc::at(4_000), &reachable, stage);
             grants.unwrap()
         })
     };
@@ -260,7 +264,10 @@ fn the_first_owner_inherits_the_rights_that_a_node_had_not_spent_when_it_left() 
     let even_out = |owner: &mut Owner| {
         owner.commit(|vnode, stage, _| {
             vnode.note_uneven(&key());
-            let grants = vnode.even_out_rights(Hlc::at(4_000), &NODES.into(), stage);
+            let grants =
+                vnode
+                    .rights_writer()
+                    .even_out_rights(Hlc::at(4_000), &NODES.into(), stage);
             grants.unwrap()
         })
     };
@@ -290,7 +297,12 @@ fn what_was_added_is_released_as_soon_as_every_owner_has_told_that_it_holds_it()
     let mut owners = synced();
     let added = change(&mut owners[0], 1, 9).unwrap();
     let release = |owner: &mut Owner| {
-        owner.commit(|vnode, stage, limits| vnode.release_added(&key(), limits, stage).unwrap())
+        owner.commit(|vnode, stage, limits| {
+            vnode
+                .trimmer()
+                .release_added(&key(), limits, stage)
+                .unwrap()
+        })
     };
     let reserved = |owner: &Owner| {
         let stage = Stage::new(&owner.disk);

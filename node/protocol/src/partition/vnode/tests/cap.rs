@@ -14,8 +14,11 @@ use crdt::{Actor, Context, Dot};
 fn cut(owner: &mut Owner) {
     owner
         .vnode
+        .log_cutter()
         .begin_cut(Time::default(), |node| node == NODES[2]);
-    while owner.commit(|vnode, stage, limits| vnode.cut_log(limits, stage).unwrap()) > 0 {}
+    while owner.commit(|vnode, stage, limits| vnode.log_cutter().cut_log(limits, stage).unwrap())
+        > 0
+    {}
 }
 
 /// Gives the second owner the writes of the first, and cuts its log.

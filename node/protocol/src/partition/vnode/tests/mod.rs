@@ -168,7 +168,7 @@ impl Owner {
         let mut own_changes = Vec::new();
         loop {
             let purged = self.commit(|vnode, stage, limits| {
-                let purged = vnode.purge_cleared(Hlc::at(3_000), limits, stage);
+                let purged = vnode.purger().purge_cleared(Hlc::at(3_000), limits, stage);
                 purged.unwrap()
             });
             own_changes.extend(purged.own_changes);

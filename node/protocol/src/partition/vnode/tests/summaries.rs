@@ -85,7 +85,11 @@ fn a_summary_names_only_durable_events() {
     increment(&mut owner, 6..9);
     // The batches of these three are lost, and the later one with the summary is not.
     owner.disk.0 = durable.0;
-    owner.commit(|vnode, stage, _| vnode.write_summary(stage));
+    owner.commit(|vnode, stage, _| {
+        vnode
+            .summarised
+            .write(&mut vnode.state, &vnode.cuts.retries, stage)
+    });
     owner.restart(8);
     assert_eq!(*owner.vnode.clock(), durable.1);
 }
