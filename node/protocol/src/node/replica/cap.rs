@@ -46,7 +46,10 @@ impl Replica {
             && let Some((size, id, bucket)) = largest.pop()
             && let Some(vnode) = self.vnodes.get_mut(&id)
         {
-            let freed = vnode.cut_journal(batch.now.wall_ms, bucket, &mut batch.stage);
+            let freed =
+                vnode
+                    .journal_writer()
+                    .cut_journal(batch.now.wall_ms, bucket, &mut batch.stage);
             bytes -= freed;
             largest.extend((freed < size).then_some((size - freed, id, bucket)));
             self.journal_cuts += 1;

@@ -316,8 +316,16 @@ fn clean(
     made.extend(trimmed.own_changes);
     let cut = vnode.log_cutter().cut_log(limits, stage)?;
     made.extend(vnode.update_archives(hlc, limits, stage)?);
-    made.extend(vnode.remove_expired_watched(hlc, passed_ms, stage)?);
-    made.extend(vnode.expire_journals(hlc, passed_ms, stage)?);
+    made.extend(
+        vnode
+            .journal_writer()
+            .remove_expired_watched(hlc, passed_ms, stage)?,
+    );
+    made.extend(
+        vnode
+            .journal_writer()
+            .expire_journals(hlc, passed_ms, stage)?,
+    );
     let (mut expired, mut swept) = (0, 0);
     vnode.age_records(now, limits);
     if vnode.next_record_sweep(limits).is_some_and(|at| at <= now) {

@@ -166,7 +166,7 @@ impl Owner<'_, '_> {
     /// Lets the vnode vote, unless too many other owners have lost their data too.
     fn end_recovery(&mut self, poll: &Standings) -> Result<(), Halt> {
         mutant!(RecoveredFromSome => return self.set_voting(Some(Voting::Voter)));
-        let promised = self.read(|vnode, stage| vnode.promised(|_| true, stage))?;
+        let promised = self.read(|vnode, stage| vnode.strong_rows().promised(|_| true, stage))?;
         let (own, oldest) = (self.vnode()?.voting(), &poll.view.oldest);
         let all = || poll.answers().map(|(_, it)| it.voting).chain([own]);
         let is_new =
@@ -214,7 +214,10 @@ impl Owner<'_, '_> {
         }
         let mut settled = self.read(|vnode, stage| {
             let durable = vnode.owners().durable();
-            let term = vnode.promised(|dot| durable.contains(dot), stage)?.term;
+            let term = vnode
+                .strong_rows()
+                .promised(|dot| durable.contains(dot), stage)?
+                .term;
             Ok(Settled {
                 dots: durable.dots().clone(),
                 term,
@@ -239,7 +242,7 @@ impl Owner<'_, '_> {
         let marks = self.next_marks(from, MARKS_PER_STEP)?;
         for mark in &marks {
             let row = self.row_of_mark(mark)?;
-            let top = self.read(|vnode, stage| vnode.top(&row, stage))?;
+            let top = self.read(|vnode, stage| vnode.strong_rows().top(&row, stage))?;
             match top.map(|it| (it.dot, it.proposal.ballot, it.proposal.content)) {
                 None | Some((.., Content::Value(_))) => {
                     self.batch.stage.delete(Table::Meta, mark.clone());
@@ -292,7 +295,9 @@ impl Owner<'_, '_> {
                 digest: 0,
                 effect: Effect::Removal,
             };
-            vnode.overwrite(hlc, row, None, Some(operation), stage)
+            vnode
+                .state_mut()
+                .overwrite(hlc, row, None, Some(operation), stage)
         })?;
         let id = self.id;
         self.replicate(|it, batch| it.spread(id, &[removal], batch));

@@ -46,7 +46,7 @@ impl Owner<'_, '_> {
         if self.vnodes.dropped().has_key(row.as_bytes()) {
             return Ok(Attempt::Refused(StrongError::Refused(Refusal::Dropped)));
         }
-        let top = self.read(|vnode, stage| vnode.top(&row, stage))?;
+        let top = self.read(|vnode, stage| vnode.strong_rows().top(&row, stage))?;
         let top_term = top
             .as_ref()
             .map_or(number, |top| top.proposal.ballot.term());
@@ -69,7 +69,8 @@ impl Owner<'_, '_> {
             StrongAction::Get => Ok(draft.entry()),
             StrongAction::Write { value, condition } => {
                 let (command, write) = (&job.command, (value.as_ref(), *condition));
-                let record = self.read(|vnode, stage| vnode.record(command.operation, stage))?;
+                let record =
+                    self.read(|vnode, stage| vnode.strong_rows().record(command.operation, stage))?;
                 self.write(command, record, write, &mut draft)
             }
             StrongAction::Lease(action) => self.lease(&job.command, action, &mut draft),
@@ -90,7 +91,11 @@ impl Owner<'_, '_> {
         });
         let change = draft.is_new.then(|| {
             let body = Some(draft.proposal.encode());
-            self.change(|vnode, hlc, stage| vnode.overwrite(hlc, &row, body, operation, stage))
+            self.change(|vnode, hlc, stage| {
+                vnode
+                    .state_mut()
+                    .overwrite(hlc, &row, body, operation, stage)
+            })
         });
         let round = self.new_round(number, row.clone(), dot, change.transpose()?);
         Ok(Attempt::Round(Box::new(round), answer))

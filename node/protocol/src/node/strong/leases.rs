@@ -157,7 +157,7 @@ impl Owner<'_, '_> {
             return Ok(());
         }
         let is_dropped = self.vnodes.dropped().has_key(row.as_bytes());
-        let top = self.read(|vnode, stage| vnode.top(row, stage))?;
+        let top = self.read(|vnode, stage| vnode.strong_rows().top(row, stage))?;
         let content = top.filter(|_| !is_dropped).map(|it| it.proposal.content);
         let now = self.now();
         (self.state.leases).observe(row, &content.unwrap_or_default(), now);

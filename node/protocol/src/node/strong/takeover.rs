@@ -74,7 +74,7 @@ impl Owner<'_, '_> {
             && term.sequence < u32::MAX
             && term.claim.term >= self.vnodes.topology.strong.least_term()
             && self
-                .read(|vnode, stage| vnode.promised(|_| true, stage))?
+                .read(|vnode, stage| vnode.strong_rows().promised(|_| true, stage))?
                 .term
                 <= term.claim.term;
         if !is_current {
@@ -205,15 +205,17 @@ impl Owner<'_, '_> {
                 return Ok(Role::Follower);
             }
         }
-        let own = self.read(|vnode, stage| vnode.promised(|_| true, stage))?;
+        let own = self.read(|vnode, stage| vnode.strong_rows().promised(|_| true, stage))?;
         let promised = poll
             .answers()
             .map(|(_, it)| it.promised)
             .fold(own, Claim::max);
         let claim = promised.next(self.vnodes.topology.strong.least_term());
-        let row = self.vnode()?.term_row();
+        let row = self.vnode()?.strong_rows().term_row();
         let change = self.change(|vnode, hlc, stage| {
-            vnode.overwrite(hlc, &row, Some(claim.encode()), None, stage)
+            vnode
+                .state_mut()
+                .overwrite(hlc, &row, Some(claim.encode()), None, stage)
         })?;
         (self.state.heard, self.state.suspect) = (None, None);
         // If the claim loses, the winner gets time to end the leases.

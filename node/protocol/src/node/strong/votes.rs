@@ -60,8 +60,11 @@ impl Owner<'_, '_> {
             Ok(Standing {
                 clock: vnode.clock().clone(),
                 durable: durable.clone(),
-                promised: vnode.promised(|_| true, stage)?,
-                durable_term: vnode.promised(|dot| durable.contains(dot), stage)?.term,
+                promised: vnode.strong_rows().promised(|_| true, stage)?,
+                durable_term: vnode
+                    .strong_rows()
+                    .promised(|dot| durable.contains(dot), stage)?
+                    .term,
                 voting: vnode.voting(),
                 is_ready,
                 busy_with,
@@ -83,8 +86,11 @@ impl Owner<'_, '_> {
         }
         self.attach()?;
         let is_claim = vote.row.strong() == Some(StrongRow::Term);
-        let rival =
-            self.read(|vnode, stage| vnode.promised(|dot| !vote.dots.contains(dot), stage))?;
+        let rival = self.read(|vnode, stage| {
+            vnode
+                .strong_rows()
+                .promised(|dot| !vote.dots.contains(dot), stage)
+        })?;
         if is_outvoted(vote.term, rival.term, is_claim) {
             let proposer = match self.state.role {
                 Role::Proposer(_) => Some(self.state.view.here),

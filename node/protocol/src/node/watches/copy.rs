@@ -60,7 +60,9 @@ impl WatchHandler<'_> {
         if let Some(PeerReply::Journal(copy)) = reply
             && let Some(vnode) = self.replication.vnodes.get_mut(&asked.vnode)
         {
-            vnode.handle_copy((from, asked), copy, &mut batch.stage);
+            vnode
+                .journal_writer()
+                .handle_copy((from, asked), copy, &mut batch.stage);
             self.watches.copy_soon(asked.vnode);
         }
     }

@@ -179,7 +179,10 @@ impl WatchHandler<'_> {
         let Some(vnode) = vnodes.get(&poll.vnode) else {
             return Ok(Err(vnodes.refusal(poll.vnode)));
         };
-        let answer = vnode.poll(poll, batch.now.wall_ms, &config.limits, &batch.stage);
+        let answer =
+            vnode
+                .watch_reader()
+                .poll(poll, batch.now.wall_ms, &config.limits, &batch.stage);
         vnodes.checked(poll.vnode, answer)
     }
 
@@ -201,7 +204,9 @@ impl WatchHandler<'_> {
         if is_needed && config.takes_growth() {
             let hlc = hlc.stamp(batch.now.wall_ms);
             let made = vnodes.change(id, &config.limits, batch, |vnode, _, stage| {
-                vnode.subscribe(hlc, bucket, needed.with_reserve(), stage)
+                vnode
+                    .journal_writer()
+                    .subscribe(hlc, bucket, needed.with_reserve(), stage)
             })?;
             batch.touched.push(id);
             self.replication.spread(id, made.ok().as_slice(), batch);

@@ -23,6 +23,7 @@ use crate::base::storage::{SourceError, Stage, Table, decode_row};
 use crate::mutants::mutant;
 use crate::partition::journal::Journals;
 use crate::partition::vnode::clears::Clears;
+use crate::partition::vnode::journals::JournalWriter;
 use crate::partition::vnode::{Limits, Vnode};
 use crdt::{Clock, Context, Hlc, Row};
 
@@ -138,6 +139,11 @@ impl ExpirySweep {
         }
         Ok(changed)
     }
+
+    /// Returns when the next row of a watched bucket is known to expire.
+    pub(super) fn next_expiry_ms(&self) -> Option<u64> {
+        self.watched.first().map(|&(at_ms, _)| at_ms)
+    }
 }
 
 impl Vnode {
@@ -183,7 +189,9 @@ impl Vnode {
             stage,
         )
     }
+}
 
+impl JournalWriter<'_> {
     /// Removes the versions of watched buckets that had expired at `now_ms`, and returns the
     /// events. Each owner does so, and usually finds that another one came first.
     pub(crate) fn remove_expired_watched(
@@ -194,7 +202,12 @@ impl Vnode {
     ) -> Result<Vec<Change>, SourceError> {
         let mut made = Vec::new();
         mutant!(SilentExpiry => self.state.rows.expiry.watched.clear());
-        while self.next_expiry_ms().is_some_and(|at_ms| at_ms <= now_ms)
+        while self
+            .state
+            .rows
+            .expiry
+            .next_expiry_ms()
+            .is_some_and(|at_ms| at_ms <= now_ms)
             && let Some((_, key)) = self.state.rows.expiry.watched.pop_first()
         {
             let (before, mut expired) = (
@@ -217,16 +230,6 @@ impl Vnode {
             }
         }
         Ok(made)
-    }
-
-    /// Returns when the next row of a watched bucket is known to expire.
-    pub(super) fn next_expiry_ms(&self) -> Option<u64> {
-        self.state
-            .rows
-            .expiry
-            .watched
-            .first()
-            .map(|&(at_ms, _)| at_ms)
     }
 }
 

@@ -6,6 +6,9 @@ use crate::partition::vnode::bounded_counters::RightsWriter;
 use crate::partition::vnode::cap::LogCutter;
 use crate::partition::vnode::clears::purge::Purger;
 use crate::partition::vnode::donor::Donor;
+use crate::partition::vnode::journals::JournalWriter;
+use crate::partition::vnode::poll::WatchReader;
+use crate::partition::vnode::strong::StrongRows;
 use crate::partition::vnode::trim::Trimmer;
 use crate::partition::vnode::write::Writer;
 
@@ -64,5 +67,22 @@ impl Vnode {
             full_sync: &self.full_sync,
             missing_causes: &self.missing_causes,
         }
+    }
+
+    pub(crate) fn journal_writer(&mut self) -> JournalWriter<'_> {
+        JournalWriter {
+            state: &mut self.state,
+        }
+    }
+
+    pub(crate) fn watch_reader(&self) -> WatchReader<'_> {
+        WatchReader {
+            state: &self.state,
+            serves_polls: self.serves_polls(),
+        }
+    }
+
+    pub(crate) fn strong_rows(&self) -> StrongRows<'_> {
+        StrongRows { state: &self.state }
     }
 }

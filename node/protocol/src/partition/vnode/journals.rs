@@ -4,6 +4,7 @@ use crate::base::keys::subscription_key;
 use crate::base::messages::{Change, ChangedRows, CopyJournal};
 use crate::base::storage::{SourceError, Stage, versions_of};
 use crate::partition::journal::{Journal, Journals, News, Subscription};
+use crate::partition::vnode::State;
 use crate::partition::vnode::{Limits, Vnode};
 use crdt::{Context, Hlc, Row, Version};
 use ring::{BucketId, NodeId};
@@ -18,6 +19,60 @@ impl Vnode {
         self.state.journals.take_news()
     }
 
+    /// Returns whether another owner may have entries that a journal lacks.
+    pub(crate) fn copies_journals(&self) -> bool {
+        self.state.journals.iter().any(|it| !it.wanted().is_empty())
+    }
+
+    /// Returns the next request for such entries, and whom to ask. The events of a full sync become
+    /// known at its end, so none is made before that.
+    pub(crate) fn next_copy(
+        &self,
+        is_reachable: impl Fn(NodeId) -> bool,
+    ) -> Option<(NodeId, CopyJournal)> {
+        let ask = |journal: &Journal| {
+            let mut owners = self.peers().map(|(owner, _)| owner);
+            let owner = owners.find(|&it| journal.may_copy_from(it) && is_reachable(it))?;
+            let (vnode, bucket, want) = (self.state.id, journal.bucket(), journal.wanted().clone());
+            Some((
+                owner,
+                CopyJournal {
+                    vnode,
+                    bucket,
+                    want,
+                },
+            ))
+        };
+        let journals = self.state.journals.iter();
+        journals
+            .filter(|_| !self.full_sync.is_under_way())
+            .find_map(ask)
+    }
+
+    /// Returns the first of the entries that another owner wants.
+    pub(crate) fn answer_copy(
+        &self,
+        copy: &CopyJournal,
+        limits: &Limits,
+        stage: &Stage<'_>,
+    ) -> Result<ChangedRows, SourceError> {
+        let Some(journal) = self.state.journals.get(copy.bucket) else {
+            return Ok(ChangedRows::default());
+        };
+        let known = copy
+            .want
+            .intersection(self.state.clock.dots())
+            .difference(journal.unknown());
+        journal.read(known, 2 * limits.rows_per_page, stage)
+    }
+}
+
+/// Changes the subscriptions and journals of a vnode.
+pub(crate) struct JournalWriter<'a> {
+    pub(super) state: &'a mut State,
+}
+
+impl JournalWriter<'_> {
     /// Writes a subscription in place of those that it includes or that have ended.
     pub(crate) fn subscribe(
         &mut self,
@@ -89,53 +144,6 @@ impl Vnode {
             journal.cut(now_ms, &self.state.clock, stage);
             before - journal.bytes()
         })
-    }
-
-    /// Returns whether another owner may have entries that a journal lacks.
-    pub(crate) fn copies_journals(&self) -> bool {
-        self.state.journals.iter().any(|it| !it.wanted().is_empty())
-    }
-
-    /// Returns the next request for such entries, and whom to ask. The events of a full sync become
-    /// known at its end, so none is made before that.
-    pub(crate) fn next_copy(
-        &self,
-        is_reachable: impl Fn(NodeId) -> bool,
-    ) -> Option<(NodeId, CopyJournal)> {
-        let ask = |journal: &Journal| {
-            let mut owners = self.peers().map(|(owner, _)| owner);
-            let owner = owners.find(|&it| journal.may_copy_from(it) && is_reachable(it))?;
-            let (vnode, bucket, want) = (self.state.id, journal.bucket(), journal.wanted().clone());
-            Some((
-                owner,
-                CopyJournal {
-                    vnode,
-                    bucket,
-                    want,
-                },
-            ))
-        };
-        let journals = self.state.journals.iter();
-        journals
-            .filter(|_| !self.full_sync.is_under_way())
-            .find_map(ask)
-    }
-
-    /// Returns the first of the entries that another owner wants.
-    pub(crate) fn answer_copy(
-        &self,
-        copy: &CopyJournal,
-        limits: &Limits,
-        stage: &Stage<'_>,
-    ) -> Result<ChangedRows, SourceError> {
-        let Some(journal) = self.state.journals.get(copy.bucket) else {
-            return Ok(ChangedRows::default());
-        };
-        let known = copy
-            .want
-            .intersection(self.state.clock.dots())
-            .difference(journal.unknown());
-        journal.read(known, 2 * limits.rows_per_page, stage)
     }
 
     /// Takes in the answer of an owner to such a request.

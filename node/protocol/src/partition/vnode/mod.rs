@@ -14,9 +14,9 @@
 //! Invariants: I1 and I2 of [`crdt`]; an actor's own dots have no gaps; one dot names one row;
 //! rows, event log, records and checkpoint change in one batch.
 //!
-//! Only this folder sees the fields of a vnode. Its parts with rules of their own do not know it:
-//! `owners`, `retries`, `counters`, `journal` and `transfer`. When it talks to whom is decided in
-//! `repair`.
+//! Only this folder sees the fields of a vnode. Every event changes its `State`. A feature with
+//! more to do has a type of its own, which borrows that and what else it needs (`handlers.rs`).
+//! When a vnode talks to whom is decided in `repair`.
 
 mod absorb;
 mod archives;

@@ -9,6 +9,7 @@ use crate::base::time::Time;
 use crate::mutants::mutant;
 use crate::partition::journal::Journal;
 use crate::partition::retries::{Cancellation, Increment, Record, duplicate_increments};
+use crate::partition::vnode::State;
 use crate::partition::vnode::write::share_of;
 use crate::partition::vnode::{Limits, Vnode};
 use crdt::kinds::{Leaf, counter};
@@ -84,41 +85,6 @@ impl Vnode {
         Ok(is_done)
     }
 
-    /// Returns what the duplicates that are not cancelled yet add to each counter, by the head of
-    /// its rows. A cancellation waits for every owner, and a backup must not.
-    pub(crate) fn counted_twice(
-        &self,
-        stage: &Stage<'_>,
-    ) -> Result<BTreeMap<Vec<u8>, i64>, SourceError> {
-        let mut sums: BTreeMap<Vec<u8>, i64> = BTreeMap::new();
-        mutant!(DuplicateBackedUp => return Ok(sums));
-        for id in self.state.records.duplicates.open() {
-            let Some(record) = self.state.records.get(id, stage)? else {
-                continue;
-            };
-            for Increment { place, row, amount } in &record.increments {
-                let here = record
-                    .applied
-                    .at_offset(*place)
-                    .filter(|&dot| self.state.clock.contains(dot));
-                for dot in here.skip(1) {
-                    let counts = if row.leaf() == Leaf::Share {
-                        let key = row.share_of(dot.actor);
-                        let share = share_of(&key, &stage.row(&key)?)?;
-                        share.added().upto >= dot.counter && !share.is_settled(dot.counter)
-                    } else {
-                        !record.taken_back.contains(&dot)
-                    };
-                    if counts {
-                        let sum = sums.entry(row.head().to_vec()).or_default();
-                        *sum = sum.saturating_add(*amount);
-                    }
-                }
-            }
-        }
-        Ok(sums)
-    }
-
     /// Notes that the vnode has its events at this time. Their records age from then on.
     pub fn age_records(&mut self, now: Time, limits: &Limits) {
         (self.state.records).age(self.state.clock.dots(), now, limits.retry_window);
@@ -142,7 +108,9 @@ impl Vnode {
     /// Returns when something of a watched bucket is due, in milliseconds since the Unix epoch.
     pub(crate) fn next_sweep_ms(&self) -> Option<u64> {
         let journals = self.state.journals.iter().map(Journal::next_due_ms);
-        journals.chain(self.next_expiry_ms()).min()
+        journals
+            .chain(self.state.rows.expiry.next_expiry_ms())
+            .min()
     }
 
     /// Looks at the next records and removes those that have expired. A record stays while an owner
@@ -175,5 +143,42 @@ impl Vnode {
         let removed = expired.len();
         self.state.records.remove(expired, stage);
         Ok(removed)
+    }
+}
+
+impl State {
+    /// Returns what the duplicates that are not cancelled yet add to each counter, by the head of
+    /// its rows. A cancellation waits for every owner, and a backup must not.
+    pub(super) fn counted_twice(
+        &self,
+        stage: &Stage<'_>,
+    ) -> Result<BTreeMap<Vec<u8>, i64>, SourceError> {
+        let mut sums: BTreeMap<Vec<u8>, i64> = BTreeMap::new();
+        mutant!(DuplicateBackedUp => return Ok(sums));
+        for id in self.records.duplicates.open() {
+            let Some(record) = self.records.get(id, stage)? else {
+                continue;
+            };
+            for Increment { place, row, amount } in &record.increments {
+                let here = record
+                    .applied
+                    .at_offset(*place)
+                    .filter(|&dot| self.clock.contains(dot));
+                for dot in here.skip(1) {
+                    let counts = if row.leaf() == Leaf::Share {
+                        let key = row.share_of(dot.actor);
+                        let share = share_of(&key, &stage.row(&key)?)?;
+                        share.added().upto >= dot.counter && !share.is_settled(dot.counter)
+                    } else {
+                        !record.taken_back.contains(&dot)
+                    };
+                    if counts {
+                        let sum = sums.entry(row.head().to_vec()).or_default();
+                        *sum = sum.saturating_add(*amount);
+                    }
+                }
+            }
+        }
+        Ok(sums)
     }
 }

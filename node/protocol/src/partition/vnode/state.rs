@@ -1,10 +1,12 @@
 //! The parts of a vnode that every event concerns, and how it changes them: its row, the clock, the
 //! event log and the records change in one batch.
 
+use bytes::Bytes;
+
 use crate::base::event::{Event, Operation};
 use crate::base::keys::RowKey;
 use crate::base::messages::{Change, KeyedRecord};
-use crate::base::storage::{SourceError, Stage};
+use crate::base::storage::{SourceError, Stage, versions_of};
 use crate::mutants::mutant;
 use crate::partition::counters::rights::{BoundedCounters, OwnRights};
 use crate::partition::journal::Journals;
@@ -15,7 +17,7 @@ use crate::partition::vnode::rows::Rows;
 #[cfg(feature = "mutants")]
 use crate::partition::vnode::wrong;
 use crdt::dots::DotSet;
-use crdt::{Actor, Clock, Dot, Hlc, OpId, Row};
+use crdt::{Actor, Clock, Dot, Hlc, OpId, Row, Version};
 use ring::VnodeId;
 
 /// What all features of a vnode build on.
@@ -234,5 +236,22 @@ impl State {
         }
         self.own_change(hlc, key, Row::delete(outdated), stage)
             .map(Some)
+    }
+
+    /// Writes a version over all that a row has. Without a body it only removes them.
+    pub(crate) fn overwrite(
+        &mut self,
+        hlc: Hlc,
+        key: &RowKey,
+        body: Option<Bytes>,
+        operation: Option<Operation>,
+        stage: &mut Stage<'_>,
+    ) -> Result<Change, SourceError> {
+        let replaced = versions_of(&stage.row(key)?);
+        let delta = match body {
+            Some(body) => Row::write(self.next_dot(), Version::new(hlc, None, body), replaced),
+            None => Row::delete(replaced),
+        };
+        self.own_change_of(hlc, key, delta, operation, stage)
     }
 }

@@ -1,16 +1,13 @@
 //! What [`crate::strong`] reads and writes in a vnode.
 
-use bytes::Bytes;
-
-use crate::base::event::Operation;
 use crate::base::keys::{RowKey, StrongRow, term_prefix, voter_key, voter_range};
-use crate::base::messages::Change;
 use crate::base::proposals::{Claim, Top, Voting};
-use crate::base::storage::{Source, SourceError, Stage, Table, WriteBatch, versions_of};
+use crate::base::storage::{Source, SourceError, Stage, Table, WriteBatch};
 use crate::mutants::mutant;
 use crate::partition::retries::Record;
+use crate::partition::vnode::State;
 use crate::partition::vnode::Vnode;
-use crdt::{Dot, Hlc, OpId, Row, Version};
+use crdt::{Dot, OpId};
 
 impl Vnode {
     /// Is it known to remember every vote that its node has given in the partition?
@@ -46,7 +43,14 @@ impl Vnode {
             self.end_catch_up();
         }
     }
+}
 
+/// Reads the claims and proposals of a vnode.
+pub(crate) struct StrongRows<'a> {
+    pub(super) state: &'a State,
+}
+
+impl StrongRows<'_> {
     /// The key of the row with its claims.
     pub(crate) fn term_row(&self) -> RowKey {
         term_prefix(self.state.id, self.state.rows.bits()).strong_row(StrongRow::Term)
@@ -76,27 +80,6 @@ impl Vnode {
         stage: &Stage<'_>,
     ) -> Result<Option<Record>, SourceError> {
         self.state.records.get(id, stage)
-    }
-
-    /// Writes a version over all that a row has. Without a body it only removes them.
-    pub(crate) fn overwrite(
-        &mut self,
-        hlc: Hlc,
-        key: &RowKey,
-        body: Option<Bytes>,
-        operation: Option<Operation>,
-        stage: &mut Stage<'_>,
-    ) -> Result<Change, SourceError> {
-        let replaced = versions_of(&stage.row(key)?);
-        let delta = match body {
-            Some(body) => Row::write(
-                self.state.next_dot(),
-                Version::new(hlc, None, body),
-                replaced,
-            ),
-            None => Row::delete(replaced),
-        };
-        self.state.own_change_of(hlc, key, delta, operation, stage)
     }
 }
 

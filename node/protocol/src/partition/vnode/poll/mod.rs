@@ -10,12 +10,29 @@ use crate::base::messages::{
 };
 use crate::base::storage::{SourceError, Stage};
 use crate::mutants::mutant;
+use crate::partition::vnode::State;
+use crate::partition::vnode::strong::StrongRows;
 use crate::partition::vnode::{Limits, Vnode};
 use crdt::dots::DotSet;
 use page::PageReader;
 use ring::BucketId;
 
 impl Vnode {
+    /// Do the rows show exactly what the clock says?
+    pub(crate) fn serves_polls(&self) -> bool {
+        mutant!(PolledWhileSyncing => return true);
+        self.may_be_compared()
+    }
+}
+
+/// Reads what watchers ask of a vnode.
+pub(crate) struct WatchReader<'a> {
+    pub(super) state: &'a State,
+    /// The rows show exactly what the clock says.
+    pub(super) serves_polls: bool,
+}
+
+impl WatchReader<'_> {
     /// Returns the next page for a watcher, or why this vnode has none.
     pub(crate) fn poll(
         &self,
@@ -24,13 +41,13 @@ impl Vnode {
         limits: &Limits,
         stage: &Stage<'_>,
     ) -> Result<PollAnswer, SourceError> {
-        if !self.serves_polls() {
+        if !self.serves_polls {
             return Ok(PollAnswer::CatchingUp);
         }
         let Some(mut position) = self.position_of(poll).filter(|_| self.has_heard(poll)) else {
             return Ok(PollAnswer::Behind);
         };
-        let mut page = PageReader::new(poll, self.clears(), limits, stage);
+        let mut page = PageReader::new(poll, &self.state.rows.clears, limits, stage);
         let is_scanned = position.scan.is_some();
         if let Some(rows) = position.scan.take() {
             position.scan = page.scan(rows)?;
@@ -48,8 +65,10 @@ impl Vnode {
         let (updates, bytes) = page.finish();
         let (term, counted_twice) = if poll.shape == Shape::Parts {
             (
-                self.promised(|_| true, stage)?.term,
-                self.counted_twice(stage)?,
+                StrongRows { state: self.state }
+                    .promised(|_| true, stage)?
+                    .term,
+                self.state.counted_twice(stage)?,
             )
         } else {
             Default::default()
@@ -69,12 +88,6 @@ impl Vnode {
     fn has_heard(&self, poll: &Poll) -> bool {
         mutant!(OneOwnerAsked => return true);
         self.state.clock.dots().covers(&poll.covers)
-    }
-
-    /// Do the rows show exactly what the clock says?
-    pub(crate) fn serves_polls(&self) -> bool {
-        mutant!(PolledWhileSyncing => return true);
-        self.may_be_compared()
     }
 
     /// Returns where a poll begins, as seen from this vnode. `None` if that would be a step back.

@@ -88,7 +88,7 @@ fn a_summary_names_only_durable_events() {
     owner.commit(|vnode, stage, _| {
         vnode
             .summarised
-            .write(&mut vnode.state, &vnode.cuts.retries, stage)
+            .write(&mut vnode.state, &vnode.cuts.retries, stage);
     });
     owner.restart(8);
     assert_eq!(*owner.vnode.clock(), durable.1);
