@@ -38,13 +38,13 @@ use crate::retry::Budget;
 use crate::routing::{ClusterMap, Ranking};
 use connections::Connections;
 use map_refresh::refresh_regularly;
-use poll::PollLanes;
+use poll::PollPools;
 use ring::{NodeId, Region, Zone};
 use seeds::first_map;
 use transport::EndpointConfig;
 use wire::OperationId;
 
-pub(crate) use poll::PollLane;
+pub(crate) use poll::PollPool;
 pub use profile::Profile;
 pub(crate) use run::{CallOptions, CallReply, Route};
 
@@ -52,7 +52,7 @@ pub(crate) use run::{CallOptions, CallReply, Route};
 pub(crate) struct ClientCore {
     clock: Clock,
     connections: Arc<Connections>,
-    poll_lanes: PollLanes,
+    poll_pools: PollPools,
     map: RwLock<Arc<ClusterMap>>,
     ranking: Mutex<Ranking>,
     admission: Admission,
@@ -114,7 +114,7 @@ impl ClientCore {
         let core = Arc::new(Self {
             clock,
             connections,
-            poll_lanes: PollLanes::new(config),
+            poll_pools: PollPools::new(config),
             map: RwLock::new(Arc::new(map)),
             ranking: Mutex::new(Ranking::new()),
             admission: Admission::new(clock),
@@ -141,7 +141,7 @@ impl ClientCore {
 
     /// Closes all connections and opens no new ones.
     pub(crate) async fn close(&self) {
-        self.poll_lanes.close().await;
+        self.poll_pools.close().await;
         self.connections.close().await;
     }
 

@@ -16,15 +16,15 @@ use wire::trace::Envelope;
 use wire::{FailureKind, Outcome, Request, Response, WatchRequest, WatchResponse};
 
 /// All connections for polls.
-pub(super) struct PollLanes {
+pub(super) struct PollPools {
     config: EndpointConfig,
     /// `None` once the client is closed.
-    lanes: Mutex<Option<Vec<Weak<PollLane>>>>,
+    pools: Mutex<Option<Vec<Weak<PollPool>>>>,
 }
 
 /// One connection to each node. Each of its users has one poll in flight at most.
 #[derive(Debug)]
-pub(crate) struct PollLane {
+pub(crate) struct PollPool {
     connections: Arc<Connections>,
     patience: Mutex<Patience>,
 }
@@ -44,45 +44,45 @@ impl Patience {
     }
 }
 
-impl PollLanes {
+impl PollPools {
     pub(super) fn new(config: &EndpointConfig) -> Self {
         let mut config = config.clone();
         // Only the loss of its connection tells a waiting poll that its node is gone.
         config.limits.idle_timeout = Duration::from_secs(3);
         config.limits.keep_alive = Duration::from_secs(1);
-        let lanes = Mutex::new(Some(Vec::new()));
-        Self { config, lanes }
+        let pools = Mutex::new(Some(Vec::new()));
+        Self { config, pools }
     }
 
     pub(super) async fn close(&self) {
-        let lanes = lock(&self.lanes).take().unwrap_or_default();
-        for lane in lanes.iter().filter_map(Weak::upgrade) {
-            lane.connections.close().await;
+        let pools = lock(&self.pools).take().unwrap_or_default();
+        for pool in pools.iter().filter_map(Weak::upgrade) {
+            pool.connections.close().await;
         }
     }
 }
 
 impl ClientCore {
     /// Returns connections with room for one more poll.
-    pub(crate) fn poll_lane(&self) -> Result<Arc<PollLane>, Error> {
-        let mut lanes = lock(&self.poll_lanes.lanes);
-        let lanes = lanes.as_mut().ok_or_else(closed)?;
-        lanes.retain(|lane| lane.strong_count() > 0);
-        let mut free = lanes
+    pub(crate) fn poll_pool(&self) -> Result<Arc<PollPool>, Error> {
+        let mut pools = lock(&self.poll_pools.pools);
+        let pools = pools.as_mut().ok_or_else(closed)?;
+        pools.retain(|pool| pool.strong_count() > 0);
+        let mut free = pools
             .iter()
-            .filter(|lane| lane.strong_count() < POLLS_PER_LANE);
-        if let Some(lane) = free.find_map(Weak::upgrade) {
-            return Ok(lane);
+            .filter(|pool| pool.strong_count() < POLLS_PER_POOL);
+        if let Some(pool) = free.find_map(Weak::upgrade) {
+            return Ok(pool);
         }
-        let connections = Connections::new(&self.poll_lanes.config);
+        let connections = Connections::new(&self.poll_pools.config);
         let connections =
             connections.map_err(|error| Error::local(ErrorKind::Setup, error.to_string()))?;
-        let lane = Arc::new(PollLane {
+        let pool = Arc::new(PollPool {
             connections: Arc::new(connections),
             patience: Mutex::new(Patience(LEAST_PATIENCE)),
         });
-        lanes.push(Arc::downgrade(&lane));
-        Ok(lane)
+        pools.push(Arc::downgrade(&pool));
+        Ok(pool)
     }
 
     /// Returns the owners of a partition in the order in which to poll them. Most writes reach the
@@ -97,7 +97,7 @@ impl ClientCore {
     /// Sends a poll to a node.
     pub(crate) async fn poll(
         self: &Arc<Self>,
-        lane: &PollLane,
+        pool: &PollPool,
         node: NodeId,
         poll: WatchRequest,
     ) -> Result<WatchResponse, Error> {
@@ -105,15 +105,15 @@ impl ClientCore {
             Duration::from_millis(poll.wait_ms.into()),
             self.clock.uptime(),
         );
-        let timeout = wait + lock(&lane.patience).0;
+        let timeout = wait + lock(&pool.patience).0;
         let mut request = Request::Watch(poll);
         set_times(&mut request, timeout, None);
         let map = self.map();
-        let (cause, code, message) = match lane.connections.connection(&map, node, CONNECT).await {
+        let (cause, code, message) = match pool.connections.connection(&map, node, CONNECT).await {
             Ok(connection) => {
                 let sent = self.transmit(node, &connection, &request, Envelope::default(), timeout);
                 let answer = sent.await;
-                lock(&lane.patience).observe(self.clock.uptime().saturating_sub(began + wait));
+                lock(&pool.patience).observe(self.clock.uptime().saturating_sub(began + wait));
                 match answer {
                     Ok(Response::Watch(response)) => return Ok(response),
                     Ok(_) => return Err(Error::unexpected(node, Outcome::NotApplied)),
@@ -122,7 +122,7 @@ impl ClientCore {
             }
             Err(error) => (error.cause, None, error.message),
         };
-        if lock(&self.poll_lanes.lanes).is_none() {
+        if lock(&self.poll_pools.pools).is_none() {
             return Err(closed());
         } else if retry::policy(cause, Access::Read).avoid {
             self.avoid(node);
@@ -142,7 +142,7 @@ fn closed() -> Error {
 }
 
 /// A node stops reading a connection that has twice as many unanswered requests.
-const POLLS_PER_LANE: usize = 4_096;
+const POLLS_PER_POOL: usize = 4_096;
 const LEAST_PATIENCE: Duration = Duration::from_secs(3);
 const MOST_PATIENCE: Duration = Duration::from_secs(30);
 const CONNECT: Duration = Duration::from_secs(1);

@@ -7,15 +7,15 @@ use tokio::io::AsyncReadExt;
 use super::error::TransportError;
 use super::frames::{Frame, FrameDecoder};
 
-/// The two lanes of one direction. Small frames come first.
+/// The two streams of one direction. Small frames come first.
 #[derive(Debug)]
 pub(super) struct FrameReader {
-    small: LaneReader,
-    bulk: LaneReader,
+    small: StreamReader,
+    bulk: StreamReader,
 }
 
 #[derive(Debug)]
-struct LaneReader {
+struct StreamReader {
     stream: RecvStream,
     decoder: FrameDecoder,
     ended: bool,
@@ -24,12 +24,12 @@ struct LaneReader {
 impl FrameReader {
     pub(super) fn new(small: RecvStream, bulk: RecvStream, max_frame: u32) -> Self {
         Self {
-            small: LaneReader::new(small, max_frame),
-            bulk: LaneReader::new(bulk, max_frame),
+            small: StreamReader::new(small, max_frame),
+            bulk: StreamReader::new(bulk, max_frame),
         }
     }
 
-    /// Returns the next frame of either lane, or `None` after the peer has ended both.
+    /// Returns the next frame of either stream, or `None` after the peer has ended both.
     pub(super) async fn next(&mut self) -> Result<Option<Frame>, TransportError> {
         loop {
             if let Some(frame) = self.small.decoder.next_frame()? {
@@ -50,7 +50,7 @@ impl FrameReader {
     }
 }
 
-impl LaneReader {
+impl StreamReader {
     fn new(stream: RecvStream, max_frame: u32) -> Self {
         Self {
             stream,

@@ -5,7 +5,7 @@
 //!
 //! ```text
 //!   +-----+-----+-----+---------+------+
-//!   | 'S' | 'T' | 'L' | version | lane |          version 1; lane 0 for small bodies, 1 for bulk
+//!   | 'S' | 'T' | 'L' | version | kind |          version 1; kind 0 for small bodies, 1 for bulk
 //!   +-----+-----+-----+---------+------+
 //! ```
 //!
@@ -43,7 +43,7 @@ pub(super) enum FrameKind {
 
 /// Which of the two streams of a direction a frame uses. Large bodies must not delay small ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Lane {
+pub(super) enum StreamKind {
     Small,
     Bulk,
 }
@@ -141,8 +141,8 @@ impl FrameKind {
     }
 }
 
-impl Lane {
-    /// Returns the lane for a body of this size.
+impl StreamKind {
+    /// Returns the kind of stream for a body of this size.
     pub(super) fn of(size: usize) -> Self {
         if size > BULK_SIZE {
             Self::Bulk
@@ -152,14 +152,14 @@ impl Lane {
     }
 
     pub(super) fn preamble(self) -> [u8; PREAMBLE] {
-        let lane = match self {
+        let kind = match self {
             Self::Small => 0,
             Self::Bulk => 1,
         };
-        [b'S', b'T', b'L', VERSION, lane]
+        [b'S', b'T', b'L', VERSION, kind]
     }
 
-    /// Checks the first bytes of a stream, which must be the preamble of this lane.
+    /// Checks the first bytes of a stream, which must be the preamble of this stream.
     pub(super) fn check_preamble(self, bytes: [u8; PREAMBLE]) -> Result<(), TransportError> {
         if bytes == self.preamble() {
             return Ok(());
@@ -181,7 +181,7 @@ pub(super) fn encode_header(kind: FrameKind, id: u64, length: u32, into: &mut By
 pub(super) const HEADER: usize = 13;
 /// The size of a stream's preamble.
 pub(super) const PREAMBLE: usize = 5;
-/// Larger bodies use the bulk lane.
+/// Larger bodies use the bulk stream.
 const BULK_SIZE: usize = 64 * 1024;
 const VERSION: u8 = 1;
 /// How much memory to allocate at a time. An idle stream keeps at most this much.
@@ -195,7 +195,9 @@ mod tests {
     use proptest::prelude::{any, prop_assert, prop_assert_eq, proptest};
 
     use super::encode_header;
-    use super::{BufMut, Bytes, BytesMut, Frame, FrameDecoder, FrameKind, Lane, TransportError};
+    use super::{
+        BufMut, Bytes, BytesMut, Frame, FrameDecoder, FrameKind, StreamKind, TransportError,
+    };
 
     fn encode(kind: FrameKind, id: u64, body: &[u8]) -> BytesMut {
         let mut bytes = BytesMut::new();
@@ -211,7 +213,7 @@ mod tests {
             &bytes[..],
             [2, 0, 0, 0, 2, 1, 0, 0, 0, 0, 0, 0, 1, b'h', b'i']
         );
-        assert_eq!(Lane::Bulk.preamble(), [0x53, 0x54, 0x4c, 1, 1]);
+        assert_eq!(StreamKind::Bulk.preamble(), [0x53, 0x54, 0x4c, 1, 1]);
     }
 
     #[test]

@@ -28,7 +28,7 @@ use super::config::{ClientAuth, Limits};
 use super::connection::Connection;
 use super::error::{CloseCode, TransportError, printable};
 use super::expiry::Chain;
-use super::frames::{Lane, PREAMBLE};
+use super::frames::{PREAMBLE, StreamKind};
 use super::identity::Principal;
 use super::link::{Link, Stream, Streams};
 use super::tls::{Alpn, Usage};
@@ -298,10 +298,10 @@ fn close_if_refused<T>(
 
 /// Opens two streams and accepts two of the peer, each with its preamble.
 async fn exchange_streams(quinn: &quinn::Connection) -> Result<Streams, TransportError> {
-    let our_small = open_stream(quinn, Lane::Small).await?;
-    let our_bulk = open_stream(quinn, Lane::Bulk).await?;
-    let their_small = accept_stream(quinn, Lane::Small).await?;
-    let their_bulk = accept_stream(quinn, Lane::Bulk).await?;
+    let our_small = open_stream(quinn, StreamKind::Small).await?;
+    let our_bulk = open_stream(quinn, StreamKind::Bulk).await?;
+    let their_small = accept_stream(quinn, StreamKind::Small).await?;
+    let their_bulk = accept_stream(quinn, StreamKind::Bulk).await?;
     Ok(Streams {
         our_small,
         our_bulk,
@@ -310,29 +310,35 @@ async fn exchange_streams(quinn: &quinn::Connection) -> Result<Streams, Transpor
     })
 }
 
-async fn open_stream(quinn: &quinn::Connection, lane: Lane) -> Result<Stream, TransportError> {
+async fn open_stream(
+    quinn: &quinn::Connection,
+    kind: StreamKind,
+) -> Result<Stream, TransportError> {
     let mut stream = quinn.open_bi().await.map_err(stream_error)?;
-    set_priority(&stream, lane)?;
-    let preamble = lane.preamble();
+    set_priority(&stream, kind)?;
+    let preamble = kind.preamble();
     stream.0.write_all(&preamble).await.map_err(stream_error)?;
     Ok(stream)
 }
 
-async fn accept_stream(quinn: &quinn::Connection, lane: Lane) -> Result<Stream, TransportError> {
+async fn accept_stream(
+    quinn: &quinn::Connection,
+    kind: StreamKind,
+) -> Result<Stream, TransportError> {
     let mut stream = quinn.accept_bi().await.map_err(stream_error)?;
     let mut preamble = [0; PREAMBLE];
     let read = stream.1.read_exact(&mut preamble);
     read.await.map_err(stream_error)?;
-    lane.check_preamble(preamble)?;
-    set_priority(&stream, lane)?;
+    kind.check_preamble(preamble)?;
+    set_priority(&stream, kind)?;
     Ok(stream)
 }
 
-/// Lowers the priority of the bulk lane, so that small messages are sent first.
-fn set_priority(stream: &Stream, lane: Lane) -> Result<(), TransportError> {
-    match lane {
-        Lane::Small => Ok(()),
-        Lane::Bulk => stream.0.set_priority(-1).map_err(stream_error),
+/// Lowers the priority of the bulk stream, so that small messages are sent first.
+fn set_priority(stream: &Stream, kind: StreamKind) -> Result<(), TransportError> {
+    match kind {
+        StreamKind::Small => Ok(()),
+        StreamKind::Bulk => stream.0.set_priority(-1).map_err(stream_error),
     }
 }
 

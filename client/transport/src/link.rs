@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use super::config::Limits;
 use super::error::{CloseCode, TransportError, printable};
 use super::frame_reader::FrameReader;
-use super::frames::{Frame, FrameKind, Lane};
+use super::frames::{Frame, FrameKind, StreamKind};
 use super::pending_calls::PendingCalls;
 use super::send_queue::{NextWrite, SendQueue};
 use super::serving_limit::ServingLimit;
@@ -23,8 +23,8 @@ pub(super) struct Link {
     pub(super) quinn: quinn::Connection,
     pub(super) limits: Limits,
     pub(super) pending: PendingCalls,
-    pub(super) calls: LaneQueues,
-    pub(super) replies: LaneQueues,
+    pub(super) calls: StreamQueues,
+    pub(super) replies: StreamQueues,
     pub(super) serving: ServingLimit,
     pub(super) received: AtomicU64,
     /// The reason, if this side has closed the connection because of an error.
@@ -35,7 +35,7 @@ pub(super) struct Link {
 
 /// The two send queues of one direction.
 #[derive(Debug, Clone)]
-pub(super) struct LaneQueues {
+pub(super) struct StreamQueues {
     pub(super) small: Arc<SendQueue>,
     pub(super) bulk: Arc<SendQueue>,
 }
@@ -59,7 +59,7 @@ impl Link {
         streams: Streams,
         limits: Limits,
     ) -> (Arc<Self>, FrameReader) {
-        let (calls, replies) = (LaneQueues::new(&limits), LaneQueues::new(&limits));
+        let (calls, replies) = (StreamQueues::new(&limits), StreamQueues::new(&limits));
         let link = Arc::new(Self {
             quinn,
             limits,
@@ -216,7 +216,7 @@ impl Link {
     }
 }
 
-impl LaneQueues {
+impl StreamQueues {
     fn new(limits: &Limits) -> Self {
         let queue = || Arc::new(SendQueue::new(limits.max_queued_bytes));
         Self {
@@ -225,11 +225,11 @@ impl LaneQueues {
         }
     }
 
-    /// Queues a frame on the lane for its size.
+    /// Queues a frame on the stream for its size.
     pub(super) fn push(&self, kind: FrameKind, id: u64, body: Bytes) -> Result<(), TransportError> {
-        match Lane::of(body.len()) {
-            Lane::Small => self.small.push(kind, id, body),
-            Lane::Bulk => self.bulk.push(kind, id, body),
+        match StreamKind::of(body.len()) {
+            StreamKind::Small => self.small.push(kind, id, body),
+            StreamKind::Bulk => self.bulk.push(kind, id, body),
         }
     }
 

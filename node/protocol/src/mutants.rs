@@ -267,7 +267,7 @@ pub enum Mutant {
     LeaseNeverExpires,
     /// A pull brings an event without the others of its atomic batch.
     BatchPulledInParts,
-    /// A mark stays after its row is gone.
+    /// An index entry stays after its row is gone.
     MarkKept,
     /// A write that fewer than w owners have is reported as not applied.
     BelowQuorumCalledNotApplied,

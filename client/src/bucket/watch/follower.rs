@@ -10,7 +10,7 @@ use super::checkpoint::Checkpoint;
 use super::plan::{Plan, is_final};
 use super::strong_reads::StrongReads;
 use crate::bucket::KeyTarget;
-use crate::call::PollLane;
+use crate::call::PollPool;
 use crate::error::{Error, ErrorKind};
 use wire::{
     FailureCode, FollowerStep, PollFailure, WatchEvent, WatchFollower, WatchRequest, WatchScope,
@@ -31,7 +31,7 @@ pub(super) type Sender = mpsc::UnboundedSender<Result<Delivery, Error>>;
 pub(super) struct Follower {
     plan: Arc<Plan>,
     partition: u32,
-    lane: Arc<PollLane>,
+    pool: Arc<PollPool>,
     sender: Sender,
     strong: StrongReads,
 }
@@ -39,7 +39,7 @@ pub(super) struct Follower {
 impl Follower {
     pub(super) fn new(plan: Arc<Plan>, partition: u32, sender: Sender) -> Result<Self, Error> {
         Ok(Self {
-            lane: plan.options.target.client.poll_lane()?,
+            pool: plan.options.target.client.poll_pool()?,
             plan,
             partition,
             sender,
@@ -108,7 +108,7 @@ impl Follower {
         let (mut last, mut ending) = (None, None);
         let mut step = machine.begin_round(client.clock().now(), owners);
         while let FollowerStep::Poll(owner) = step {
-            let result = client.poll(&self.lane, owner, self.request(machine)).await;
+            let result = client.poll(&self.pool, owner, self.request(machine)).await;
             let result = result.map_err(|error| {
                 let failure = classify(&error);
                 match failure {

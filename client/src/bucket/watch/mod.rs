@@ -269,7 +269,7 @@ impl<T> fmt::Debug for Watch<T> {
 }
 
 /// Returns the scope of a range of sort keys.
-pub(super) fn range_scope<K: AsRef<[u8]>>(
+pub(super) fn watched_range<K: AsRef<[u8]>>(
     partition_key: &[u8],
     sort_keys: &impl RangeBounds<K>,
 ) -> WatchScope {
@@ -312,7 +312,7 @@ macro_rules! watch_methods {
             partition_key: impl AsRef<[u8]>,
             sort_keys: impl std::ops::RangeBounds<K>,
         ) -> $crate::Watch<$value> {
-            let scope = $crate::bucket::watch::range_scope(partition_key.as_ref(), &sort_keys);
+            let scope = $crate::bucket::watch::watched_range(partition_key.as_ref(), &sort_keys);
             $crate::Watch::new(self$(.$bucket)*.target(""), Some(scope), $convert)
         }
 

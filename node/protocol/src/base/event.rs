@@ -212,15 +212,15 @@ fn decode_span(dot: Dot, decoder: &mut Decoder<'_>) -> Result<(u64, u64), Decode
 
 /// Decodes the operation and the versions that it replaced.
 fn decode_operation(decoder: &mut Decoder<'_>) -> Result<(Option<Operation>, DotSet), DecodeError> {
-    let mark = decoder.u8("event's operation mark")?;
+    let tag = decoder.u8("event's operation tag")?;
     let mut covers = DotSet::default();
-    if mark == 0 {
+    if tag == 0 {
         return Ok((None, covers));
     }
     let id = OpId::decode(decoder)?;
     let digest = u32::try_from(decoder.varint("digest")?)
         .map_err(|_wide| DecodeError::Invalid { field: "digest" })?;
-    let effect = match mark {
+    let effect = match tag {
         1 => Effect::Carried,
         2 => {
             let amount = i64::try_from(decoder.signed("amount")?);
@@ -239,7 +239,7 @@ fn decode_operation(decoder: &mut Decoder<'_>) -> Result<(Option<Operation>, Dot
         6 => Effect::Proposed(Decision::decode(decoder)?),
         _ => {
             return Err(DecodeError::Invalid {
-                field: "event's operation mark",
+                field: "event's operation tag",
             });
         }
     };

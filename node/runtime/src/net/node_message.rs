@@ -1,18 +1,18 @@
 //! The messages between nodes, and their frames.
 //!
 //! ```text
-//!   request = u8 lane | message       reply = u8 lane | message
-//!   lane 1   between replicas            u32 time left | PeerRequest, PeerReply
-//!   lane 2   about the cluster           ClusterRequest, ClusterReply
-//!   lane 3   a report, for `status`      empty, NodeReport
-//!   lane 4   gossip, one way             a message of `ring::gossip`, which has no reply
-//!   lane 5   for forming a cluster       empty, Introduction
+//!   request = u8 kind | message       reply = u8 kind | message
+//!   kind 1   between replicas            u32 time left | PeerRequest, PeerReply
+//!   kind 2   about the cluster           ClusterRequest, ClusterReply
+//!   kind 3   a report, for `status`      empty, NodeReport
+//!   kind 4   gossip, one way             a message of `ring::gossip`, which has no reply
+//!   kind 5   for forming a cluster       empty, Introduction
 //! ```
 //!
 //! The time left says how long the caller waits for the reply, in milliseconds and big endian. It
 //! is a duration that counts from the arrival of the request, so the nodes' clocks need not agree.
 //!
-//! A gossip message that fits into a datagram is sent as one, without a lane.
+//! A gossip message that fits into a datagram is sent as one, without a kind.
 //!
 //! A message is a version byte and MessagePack ([`codec`]). The first request on a connection is a
 //! hello, or is about creating a cluster. A request may be in an [envelope](wire::trace). Any bytes
@@ -94,7 +94,7 @@ impl NodeRequest {
             Some((&REPORT, [])) => Ok(Self::Report),
             Some((&INTRODUCE, [])) => Ok(Self::Introduce),
             Some((&GOSSIP, message)) => Ok(Self::Gossip(Bytes::copy_from_slice(message))),
-            other => Err(unknown_lane(other)),
+            other => Err(unknown_kind(other)),
         }
     }
 }
@@ -144,7 +144,7 @@ impl NodeReply {
             Some((&CLUSTER, message)) => codec::decode_reply(message).map(Self::Cluster),
             Some((&REPORT, message)) => codec::decode_reply(message).map(Self::Report),
             Some((&INTRODUCE, message)) => codec::decode_reply(message).map(Self::Introduction),
-            other => Err(unknown_lane(other)),
+            other => Err(unknown_kind(other)),
         }
     }
 }
@@ -162,11 +162,11 @@ fn frame(header: &[u8], message: &impl Serialize) -> Result<Bytes, MessageError>
     codec::encode_after(header, message).map(Bytes::from)
 }
 
-fn unknown_lane(frame: Option<(&u8, &[u8])>) -> MessageError {
+fn unknown_kind(frame: Option<(&u8, &[u8])>) -> MessageError {
     match frame {
         None => MessageError::Empty,
-        Some((lane, _)) => MessageError::Malformed {
-            reason: format!("there is no lane {lane}"),
+        Some((kind, _)) => MessageError::Malformed {
+            reason: format!("there is no message of kind {kind}"),
         },
     }
 }
@@ -246,8 +246,8 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_give_a_message_or_an_error(lane in 0_u8..6, rest in any::<Vec<u8>>()) {
-            let frame = [&[lane][..], &rest].concat();
+        fn any_bytes_give_a_message_or_an_error(kind in 0_u8..6, rest in any::<Vec<u8>>()) {
+            let frame = [&[kind][..], &rest].concat();
             drop(NodeRequest::decode(&frame));
             drop(NodeReply::decode(&frame));
             drop(NodeRequest::decode(&rest));

@@ -70,8 +70,8 @@ impl Opened {
         let is_empty = stored.is_none() && !has_rows(&*engine)?;
         let seed = random()?;
         if last == LastShutdown::Restored {
-            let marks = forget_votes(&*engine).map_err(StartError::Read)?;
-            engine.write(&marks).map_err(StartError::Store)?;
+            let markers = forget_votes(&*engine).map_err(StartError::Read)?;
+            engine.write(&markers).map_err(StartError::Store)?;
             if let Some(stored) = &mut stored {
                 cluster_file::forget_votes(directory.path(), stored)
                     .map_err(|reason| StartError::cluster_state(directory.path(), &reason))?;
@@ -172,8 +172,8 @@ fn failed(directory: &DataDirectory, error: StoreError) -> StartError {
 
 /// Marks all vnodes in the store as catching up.
 fn mark_catching_up(engine: &dyn Engine) -> Result<(), StartError> {
-    let marks = mark_all_catching_up(engine).map_err(StartError::Read)?;
-    engine.write(&marks).map_err(StartError::Store)?;
+    let markers = mark_all_catching_up(engine).map_err(StartError::Read)?;
+    engine.write(&markers).map_err(StartError::Store)?;
     engine
         .barrier(Durability::Synced)
         .map_err(StartError::Store)

@@ -100,7 +100,7 @@ impl DataDirectory {
     }
 
     /// Records this start. Call it when the store is open, before anything is acknowledged. After a
-    /// crash of the machine, call it when the store has a synced mark that its vnodes must catch
+    /// crash of the machine, call it when the store has a synced marker that its vnodes must catch
     /// up. It erases how the last process ended: if the store does not open, the next start must
     /// still know that.
     ///

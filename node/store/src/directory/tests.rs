@@ -45,14 +45,14 @@ fn clean_shutdowns_are_remembered_until_the_store_is_open() {
     open(parent.path(), "kernel")
         .0
         .mark_clean()
-        .expect("a mark");
+        .expect("a marker");
     // A store that did not open is opened as strictly the next time.
     for _ in 0..2 {
         let (_opened, last) = open(parent.path(), "another kernel");
         assert_eq!(last, LastShutdown::Clean);
     }
     let (opened, _) = open(parent.path(), "another kernel");
-    opened.mark_begun().expect("a mark");
+    opened.mark_begun().expect("a marker");
     drop(opened);
     assert_eq!(
         open(parent.path(), "another kernel").1,
@@ -113,7 +113,7 @@ fn machine_crashes_are_remembered_until_the_store_says_so() {
         assert_eq!(last, LastShutdown::MachineCrash);
     }
     let (opened, _) = open(parent.path(), "another kernel");
-    opened.mark_begun().expect("a mark");
+    opened.mark_begun().expect("a marker");
     drop(opened);
     assert_eq!(
         open(parent.path(), "another kernel").1,
@@ -168,7 +168,7 @@ fn directories_of_other_nodes_and_clusters_are_refused_and_stay_as_they_were() {
     open(parent.path(), "kernel")
         .0
         .mark_clean()
-        .expect("a mark");
+        .expect("a marker");
     for other in [
         Identity {
             node: NodeId(0xb),

@@ -1,6 +1,6 @@
-//! The store has a mark for each row of a set, list or map that shows a version and for each
-//! non-empty counter share in a field of a map, and no other marks. Lengths are estimated from
-//! these marks, and a clear uses them to find the counters to reset.
+//! The store has an index entry for each row of a set, list or map that shows a version and for
+//! each non-empty counter share in a field of a map, and no other index entries. Lengths are
+//! estimated from these index entries, and a clear uses them to find the counters to reset.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -18,19 +18,20 @@ pub(super) fn check(observation: &Observation<'_>, _ledger: &Ledger) -> Result<(
     };
     for resting in *resting {
         let differ = differing(resting.source).map_err(|error| error.to_string())?;
-        if let Some(mark) = differ.first() {
-            let (node, mark) = (resting.node, mark.escape_ascii());
+        if let Some(entry) = differ.first() {
+            let (node, entry) = (resting.node, entry.escape_ascii());
             return Err(format!(
-                "node {node}: {mark} is a mark without a row, or is missing although its row exists"
+                "node {node}: the index entry {entry} has no row, or is missing although its row \
+                 exists"
             ));
         }
     }
     Ok(())
 }
 
-/// Returns the marks that are stored without a row, and those that are missing.
+/// Returns the index entries that are stored without a row, and those that are missing.
 fn differing(source: &dyn Source) -> Result<Vec<Vec<u8>>, SourceError> {
-    let (mut wanted, mut marks) = (BTreeSet::new(), BTreeSet::new());
+    let (mut wanted, mut entries) = (BTreeSet::new(), BTreeSet::new());
     let mut failed = None;
     source.scan(Table::Data, &[0], &[u8::MAX], &mut |key, stored| {
         match (RowKey::decode(key), decode_row(key, stored)) {
@@ -52,11 +53,11 @@ fn differing(source: &dyn Source) -> Result<Vec<Vec<u8>>, SourceError> {
         ("shares", "sharet"),
     ] {
         let (from, to) = (from.as_bytes(), to.as_bytes());
-        source.scan(Table::Meta, from, to, &mut |mark, _| {
-            marks.insert(mark.to_vec());
+        source.scan(Table::Meta, from, to, &mut |entry, _| {
+            entries.insert(entry.to_vec());
             ControlFlow::Continue(())
         })?;
     }
-    let differing = wanted.symmetric_difference(&marks).cloned().collect();
+    let differing = wanted.symmetric_difference(&entries).cloned().collect();
     failed.map_or(Ok(differing), Err)
 }

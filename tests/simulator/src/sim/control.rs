@@ -324,7 +324,7 @@ impl Simulation {
         }
     }
 
-    /// Sends the plan of a new cluster from the first founder to a node. Nobody awaits its reply.
+    /// Sends the plan of a new cluster from the first node to a node. Nobody awaits its reply.
     pub(crate) fn send_plan(&mut self, to: usize, plan: InitPlan) {
         let body = Body::Request(self.next_number(), ClusterRequest::Init(plan));
         self.send_control(0, to, body, Delivery::Stream);

@@ -20,14 +20,14 @@ use ring::NodeId;
 use ring::change::Progress;
 
 impl Simulation {
-    /// Puts the first state on the disks of the founders, with the buckets and rights of the
+    /// Puts the first state on the disks of the initial nodes, with the buckets and rights of the
     /// programs, or lets them form the cluster. The other nodes join later.
     pub(crate) fn create_cluster(&mut self) {
         if self.plan.has(Feature::SelfForming) {
             return self.queue.at(0, SimEvent::SeedsAreAsked);
         }
-        let founders = (1..).map(NodeId).take(self.plan.founders);
-        let members = founders.map(|id| member(&self.plan, id)).collect();
+        let ids = (1..).map(NodeId).take(self.plan.initial_nodes);
+        let members = ids.map(|id| member(&self.plan, id)).collect();
         let mut stored = first_state(&init_plan(&self.plan, members, SECRET));
         let stamp = BucketStamp {
             wall_ms: 0,
@@ -42,14 +42,14 @@ impl Simulation {
             granted.expect("a valid grant");
         }
         self.observe_buckets(&stored.state);
-        for node in &mut self.nodes[..self.plan.founders] {
+        for node in &mut self.nodes[..self.plan.initial_nodes] {
             node.state_file = Some(stored.clone());
         }
     }
 
-    /// The first founder asks the others, and sends them the plan if all of them are empty.
+    /// The first node asks the others, and sends them the plan if all of them are empty.
     pub(crate) fn ask_seeds(&mut self) {
-        let seeds = 0..self.plan.founders;
+        let seeds = 0..self.plan.initial_nodes;
         if seeds
             .clone()
             .any(|node| self.nodes[node].state_file.is_some())
@@ -78,7 +78,7 @@ impl Simulation {
     }
 
     fn seeds_found_by(&self, node: usize) -> BTreeSet<NodeId> {
-        let seeds = (0..self.plan.founders).filter(|&seed| self.can_talk(node, seed));
+        let seeds = (0..self.plan.initial_nodes).filter(|&seed| self.can_talk(node, seed));
         seeds.map(|seed| self.nodes[seed].id).collect()
     }
 

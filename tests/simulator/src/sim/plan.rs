@@ -24,7 +24,7 @@ pub struct Plan {
     /// The number of regions. Each has the same number of nodes.
     pub(crate) regions: usize,
     /// How many nodes own something at first.
-    pub(crate) founders: usize,
+    pub(crate) initial_nodes: usize,
     /// The default number of replicas.
     pub(crate) n: ReplicaCount,
     /// The buckets of the ledger's keys.
@@ -87,7 +87,7 @@ impl Plan {
             |feature, with: u64, without| [without, with][usize::from(features.has(feature))];
         let (n, buckets) = draw_buckets(seed, features);
         let widest = buckets.iter().map(|it| it.1).fold(n, Ord::max);
-        let (regions, size, founders) = draw_nodes(seed, features, widest.into());
+        let (regions, size, initial_nodes) = draw_nodes(seed, features, widest.into());
         let longer = either(Feature::RingChanges, 10, 0).max(either(Feature::LongCuts, 20, 0));
         let seconds = number("duration", 15..=35) + longer;
         Self {
@@ -96,7 +96,7 @@ impl Plan {
             focus: None,
             nodes: regions * size,
             regions,
-            founders,
+            initial_nodes,
             n,
             buckets,
             keys: count("keys", 2..=4),
@@ -218,20 +218,21 @@ fn draw_nodes(seed: u64, features: Features, widest: usize) -> (usize, usize, us
     // Stand-ins and new owners are nodes beyond the owners of a key.
     let needs_spare = changes_ring || features.has(Feature::SloppyWrites) || widest == 1;
     let size = widest + random.usize(..=1) + usize::from(needs_spare);
-    let founders = if changes_ring {
+    let initial_nodes = if changes_ring {
         random.usize(widest..=size)
     } else {
         size
     };
-    (1, size, founders)
+    (1, size, initial_nodes)
 }
 
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (seed, nodes, founders, regions) = (self.seed, self.nodes, self.founders, self.regions);
+        let (seed, nodes, initial_nodes, regions) =
+            (self.seed, self.nodes, self.initial_nodes, self.regions);
         write!(
             f,
-            "seed {seed}: {nodes} nodes ({founders} at first) in {regions} regions,"
+            "seed {seed}: {nodes} nodes ({initial_nodes} at first) in {regions} regions,"
         )?;
         write!(f, " n = {},", self.n)?;
         for (kind, n) in &self.buckets {

@@ -110,7 +110,7 @@ pub(crate) enum SimEvent {
     CallerWakes(Caller),
     /// An operator checks whether a node has been removed.
     RemovalIsChecked,
-    /// The founders try to form the cluster.
+    /// The initial nodes try to form the cluster.
     SeedsAreAsked,
     /// An operator wipes the node that has formed another cluster.
     ForeignNodeIsWiped,
@@ -172,7 +172,7 @@ pub(crate) enum Step {
 impl Simulation {
     pub(crate) fn new(plan: Plan, wire: Option<Box<dyn Wire>>, verbose: bool) -> Self {
         let zones = (1..).map(|id| zone_of(&plan, NodeId(id)));
-        let ring = of_zones(CLUSTER, zones.take(plan.founders), bits(), plan.n);
+        let ring = of_zones(CLUSTER, zones.take(plan.initial_nodes), bits(), plan.n);
         let ids = (1..).map(NodeId).take(plan.nodes);
         let mut simulation = Self {
             random: random_for(plan.seed, "run"),

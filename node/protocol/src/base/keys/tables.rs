@@ -83,7 +83,7 @@ pub fn checkpoint_key(vnode: VnodeId) -> Vec<u8> {
     [&b"vnode"[..], &vnode_prefix(vnode)].concat()
 }
 
-/// The key of the mark that a vnode is catching up.
+/// The key of the marker that a vnode is catching up.
 #[must_use]
 pub fn catch_up_key(vnode: VnodeId) -> Vec<u8> {
     [&b"behind"[..], &vnode_prefix(vnode)].concat()
@@ -101,7 +101,7 @@ pub fn full_sync_key(vnode: VnodeId) -> Vec<u8> {
     [&b"syncing"[..], &vnode_prefix(vnode)].concat()
 }
 
-/// The key of the mark that the rows of a vnode are being settled after a full sync.
+/// The key of the marker that the rows of a vnode are being settled after a full sync.
 #[must_use]
 pub fn settling_key(vnode: VnodeId) -> Vec<u8> {
     [&b"settling"[..], &vnode_prefix(vnode)].concat()
@@ -113,38 +113,38 @@ pub fn summary_key(vnode: VnodeId) -> Vec<u8> {
     [&b"summary"[..], &vnode_prefix(vnode)].concat()
 }
 
-/// The key of the mark that a vnode votes on strong keys.
+/// The key of the marker that a vnode votes on strong keys.
 #[must_use]
 pub fn voter_key(vnode: VnodeId) -> Vec<u8> {
     [&b"voter"[..], &vnode_prefix(vnode)].concat()
 }
 
-/// The range of these marks of all vnodes.
+/// The range of these markers of all vnodes.
 #[must_use]
 pub fn voter_range() -> Bounds {
     (b"voter".to_vec(), b"votes".to_vec())
 }
 
-/// The key of the mark that an operation was applied more than once.
+/// The key of the marker that an operation was applied more than once.
 #[must_use]
 pub fn duplicate_key(vnode: VnodeId, op: OpId) -> Vec<u8> {
     [DUPLICATE, &record_key(vnode, op)].concat()
 }
 
-/// The range of all such marks of a vnode.
+/// The range of all such markers of a vnode.
 #[must_use]
 pub fn duplicate_range(vnode: VnodeId) -> Bounds {
     let from = [DUPLICATE, &vnode_prefix(vnode)].concat();
     (from, [DUPLICATE, &vnode_end(vnode)].concat())
 }
 
-/// The key of the operation's record in the key of such a mark.
+/// The key of the operation's record in the key of such a marker.
 #[must_use]
 pub fn record_of_duplicate_key(key: &[u8]) -> &[u8] {
     key.strip_prefix(DUPLICATE).unwrap_or_default()
 }
 
-/// The key of the mark that a vnode is damaged and kept from use.
+/// The key of the marker that a vnode is damaged and kept from use.
 #[must_use]
 pub fn damaged_key(vnode: VnodeId) -> Vec<u8> {
     [&b"damaged"[..], &vnode_prefix(vnode)].concat()
@@ -157,8 +157,8 @@ pub fn checkpoint_range() -> (Vec<u8>, Vec<u8>) {
     (b"vnode".to_vec(), b"vnodf".to_vec())
 }
 
-/// The key of the mark that a vnode is catching up, from the key of its checkpoint. `None` if that
-/// is no such key.
+/// The key of the marker that a vnode is catching up, from the key of its checkpoint. `None` if
+/// that is no such key.
 #[must_use]
 pub fn catch_up_key_beside(checkpoint: &[u8]) -> Option<Vec<u8>> {
     let vnode = checkpoint.strip_prefix(b"vnode")?;
@@ -175,13 +175,13 @@ pub fn vnode_of_checkpoint(key: &[u8]) -> Option<VnodeId> {
     })
 }
 
-/// The key of the mark that a range of a vnode was cleared and is not gone through yet.
+/// The key of the marker that a range of a vnode was cleared and is not gone through yet.
 #[must_use]
 pub fn cleared_key(vnode: VnodeId, row: &RowKey) -> Vec<u8> {
     [CLEARED, &vnode_prefix(vnode), row.as_bytes()].concat()
 }
 
-/// The range of all such marks of a vnode: from, and up to but without.
+/// The range of all such markers of a vnode: from, and up to but without.
 #[must_use]
 pub fn cleared_range(vnode: VnodeId) -> Bounds {
     let from = [CLEARED, &vnode_prefix(vnode)].concat();
@@ -189,7 +189,7 @@ pub fn cleared_range(vnode: VnodeId) -> Bounds {
     (from, to)
 }
 
-/// The key of the clear's row in the key of such a mark.
+/// The key of the clear's row in the key of such a marker.
 ///
 /// # Errors
 /// When the bytes are no such key.

@@ -1,19 +1,20 @@
 //! A sample of the names in every map, from which a replica estimates their number.
 //!
 //! A name may have many rows: elements, shares, and everything in a map below it. It exists as long
-//! as any of them shows something, so one mark for the name could be removed only after a look at
-//! all of them. Instead every row has a mark of its own in each map above it that samples the row's
-//! name there. The mark is removed with the row:
+//! as any of them shows something, so one index entry for the name could be removed only after a
+//! look at all of them. Instead every row has an index entry of its own in each map above it that
+//! samples the row's name there. The index entry is removed with the row:
 //!
 //! ```text
 //!   "names" | row key up to the map | hash u64, below 2^60 | the rest: the name, what is below it
 //! ```
 //!
-//! The marks of one name are neighbours, so a reader that counts names jumps from one name to the
-//! next. The hash covers the name and the place of the map: the maps of a thousand users have the
-//! same names, which would otherwise all be sampled or none of them. Samples of several replicas
-//! join, and an estimate is made as for elements ([`super`]). The first byte of a hash is smaller
-//! than the first byte of a step, so no mark of a map lies among those of the map above it.
+//! The index entries of one name are neighbours, so a reader that counts names jumps from one name
+//! to the next. The hash covers the name and the place of the map: the maps of a thousand users
+//! have the same names, which would otherwise all be sampled or none of them. Samples of several
+//! replicas join, and an estimate is made as for elements ([`super`]). The first byte of a hash is
+//! smaller than the first byte of a step, so no index entry of a map lies among those of the map
+//! above it.
 
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -24,7 +25,7 @@ use crdt::Row;
 use crdt::kinds::Leaf;
 use ring::{QBits, VnodeId};
 
-/// Returns the `meta` keys of a row's marks, one for each map above it that samples it.
+/// Returns the `meta` keys of a row's index entries, one for each map above it that samples it.
 #[must_use]
 pub fn mark_keys(key: &RowKey) -> Vec<Vec<u8>> {
     if !key.is_in_field() || !is_shown(key) {
@@ -32,15 +33,15 @@ pub fn mark_keys(key: &RowKey) -> Vec<Vec<u8>> {
     }
     let bytes = key.as_bytes();
     let steps = key.steps().into_iter();
-    let marks = steps.filter_map(|step| {
+    let entries = steps.filter_map(|step| {
         let (map, rest) = bytes.split_at_checked(step.start)?;
         let hash = hash(map, bytes.get(step)?);
         (hash < MARKED_BELOW).then(|| [NAMES, map, &hash.to_be_bytes(), rest].concat())
     });
-    marks.collect()
+    entries.collect()
 }
 
-/// Does a row show something, so that it has its marks? A counter that was reset does not.
+/// Does a row show something, so that it has its index entries? A counter that was reset does not.
 #[must_use]
 pub fn is_marked(key: &RowKey, row: &Row) -> bool {
     if key.leaf() == Leaf::Share {
@@ -50,25 +51,25 @@ pub fn is_marked(key: &RowKey, row: &Row) -> bool {
     }
 }
 
-/// Returns the range of the marks of the names in a map. The keys of all rows below the map begin
-/// with `map`.
+/// Returns the range of the index entries of the names in a map. The keys of all rows below the map
+/// begin with `map`.
 #[must_use]
 pub fn marks_range(map: &[u8]) -> Bounds {
     let to = [NAMES, map, &MARKED_BELOW.to_be_bytes()].concat();
     ([NAMES, map].concat(), to)
 }
 
-/// Returns the range of the marks of a vnode.
+/// Returns the range of the index entries of a vnode.
 #[must_use]
 pub fn marks_of_vnode(id: VnodeId, bits: QBits) -> Bounds {
     let (from, to) = data_range(id, bits);
     ([NAMES, &from].concat(), [NAMES, &to].concat())
 }
 
-/// Returns the key of the row to which a mark in the range of a map belongs.
+/// Returns the key of the row to which an index entry in the range of a map belongs.
 #[must_use]
-pub fn row_of_mark(map: &[u8], mark: &[u8]) -> Vec<u8> {
-    let rest = mark.get(NAMES.len() + map.len() + size_of::<u64>()..);
+pub fn row_of_mark(map: &[u8], entry: &[u8]) -> Vec<u8> {
+    let rest = entry.get(NAMES.len() + map.len() + size_of::<u64>()..);
     [map, rest.unwrap_or_default()].concat()
 }
 
@@ -83,7 +84,8 @@ pub fn name_of(key: &RowKey, depth: usize) -> Option<&[u8]> {
     key.as_bytes().get(..end)
 }
 
-/// Returns the hash that decides whether a row has a mark in the map so many steps down the path.
+/// Returns the hash that decides whether a row has an index entry in the map so many steps down the
+/// path.
 #[must_use]
 pub fn hash_of(key: &RowKey, depth: usize) -> Option<u64> {
     let step = key.steps().get(depth)?.clone();

@@ -1,8 +1,8 @@
 //! A sample of the rows of every set and list, from which a replica estimates their length.
 //!
 //! Rows lie in the order of their parts, so only counting tells how many there are. One row in
-//! sixteen, chosen by the hash of its part, has a mark. The marks lie in the order of those hashes,
-//! and change in the batch that changes the row:
+//! sixteen, chosen by the hash of its part, has an index entry. The index entries lie in the order
+//! of those hashes, and change in the batch that changes the row:
 //!
 //! ```text
 //!   "sampled" | key of the field, leaf | hash u64, below 2^60 | part
@@ -12,9 +12,9 @@
 //! (k - 1) * 2^64 / h rows: the estimator of the k minimum values, whose standard error is
 //! 1 / sqrt(k - 2) (Bar-Yossef et al., *Counting Distinct Elements in a Data Stream*, RANDOM'02;
 //! Beyer et al., *On Synopses for Distinct-Value Estimation Under Multiset Operations*, SIGMOD'07).
-//! Whatever the length, an estimate reads no more than [`MARKS`] rows. A mark is removed with its
-//! row, so removals are counted too. The hash depends on the part alone, so the samples of several
-//! replicas join like rows. [`fields`] samples the names in a map.
+//! Whatever the length, an estimate reads no more than [`MARKS`] rows. An index entry is removed
+//! with its row, so removals are counted too. The hash depends on the part alone, so the samples of
+//! several replicas join like rows. [`fields`] samples the names in a map.
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -28,10 +28,10 @@ pub const MARKS: usize = 1_024;
 /// Up to so many rows are counted, and not estimated.
 pub const COUNTED: u32 = 4_096;
 
-/// A row has a mark if its hash is below this: one in sixteen.
+/// A row has an index entry if its hash is below this: one in sixteen.
 pub const MARKED_BELOW: u64 = 1 << 60;
 
-/// Returns the hash that decides whether a row has a mark.
+/// Returns the hash that decides whether a row has an index entry.
 #[must_use]
 pub fn hash(key: &RowKey) -> u64 {
     xxh3_64(key.part())
@@ -48,7 +48,7 @@ pub fn hash_in(key: &RowKey, map: Option<usize>) -> u64 {
     )
 }
 
-/// Returns the `meta` key of a row's mark; `None` if the row has none.
+/// Returns the `meta` key of a row's index entry; `None` if the row has none.
 #[must_use]
 pub fn mark_key(key: &RowKey) -> Option<Vec<u8>> {
     key.leaf().rules().rows.presence()?;
@@ -57,7 +57,8 @@ pub fn mark_key(key: &RowKey) -> Option<Vec<u8>> {
     (hash < MARKED_BELOW).then(|| [SAMPLED, head, &hash.to_be_bytes(), key.part()].concat())
 }
 
-/// Returns the range of the marks of one leaf of a field, whose row keys all begin with `head`.
+/// Returns the range of the index entries of one leaf of a field, whose row keys all begin with
+/// `head`.
 #[must_use]
 pub fn marks_range(head: &[u8]) -> Bounds {
     let from = [SAMPLED, head].concat();
@@ -65,18 +66,18 @@ pub fn marks_range(head: &[u8]) -> Bounds {
     (from, to)
 }
 
-/// Returns the range of the marks of a vnode.
+/// Returns the range of the index entries of a vnode.
 #[must_use]
 pub fn marks_of_vnode(id: VnodeId, bits: QBits) -> Bounds {
     let (from, to) = data_range(id, bits);
     ([SAMPLED, &from].concat(), [SAMPLED, &to].concat())
 }
 
-/// Reads the key of a mark: the hash in it, and the key of its row. `None` if the bytes are no such
-/// key.
+/// Reads the key of an index entry: the hash in it, and the key of its row. `None` if the bytes are
+/// no such key.
 #[must_use]
-pub fn row_of_mark(head: &[u8], mark: &[u8]) -> Option<(u64, Vec<u8>)> {
-    let rest = mark.get(SAMPLED.len() + head.len()..)?;
+pub fn row_of_mark(head: &[u8], entry: &[u8]) -> Option<(u64, Vec<u8>)> {
+    let rest = entry.get(SAMPLED.len() + head.len()..)?;
     let (hash, part) = rest.split_first_chunk()?;
     Some((u64::from_be_bytes(*hash), [head, part].concat()))
 }

@@ -4,31 +4,31 @@
 //!   "vacant" | row key
 //! ```
 //!
-//! A mark stays when its key gets a value again, so that other writes cost nothing more. The purge
-//! removes such marks.
+//! An index entry stays when its key gets a value again, so that other writes cost nothing more.
+//! The purge removes such index entries.
 
 use crate::base::keys::{Bounds, RowKey, StrongRow, data_range};
 use crate::base::proposals::has_value;
 use crdt::Row;
 use ring::{QBits, VnodeId};
 
-/// Returns the `meta` key of a row's mark, and whether it is to be set or removed. `None` if the
-/// mark stays as it is.
+/// Returns the `meta` key of a row's index entry, and whether it is to be set or removed. `None` if
+/// the index entry stays as it is.
 pub(crate) fn change_of(key: &RowKey, row: &Row) -> Option<(Vec<u8>, bool)> {
     key.strong().filter(|&it| it != StrongRow::Term)?;
     let is_set = !row.versions().values().all(|it| has_value(&it.body));
     (is_set || row.versions().is_empty()).then(|| ([VACANT, key.as_bytes()].concat(), is_set))
 }
 
-/// Returns the range of the marks of a vnode.
-pub(crate) fn marks_of_vnode(id: VnodeId, bits: QBits) -> Bounds {
+/// Returns the range of the index entries of a vnode.
+pub(crate) fn range_of_vnode(id: VnodeId, bits: QBits) -> Bounds {
     let (from, to) = data_range(id, bits);
     ([VACANT, &from].concat(), [VACANT, &to].concat())
 }
 
-/// Returns the key of the row to which a mark belongs.
-pub(crate) fn row_of_mark(mark: &[u8]) -> &[u8] {
-    mark.strip_prefix(VACANT).unwrap_or_default()
+/// Returns the key of the row to which an index entry belongs.
+pub(crate) fn row_of_entry(entry: &[u8]) -> &[u8] {
+    entry.strip_prefix(VACANT).unwrap_or_default()
 }
 
 const VACANT: &[u8] = b"vacant";

@@ -175,20 +175,20 @@ impl<'a> Stage<'a> {
         }
     }
 
-    /// Stores a row, or removes it if it is empty, and keeps the marks in step that stand for it in
-    /// samples, among the counters that a clear resets, and for the purge of strong keys.
+    /// Stores a row, or removes it if it is empty, and keeps the index entries in step that stand
+    /// for it in samples, among the counters that a clear resets, and for the purge of strong keys.
     pub fn put_row(&mut self, key: &RowKey, row: &Row) {
-        if let Some(mark) = samples::mark_key(key) {
-            self.set_mark(mark, !row.versions().is_empty());
+        if let Some(entry) = samples::mark_key(key) {
+            self.set_index_entry(entry, !row.versions().is_empty());
         }
-        for mark in fields::mark_keys(key) {
-            self.set_mark(mark, fields::is_marked(key, row));
+        for entry in fields::mark_keys(key) {
+            self.set_index_entry(entry, fields::is_marked(key, row));
         }
-        if let Some(mark) = in_maps::mark_key(key) {
-            self.set_mark(mark, in_maps::is_marked(row));
+        if let Some(entry) = in_maps::mark_key(key) {
+            self.set_index_entry(entry, in_maps::is_marked(row));
         }
-        if let Some((mark, is_set)) = vacant::change_of(key, row) {
-            self.set_mark(mark, is_set);
+        if let Some((entry, is_set)) = vacant::change_of(key, row) {
+            self.set_index_entry(entry, is_set);
         }
         if row.is_empty() {
             self.changes.delete(Table::Data, key.as_bytes());
@@ -198,12 +198,12 @@ impl<'a> Stage<'a> {
         }
     }
 
-    fn set_mark(&mut self, mark: Vec<u8>, is_set: bool) {
+    fn set_index_entry(&mut self, entry: Vec<u8>, is_set: bool) {
         mutant!(MarkKept => if !is_set { return });
         if is_set {
-            self.changes.put(Table::Meta, mark, []);
+            self.changes.put(Table::Meta, entry, []);
         } else {
-            self.changes.delete(Table::Meta, mark);
+            self.changes.delete(Table::Meta, entry);
         }
     }
 }

@@ -17,7 +17,7 @@ pub enum Table {
     Records,
     /// Hints: what this node keeps for unreachable owners.
     Hints,
-    /// Checkpoints of clocks and marks: small and few.
+    /// Checkpoints of clocks and markers: small and few.
     Meta,
 }
 

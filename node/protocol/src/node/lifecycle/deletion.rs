@@ -51,8 +51,8 @@ pub(super) fn delete_all(id: VnodeId, bits: QBits, stage: &mut Stage<'_>) {
             stage.delete(table, from);
             continue;
         }
-        // Most vnodes have no marks. The store keeps what it knows of a removed range for a while,
-        // and looks at it in each read.
+        // Most vnodes have no markers. The store keeps what it knows of a removed range for a
+        // while, and looks at it in each read.
         let is_empty = || {
             stage
                 .range(table, &from, &to, 1)

@@ -2,10 +2,10 @@
 //!
 //! ```text
 //!   damage is found      out of use at once: nothing of it is served, nothing is pulled from it
-//!   next batch           a mark in the store records the damage and each later step for a restart
-//!   an owner compares    does its clock cover all that every owner ever held durably?
-//!   then                 all its bytes are read once more, step by step: is the disk sound?
-//!   the end              they are deleted, and it starts as an empty vnode and catches up
+//!   next batch           a marker in the store records the damage and each later step for a
+//!   restart an owner compares    does its clock cover all that every owner ever held durably? then
+//!   all its bytes are read once more, step by step: is the disk sound? the end              they
+//!   are deleted, and it starts as an empty vnode and catches up
 //! ```
 //!
 //! "Seen and absent" means deleted. A vnode that lacks a row which its clock holds would make the
@@ -40,7 +40,7 @@ pub struct Quarantine {
     unused_at: BTreeSet<NodeId>,
     /// Other owners have all that must not be lost, so the bytes are being deleted.
     is_emptying: bool,
-    /// The mark in the store is up to date.
+    /// The marker in the store is up to date.
     is_marked: bool,
     inspection: Inspection,
     /// Why the bytes cannot be deleted.
@@ -113,12 +113,12 @@ impl Quarantine {
         }
     }
 
-    /// Returns the mark in the store: the step, and what is damaged.
-    fn mark(&self) -> Vec<u8> {
+    /// Returns the marker in the store: the step, and what is damaged.
+    fn marker(&self) -> Vec<u8> {
         let step = if self.is_emptying { EMPTYING } else { FOUND };
-        let mut mark = vec![step];
-        mark.extend_from_slice(self.reason.as_bytes());
-        mark
+        let mut marker = vec![step];
+        marker.extend_from_slice(self.reason.as_bytes());
+        marker
     }
 }
 
@@ -144,8 +144,8 @@ impl Vnodes {
         }
     }
 
-    /// Puts the vnode into quarantine whose damage made a batch fail. The marks of that batch were
-    /// not written, so they are made again.
+    /// Puts the vnode into quarantine whose damage made a batch fail. The markers of that batch
+    /// were not written, so they are made again.
     pub(super) fn handle_failed_batch(&mut self, source: &dyn Source) {
         // What it has dropped is still there.
         self.has_looked_for_leftovers = false;
@@ -169,8 +169,8 @@ impl Vnodes {
     }
 
     /// Takes a vnode out of use that was already damaged when the node stopped.
-    pub(super) fn resume_quarantine(&mut self, id: VnodeId, mark: &[u8], source: &dyn Source) {
-        let (step, reason) = mark.split_first().unwrap_or((&0, &[]));
+    pub(super) fn resume_quarantine(&mut self, id: VnodeId, marker: &[u8], source: &dyn Source) {
+        let (step, reason) = marker.split_first().unwrap_or((&0, &[]));
         let reason = String::from_utf8_lossy(reason).into_owned();
         if let Some(damaged) = self.enter_quarantine(id, reason, source) {
             // Earlier versions marked what they dropped with a third step.
@@ -225,7 +225,7 @@ impl Vnodes {
         }
     }
 
-    /// Takes the next step of damaged vnodes: marks them, reads up to `most` of their entries, or
+    /// Takes the next step of damaged vnodes: records them, reads up to `most` of their entries, or
     /// empties and restarts them. Returns whether there is more to do soon.
     pub(crate) fn repair_damaged(&mut self, most: usize, batch: &mut Batch<'_>) -> bool {
         let mut has_more = false;
@@ -242,11 +242,11 @@ impl Vnodes {
                 damaged.is_marked = false;
             }
             if !damaged.is_marked {
-                let mark = damaged.mark();
+                let marker = damaged.marker();
                 damaged.is_marked = true;
-                // The mark must survive power loss before the first row is deleted.
+                // The marker must survive power loss before the first row is deleted.
                 batch.barrier = Durability::Synced;
-                batch.stage.put(Table::Meta, damaged_key(id), mark);
+                batch.stage.put(Table::Meta, damaged_key(id), marker);
                 has_more |= damaged.is_emptying;
             } else if damaged.is_emptying && backoff.next_read() <= batch.now.time {
                 has_more |= left.is_spent() || self.empty(id, &mut left, batch);
@@ -287,7 +287,7 @@ impl Vnodes {
             return restarted.is_ok();
         };
         vnode.checkpoint(&mut batch.stage);
-        vnode.update_catch_up_mark(&mut batch.stage);
+        vnode.update_catch_up_marker(&mut batch.stage);
         batch.barrier = batch.barrier.max(Durability::Wal);
         batch.touched.push(id);
         self.slots.serve(id, vnode);
@@ -299,6 +299,6 @@ impl Vnodes {
     }
 }
 
-// The first byte of the mark in the store.
+// The first byte of the marker in the store.
 const FOUND: u8 = 0;
 const EMPTYING: u8 = 1;

@@ -98,7 +98,7 @@ impl Topology {
     }
 
     /// Returns the first owner of a vnode. `None` while the ring changes.
-    pub(crate) fn heir(&self, id: VnodeId) -> Option<NodeId> {
+    pub(crate) fn stable_first_owner(&self, id: VnodeId) -> Option<NodeId> {
         let ring = self.ring.as_ref()?;
         let is_at_rest = ring.oldest() == ring.newest().id();
         let owners = ring.owners(id.n, id.partition).filter(|_| is_at_rest)?;

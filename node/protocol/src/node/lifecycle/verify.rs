@@ -96,7 +96,7 @@ impl Verifier {
     }
 }
 
-/// Returns the ranges in which the store has entries of a vnode, except for the mark that it is
+/// Returns the ranges in which the store has entries of a vnode, except for the marker that it is
 /// damaged. What the vnode needs in order to restart comes last.
 pub(super) fn everything_of(id: VnodeId, bits: QBits) -> [(Table, Bounds); 18] {
     let table = (vnode_prefix(id).to_vec(), vnode_end(id));
@@ -105,7 +105,7 @@ pub(super) fn everything_of(id: VnodeId, bits: QBits) -> [(Table, Bounds); 18] {
         (Table::Meta, samples::marks_of_vnode(id, bits)),
         (Table::Meta, fields::marks_of_vnode(id, bits)),
         (Table::Meta, in_maps::marks_of_vnode(id, bits)),
-        (Table::Meta, vacant::marks_of_vnode(id, bits)),
+        (Table::Meta, vacant::range_of_vnode(id, bits)),
         (Table::Meta, entry_range(id)),
         (Table::Meta, journal_range(id)),
         (Table::Meta, only(voter_key(id))),

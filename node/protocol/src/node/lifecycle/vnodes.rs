@@ -356,8 +356,8 @@ impl Vnodes {
         may_lack_writes: bool,
         source: &dyn Source,
     ) -> Result<Option<Vnode>, SourceError> {
-        if let Some(mark) = source.get(Table::Meta, &damaged_key(id))? {
-            self.resume_quarantine(id, &mark, source);
+        if let Some(marker) = source.get(Table::Meta, &damaged_key(id))? {
+            self.resume_quarantine(id, &marker, source);
             return Ok(None);
         }
         match self.recover(id, may_lack_writes, source) {
@@ -388,7 +388,7 @@ impl Vnodes {
         let mut vnode = Vnode::recover(id, self.vnode_setup(may_lack_writes), source)?;
         vnode.set_owners(self.topology.other_owners(id));
         vnode.set_distant(self.topology.distant());
-        vnode.set_heir(self.topology.heir(id));
+        vnode.set_first_owner(self.topology.stable_first_owner(id));
         vnode.set_dropped(&self.dropped);
         vnode.set_filling(self.topology.is_filling(id));
         self.started
@@ -402,8 +402,8 @@ impl Vnodes {
         if vnode.clock() == &Clock::default() {
             vnode.checkpoint(&mut batch.stage);
         }
-        if vnode.update_catch_up_mark(&mut batch.stage) {
-            // The mark must survive this process as surely as the writes whose loss it records.
+        if vnode.update_catch_up_marker(&mut batch.stage) {
+            // The marker must survive this process as surely as the writes whose loss it records.
             batch.barrier = batch.barrier.max(Durability::Wal);
         }
         self.slots.serve(id, vnode);

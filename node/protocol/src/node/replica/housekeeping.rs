@@ -332,7 +332,7 @@ fn clean(
         expired = vnode.sweep_records(now, limits, stage)?;
         swept = RECORDS_PER_SWEEP;
     }
-    let is_marked = vnode.update_catch_up_mark(stage);
+    let is_marked = vnode.update_catch_up_marker(stage);
     let settled = vnode.settle_rows(limits, stage)? + vnode.add_contexts(limits, stage)?;
     let has_no_op = vnode.resolve_missing_causes(stage);
     vnode.update_summary(limits, stage);

@@ -368,11 +368,11 @@ impl Replica {
         for id in owned {
             let others = self.vnodes.other_owners(id);
             peers.extend(&others);
-            let heir = self.vnodes.topology.heir(id);
+            let first_owner = self.vnodes.topology.stable_first_owner(id);
             if let Some(vnode) = self.vnodes.get_mut(&id) {
                 vnode.set_owners(others);
                 vnode.set_distant(&distant);
-                vnode.set_heir(heir);
+                vnode.set_first_owner(first_owner);
             }
         }
         self.peers.set(&peers, batch.now.time);

@@ -29,10 +29,10 @@ impl Replica {
                 .handle_missing_events(&waiting, reply, batch);
         } else if let Purpose::Scrub(id) = call.purpose {
             return self.scrubber().handle_compared(id, from, reply, batch);
-        } else if let Purpose::Strong(id, errand) = call.purpose {
+        } else if let Purpose::Strong(id, purpose) = call.purpose {
             return self
                 .strong()
-                .handle_reply(id, errand, (from, tag), reply, batch);
+                .handle_reply(id, purpose, (from, tag), reply, batch);
         } else if let Purpose::Forward(to, asked) = call.purpose {
             let forwarded = &mut self.peers.forwarded;
             forwarded.handle_reply((to, asked), from, reply.as_ref(), &self.vnodes, batch);

@@ -107,9 +107,9 @@ impl Replica {
         for (tag, call) in self.peers.end_overdue_calls(now) {
             self.rights_queue.end_call(tag, call.peer, None);
             self.handle_failed_call(&call, Unanswered::Late, now);
-            if let Purpose::Strong(id, errand) = call.purpose {
+            if let Purpose::Strong(id, purpose) = call.purpose {
                 self.strong()
-                    .handle_reply(id, errand, (call.peer, tag), None, batch)?;
+                    .handle_reply(id, purpose, (call.peer, tag), None, batch)?;
             } else if let Purpose::Forward(to, asked) = call.purpose {
                 self.peers.forwarded.handle_reply(
                     (to, asked),

@@ -28,7 +28,7 @@ use wire::Durability;
 pub use config::{HintConfig, ReplicaConfig};
 pub(crate) use confirmation::{AnswerTo, WaitingRequest};
 pub(crate) use pace::Pace;
-pub(crate) use peers::{Call, ComparisonId, Errand, HintCall, Peers, Purpose, Unanswered};
+pub(crate) use peers::{Call, ComparisonId, HintCall, Peers, Purpose, StrongPurpose, Unanswered};
 pub use stamps::Past;
 pub(crate) use stamps::Stamps;
 

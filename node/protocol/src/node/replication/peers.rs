@@ -305,7 +305,7 @@ pub(crate) enum Purpose {
     /// To deliver hints.
     Hint(HintCall),
     /// To get on with the strong keys of a vnode.
-    Strong(VnodeId, Errand),
+    Strong(VnodeId, StrongPurpose),
     /// To have an owner confirm what polls of this vnode would show.
     Confirm(VnodeId),
     /// To copy entries of a journal.
@@ -314,13 +314,13 @@ pub(crate) enum Purpose {
 
 /// What a call about strong keys is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Errand {
+pub(crate) enum StrongPurpose {
     /// To forward the job with this number, or to get votes for it.
     Job(u64),
     /// To become the proposer.
     Takeover,
     /// To become a voter, or to purge tombstones.
-    Chore,
+    Maintenance,
     /// To pull what another owner has seen.
     Pull,
 }

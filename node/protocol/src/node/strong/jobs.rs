@@ -21,7 +21,7 @@ use crate::base::messages::{
 use crate::base::time::Time;
 use crate::mutants::mutant;
 use crate::node::batch::{Output, Pending};
-use crate::node::replication::Errand;
+use crate::node::replication::StrongPurpose;
 use ring::NodeId;
 use wire::{LeaseAction, StrongAction, StrongResponse};
 
@@ -46,7 +46,7 @@ pub(super) enum Origin {
     /// A peer that has forwarded it in this call.
     Peer(NodeId, u64),
     /// Nobody: it is housekeeping.
-    Chore,
+    Maintenance,
 }
 
 #[derive(Debug, Default)]
@@ -68,7 +68,7 @@ impl Origin {
         match self {
             Self::Client(ticket) => Some(Pending::Strong(ticket)),
             Self::Peer(node, call) => Some(Pending::Request(node, call)),
-            Self::Chore => None,
+            Self::Maintenance => None,
         }
     }
 }
@@ -191,7 +191,7 @@ impl Owner<'_, '_> {
                     job.step = Step::Done(Ok(answer));
                     return;
                 });
-                if !self.collect(&mut round, Errand::Job(number), next) {
+                if !self.collect(&mut round, StrongPurpose::Job(number), next) {
                     Step::Voting(round, answer)
                 } else if matches!(answer, StrongResponse::Lease { is_own: false, .. }) {
                     self.park(job, answer, next)
@@ -247,7 +247,7 @@ impl Owner<'_, '_> {
         let (now, is_ready) = (self.now(), self.is_ready());
         let (is_forwarded, proposer) = match job.origin {
             Origin::Peer(peer, _) => (true, self.proposer_for(peer)),
-            Origin::Client(_) | Origin::Chore => (false, self.other_proposer()),
+            Origin::Client(_) | Origin::Maintenance => (false, self.other_proposer()),
         };
         if let Some(term) = term.filter(|_| is_ready) {
             job.step = match self.decide(job, term)? {
@@ -269,7 +269,10 @@ impl Owner<'_, '_> {
                 command: job.command.clone(),
                 left_ms,
             };
-            let call = (proposer, self.call(proposer, Errand::Job(number), forward));
+            let call = (
+                proposer,
+                self.call(proposer, StrongPurpose::Job(number), forward),
+            );
             let overdue_at = now.after(
                 self.state
                     .view
@@ -304,7 +307,7 @@ impl Owner<'_, '_> {
         };
         match (&mut job.step, reply) {
             (Step::Voting(round, _), Some(PeerReply::Refused(Refusal::Dropped)))
-                if round.poll.awaits(call) =>
+                if round.calls.awaits(call) =>
             {
                 job.step = Step::Done(Err(StrongError::Refused(Refusal::Dropped)));
             }
@@ -347,10 +350,10 @@ impl Owner<'_, '_> {
                 call,
                 reply: PeerReply::Strong(StrongReply::Decided(result)),
             }),
-            Origin::Chore => None,
+            Origin::Maintenance => None,
         });
     }
 }
 
 /// How long housekeeping waits for the answer to its own commands.
-pub(super) const CHORE_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const MAINTENANCE_TIMEOUT: Duration = Duration::from_secs(1);

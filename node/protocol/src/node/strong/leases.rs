@@ -1,6 +1,6 @@
 //! When leases expire. One node's steady clock means nothing to another, so no time is stored.
 //!
-//! Every renewal marks its contender with a new number, and each owner counts the time to live from
+//! Every renewal gives its contender a new number, and each owner counts the time to live from
 //! when it first **saw** that number. That is after the client has sent the renewal, so no owner
 //! ends a lease early. The voters count too, so a takeover does not start the time again.
 //!
@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::chores::MARKS_PER_STEP;
+use super::maintenance::ENTRIES_PER_STEP;
 use super::partition::{Halt, Next, Owner};
 use super::takeover::ATTEMPT;
 use crate::base::keys::{RowKey, StrongRow, successor};
@@ -49,7 +49,7 @@ struct Sighting {
 /// The search for the leases that were stored without a vote since the start.
 #[derive(Debug)]
 enum Scan {
-    /// It continues at this mark.
+    /// It continues at this entry of the index.
     From(Vec<u8>),
     Done,
 }
@@ -188,7 +188,7 @@ impl Owner<'_, '_> {
             } else if due.is_some() {
                 leases.postpone(&row, now.after(ATTEMPT));
                 if is_proposer {
-                    self.add_chore(row.prefix(), StrongAction::Lease(LeaseAction::Show));
+                    self.add_maintenance_job(row.prefix(), StrongAction::Lease(LeaseAction::Show));
                 } else {
                     leases.overdue.insert(row);
                 }
@@ -219,12 +219,12 @@ impl Owner<'_, '_> {
             self.state.leases.rescan();
             next.wake(self.now().after(Duration::from_millis(500)));
         } else if let Scan::From(from) = &self.state.leases.scan {
-            let marks = self.next_marks(&from.clone(), MARKS_PER_STEP)?;
-            for mark in &marks {
-                let row = self.row_of_mark(mark)?;
+            let entries = self.next_index_entries(&from.clone(), ENTRIES_PER_STEP)?;
+            for entry in &entries {
+                let row = self.row_of_entry(entry)?;
                 self.observe_lease(&row)?;
             }
-            let last = marks.last().filter(|_| marks.len() == MARKS_PER_STEP);
+            let last = entries.last().filter(|_| entries.len() == ENTRIES_PER_STEP);
             self.state.leases.scan = last.map_or(Scan::Done, |it| Scan::From(successor(it)));
             if last.is_some() {
                 next.wake(self.now().after(Duration::from_millis(1)));

@@ -17,12 +17,12 @@
 //! Sources: Rystsov, `CASPaxos` (2018); Skrzypczak et al., `RMWPaxos` (TPDS 2020); Michael et al.,
 //! *Recovering Shared Objects Without Stable Storage* (DISC 2017).
 
-mod chores;
 mod decide;
 mod jobs;
 mod leases;
+mod maintenance;
 mod partition;
-mod poll;
+mod quorum_call;
 mod takeover;
 mod votes;
 
@@ -36,10 +36,10 @@ use crate::base::storage::SourceError;
 use crate::base::time::Time;
 use crate::node::batch::{Batch, Output, Pending};
 use crate::node::lifecycle::Vnodes;
-use crate::node::replication::{Errand, Peers, ReplicaConfig, Stamps};
+use crate::node::replication::{Peers, ReplicaConfig, Stamps, StrongPurpose};
 use jobs::Origin;
 use partition::{Halt, Owner, Partition};
-use poll::View;
+use quorum_call::View;
 use ring::{NodeId, VnodeId};
 
 /// What a replica remembers about its partitions with strong keys.
@@ -146,7 +146,7 @@ impl StrongHandler<'_> {
             return Ok(Some(PeerReply::Strong(StrongReply::Abstained)));
         };
         let answer = owner.attach().and_then(|()| match request {
-            StrongCall::Survey(view) => owner.standing(view).map(Some),
+            StrongCall::Survey(view) => owner.answer_survey(view).map(Some),
             StrongCall::Vote(vote) => owner.vote(from, call, &vote),
             StrongCall::Forward { command, left_ms } => {
                 let until = owner.now().after(Duration::from_millis(left_ms.into()));
@@ -165,7 +165,7 @@ impl StrongHandler<'_> {
     pub(crate) fn handle_reply(
         &mut self,
         id: VnodeId,
-        errand: Errand,
+        purpose: StrongPurpose,
         call: (NodeId, u64),
         reply: Option<PeerReply>,
         batch: &mut Batch<'_>,
@@ -173,11 +173,11 @@ impl StrongHandler<'_> {
         let Some(mut owner) = self.owner(id, batch) else {
             return Ok(());
         };
-        match errand {
-            Errand::Job(number) => owner.handle_reply_of_job(number, call, reply),
-            Errand::Takeover => owner.handle_reply_of_takeover(call, reply),
-            Errand::Chore => owner.handle_reply_of_chore(call, reply),
-            Errand::Pull => owner.handle_pulled(call.0, reply)?,
+        match purpose {
+            StrongPurpose::Job(number) => owner.handle_reply_of_job(number, call, reply),
+            StrongPurpose::Takeover => owner.handle_reply_of_takeover(call, reply),
+            StrongPurpose::Maintenance => owner.handle_reply_of_maintenance(call, reply),
+            StrongPurpose::Pull => owner.handle_pulled(call.0, reply)?,
         }
         Ok(())
     }

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::chores::Chores;
 use super::jobs::Job;
 use super::leases::Leases;
-use super::poll::{Poll, View};
+use super::maintenance::Maintenance;
+use super::quorum_call::{QuorumCall, View};
 use super::takeover::Role;
 use super::votes::HeldVote;
 use super::{ASK_AGAIN, refuse};
@@ -16,7 +16,7 @@ use crate::base::storage::{SourceError, Stage};
 use crate::base::time::Time;
 use crate::node::batch::{Batch, Pending};
 use crate::node::lifecycle::Vnodes;
-use crate::node::replication::{Errand, Peers, Purpose, ReplicaConfig, Replication, Stamps};
+use crate::node::replication::{Peers, Purpose, ReplicaConfig, Replication, Stamps, StrongPurpose};
 use crate::partition::vnode::Vnode;
 use crdt::{Clock, Hlc};
 use ring::{NodeId, VnodeId};
@@ -44,7 +44,7 @@ pub(super) struct Partition {
     pub(super) jobs: BTreeMap<u64, Job>,
     pub(super) last_job: u64,
     pub(super) votes: Vec<HeldVote>,
-    pub(super) chores: Chores,
+    pub(super) maintenance: Maintenance,
     pub(super) leases: Leases,
     /// When the next pull may begin; never while one is under way.
     next_pull: Time,
@@ -100,7 +100,7 @@ impl Partition {
             jobs: BTreeMap::new(),
             last_job: 0,
             votes: Vec::new(),
-            chores: Chores::default(),
+            maintenance: Maintenance::default(),
             leases: Leases::default(),
             next_pull: now,
             timer: Time::NEVER,
@@ -109,10 +109,10 @@ impl Partition {
 
     pub(super) fn with_view(mut self, view: View) -> Self {
         if view.digest != self.view.digest {
-            self.chores = Chores::default();
+            self.maintenance = Maintenance::default();
             self.leases.rescan();
         }
-        self.chores.hurry();
+        self.maintenance.hurry();
         self.view = Arc::new(view);
         self
     }
@@ -120,7 +120,7 @@ impl Partition {
     /// Forgets all that depends on the vnode. Returns the requests that have waited.
     pub(super) fn take_waiting(&mut self) -> Vec<Pending> {
         (self.incarnation, self.role) = (None, Role::Follower);
-        (self.chores, self.next_pull) = (Chores::default(), Time::default());
+        (self.maintenance, self.next_pull) = (Maintenance::default(), Time::default());
         self.leases.rescan();
         let jobs = std::mem::take(&mut self.jobs).into_values();
         let votes = self.votes.drain(..).map(|vote| vote.waiting());
@@ -139,7 +139,7 @@ impl Owner<'_, '_> {
         };
         let driven = self.attach().and_then(|()| {
             self.release_votes(&mut next)?;
-            self.do_chores(&mut next)?;
+            self.maintain(&mut next)?;
             self.expire_leases(&mut next)?;
             self.advance_jobs(&mut next)
         });
@@ -231,22 +231,22 @@ impl Owner<'_, '_> {
     }
 
     /// Calls a peer. Returns the tag of the call.
-    pub(super) fn call(&mut self, peer: NodeId, errand: Errand, call: StrongCall) -> u64 {
+    pub(super) fn call(&mut self, peer: NodeId, purpose: StrongPurpose, call: StrongCall) -> u64 {
         let request = PeerRequest::Strong(self.id, Box::new(call));
         self.peers
-            .call(peer, Purpose::Strong(self.id, errand), request, self.batch)
+            .call(peer, Purpose::Strong(self.id, purpose), request, self.batch)
     }
 
     /// Returns whether the vnode has seen all that those had who answered. If not, it pulls:
     /// anti-entropy would too, but only after its next comparison.
     pub(super) fn covers<T>(
         &mut self,
-        poll: &Poll<T>,
+        calls: &QuorumCall<T>,
         clock_of: fn(&T) -> &Clock,
         next: &mut Next,
     ) -> Result<bool, Halt> {
         let vnode = self.vnode()?;
-        let mut clocks = poll
+        let mut clocks = calls
             .answers()
             .map(|(peer, answer)| (peer, clock_of(answer)));
         let Some((peer, clock)) = clocks.find(|(_, clock)| !vnode.clock().covers(clock)) else {
@@ -261,7 +261,7 @@ impl Owner<'_, '_> {
             });
             self.peers.call(
                 peer,
-                Purpose::Strong(self.id, Errand::Pull),
+                Purpose::Strong(self.id, StrongPurpose::Pull),
                 pull,
                 self.batch,
             );

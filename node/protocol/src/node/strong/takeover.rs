@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use super::ASK_AGAIN;
 use super::partition::{Halt, Next, Owner, RETURN_AFTER};
-use super::poll::{Poll, Standings};
+use super::quorum_call::{QuorumCall, SurveyCall};
 use super::votes::Round;
 use crate::base::messages::{PeerReply, Standing, StrongCall, StrongReply};
 use crate::base::proposals::{Ballot, Claim};
 use crate::base::time::Time;
 use crate::mutants::mutant;
-use crate::node::replication::Errand;
+use crate::node::replication::StrongPurpose;
 use crdt::Clock;
 use ring::NodeId;
 
@@ -32,7 +32,7 @@ pub(super) enum Role {
 /// The question whether the other owners would vote for a claim.
 #[derive(Debug)]
 pub(super) struct Survey {
-    poll: Standings,
+    calls: SurveyCall,
     reason: Reason,
     until: Time,
 }
@@ -149,7 +149,7 @@ impl Owner<'_, '_> {
                 self.claim(it, next)?
             }
             Role::Surveying(it)
-                if it.poll.view.digest == view
+                if it.calls.view.digest == view
                     && now < it.until
                     && (reason == Some(it.reason) || it.reason == Reason::Return) =>
             {
@@ -168,7 +168,7 @@ impl Owner<'_, '_> {
             self.state.returns_at = self.now().after(RETURN_AFTER);
         }
         let survey = Survey {
-            poll: Poll::new(&self.state.view),
+            calls: QuorumCall::new(&self.state.view),
             reason,
             until: self.now().after(ATTEMPT),
         };
@@ -176,26 +176,26 @@ impl Owner<'_, '_> {
     }
 
     fn survey(&mut self, mut survey: Survey, next: &mut Next) -> Result<Role, Halt> {
-        let (poll, view) = (&mut survey.poll, self.state.view.digest);
+        let (calls, view) = (&mut survey.calls, self.state.view.digest);
         next.wake(survey.until);
-        if !poll.has_quorum() {
-            poll.ask(self.now(), |peer| {
-                self.call(peer, Errand::Takeover, StrongCall::Survey(view))
+        if !calls.has_quorum() {
+            calls.ask(self.now(), |peer| {
+                self.call(peer, StrongPurpose::Takeover, StrongCall::Survey(view))
             });
-            next.wake(poll.next_due());
+            next.wake(calls.next_due());
             return Ok(Role::Surveying(survey));
         }
         // A proposer that is idle just now would take the term back with its next command.
         if survey.reason == Reason::Commands
             && self.now() < std::mem::take(&mut self.state.relays_until)
-            && let Some((relay, _)) = poll.answers().next()
+            && let Some((relay, _)) = calls.answers().next()
         {
             self.state.heard = Some((relay, Time::default()));
             next.wake(self.now());
             return Ok(Role::Follower);
         }
         // An owner that is far behind would stop the partition for as long as it pulls.
-        if !self.has_fetched(poll, |it| &it.clock, next)? {
+        if !self.has_fetched(calls, |it| &it.clock, next)? {
             return Ok(Role::Surveying(survey));
         }
         if survey.reason == Reason::Lease {
@@ -206,7 +206,7 @@ impl Owner<'_, '_> {
             }
         }
         let own = self.read(|vnode, stage| vnode.strong_rows().promised(|_| true, stage))?;
-        let promised = poll
+        let promised = calls
             .answers()
             .map(|(_, it)| it.promised)
             .fold(own, Claim::max);
@@ -240,8 +240,8 @@ impl Owner<'_, '_> {
         } = &mut *candidacy;
         next.wake(*until);
         // Every chosen proposal is at one of the voters.
-        if !self.collect(round, Errand::Takeover, next)
-            || !self.has_fetched(&round.poll, |clock| clock, next)?
+        if !self.collect(round, StrongPurpose::Takeover, next)
+            || !self.has_fetched(&round.calls, |clock| clock, next)?
         {
             return Ok(Role::Claiming(candidacy));
         }
@@ -257,12 +257,12 @@ impl Owner<'_, '_> {
 
     fn has_fetched<T>(
         &mut self,
-        poll: &Poll<T>,
+        calls: &QuorumCall<T>,
         clock_of: fn(&T) -> &Clock,
         next: &mut Next,
     ) -> Result<bool, Halt> {
         mutant!(TakeoverUncovered => return Ok(true));
-        self.covers(poll, clock_of, next)
+        self.covers(calls, clock_of, next)
     }
 
     pub(super) fn handle_reply_of_takeover(
@@ -271,14 +271,14 @@ impl Owner<'_, '_> {
         reply: Option<PeerReply>,
     ) {
         match std::mem::take(&mut self.state.role) {
-            Role::Surveying(mut survey) if survey.poll.awaits(call) => {
+            Role::Surveying(mut survey) if survey.calls.awaits(call) => {
                 let willing = self.willing(call.0, reply, survey.reason != Reason::Commands);
                 survey
-                    .poll
+                    .calls
                     .handle(call, willing, self.now().after(ASK_AGAIN));
                 self.state.role = Role::Surveying(survey);
             }
-            Role::Claiming(mut candidacy) if candidacy.round.poll.awaits(call) => {
+            Role::Claiming(mut candidacy) if candidacy.round.calls.awaits(call) => {
                 let is_outvoted =
                     matches!(reply, Some(PeerReply::Strong(StrongReply::Outvoted(_))));
                 self.count(&mut candidacy.round, call, reply);
@@ -300,14 +300,14 @@ impl Owner<'_, '_> {
         reply: Option<PeerReply>,
         insists: bool,
     ) -> Option<Box<Standing>> {
-        let Some(PeerReply::Strong(StrongReply::Standing(standing))) = reply else {
+        let Some(PeerReply::Strong(StrongReply::Standing(answer))) = reply else {
             return None;
         };
-        let Some(proposer) = standing
+        let Some(proposer) = answer
             .busy_with
             .filter(|&node| node != self.state.view.here && !insists)
         else {
-            return standing.is_ready.then_some(standing);
+            return answer.is_ready.then_some(answer);
         };
         if proposer == from {
             self.state.suspect.take_if(|suspect| *suspect == from);

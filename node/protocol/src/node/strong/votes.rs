@@ -2,7 +2,7 @@
 
 use super::ASK_AGAIN;
 use super::partition::{Halt, Next, Owner};
-use super::poll::Poll;
+use super::quorum_call::QuorumCall;
 use super::takeover::Role;
 use crate::base::keys::{RowKey, StrongRow};
 use crate::base::messages::{
@@ -10,7 +10,7 @@ use crate::base::messages::{
 };
 use crate::mutants::mutant;
 use crate::node::batch::{Output, Pending};
-use crate::node::replication::Errand;
+use crate::node::replication::StrongPurpose;
 use crdt::dots::DotSet;
 use crdt::{Clock, Dot};
 use ring::NodeId;
@@ -29,7 +29,7 @@ pub(super) struct HeldVote {
 #[derive(Debug)]
 pub(super) struct Round {
     pub(super) vote: Vote,
-    pub(super) poll: Poll<Clock>,
+    pub(super) calls: QuorumCall<Clock>,
 }
 
 impl HeldVote {
@@ -40,7 +40,7 @@ impl HeldVote {
 
 impl Owner<'_, '_> {
     /// Answers a survey.
-    pub(super) fn standing(&mut self, view: u64) -> Result<StrongReply, Halt> {
+    pub(super) fn answer_survey(&mut self, view: u64) -> Result<StrongReply, Halt> {
         if !self.state.view.is(view) {
             return Ok(StrongReply::Abstained);
         }
@@ -55,7 +55,7 @@ impl Owner<'_, '_> {
             let proposer = recent.map(|(proposer, _)| proposer);
             proposer.filter(|&node| self.state.suspect != Some(node))
         };
-        let standing = self.read(|vnode, stage| {
+        let answer = self.read(|vnode, stage| {
             let durable = vnode.owners().durable();
             Ok(Standing {
                 clock: vnode.clock().clone(),
@@ -70,7 +70,7 @@ impl Owner<'_, '_> {
                 busy_with,
             })
         })?;
-        Ok(StrongReply::Standing(Box::new(standing)))
+        Ok(StrongReply::Standing(Box::new(answer)))
     }
 
     /// Stores what a proposer has sent, and votes for it. `None` if the vote waits for the disk.
@@ -198,28 +198,33 @@ impl Owner<'_, '_> {
                 dots,
                 delta,
             },
-            poll: Poll::new(view),
+            calls: QuorumCall::new(view),
         }
     }
 
     /// Asks for the votes that are missing. Returns whether the round has a quorum. The others sync
     /// while this node does: its own vote, which every quorum needs, comes last if need be.
-    pub(super) fn collect(&mut self, round: &mut Round, errand: Errand, next: &mut Next) -> bool {
-        let Round { vote, poll } = round;
-        if !poll.has_quorum() {
-            poll.ask(self.now(), |peer| {
-                self.call(peer, errand, StrongCall::Vote(vote.clone()))
+    pub(super) fn collect(
+        &mut self,
+        round: &mut Round,
+        purpose: StrongPurpose,
+        next: &mut Next,
+    ) -> bool {
+        let Round { vote, calls } = round;
+        if !calls.has_quorum() {
+            calls.ask(self.now(), |peer| {
+                self.call(peer, purpose, StrongCall::Vote(vote.clone()))
             });
-            next.wake(poll.next_due());
+            next.wake(calls.next_due());
         }
         let is_durable = self
             .vnode()
             .is_ok_and(|vnode| vnode.owners().durable().dots().covers(&vote.dots));
         next.awaits_sync |= !is_durable;
-        if poll.has_quorum() {
+        if calls.has_quorum() {
             self.state.decided_at = self.now();
         }
-        is_durable && poll.has_quorum()
+        is_durable && calls.has_quorum()
     }
 
     /// Counts the answer to a request for a vote.
@@ -231,13 +236,15 @@ impl Owner<'_, '_> {
     ) {
         let clock = match reply {
             Some(PeerReply::Strong(StrongReply::Voted(clock))) => Some(clock),
-            Some(PeerReply::Strong(StrongReply::Outvoted(proposer))) if round.poll.awaits(call) => {
+            Some(PeerReply::Strong(StrongReply::Outvoted(proposer)))
+                if round.calls.awaits(call) =>
+            {
                 self.step_down(proposer);
                 None
             }
             Some(_) | None => None,
         };
-        round.poll.handle(call, clock, self.now().after(ASK_AGAIN));
+        round.calls.handle(call, clock, self.now().after(ASK_AGAIN));
     }
 }
 

@@ -2,8 +2,8 @@
 //!
 //! After a machine crash, after a quarantine and at its creation a vnode may lack writes that were
 //! acknowledged with it. It accepts writes, but it does not count towards `r` until its clock has
-//! covered the clocks of the other reachable owners. Until then the store has a mark that says so.
-//! An owner that was unreachable for 5 seconds is not waited for. The vnodes of an n that a new
+//! covered the clocks of the other reachable owners. Until then the store has a marker that says
+//! so. An owner that was unreachable for 5 seconds is not waited for. The vnodes of an n that a new
 //! bucket is the first to use count at once.
 //!
 //! After `kill -9` or an orderly stop a vnode lacks nothing that it acknowledged as `wal` or
@@ -21,7 +21,7 @@ use ring::{NodeId, VnodeId};
 #[derive(Debug, Clone)]
 pub(crate) struct CatchUp {
     is_under_way: bool,
-    /// The store has the mark.
+    /// The store has the marker.
     is_marked: bool,
     /// The owners that this vnode no longer waits for: it has seen what they had, or they are
     /// unreachable.
@@ -30,7 +30,7 @@ pub(crate) struct CatchUp {
 
 impl CatchUp {
     /// Returns the state of a vnode that has just started. It also catches up if the store has a
-    /// mark from before.
+    /// marker from before.
     pub(crate) fn new(must_catch_up: bool, is_marked: bool) -> Self {
         Self {
             is_under_way: must_catch_up || is_marked,
@@ -69,8 +69,8 @@ impl CatchUp {
         std::mem::take(&mut self.is_under_way)
     }
 
-    /// Writes or deletes the mark in the store if that is due. True if the mark was written.
-    pub(crate) fn update_mark(&mut self, id: VnodeId, stage: &mut Stage<'_>) -> bool {
+    /// Writes or deletes the marker in the store if that is due. True if the marker was written.
+    pub(crate) fn update_marker(&mut self, id: VnodeId, stage: &mut Stage<'_>) -> bool {
         if self.is_under_way == self.is_marked {
             return false;
         }
@@ -94,14 +94,14 @@ impl CatchUp {
 /// When the store cannot be read.
 pub fn mark_all_catching_up(source: &dyn Source) -> Result<WriteBatch, SourceError> {
     let mut stage = Stage::new(source);
-    let mut marks = Vec::new();
+    let mut markers = Vec::new();
     let (from, to) = checkpoint_range();
     source.scan(Table::Meta, &from, &to, &mut |key, _| {
-        marks.extend(catch_up_key_beside(key));
+        markers.extend(catch_up_key_beside(key));
         ControlFlow::Continue(())
     })?;
-    for mark in marks {
-        stage.put(Table::Meta, mark, Vec::new());
+    for marker in markers {
+        stage.put(Table::Meta, marker, Vec::new());
     }
     Ok(stage.into_changes())
 }
@@ -124,15 +124,18 @@ mod tests {
         let others = [NodeId(2), NodeId(3)];
         let mut stage = Stage::new(&EmptyStore);
         let mut catch_up = CatchUp::new(true, false);
-        assert!(catch_up.update_mark(ID, &mut stage));
-        assert!(!catch_up.update_mark(ID, &mut stage), "it is written once");
+        assert!(catch_up.update_marker(ID, &mut stage));
+        assert!(
+            !catch_up.update_marker(ID, &mut stage),
+            "it is written once"
+        );
         catch_up.finish_with(others[0]);
         catch_up.end_if_done(others.into_iter());
         assert!(catch_up.is_under_way());
         assert!(stage.get(Table::Meta, &catch_up_key(ID)).unwrap().is_some());
         catch_up.finish_with(others[1]);
         catch_up.end_if_done(others.into_iter());
-        assert!(!catch_up.is_under_way() && !catch_up.update_mark(ID, &mut stage));
+        assert!(!catch_up.is_under_way() && !catch_up.update_marker(ID, &mut stage));
         assert!(stage.get(Table::Meta, &catch_up_key(ID)).unwrap().is_none());
     }
 

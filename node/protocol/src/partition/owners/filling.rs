@@ -6,7 +6,8 @@ use crate::partition::owners::first_clocks::FirstClocks;
 use crdt::Clock;
 use ring::NodeId;
 
-/// What a vnode has heard since a moment: when its filling began, or when it became an heir.
+/// What a vnode has heard since a moment: when its filling began, or when it became the first
+/// owner.
 #[derive(Debug, Default)]
 pub(crate) struct Filling {
     /// The owners that have been asked to compare clocks since then.

@@ -73,12 +73,11 @@ impl Records {
     fn is_outdated(&self, dot: Dot, record: &Record, change: &RowChange<'_>, seen: &Clock) -> bool {
         let others = record.aliases_of(dot, change.key);
         let others = others.filter(|&alias| alias != dot && seen.contains(alias));
-        let (standing, gone) =
-            others.partition(|alias| change.after.versions().contains_key(alias));
+        let (visible, gone) = others.partition(|alias| change.after.versions().contains_key(alias));
         let aliases = Aliases {
             dot,
             record,
-            standing,
+            visible,
             gone,
         };
         !aliases.gone.is_empty() && !self.has_overwritten_alone(&aliases, change, seen)
@@ -100,7 +99,7 @@ impl Records {
             let was_gone = seen.contains(other)
                 && change.lacked(aliases.dot, other)
                 && !self.duplicates.contains_dot(other)
-                && !aliases.have_overwritten(&aliases.standing, other);
+                && !aliases.have_overwritten(&aliases.visible, other);
             !was_gone && !aliases.have_overwritten(&aliases.gone, other)
         })
     }
@@ -111,7 +110,7 @@ impl Records {
 struct Aliases<'a> {
     dot: Dot,
     record: &'a Record,
-    standing: Vec<Dot>,
+    visible: Vec<Dot>,
     gone: Vec<Dot>,
 }
 

@@ -42,7 +42,7 @@ pub(crate) struct Records {
     count: u64,
     /// How many records lie before `sweep_from`.
     passed: u64,
-    /// The store has a mark for each of the duplicates.
+    /// The store has a marker for each of the duplicates.
     are_duplicates_marked: bool,
     pub(crate) duplicates: Duplicates,
     newest: Newest,
@@ -115,8 +115,11 @@ impl Records {
 
     fn recover_duplicates(&mut self, source: &dyn Source) -> Result<(), SourceError> {
         let (from, to) = duplicate_range(self.vnode);
-        let marks = Stage::new(source).range(Table::Meta, &from, &to, usize::MAX)?;
-        for key in marks.iter().map(|(mark, _)| record_of_duplicate_key(mark)) {
+        let markers = Stage::new(source).range(Table::Meta, &from, &to, usize::MAX)?;
+        for key in markers
+            .iter()
+            .map(|(marker, _)| record_of_duplicate_key(marker))
+        {
             if let Some(value) = source.get(Table::Records, key)? {
                 let (id, record) = decode(key, &value)?;
                 self.note_duplicates(id, &record);
@@ -130,11 +133,11 @@ impl Records {
         if !std::mem::replace(&mut self.are_duplicates_marked, true) {
             self.duplicates
                 .operations()
-                .for_each(|id| self.mark(id, stage));
+                .for_each(|id| self.put_marker(id, stage));
         }
     }
 
-    fn mark(&self, id: OpId, stage: &mut Stage<'_>) {
+    fn put_marker(&self, id: OpId, stage: &mut Stage<'_>) {
         mutant!(SummaryForgetsDuplicates => return);
         if self.are_duplicates_marked {
             stage.put(Table::Meta, duplicate_key(self.vnode, id), Vec::new());
@@ -268,7 +271,7 @@ impl Records {
         self.stage(id, &record, stage);
         let has_duplicates = self.note_duplicates(id, &record);
         if has_duplicates {
-            self.mark(id, stage);
+            self.put_marker(id, stage);
         }
         has_duplicates.then_some(record)
     }

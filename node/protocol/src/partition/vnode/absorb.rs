@@ -11,7 +11,7 @@ use crate::partition::transfer::{FullSync, MissingCauses};
 use crate::partition::vnode::State;
 use crate::partition::vnode::Vnode;
 use crate::partition::vnode::clears::purge::kept_clear;
-use crate::partition::vnode::event_log::Marks;
+use crate::partition::vnode::event_log::EntryFlags;
 use crdt::dots::DotSet;
 use crdt::{Context, Hlc, Row};
 
@@ -138,7 +138,7 @@ impl Absorber<'_> {
             let is_unsettled = row.is_some_and(|row| !row.context().is_empty());
             self.state.log_event(
                 event,
-                Marks {
+                EntryFlags {
                     is_unsettled,
                     is_retry: false,
                 },

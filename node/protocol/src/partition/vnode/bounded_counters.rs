@@ -25,10 +25,10 @@ impl Vnode {
     }
 
     /// Sets the owner that inherits the rights of former owners; `None` while the owners change.
-    pub(crate) fn set_heir(&mut self, heir: Option<NodeId>) {
-        if self.state.counters.heir != heir {
-            self.state.counters.heir = heir;
-            self.state.counters.heard_as_heir = Filling::default();
+    pub(crate) fn set_first_owner(&mut self, first_owner: Option<NodeId>) {
+        if self.state.counters.first_owner != first_owner {
+            self.state.counters.first_owner = first_owner;
+            self.state.counters.heard_as_first_owner = Filling::default();
         }
     }
 

@@ -169,7 +169,7 @@ impl LogCutter<'_> {
     /// Keeps the record of an entry that is cut, if it is that of a retry.
     fn keep_record(&mut self, entry: &LogEntry) {
         mutant!(CapDropsRetryRecord => return);
-        if entry.marks.is_retry && self.cuts.retries.len() < MOST_RETRIES {
+        if entry.flags.is_retry && self.cuts.retries.len() < MOST_RETRIES {
             self.cuts.retries.insert(entry.event.dot);
         }
     }

@@ -51,7 +51,7 @@ impl Vnode {
     #[must_use]
     pub fn fingerprint(&mut self, peer: NodeId) -> Option<Fingerprint> {
         let known_durable = hash(self.state.owners.begin_comparison(peer)?);
-        self.state.counters.heard_as_heir.handle_asked(peer);
+        self.state.counters.heard_as_first_owner.handle_asked(peer);
         if let Some(filling) = &mut self.filling {
             filling.handle_asked(peer);
         }
@@ -169,7 +169,7 @@ impl Vnode {
                 .first_clocks
                 .awaited(only(), &self.state.clock)
                 .is_none()
-            && has_heard(&counters.heard_as_heir)
+            && has_heard(&counters.heard_as_first_owner)
             && self.filling.as_ref().is_none_or(has_heard)
     }
 
@@ -193,7 +193,7 @@ impl Vnode {
     fn hear(&mut self, owner: NodeId, incarnation: u64, clock: Option<&Clock>) {
         let first_clocks = &mut self.state.counters.first_clocks;
         first_clocks.hear(owner, incarnation, clock, &self.state.clock);
-        let heard = &mut self.state.counters.heard_as_heir;
+        let heard = &mut self.state.counters.heard_as_first_owner;
         heard.hear(owner, incarnation, clock, &self.state.clock);
         if let Some(filling) = &mut self.filling {
             filling.hear(owner, incarnation, clock, &self.state.clock);
@@ -239,16 +239,16 @@ impl Vnode {
         self.state.owners.catch_up().is_under_way()
     }
 
-    /// Writes or deletes the mark that this vnode is catching up. True if the mark was written.
+    /// Writes or deletes the marker that this vnode is catching up. True if the marker was written.
     ///
-    /// Without the mark, a process that ended before its vnode had caught up would be followed by
-    /// one that knows of no loss. The mark is deleted in a later batch than the one with the last
+    /// Without the marker, a process that ended before its vnode had caught up would be followed by
+    /// one that knows of no loss. The marker is deleted in a later batch than the one with the last
     /// missing rows.
-    pub(crate) fn update_catch_up_mark(&mut self, stage: &mut Stage<'_>) -> bool {
+    pub(crate) fn update_catch_up_marker(&mut self, stage: &mut Stage<'_>) -> bool {
         self.state
             .owners
             .catch_up_mut()
-            .update_mark(self.state.id, stage)
+            .update_marker(self.state.id, stage)
     }
 
     /// Lets a filled vnode count for reads at once. Returns whether it was catching up.

@@ -67,7 +67,7 @@ impl LogSize {
 
 /// What an entry says beside its event.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Marks {
+pub(crate) struct EntryFlags {
     /// The row had a context when the event was logged: the clock did not explain all removals yet.
     /// The row has to be settled before the entry may go.
     pub(crate) is_unsettled: bool,
@@ -79,7 +79,7 @@ pub(crate) struct Marks {
 #[derive(Debug)]
 pub(crate) struct LogEntry {
     pub(crate) event: Event,
-    pub(crate) marks: Marks,
+    pub(crate) flags: EntryFlags,
 }
 
 /// What the log holds of some dots.
@@ -142,15 +142,15 @@ impl EventLog {
     }
 
     /// Writes the entry of an event.
-    pub(super) fn append(&mut self, event: &Event, marks: Marks, stage: &mut Stage<'_>) {
-        if marks.is_unsettled || has_work_at_trim(event) {
+    pub(super) fn append(&mut self, event: &Event, flags: EntryFlags, stage: &mut Stage<'_>) {
+        if flags.is_unsettled || has_work_at_trim(event) {
             self.to_read
                 .insert_range(event.dot.actor, 1, event.dot.counter);
         }
         let mut entry = event.encode_value();
         entry.insert(
             0,
-            u8::from(marks.is_unsettled) * UNSETTLED + u8::from(marks.is_retry) * RETRY,
+            u8::from(flags.is_unsettled) * UNSETTLED + u8::from(flags.is_retry) * RETRY,
         );
         let key = event_key(self.vnode, event.dot);
         self.size.add(&key, &entry);
@@ -317,24 +317,24 @@ impl EventLog {
 }
 
 impl LogEntry {
-    /// Reads an entry: a byte with its marks, and the event.
+    /// Reads an entry: a byte with its flags, and the event.
     pub(crate) fn decode(key: &[u8], stored: &[u8]) -> Result<Self, SourceError> {
         let corrupt = |error| SourceError::corrupt(key, error);
         let dot = dot_of_event_key(key).map_err(corrupt)?;
-        let Some((&mark, event)) = stored.split_first() else {
+        let Some((&flags, event)) = stored.split_first() else {
             return Err(SourceError::corrupt(key, "the entry of an event is empty"));
         };
         Ok(Self {
             event: Event::decode_value(dot, event).map_err(corrupt)?,
-            marks: Marks {
-                is_unsettled: mark & UNSETTLED != 0,
-                is_retry: mark & RETRY != 0,
+            flags: EntryFlags {
+                is_unsettled: flags & UNSETTLED != 0,
+                is_retry: flags & RETRY != 0,
             },
         })
     }
 }
 
-// The marks of an entry. Earlier releases take any of them for the first, which costs them a read.
+// The flags of an entry. Earlier releases take any of them for the first, which costs them a read.
 const UNSETTLED: u8 = 1;
 const RETRY: u8 = 2;
 /// About how many bytes the record of an operation takes.
@@ -346,7 +346,7 @@ const MOST_POSTPONED: u8 = 9;
 
 #[cfg(test)]
 mod tests {
-    use super::{ENOUGH, EventLog, LogSearch, LogSize, Marks};
+    use super::{ENOUGH, EntryFlags, EventLog, LogSearch, LogSize};
     use crate::base::event::Event;
     use crate::base::keys::KeyPrefix;
     use crate::base::storage::Stage;
@@ -401,7 +401,7 @@ mod tests {
     fn a_search_tells_logged_events_from_trimmed_and_unknown_ones() {
         let mut stage = Stage::new(&EmptyStore);
         let mut log = empty_log();
-        (1..=4).for_each(|counter| log.append(&event(counter), Marks::default(), &mut stage));
+        (1..=4).for_each(|counter| log.append(&event(counter), EntryFlags::default(), &mut stage));
         log.remove(dot(2), &mut stage);
         let clock = Clock::of(dots(&[1, 2, 3, 4]));
         let wanted = dots(&[1, 2, 3, 4, 5]);
@@ -422,17 +422,17 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_keeps_its_marks() {
+    fn an_entry_keeps_its_flags() {
         let mut stage = Stage::new(&EmptyStore);
         let mut log = empty_log();
-        let marks = [true, false].map(|is_unsettled| Marks {
+        let flags = [true, false].map(|is_unsettled| EntryFlags {
             is_unsettled,
             is_retry: !is_unsettled,
         });
-        log.append(&event(1), marks[0], &mut stage);
-        log.append(&event(2), marks[1], &mut stage);
+        log.append(&event(1), flags[0], &mut stage);
+        log.append(&event(2), flags[1], &mut stage);
         let entries = log.entries(&dots(&[1, 2]), 10, &stage).unwrap();
-        assert_eq!([entries[0].marks, entries[1].marks], marks);
+        assert_eq!([entries[0].flags, entries[1].flags], flags);
         assert_eq!(entries[0].event, event(1));
     }
 }

@@ -78,7 +78,7 @@ impl Rows {
         mutant!(JoinChooses => super::wrong::keep_latest_register(key, row));
         self.clears.remove(key, row, clock);
         if key.cleared().is_some() && Arc::make_mut(&mut self.clears).observe(key, row) {
-            self.clears.mark(self.vnode, key, stage);
+            self.clears.put_marker(self.vnode, key, stage);
         }
         if Archives::is_row(key) {
             Arc::make_mut(&mut self.archives).observe(key, row);

@@ -12,7 +12,7 @@ use crate::partition::counters::rights::{BoundedCounters, OwnRights};
 use crate::partition::journal::Journals;
 use crate::partition::owners::{Clocks, Owners};
 use crate::partition::retries::{Record, Records, RowChange};
-use crate::partition::vnode::event_log::{EventLog, Marks};
+use crate::partition::vnode::event_log::{EntryFlags, EventLog};
 use crate::partition::vnode::rows::Rows;
 #[cfg(feature = "mutants")]
 use crate::partition::vnode::wrong;
@@ -58,7 +58,7 @@ impl State {
         let is_unsettled = !row.context().is_empty();
         self.log_event(
             event,
-            Marks {
+            EntryFlags {
                 is_unsettled,
                 is_retry,
             },
@@ -67,8 +67,8 @@ impl State {
     }
 
     /// Enters an event of the clock into the event log, and into the journal of its bucket.
-    pub(super) fn log_event(&mut self, event: &Event, marks: Marks, stage: &mut Stage<'_>) {
-        self.log.append(event, marks, stage);
+    pub(super) fn log_event(&mut self, event: &Event, flags: EntryFlags, stage: &mut Stage<'_>) {
+        self.log.append(event, flags, stage);
         self.journals.handle_event(event, stage);
     }
 

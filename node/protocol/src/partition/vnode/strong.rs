@@ -33,8 +33,8 @@ impl Vnode {
         Ok(())
     }
 
-    /// Stores what a recovery has found; `None` if too few owners vote. The mark follows what it
-    /// has recovered in the log, so no crash leaves the mark without that.
+    /// Stores what a recovery has found; `None` if too few owners vote. The marker follows what it
+    /// has recovered in the log, so no crash leaves the marker without that.
     pub(crate) fn end_recovery(&mut self, voting: Option<Voting>, stage: &mut Stage<'_>) {
         self.lacks_voters = voting.is_none();
         if let Some(voting) = voting.filter(|&it| it != self.voting) {
@@ -91,8 +91,8 @@ impl StrongRows<'_> {
 pub fn forget_votes(source: &dyn Source) -> Result<WriteBatch, SourceError> {
     let (mut stage, (from, to)) = (Stage::new(source), voter_range());
     mutant!(RestoredDiskVotes => return Ok(stage.into_changes()));
-    for (mark, _) in stage.range(Table::Meta, &from, &to, usize::MAX)? {
-        stage.put(Table::Meta, mark, vec![Voting::Restored as u8]);
+    for (marker, _) in stage.range(Table::Meta, &from, &to, usize::MAX)? {
+        stage.put(Table::Meta, marker, vec![Voting::Restored as u8]);
     }
     Ok(stage.into_changes())
 }

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A start reads only the entries that the summary does not name, and the reserved adds. The
-//! records that it needs have marks (`retries/records`).
+//! records that it needs have markers (`retries/records`).
 
 use crate::base::keys::summary_key;
 use crate::base::storage::{Source, SourceError, Stage, Table};

@@ -190,7 +190,7 @@ pub(super) fn settle(
     entry: &LogEntry,
     stage: &mut Stage<'_>,
 ) -> Result<bool, SourceError> {
-    if !entry.marks.is_unsettled {
+    if !entry.flags.is_unsettled {
         return Ok(true);
     }
     let mut row = stage.row(&entry.event.row)?;

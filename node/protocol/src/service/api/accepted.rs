@@ -6,7 +6,7 @@ use serde_bytes::ByteBuf;
 use super::failure::Work;
 use super::fields::FieldPage;
 use super::kinds::StateQuery;
-use super::token::Scope;
+use super::token::Subject;
 use crate::base::keys::StrongRow;
 use crate::base::time::Moment;
 use crate::coordinator::ClientOperation;
@@ -99,7 +99,7 @@ pub(super) enum Answer {
         query: StateQuery,
         /// What the context of the answer speaks for. `None` for a page: it has seen a part of its
         /// key, and no context can say so.
-        scope: Option<Scope>,
+        subject: Option<Subject>,
     },
     /// A page of a map's fields.
     Fields(Box<FieldPage>),
@@ -113,7 +113,7 @@ pub(super) enum Answer {
     Write {
         query: StateQuery,
         /// What the contexts of the answer speak for.
-        scopes: Vec<Scope>,
+        subjects: Vec<Subject>,
     },
     /// The rows of every owner.
     Inspect(Box<InspectedKey>),
@@ -140,7 +140,7 @@ pub(super) enum RestoreAnswer {
     Notes,
     /// A page of a key, after the earlier pages have shown this.
     Survey {
-        scope: Scope,
+        subject: Subject,
         context: Context,
         has_remains: bool,
     },

@@ -107,7 +107,7 @@ impl ClientApi {
             .ok()
             .and_then(|it| it.tokens.open_cursor(ALL_BUCKETS, cursor));
         let cursor = opened.and_then(|bytes| Cursor::decode(&bytes).ok());
-        let cursor = cursor.filter(|it| it.scope == scope_of(vnode));
+        let cursor = cursor.filter(|it| it.scope == cursor_id(vnode));
         let Cursor {
             shown,
             unseen,
@@ -137,7 +137,7 @@ impl ClientApi {
                 return Ok(Response::Backup(BackupResponse::Behind));
             }
         };
-        let cursor = Cursor::of(ALL_BUCKETS, scope_of(vnode), &page.position).encode();
+        let cursor = Cursor::of(ALL_BUCKETS, cursor_id(vnode), &page.position).encode();
         let cursor = self.cluster()?.tokens.seal_cursor(ALL_BUCKETS, &cursor);
         let cursor = cursor.ok_or_else(|| failure::unshowable("a cursor cannot be encrypted"))?;
         Ok(Response::Backup(BackupResponse::Page(BackupPage {
@@ -154,7 +154,7 @@ fn reply(response: BackupResponse) -> Accepted {
     Accepted::Reply(Response::Backup(response))
 }
 
-fn scope_of(vnode: VnodeId) -> u64 {
+fn cursor_id(vnode: VnodeId) -> u64 {
     u64::from(u8::from(vnode.n)) << u32::BITS | u64::from(vnode.partition.0)
 }
 

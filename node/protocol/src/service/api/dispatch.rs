@@ -106,8 +106,8 @@ impl ClientApi {
             .and_then(|seal| self.seal_seen(seal, &result));
         let lacking = result.lacking_region();
         let response = match (&format.answer, result) {
-            (Answer::Read { query, scope }, OperationResult::Read(done)) => {
-                self.read_response(*query, *scope, done)
+            (Answer::Read { query, subject }, OperationResult::Read(done)) => {
+                self.read_response(*query, *subject, done)
             }
             (Answer::Fields(page), OperationResult::Read(done)) => self.fields_response(page, done),
             (Answer::Scan(page), OperationResult::Read(done)) => self.scan_response(page, done),
@@ -116,8 +116,8 @@ impl ClientApi {
                 .and_then(|cluster| keys(cluster, *listing, done)),
             (Answer::Sample(query), OperationResult::Read(done)) => sample(*query, done),
             (Answer::Contents(query), OperationResult::Read(done)) => contents(*query, done),
-            (Answer::Write { query, scopes }, OperationResult::Written(done)) => {
-                self.write_response(*query, scopes, done)
+            (Answer::Write { query, subjects }, OperationResult::Written(done)) => {
+                self.write_response(*query, subjects, done)
             }
             (Answer::Inspect(key), OperationResult::Inspected(replies)) => {
                 self.inspect_response(key, &replies)

@@ -8,7 +8,7 @@ use serde_bytes::ByteBuf;
 
 use super::client_api::{ClientApi, ClusterView};
 use super::failure;
-use super::token::Scope;
+use super::token::Subject;
 use crate::base::keys::KeyPrefix;
 use crate::base::time::{Moment, Time};
 use crate::service::cluster::BucketRecord;
@@ -76,7 +76,7 @@ impl KeyLocation<'_> {
     }
 
     /// Returns what a context token speaks for: a key, a field of it, or one element of either.
-    pub(super) fn scope(&self, key: &Key, path: &Path, element: Option<&[u8]>) -> Scope {
+    pub(super) fn subject(&self, key: &Key, path: &Path, element: Option<&[u8]>) -> Subject {
         let part = match element {
             None if path.names().is_empty() => None,
             None => Some(path.prefix()),

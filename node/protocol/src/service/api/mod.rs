@@ -53,5 +53,5 @@ pub use failure::over_quota;
 pub use request_summary::{RequestSummary, Shortened, describe_change};
 pub use response::encode_response;
 pub use status::{NodeReport, PeerStatus, StatusInput};
-pub use token::{BadToken, Scope, SealedDots, TokenKey};
+pub use token::{BadToken, SealedDots, Subject as Scope, TokenKey};
 pub use wire::MAX_TTL_MS;

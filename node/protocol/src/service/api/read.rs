@@ -11,7 +11,7 @@ use super::fields::FieldPage;
 use super::kinds::{Detail, StateQuery, state};
 use super::location::{KeyLocation, deadline, path};
 use super::selection::Field;
-use super::token::Scope;
+use super::token::Subject;
 use crate::base::keys::RowKey;
 use crate::base::marks::samples;
 use crate::base::messages::Selection;
@@ -48,12 +48,14 @@ impl ClientApi {
                 Answer::Fields(Box::new(page))
             }
             (part, _) => {
-                let scope = match part {
-                    Part::Element(element) => Some(location.scope(&read.key, &path, Some(element))),
-                    Part::Whole => Some(location.scope(&read.key, &path, None)),
+                let subject = match part {
+                    Part::Element(element) => {
+                        Some(location.subject(&read.key, &path, Some(element)))
+                    }
+                    Part::Whole => Some(location.subject(&read.key, &path, None)),
                     Part::Page(_) | Part::Count(_) | Part::Estimate => None,
                 };
-                Answer::Read { query, scope }
+                Answer::Read { query, subject }
             }
         };
         let (vnode, r) = (location.vnode, quorum(&location, read)?);
@@ -75,13 +77,13 @@ impl ClientApi {
     pub(super) fn read_response(
         &self,
         query: StateQuery,
-        scope: Option<Scope>,
+        subject: Option<Subject>,
         done: Result<ReadDone, OperationError>,
     ) -> Result<Response, Failure> {
         let done = done.map_err(|error| failure::of_operation(error, Work::Read))?;
         let tokens = &self.cluster()?.tokens;
-        let seal = |scope| tokens.seal_read(scope, &done.context, &done.rows);
-        let token = scope.map(|scope| seal(scope).ok_or_else(failure::context_too_large));
+        let seal = |subject| tokens.seal_read(subject, &done.context, &done.rows);
+        let token = subject.map(|subject| seal(subject).ok_or_else(failure::context_too_large));
         let next = done.until.and_then(|until| part_of(&until));
         let mut state = state(query, &done.rows)?;
         if let (State::Estimate(count), Some(bound)) = (&mut state, done.sampled) {

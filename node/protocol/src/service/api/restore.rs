@@ -39,12 +39,12 @@ impl ClientApi {
         match request.action {
             RestoreAction::Survey(key, survey) => {
                 let location = self.locate(bucket, &key)?;
-                let scope = location.scope(&key, &Path::root(), None);
-                let opened = location.cluster.tokens.open(&survey.context, &[scope]);
+                let subject = location.subject(&key, &Path::root(), None);
+                let opened = location.cluster.tokens.open(&survey.context, &[subject]);
                 let (dots, _) = opened.map_err(|bad| failure::bad_context(&bad))?;
                 let dots = self.expand(location.vnode, &dots);
                 let answer = RestoreAnswer::Survey {
-                    scope,
+                    subject,
                     context: Context::of(dots.ok_or_else(failure::unknown_archive)?),
                     has_remains: survey.has_remains,
                 };
@@ -88,13 +88,13 @@ impl ClientApi {
                 RestoreResponse::Notes(rows.map(|it| ByteBuf::from(it.part())).collect())
             }
             RestoreAnswer::Survey {
-                scope,
+                subject,
                 context,
                 has_remains,
             } => {
                 let mut context = context.clone();
                 context.join(&done.context);
-                let token = self.cluster()?.tokens.seal(*scope, &context);
+                let token = self.cluster()?.tokens.seal(*subject, &context);
                 let remains = [Leaf::RemoveWinsElement, Leaf::Rights];
                 RestoreResponse::Surveyed(KeySurvey {
                     context: ByteBuf::from(token.ok_or_else(failure::context_too_large)?),

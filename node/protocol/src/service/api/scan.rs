@@ -91,8 +91,8 @@ impl ClientApi {
                 partition: page.partition.clone(),
                 sort: ByteBuf::from(prefix.keys().1),
             };
-            let scope = tokens.scope(page.bucket, &key, None);
-            let token = tokens.seal_read(scope, &context_of_reader(&done.bases, &rows), &rows);
+            let subject = tokens.scope(page.bucket, &key, None);
+            let token = tokens.seal_read(subject, &context_of_reader(&done.bases, &rows), &rows);
             let state = state(page.query, &rows)?;
             if is_something(&state) {
                 keys.push(ScannedKey {

@@ -117,11 +117,11 @@ pub(super) enum FieldCursor {
 
 impl FieldCursor {
     pub(super) fn encode(&self) -> ByteBuf {
-        let (mark, place) = match self {
+        let (tag, place) = match self {
             Self::Name(name) => (NAME, name),
             Self::Row(row) => (ROW, row),
         };
-        ByteBuf::from([&[mark], &place[..]].concat())
+        ByteBuf::from([&[tag], &place[..]].concat())
     }
 
     fn decode(cursor: &[u8]) -> Result<Self, Failure> {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   +---------+-------------------+----------------------+------------------------+
-//!   | version | scope             | context              | authenticator          |
+//!   | version | subject           | context              | authenticator          |
 //!   |   0x01  | u64 big endian    | crdt::Context, dots  | u64 big endian         |
 //!   +---------+-------------------+----------------------+------------------------+
 //!             SipHash-2-4 of the                           SipHash-2-4 of all before,
@@ -44,7 +44,7 @@ pub struct TokenKey {
 
 /// What a token is bound to: a key, or one element of a set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Scope(u64);
+pub struct Subject(u64);
 
 /// The dots in a token of a context or a session.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -89,10 +89,10 @@ impl TokenKey {
         }
     }
 
-    /// Returns the scope of a key, or of one element of it.
+    /// Returns the subject of a key, or of one element of it.
     #[must_use]
-    pub fn scope(&self, bucket: BucketId, key: &Key, element: Option<&[u8]>) -> Scope {
-        let mut hasher = SipHasher24::new_with_key(&SCOPES);
+    pub fn scope(&self, bucket: BucketId, key: &Key, element: Option<&[u8]>) -> Subject {
+        let mut hasher = SipHasher24::new_with_key(&SUBJECTS);
         hasher.write(&self.cluster.0.to_be_bytes());
         hasher.write(&bucket.0.to_be_bytes());
         for part in [
@@ -105,25 +105,25 @@ impl TokenKey {
             hasher.write(part);
         }
         hasher.write(&[u8::from(element.is_some())]);
-        Scope(hasher.finish())
+        Subject(hasher.finish())
     }
 
     /// Returns the token of a context. `None` if it would be larger than [`MAX_CONTEXT`].
     #[must_use]
-    pub fn seal(&self, scope: Scope, context: &Context) -> Option<Vec<u8>> {
-        self.seal_dots(scope, &SealedDots::of(context.dots()))
+    pub fn seal(&self, subject: Subject, context: &Context) -> Option<Vec<u8>> {
+        self.seal_dots(subject, &SealedDots::of(context.dots()))
     }
 
     /// Returns the token of these dots. `None` if it would be larger than [`MAX_CONTEXT`].
     #[must_use]
-    pub fn seal_dots(&self, scope: Scope, dots: &SealedDots) -> Option<Vec<u8>> {
+    pub fn seal_dots(&self, subject: Subject, dots: &SealedDots) -> Option<Vec<u8>> {
         let mut encoder = Encoder::with_capacity(64);
         encoder.u8(if dots.archive.is_some() {
             WITH_ARCHIVE
         } else {
             VERSION
         });
-        encoder.u64(scope.0);
+        encoder.u64(subject.0);
         dots.encode(&mut encoder);
         let mut token = encoder.finish();
         let authenticator = self.authenticator(&token);
@@ -138,11 +138,11 @@ impl TokenKey {
     #[must_use]
     pub fn seal_read(
         &self,
-        scope: Scope,
+        subject: Subject,
         context: &Context,
         rows: &BTreeMap<RowKey, Row>,
     ) -> Option<Vec<u8>> {
-        let shorter = || self.seal(scope, &context_of_reader(&Context::default(), rows));
+        let shorter = || self.seal(subject, &context_of_reader(&Context::default(), rows));
         let mut dots = SealedDots::of(context.dots());
         if dots.archive.is_some() {
             // A stand-in has no archives. With these dots its put still replaces what was read.
@@ -152,27 +152,31 @@ impl TokenKey {
                 .for_each(|&dot| dots.rest.insert(dot));
         }
         mutant!(TokenWithoutBases => dots.archive = None);
-        self.seal_dots(scope, &dots).or_else(shorter)
+        self.seal_dots(subject, &dots).or_else(shorter)
     }
 
     /// Returns the token after a write at `node`. If the context is too large for a token, only the
     /// last events of that node stay, with the write's own among them. To claim less is always
     /// safe: at worst the next write leaves a sibling, which a later read and write resolve.
     #[must_use]
-    pub fn seal_written(&self, scope: Scope, context: &Context, node: NodeId) -> Vec<u8> {
+    pub fn seal_written(&self, subject: Subject, context: &Context, node: NodeId) -> Vec<u8> {
         let shorter = || {
-            self.seal(scope, &latest_of(context, node))
+            self.seal(subject, &latest_of(context, node))
                 .unwrap_or_default()
         };
-        self.seal(scope, context).unwrap_or_else(shorter)
+        self.seal(subject, context).unwrap_or_else(shorter)
     }
 
-    /// Returns the dots in a token, and which of the allowed scopes the token has. Empty bytes
-    /// are the empty context of the first scope.
+    /// Returns the dots in a token, and which of the allowed subjects the token has. Empty bytes
+    /// are the empty context of the first subject.
     ///
     /// # Errors
     /// When the token is damaged, forged, or of another key or cluster.
-    pub fn open(&self, token: &[u8], allowed: &[Scope]) -> Result<(SealedDots, Scope), BadToken> {
+    pub fn open(
+        &self,
+        token: &[u8],
+        allowed: &[Subject],
+    ) -> Result<(SealedDots, Subject), BadToken> {
         if token.is_empty() {
             let first = allowed.first().copied().ok_or(BadToken::OtherKey)?;
             return Ok((SealedDots::default(), first));
@@ -187,7 +191,7 @@ impl TokenKey {
         };
         let (signed, authenticator) = token.split_last_chunk::<8>().ok_or(BadToken::Truncated)?;
         let mut decoder = Decoder::new(signed.get(1..).ok_or(BadToken::Truncated)?);
-        let found = Scope(decoder.u64("scope").map_err(|_short| BadToken::Truncated)?);
+        let found = Subject(decoder.u64("scope").map_err(|_short| BadToken::Truncated)?);
         let is_allowed = allowed.contains(&found);
         // Compared as one number: the time does not show how many bytes are right.
         let is_genuine = self.authenticator(signed) == u64::from_be_bytes(*authenticator);
@@ -297,8 +301,8 @@ const WITH_ARCHIVE: u8 = 2;
 /// The versions that a token names one by one although its archive has them.
 const MOST_SHOWN: usize = 4;
 
-/// The hash key of scopes. It is no secret, but must be the same at all nodes.
-const SCOPES: [u8; 16] = *b"starling context";
+/// The hash key of subjects. It is no secret, but must be the same at all nodes.
+const SUBJECTS: [u8; 16] = *b"starling context";
 
 #[cfg(test)]
 mod tests {
@@ -308,14 +312,14 @@ mod tests {
     use ring::{BucketId, ClusterId, NodeId};
     use wire::{Key, MAX_CONTEXT};
 
-    use super::{BadToken, Scope, SealedDots, TokenKey};
+    use super::{BadToken, SealedDots, Subject, TokenKey};
     use crate::service::cluster::Secret;
 
     fn key() -> TokenKey {
         TokenKey::new(ClusterId(7), &Secret::new([9; 16]))
     }
 
-    fn scope(key: &TokenKey, name: &str) -> Scope {
+    fn subject(key: &TokenKey, name: &str) -> Subject {
         key.scope(BucketId::of_name("users"), &Key::from(name), None)
     }
 
@@ -329,14 +333,14 @@ mod tests {
 
     #[test]
     fn the_bytes_of_version_1_are_stable() {
-        let token = key().seal(scope(&key(), "ada"), &context()).unwrap();
+        let token = key().seal(subject(&key(), "ada"), &context()).unwrap();
         let hex: String = token.iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(hex, GOLDEN);
     }
 
     #[test]
     fn each_misuse_has_a_message_of_its_own() {
-        let (ours, ada) = (key(), scope(&key(), "ada"));
+        let (ours, ada) = (key(), subject(&key(), "ada"));
         let token = ours.seal(ada, &context()).unwrap();
         assert_eq!(
             ours.open(&token, &[ada]),
@@ -349,11 +353,11 @@ mod tests {
             Err(BadToken::Forged)
         );
         assert_eq!(
-            ours.open(&token, &[scope(&ours, "bob")]),
+            ours.open(&token, &[subject(&ours, "bob")]),
             Err(BadToken::OtherKey)
         );
         let theirs = TokenKey::new(ClusterId(8), &Secret::new([8; 16]));
-        let there = scope(&theirs, "ada");
+        let there = subject(&theirs, "ada");
         assert_eq!(theirs.open(&token, &[there]), Err(BadToken::OtherCluster));
         let newer = [&[3], &token[1..]].concat();
         assert_eq!(
@@ -370,13 +374,15 @@ mod tests {
     #[test]
     fn an_elements_token_is_not_its_sets_token() {
         let (key, bucket, set) = (key(), BucketId::of_name("tags"), Key::new("a", ""));
-        let scopes = [None, Some(&b""[..]), Some(b"x")].map(|e| key.scope(bucket, &set, e));
-        assert!(scopes[0] != scopes[1] && scopes[0] != scopes[2] && scopes[1] != scopes[2]);
+        let subjects = [None, Some(&b""[..]), Some(b"x")].map(|e| key.scope(bucket, &set, e));
+        assert!(
+            subjects[0] != subjects[1] && subjects[0] != subjects[2] && subjects[1] != subjects[2]
+        );
     }
 
     #[test]
     fn a_written_token_that_is_too_large_still_covers_the_write() {
-        let (ours, ada) = (key(), scope(&key(), "ada"));
+        let (ours, ada) = (key(), subject(&key(), "ada"));
         let mut context = context();
         let far = (1..=40_000).map(|n| Dot::new(Actor { node: 5, nonce: 5 }, n * 1_000));
         far.for_each(|dot| context.insert(dot));
@@ -390,7 +396,7 @@ mod tests {
     proptest! {
         #[test]
         fn any_change_of_a_token_is_detected(at in 0_usize..100, bit in 0_u8..8) {
-            let (ours, ada) = (key(), scope(&key(), "ada"));
+            let (ours, ada) = (key(), subject(&key(), "ada"));
             let mut token = ours.seal(ada, &context()).unwrap();
             let at = at % token.len();
             token[at] ^= 1 << bit;
@@ -399,7 +405,7 @@ mod tests {
 
         #[test]
         fn any_bytes_give_a_context_or_an_error(bytes in vec(any::<u8>(), 0..80)) {
-            let (ours, ada) = (key(), scope(&key(), "ada"));
+            let (ours, ada) = (key(), subject(&key(), "ada"));
             prop_assert_eq!(ours.open(&bytes, &[ada]).is_ok(), bytes.is_empty());
         }
     }

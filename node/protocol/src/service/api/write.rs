@@ -14,7 +14,7 @@ use super::failure::{self, Work};
 use super::kinds::{KindEntry, StateQuery, kind_entry, state};
 use super::location::{KeyLocation, deadline, path};
 use super::selection::Field;
-use super::token::{Scope, SealedDots};
+use super::token::{SealedDots, Subject};
 use crate::base::messages::Selection;
 use crate::base::time::Moment;
 use crate::coordinator::{ClientOperation, OperationError, WriteDone, WriteOperation};
@@ -57,12 +57,12 @@ impl ClientApi {
         let (recorded_as, other_id) = self.recorded_ids(now, &location, operation, write.age_ms);
         let returns_value = write.return_value && write.items.len() == 1;
         let mut targets = Vec::with_capacity(write.items.len());
-        let mut scopes = Vec::with_capacity(write.items.len());
+        let mut subjects = Vec::with_capacity(write.items.len());
         for item in write.items {
             check_ttl(asked_ttl(write.ttl_ms), &item.edits)?;
-            let (dots, scope) = open_context(&location, &write.partition, &item)?;
+            let (dots, subject) = open_context(&location, &write.partition, &item)?;
             let context = self.context_of(&location, dots, &item)?;
-            scopes.push(scope);
+            subjects.push(subject);
             targets.push(Target {
                 prefix: location.prefix_of(&write.partition, &item.sort),
                 context,
@@ -98,7 +98,7 @@ impl ClientApi {
         let query = StateQuery::new(kind, location.bucket.siblings, now);
         Ok(Accepted::operation(
             ClientOperation::Write(operation),
-            Answer::Write { query, scopes },
+            Answer::Write { query, subjects },
         ))
     }
 
@@ -147,13 +147,14 @@ impl ClientApi {
     pub(super) fn write_response(
         &self,
         query: StateQuery,
-        scopes: &[Scope],
+        subjects: &[Subject],
         done: Result<WriteDone, OperationError>,
     ) -> Result<Response, Failure> {
         let done = done.map_err(|error| failure::of_operation(error, Work::Write))?;
         let tokens = &self.cluster()?.tokens;
-        let sealed = scopes.iter().zip(&done.contexts);
-        let sealed = sealed.map(|(scope, context)| tokens.seal_written(*scope, context, self.node));
+        let sealed = subjects.iter().zip(&done.contexts);
+        let sealed =
+            sealed.map(|(subject, context)| tokens.seal_written(*subject, context, self.node));
         Ok(Response::Written(WriteResponse {
             contexts: sealed.map(ByteBuf::from).collect(),
             acks: done.acks,
@@ -179,24 +180,24 @@ fn open_context(
     location: &KeyLocation<'_>,
     partition: &ByteBuf,
     item: &WriteItem,
-) -> Result<(SealedDots, Scope), Failure> {
+) -> Result<(SealedDots, Subject), Failure> {
     let key = Key {
         partition: partition.clone(),
         sort: item.sort.clone(),
     };
-    let mut scopes = vec![location.scope(&key, &Path::root(), None)];
+    let mut subjects = vec![location.subject(&key, &Path::root(), None)];
     if let [edit] = &item.edits[..] {
         let path = path(&edit.path)?;
         if !path.names().is_empty() {
-            scopes.push(location.scope(&key, &path, None));
+            subjects.push(location.subject(&key, &path, None));
         }
         if let Mutation::Remove(elements) | Mutation::Add(elements) = &edit.mutation
             && let [element] = &elements[..]
         {
-            scopes.push(location.scope(&key, &path, Some(element)));
+            subjects.push(location.subject(&key, &path, Some(element)));
         }
     }
-    let opened = location.cluster.tokens.open(&item.context, &scopes);
+    let opened = location.cluster.tokens.open(&item.context, &subjects);
     opened.map_err(|bad| failure::bad_context(&bad))
 }
 

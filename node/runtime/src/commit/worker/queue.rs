@@ -1,4 +1,4 @@
-//! The queue of the committer. Small and large inputs wait in separate lanes.
+//! The queue of the committer. Small and large inputs wait separately.
 //!
 //! A large pull, a page of a full sync or a range of a scrub can take as long as a thousand small
 //! inputs. So a batch takes all small inputs, up to its limits, and at most one large input with
@@ -144,11 +144,11 @@ fn is_large(Queued { input, bytes }: &Queued) -> bool {
     }
 }
 
-/// Inputs of one lane in one batch. More would make the first of them wait too long.
+/// Inputs of one size class in one batch. More would make the first of them wait too long.
 const MOST_INPUTS: usize = 512;
 /// Large inputs in a batch with small ones.
 const BESIDE_SMALL: usize = 1;
-/// Bytes of inputs of one lane in one batch, exceeded by the last one at most.
+/// Bytes of inputs of one size class in one batch, exceeded by the last one at most.
 const MOST_BYTES: usize = 4 << 20;
 /// A pull of this many dots is quick.
 const FEW_DOTS: u64 = 64;

@@ -114,7 +114,7 @@ impl Readiness {
             Room::Spent => Some(Problem::DiskFull),
         };
         let all = vnodes;
-        let standing = match state.standing {
+        let membership = match state.standing {
             Standing::Member => (state.initialised && vnodes == 0).then_some(Problem::NoVnodes),
             Standing::Guest => Some(Problem::Guest),
             Standing::Left => Some(Problem::Left),
@@ -127,7 +127,7 @@ impl Readiness {
             failure,
             disk,
             state.awaiting_layout.then_some(Problem::AwaitingLayout),
-            standing,
+            membership,
             (damaged > 0).then_some(Problem::Damaged(damaged)),
             (catching_up > 0).then_some(Problem::CatchingUp {
                 vnodes: catching_up,

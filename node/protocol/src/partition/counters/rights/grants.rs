@@ -44,7 +44,7 @@ impl OwnRights<'_> {
             }
             let owners = self.clocks.owners.peers();
             let inheritable = self.inheritable(&ledger, &target.prefix);
-            let inherits = |node| self.counters.heir == Some(node);
+            let inherits = |node| self.counters.first_owner == Some(node);
             let inherited = |node| if inherits(node) { inheritable } else { 0 };
             let holders = owners.map(|(node, _)| Holder {
                 node,

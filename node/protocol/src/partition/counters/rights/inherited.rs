@@ -1,10 +1,10 @@
 //! Rights of nodes that do not own the counter any more: they have left, or were removed.
 //!
-//! Such a node spends nothing more, so another one may write its row: the **heir**, which is the
-//! first owner. It grants itself what the row still has, and evens it out. There is no heir while
-//! the owners change. So no two nodes are heirs at a time, and each knows what the one before it
-//! has done: it was fully synced before it became an owner. An heir first hears every other owner,
-//! because one of them may be the only one that knows the last spend of the former owner.
+//! Such a node spends nothing more, so another one may write its row: the first owner. It grants
+//! itself what the row still has, and evens it out. No node does so while the owners change. So no
+//! two nodes inherit at a time, and each knows what the one before it has done: it was fully synced
+//! before it became an owner. It first hears every other owner, because one of them may be the only
+//! one that knows the last spend of the former owner.
 //!
 //! What may be a duplicate is not inherited. An add of such a node counts when the event log has
 //! forgotten it. By then every owner has it, with its record, and recognises a retry.
@@ -16,7 +16,7 @@ use crdt::kinds::Leaf;
 use crdt::kinds::bounded::{self, Ledger, Rights};
 use ring::NodeId;
 
-/// The rights of a former owner after the heir has taken what was left.
+/// The rights of a former owner after the first owner has taken what was left.
 #[derive(Debug)]
 pub(crate) struct Inheritance {
     pub node: u64,
@@ -25,13 +25,13 @@ pub(crate) struct Inheritance {
 
 impl OwnRights<'_> {
     /// Returns the rights of each former owner after this node has inherited from it. Empty if this
-    /// node is not the heir.
+    /// node is not the first owner.
     pub(crate) fn inherited(&self, counter: &KeyPrefix) -> Result<Vec<Inheritance>, SourceError> {
         let own = self.counters.node;
         let mut peers = self.clocks.owners.peers().map(|(node, _)| node);
-        let heard = &self.counters.heard_as_heir;
+        let heard = &self.counters.heard_as_first_owner;
         let lacks_some = heard.awaited(&mut peers, self.clocks.seen).is_some();
-        if self.counters.heir != Some(NodeId(own)) || lacks_some {
+        if self.counters.first_owner != Some(NodeId(own)) || lacks_some {
             return Ok(Vec::new());
         }
         let ledger = self.ledger(counter)?;
@@ -43,7 +43,7 @@ impl OwnRights<'_> {
         Ok(inherited.collect())
     }
 
-    /// Returns what the heir can inherit of a counter.
+    /// Returns what the first owner can inherit of a counter.
     pub(super) fn inheritable(&self, ledger: &Ledger, counter: &KeyPrefix) -> u64 {
         let left = self.left_behind(ledger, counter);
         left.fold(0, |sum, (_, amount)| sum.saturating_add(amount))

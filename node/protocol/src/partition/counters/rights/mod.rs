@@ -82,9 +82,9 @@ pub(crate) struct BoundedCounters {
     reserved: Reserved,
     pub(crate) uneven: Uneven,
     /// The owner that inherits the rights of former owners. `None` while the owners change.
-    pub(crate) heir: Option<NodeId>,
+    pub(crate) first_owner: Option<NodeId>,
     /// What the other owners have told since then.
-    pub(crate) heard_as_heir: Filling,
+    pub(crate) heard_as_first_owner: Filling,
     /// How often rights have changed since the vnode started.
     changes: u64,
     /// The operations in bounded counters that had duplicates when the vnode started.
@@ -105,8 +105,8 @@ impl BoundedCounters {
             first_clocks: FirstClocks::default(),
             reserved: Reserved::default(),
             uneven: Uneven::default(),
-            heir: None,
-            heard_as_heir: Filling::default(),
+            first_owner: None,
+            heard_as_first_owner: Filling::default(),
             changes: 0,
             duplicates_at_start: BTreeSet::new(),
         };

@@ -57,12 +57,12 @@ impl Clear {
 }
 
 impl Clears {
-    /// Reads the marks of the clears whose ranges have not been purged to their end.
+    /// Reads the markers of the clears whose ranges have not been purged to their end.
     pub(super) fn recover(id: VnodeId, source: &dyn Source) -> Result<Self, SourceError> {
         let mut clears = Self::default();
         let (from, to) = cleared_range(id);
-        source.try_scan(Table::Meta, &from, &to, &mut |key, mark| {
-            let decoded = decode_mark(key, mark);
+        source.try_scan(Table::Meta, &from, &to, &mut |key, marker| {
+            let decoded = decode_marker(key, marker);
             let (row, removed) = decoded.map_err(|error| SourceError::corrupt(key, error))?;
             if let Some(range) = row.cleared() {
                 clears.add(row, range, &removed);
@@ -72,9 +72,9 @@ impl Clears {
         Ok(clears)
     }
 
-    /// Writes the mark of a clear: until its range is purged, the store must say what to remove.
+    /// Writes the marker of a clear: until its range is purged, the store must say what to remove.
     /// The row of the clear may lose its version earlier, when another owner has a later clear.
-    pub(super) fn mark(&self, id: VnodeId, key: &RowKey, stage: &mut Stage<'_>) {
+    pub(super) fn put_marker(&self, id: VnodeId, key: &RowKey, stage: &mut Stage<'_>) {
         if let Some(clear) = self.by_key.get(key) {
             let mut encoder = Encoder::with_capacity(64);
             clear.removed.encode(&mut encoder);
@@ -212,9 +212,9 @@ fn remove_versions(row: &mut Row, gone: &DotSet, clock: &Clock) {
 }
 
 /// Decodes the row key of a clear, and the dots of the versions that it removed.
-fn decode_mark(key: &[u8], mark: &[u8]) -> Result<(RowKey, DotSet), DecodeError> {
+fn decode_marker(key: &[u8], marker: &[u8]) -> Result<(RowKey, DotSet), DecodeError> {
     let row = row_of_cleared_key(key)?;
-    let mut decoder = Decoder::new(mark);
+    let mut decoder = Decoder::new(marker);
     let removed = DotSet::decode(&mut decoder)?;
     decoder.finish()?;
     Ok((row, removed))

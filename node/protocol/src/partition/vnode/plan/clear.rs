@@ -2,7 +2,7 @@
 //!
 //! A few rows are removed one by one, each by an event that names exactly the versions that were
 //! seen. Many or large rows are removed by one clear ([`crdt::kinds::cleared`]). Only the counters
-//! among them are still reset one by one; marks tell where they are (`marks/in_maps`).
+//! among them are still reset one by one; index entries tell where they are (`marks/in_maps`).
 //!
 //! A clear also takes over if some rows that have to go may exist only at other owners, because it
 //! does not have to name them. A counter cannot be reset without its increments, so a vnode that
@@ -235,7 +235,7 @@ impl Planner<'_> {
     }
 
     /// Plans the reset of the counters at a path and below it, and of the shares in `keys`. A
-    /// counter that is a key of its own has no mark.
+    /// counter that is a key of its own has no index entry.
     fn reset_shares(
         &mut self,
         target: &Target,
@@ -253,8 +253,8 @@ impl Planner<'_> {
             }
         }
         let (from, to) = in_maps::marks_range(range);
-        for (mark, _) in self.stage.range(Table::Meta, &from, &to, limit + 1)? {
-            keys.insert(decode(in_maps::row_of_mark(&mark))?);
+        for (entry, _) in self.stage.range(Table::Meta, &from, &to, limit + 1)? {
+            keys.insert(decode(in_maps::row_of_mark(&entry))?);
         }
         if keys.len() > limit {
             return Ok(Err(self.too_many_rows()));

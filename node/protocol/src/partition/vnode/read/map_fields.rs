@@ -1,11 +1,11 @@
 //! Listing the names in a map: a few rows of each name, enough to show that it is there.
 //!
 //! The names are found either in their own order, in the rows themselves, or in the order of their
-//! hashes, in the marks of the names that are sampled. Either way the rows of one name stand
-//! together, and the rows after the one that settles whether the name is there are skipped. A row
-//! that never expires settles it. Without one, each row is returned that expires later than those
-//! before it: the reader's clock may be ahead, so that the first has expired for it, and the name
-//! is still there.
+//! hashes, in the index entries of the names that are sampled. Either way the rows of one name
+//! stand together, and the rows after the one that settles whether the name is there are skipped. A
+//! row that never expires settles it. Without one, each row is returned that expires later than
+//! those before it: the reader's clock may be ahead, so that the first has expired for it, and the
+//! name is still there.
 
 use std::borrow::Cow;
 use std::ops::ControlFlow;
@@ -70,7 +70,7 @@ pub(super) fn read(
 enum Order<'a> {
     /// Their own order, in the rows of the map.
     Names(&'a Range),
-    /// The order of their hashes, in the marks of the map with this key.
+    /// The order of their hashes, in the index entries of the map with this key.
     Hashes(&'a [u8]),
 }
 

@@ -20,8 +20,8 @@ pub(super) fn read(
 ) -> Result<Result<Selected, Refusal>, SourceError> {
     let (from, to) = samples::marks_range(&range.from);
     let (mut keys, mut bound) = (Vec::new(), samples::MARKED_BELOW);
-    source.scan(Table::Meta, &from, &to, &mut |mark, _| {
-        let Some((hash, key)) = samples::row_of_mark(&range.from, mark) else {
+    source.scan(Table::Meta, &from, &to, &mut |entry, _| {
+        let Some((hash, key)) = samples::row_of_mark(&range.from, entry) else {
             return ControlFlow::Continue(());
         };
         if keys.len() == samples::MARKS {

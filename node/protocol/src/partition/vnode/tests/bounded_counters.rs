@@ -272,8 +272,8 @@ fn the_first_owner_inherits_the_rights_that_a_node_had_not_spent_when_it_left() 
         })
     };
     assert!(even_out(&mut first).is_empty(), "the owners still change");
-    first.vnode.set_heir(Some(NODES[0]));
-    second.vnode.set_heir(Some(NODES[0]));
+    first.vnode.set_first_owner(Some(NODES[0]));
+    second.vnode.set_first_owner(Some(NODES[0]));
     assert!(even_out(&mut first).is_empty(), "it has heard nobody");
     compare(&mut first, &mut second, NODES[1]);
     assert!(even_out(&mut first).is_empty(), "it lacks the spend");
@@ -285,7 +285,10 @@ fn the_first_owner_inherits_the_rights_that_a_node_had_not_spent_when_it_left() 
     compare(&mut second, &mut first, NODES[0]);
     first.trim();
     second.trim();
-    assert!(even_out(&mut second).is_empty(), "it is not the heir");
+    assert!(
+        even_out(&mut second).is_empty(),
+        "it is not the first owner"
+    );
     let grants = even_out(&mut first);
     second.receive(&grants);
     assert_eq!([&mut first, &mut second].map(available), [3, 3]);

@@ -16,7 +16,8 @@ pub const REMEMBERED_REQUESTS: usize = 512;
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Decisions {
     count: u64,
-    /// The voters on the next decision. A founder that has never been heard has no known disk.
+    /// The voters on the next decision. An initial member that has never been heard has no known
+    /// disk.
     voters: BTreeMap<NodeId, Option<DiskId>>,
     /// The hashes of the latest requests that changed a bucket, each with the n of that bucket.
     requests: Vec<(u64, ReplicaCount)>,
@@ -49,11 +50,11 @@ impl Decisions {
         owners: &BTreeSet<NodeId>,
         is_removed: impl Fn(NodeId) -> bool,
     ) -> Electorate {
-        mutant!(VotersFollowRing => return Electorate::of_founders(owners));
+        mutant!(VotersFollowRing => return Electorate::initial(owners));
         let mut remaining = self.voters.clone();
         remaining.retain(|&voter, _| !is_removed(voter));
         if remaining.is_empty() {
-            return Electorate::of_founders(owners);
+            return Electorate::initial(owners);
         }
         Electorate {
             size: self.voters.len(),
@@ -115,7 +116,7 @@ impl Decisions {
 }
 
 impl Electorate {
-    fn of_founders(owners: &BTreeSet<NodeId>) -> Self {
+    fn initial(owners: &BTreeSet<NodeId>) -> Self {
         Self {
             size: owners.len(),
             remaining: owners.iter().map(|&owner| (owner, None)).collect(),

@@ -17,8 +17,9 @@
 //!
 //! A decision also names the disk of each voter. A node with another disk has forgotten its votes,
 //! and is not part of a majority until a decision has named that disk. If too many voters have lost
-//! their disks or were removed, all that are left decide together. A founder that has been away
-//! since the cluster formed counts with any disk, because nothing tells its first from a later one.
+//! their disks or were removed, all that are left decide together. An initial member that has been
+//! away since the cluster formed counts with any disk, because nothing tells its first from a later
+//! one.
 
 mod decisions;
 mod tally;

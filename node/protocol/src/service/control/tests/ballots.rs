@@ -274,7 +274,7 @@ fn all_nodes_together_decide_when_most_have_lost_their_disks_or_were_removed() {
 }
 
 #[test]
-fn a_founder_that_starts_late_makes_a_majority_with_any_other() {
+fn an_initial_member_that_starts_late_makes_a_majority_with_any_other() {
     let mut cluster = TestCluster::blank(3);
     cluster.silence(&[3]);
     cluster.request(1, ClusterRequest::Init(plan(3)));

@@ -3,8 +3,8 @@
 //!
 //! A new, emptied or restored vnode may have voted before. Every proposer holds its own claims and
 //! proposals, so the others together have all that it has voted for. Owners that were
-//! emptied look like those of a new bucket. So nobody votes at first until all have stored that
-//! they are **founders**: after that, an owner without a mark has lost it.
+//! emptied look like those of a new bucket. So nobody votes at first until all have stored a
+//! marker that says so ([`Voting::Founder`]): after that, an owner without a marker has lost it.
 //!
 //! A tombstone is purged at the second survey after all owners had it on their disks. The first one
 //! shows that no owner will vote for an earlier proposal, and the second one fetches those that
@@ -13,9 +13,9 @@
 use std::time::Duration;
 
 use super::ASK_AGAIN;
-use super::jobs::{CHORE_TIMEOUT, Origin};
+use super::jobs::{MAINTENANCE_TIMEOUT, Origin};
 use super::partition::{Halt, Next, Owner};
-use super::poll::{Poll, Standings};
+use super::quorum_call::{QuorumCall, SurveyCall};
 use crate::base::event::{Effect, Operation};
 use crate::base::keys::{KeyPrefix, RowKey, successor};
 use crate::base::marks::vacant;
@@ -24,25 +24,25 @@ use crate::base::proposals::{Content, Voting};
 use crate::base::storage::{SourceError, Table};
 use crate::base::time::Time;
 use crate::mutants::mutant;
-use crate::node::replication::Errand;
+use crate::node::replication::StrongPurpose;
 use crate::partition::vnode::Vnode;
 use crdt::dots::DotSet;
 use crdt::{Dot, OpId};
 use ring::NodeId;
 use wire::{Durability, StrongAction};
 
-/// How far the chores of a partition are.
+/// How far the maintenance of a partition is.
 #[derive(Debug, Default)]
-pub(super) struct Chores {
+pub(super) struct Maintenance {
     /// When to look for work next.
     look_at: Time,
     /// The survey that is under way, and when it is given up.
-    survey: Option<(Standings, Time)>,
+    survey: Option<(SurveyCall, Time)>,
     /// The earliest time for the next survey of the purge.
     purge_at: Time,
     /// What the last one has found.
     settled: Option<Settled>,
-    /// The pass over the marks: what may go, and the next mark.
+    /// The pass over the index of tombstones: what may go, and the next entry.
     pass: Option<(Settled, Vec<u8>)>,
 }
 
@@ -53,20 +53,20 @@ struct Settled {
     term: u32,
 }
 
-impl Chores {
+impl Maintenance {
     pub(super) fn hurry(&mut self) {
         self.look_at = Time::default();
     }
 }
 
 impl Owner<'_, '_> {
-    pub(super) fn do_chores(&mut self, next: &mut Next) -> Result<(), Halt> {
-        if self.state.chores.survey.is_none() && self.state.chores.look_at <= self.now() {
+    pub(super) fn maintain(&mut self, next: &mut Next) -> Result<(), Halt> {
+        if self.state.maintenance.survey.is_none() && self.state.maintenance.look_at <= self.now() {
             self.look_for_work()?;
         }
         self.continue_survey(next)?;
-        if self.state.chores.survey.is_none() {
-            next.wake(self.state.chores.look_at);
+        if self.state.maintenance.survey.is_none() {
+            next.wake(self.state.maintenance.look_at);
         }
         Ok(())
     }
@@ -78,33 +78,34 @@ impl Owner<'_, '_> {
             // Until then the transfer does the work, at the pace that the operator has set.
             let has_data =
                 (!vnode.is_catching_up() || vnode.is_filled()) && !vnode.full_sync().is_under_way();
-            self.state.chores.look_at = now.after(4 * ASK_AGAIN);
+            self.state.maintenance.look_at = now.after(4 * ASK_AGAIN);
             mutant!(EmptyVnodeVotes => return self.set_voting(Some(Voting::Voter)));
             if has_data && has_room {
                 self.begin_survey();
             }
             return Ok(());
         }
-        let is_first = self.vnodes.topology.heir(self.id) == Some(self.state.view.here);
+        let is_first =
+            self.vnodes.topology.stable_first_owner(self.id) == Some(self.state.view.here);
         if !is_first || !self.is_ready() || self.state.view.lacks_an_owner() {
-            self.state.chores.pass = None;
-            self.state.chores.look_at = now.after(if is_first {
-                CHORE_TIMEOUT
+            self.state.maintenance.pass = None;
+            self.state.maintenance.look_at = now.after(if is_first {
+                MAINTENANCE_TIMEOUT
             } else {
                 self.purge_pause()
             });
             return Ok(());
         }
-        if let Some((settled, from)) = self.state.chores.pass.take() {
+        if let Some((settled, from)) = self.state.maintenance.pass.take() {
             return self.purge(settled, &from);
         }
-        if self.state.chores.purge_at <= now {
-            self.state.chores.purge_at = now.after(self.purge_pause());
-            if !self.next_marks(&[], 1)?.is_empty() {
+        if self.state.maintenance.purge_at <= now {
+            self.state.maintenance.purge_at = now.after(self.purge_pause());
+            if !self.next_index_entries(&[], 1)?.is_empty() {
                 self.begin_survey();
             }
         }
-        self.state.chores.look_at = self.state.chores.purge_at;
+        self.state.maintenance.look_at = self.state.maintenance.purge_at;
         Ok(())
     }
 
@@ -116,14 +117,14 @@ impl Owner<'_, '_> {
 
     fn begin_survey(&mut self) {
         let until = self.now().after(self.config.call_timeout);
-        self.state.chores.survey = Some((Poll::new(&self.state.view), until));
+        self.state.maintenance.survey = Some((QuorumCall::new(&self.state.view), until));
     }
 
     fn continue_survey(&mut self, next: &mut Next) -> Result<(), Halt> {
         let now = self.now();
-        let Some((mut poll, until)) = self
+        let Some((mut calls, until)) = self
             .state
-            .chores
+            .maintenance
             .survey
             .take()
             .filter(|(_, until)| now < *until)
@@ -131,47 +132,51 @@ impl Owner<'_, '_> {
             return Ok(());
         };
         let (view, is_voter) = (self.state.view.digest, self.vnode()?.is_voter());
-        poll.ask(now, |peer| {
-            self.call(peer, Errand::Chore, StrongCall::Survey(view))
+        calls.ask(now, |peer| {
+            self.call(peer, StrongPurpose::Maintenance, StrongCall::Survey(view))
         });
 
-        if !has_heard_all(&poll, is_voter) || !self.covers(&poll, |it| &it.clock, next)? {
-            next.wake(poll.next_due().min(until));
-            self.state.chores.survey = Some((poll, until));
+        if !has_heard_all(&calls, is_voter) || !self.covers(&calls, |it| &it.clock, next)? {
+            next.wake(calls.next_due().min(until));
+            self.state.maintenance.survey = Some((calls, until));
             Ok(())
         } else if is_voter {
-            self.end_survey_of_purge(&poll)
+            self.end_survey_of_purge(&calls)
         } else {
-            self.end_recovery(&poll)
+            self.end_recovery(&calls)
         }
     }
 
-    pub(super) fn handle_reply_of_chore(&mut self, call: (NodeId, u64), reply: Option<PeerReply>) {
+    pub(super) fn handle_reply_of_maintenance(
+        &mut self,
+        call: (NodeId, u64),
+        reply: Option<PeerReply>,
+    ) {
         // An owner that answers at all is about to agree. Others may be away for long.
         let pause = if reply.is_some() {
             4 * ASK_AGAIN
         } else {
-            CHORE_TIMEOUT
+            MAINTENANCE_TIMEOUT
         };
         let again = self.now().after(pause);
-        let standing = match reply {
-            Some(PeerReply::Strong(StrongReply::Standing(standing))) => Some(standing),
+        let answer = match reply {
+            Some(PeerReply::Strong(StrongReply::Standing(answer))) => Some(answer),
             Some(_) | None => None,
         };
-        if let Some((poll, _)) = &mut self.state.chores.survey {
-            poll.handle(call, standing, again);
+        if let Some((calls, _)) = &mut self.state.maintenance.survey {
+            calls.handle(call, answer, again);
         }
     }
 
     /// Lets the vnode vote, unless too many other owners have lost their data too.
-    fn end_recovery(&mut self, poll: &Standings) -> Result<(), Halt> {
+    fn end_recovery(&mut self, calls: &SurveyCall) -> Result<(), Halt> {
         mutant!(RecoveredFromSome => return self.set_voting(Some(Voting::Voter)));
         let promised = self.read(|vnode, stage| vnode.strong_rows().promised(|_| true, stage))?;
-        let (own, oldest) = (self.vnode()?.voting(), &poll.view.oldest);
-        let all = || poll.answers().map(|(_, it)| it.voting).chain([own]);
+        let (own, oldest) = (self.vnode()?.voting(), &calls.view.oldest);
+        let all = || calls.answers().map(|(_, it)| it.voting).chain([own]);
         let is_new =
             promised.term == 0 && all().all(|it| matches!(it, Voting::Unknown | Voting::Founder));
-        let intact = poll.answers().filter(|(peer, it)| {
+        let intact = calls.answers().filter(|(peer, it)| {
             matches!(it.voting, Voting::Voter | Voting::Founder) && oldest.contains(peer)
         });
         let is_accepted = self
@@ -184,16 +189,16 @@ impl Owner<'_, '_> {
             return self.set_voting(Some(Voting::Voter));
         });
         if is_new && all().any(|it| it == Voting::Unknown) {
-            // Others may vote as soon as they hear of the mark.
+            // Others may vote as soon as they hear of the marker.
             if own == Voting::Unknown {
                 self.batch.barrier = Durability::Synced;
             }
-            self.state.chores.look_at = self.now().after(ASK_AGAIN);
+            self.state.maintenance.look_at = self.now().after(ASK_AGAIN);
             self.set_voting(Some(Voting::Founder))
         } else if own == Voting::Founder || 2 * intact.count() >= oldest.len() || is_accepted {
             self.set_voting(Some(Voting::Voter))
         } else {
-            self.state.chores.look_at = self.now().after(CHORE_TIMEOUT);
+            self.state.maintenance.look_at = self.now().after(MAINTENANCE_TIMEOUT);
             self.set_voting(None)
         }
     }
@@ -205,10 +210,10 @@ impl Owner<'_, '_> {
         })
     }
 
-    fn end_survey_of_purge(&mut self, poll: &Standings) -> Result<(), Halt> {
-        if !poll
+    fn end_survey_of_purge(&mut self, calls: &SurveyCall) -> Result<(), Halt> {
+        if !calls
             .answers()
-            .all(|(_, standing)| standing.voting == Voting::Voter)
+            .all(|(_, answer)| answer.voting == Voting::Voter)
         {
             return Ok(());
         }
@@ -223,29 +228,32 @@ impl Owner<'_, '_> {
                 term,
             })
         })?;
-        for (_, standing) in poll.answers() {
-            settled.dots = settled.dots.intersection(standing.durable.dots());
-            settled.term = settled.term.min(standing.durable_term);
+        for (_, answer) in calls.answers() {
+            settled.dots = settled.dots.intersection(answer.durable.dots());
+            settled.term = settled.term.min(answer.durable_term);
         }
-        let (next, chores) = (self.now().after(self.purge_pause()), &mut self.state.chores);
-        chores.pass = chores
+        let (next, maintenance) = (
+            self.now().after(self.purge_pause()),
+            &mut self.state.maintenance,
+        );
+        maintenance.pass = maintenance
             .settled
             .replace(settled)
             .map(|before| (before, Vec::new()));
-        chores.purge_at = next;
-        chores.hurry();
+        maintenance.purge_at = next;
+        maintenance.hurry();
         Ok(())
     }
 
-    /// Looks at the next marks: removes old tombstones.
+    /// Looks at the next entries: removes old tombstones.
     fn purge(&mut self, settled: Settled, from: &[u8]) -> Result<(), Halt> {
-        let marks = self.next_marks(from, MARKS_PER_STEP)?;
-        for mark in &marks {
-            let row = self.row_of_mark(mark)?;
+        let entries = self.next_index_entries(from, ENTRIES_PER_STEP)?;
+        for entry in &entries {
+            let row = self.row_of_entry(entry)?;
             let top = self.read(|vnode, stage| vnode.strong_rows().top(&row, stage))?;
             match top.map(|it| (it.dot, it.proposal.ballot, it.proposal.content)) {
                 None | Some((.., Content::Value(_))) => {
-                    self.batch.stage.delete(Table::Meta, mark.clone());
+                    self.batch.stage.delete(Table::Meta, entry.clone());
                 }
                 // One that was never chosen may have come without a vote.
                 Some((.., Content::Lease(_))) => self.observe_lease(&row)?,
@@ -259,8 +267,8 @@ impl Owner<'_, '_> {
                 Some(_) => {}
             }
         }
-        self.state.chores.pass = marks.last().map(|last| (settled, successor(last)));
-        self.state.chores.look_at = self.now().after(ASK_AGAIN);
+        self.state.maintenance.pass = entries.last().map(|last| (settled, successor(last)));
+        self.state.maintenance.look_at = self.now().after(ASK_AGAIN);
         Ok(())
     }
 
@@ -271,15 +279,20 @@ impl Owner<'_, '_> {
         self.vnode().is_ok_and(is_old)
     }
 
-    pub(super) fn row_of_mark(&mut self, mark: &[u8]) -> Result<RowKey, Halt> {
-        let row = RowKey::decode(vacant::row_of_mark(mark));
-        self.read(|_, _| row.map_err(|error| SourceError::corrupt(mark, error)))
+    pub(super) fn row_of_entry(&mut self, entry: &[u8]) -> Result<RowKey, Halt> {
+        let row = RowKey::decode(vacant::row_of_entry(entry));
+        self.read(|_, _| row.map_err(|error| SourceError::corrupt(entry, error)))
     }
 
-    pub(super) fn next_marks(&mut self, from: &[u8], limit: usize) -> Result<Vec<Vec<u8>>, Halt> {
-        let (first, to) = vacant::marks_of_vnode(self.id, self.vnodes.topology.bits());
-        let marks = self.read(|_, stage| stage.range(Table::Meta, from.max(&first), &to, limit))?;
-        Ok(marks.into_iter().map(|(mark, _)| mark).collect())
+    pub(super) fn next_index_entries(
+        &mut self,
+        from: &[u8],
+        limit: usize,
+    ) -> Result<Vec<Vec<u8>>, Halt> {
+        let (first, to) = vacant::range_of_vnode(self.id, self.vnodes.topology.bits());
+        let entries =
+            self.read(|_, stage| stage.range(Table::Meta, from.max(&first), &to, limit))?;
+        Ok(entries.into_iter().map(|(entry, _)| entry).collect())
     }
 
     fn remove(&mut self, row: &RowKey) -> Result<(), Halt> {
@@ -305,7 +318,7 @@ impl Owner<'_, '_> {
     }
 
     /// Has the proposer read a key.
-    pub(super) fn add_chore(&mut self, prefix: KeyPrefix, action: StrongAction) {
+    pub(super) fn add_maintenance_job(&mut self, prefix: KeyPrefix, action: StrongAction) {
         let operation = OpId {
             client: 0,
             sequence: 0,
@@ -318,7 +331,11 @@ impl Owner<'_, '_> {
             digest: 0,
             age_ms: 0,
         };
-        self.add_job(Origin::Chore, command, self.now().after(CHORE_TIMEOUT));
+        self.add_job(
+            Origin::Maintenance,
+            command,
+            self.now().after(MAINTENANCE_TIMEOUT),
+        );
     }
 }
 
@@ -326,11 +343,11 @@ impl Owner<'_, '_> {
     not(feature = "mutants"),
     expect(unused_variables, reason = "only the deliberate bugs differ")
 )]
-fn has_heard_all(poll: &Standings, is_voter: bool) -> bool {
-    mutant!(RecoveredFromSome => if !is_voter { return poll.has_quorum() });
-    mutant!(PurgedUnheard => if is_voter { return poll.has_quorum() });
-    poll.has_all()
+fn has_heard_all(calls: &SurveyCall, is_voter: bool) -> bool {
+    mutant!(RecoveredFromSome => if !is_voter { return calls.has_quorum() });
+    mutant!(PurgedUnheard => if is_voter { return calls.has_quorum() });
+    calls.has_all()
 }
 
-/// The marks that a purge looks at in one batch.
-pub(super) const MARKS_PER_STEP: usize = 64;
+/// The entries that a purge looks at in one batch.
+pub(super) const ENTRIES_PER_STEP: usize = 64;

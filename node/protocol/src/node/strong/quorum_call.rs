@@ -31,13 +31,13 @@ pub(super) struct View {
 
 /// A question to the other owners, and their answers.
 #[derive(Debug)]
-pub(super) struct Poll<T> {
+pub(super) struct QuorumCall<T> {
     pub(super) view: Arc<View>,
     peers: Vec<(NodeId, Asked<T>)>,
 }
 
 /// A survey.
-pub(super) type Standings = Poll<Box<Standing>>;
+pub(super) type SurveyCall = QuorumCall<Box<Standing>>;
 
 #[derive(Debug)]
 enum Asked<T> {
@@ -111,7 +111,7 @@ impl View {
     }
 }
 
-impl<T> Poll<T> {
+impl<T> QuorumCall<T> {
     pub(super) fn new(view: &Arc<View>) -> Self {
         let peers = view.others.iter();
         Self {
@@ -131,7 +131,7 @@ impl<T> Poll<T> {
         }
     }
 
-    /// Is this call one of the poll's?
+    /// Is this call one of its own?
     pub(super) fn awaits(&self, (from, tag): (NodeId, u64)) -> bool {
         let mut peers = self.peers.iter();
         peers
