@@ -31,6 +31,25 @@ impl Queue {
         self.0.first().map(|contender| contender.id)
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.0.len() >= MAX_CONTENDERS
+    }
+
+    pub(crate) fn push(&mut self, contender: Contender) {
+        self.0.push(contender);
+    }
+
+    /// Removes these contenders. Returns whether one of them was in the queue.
+    pub(crate) fn remove(&mut self, ids: &[OpId]) -> bool {
+        let before = self.0.len();
+        self.0.retain(|contender| !ids.contains(&contender.id));
+        self.0.len() < before
+    }
+
     /// Returns the first contender, unless it has no fencing token yet.
     pub(crate) fn holder(&self, fencing_token: u64) -> Option<LeaseHolder> {
         let (first, waiters) = self.0.split_first().filter(|_| fencing_token != 0)?;
@@ -43,10 +62,11 @@ impl Queue {
 
     /// Notes that a contender was heard. Returns whether it is in the queue.
     pub(crate) fn renew(&mut self, id: OpId, ballot: Ballot) -> bool {
-        let found = self.0.iter_mut().find(|contender| contender.id == id);
-        found
-            .map(|contender| contender.renewal = ballot.0)
-            .is_some()
+        let Some(contender) = self.0.iter_mut().find(|contender| contender.id == id) else {
+            return false;
+        };
+        contender.renewal = ballot.0;
+        true
     }
 
     pub(super) fn encode(&self, encoder: &mut Encoder) {

@@ -10,9 +10,7 @@ use super::votes::Round;
 use crate::base::event::{Effect, Operation};
 use crate::base::keys::RowKey;
 use crate::base::messages::{Refusal, StrongCommand, StrongError};
-use crate::base::proposals::{
-    Ballot, Contender, Content, Decision, MAX_CONTENDERS, Proposal, Queue,
-};
+use crate::base::proposals::{Ballot, Contender, Content, Decision, Proposal, Queue};
 use crate::mutants::mutant;
 use crate::partition::retries::Record;
 use crate::partition::vnode::Vnode;
@@ -36,6 +34,13 @@ struct Draft {
     is_new: bool,
     /// The outcome of a write, for its record.
     decision: Option<Decision>,
+}
+
+/// How a command has put its contender into the queue of a lease, or kept it there.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Presence {
+    Joined,
+    Renewed,
 }
 
 impl Owner<'_, '_> {
@@ -68,10 +73,10 @@ impl Owner<'_, '_> {
         let answer = match &job.command.action {
             StrongAction::Get => Ok(draft.entry()),
             StrongAction::Write { value, condition } => {
-                let (command, write) = (&job.command, (value.as_ref(), *condition));
+                let command = &job.command;
                 let record =
                     self.read(|vnode, stage| vnode.strong_rows().record(command.operation, stage))?;
-                self.write(command, record, write, &mut draft)
+                self.write(command, record, value.as_ref(), *condition, &mut draft)
             }
             StrongAction::Lease(action) => self.lease(&job.command, action, &mut draft),
         };
@@ -106,7 +111,8 @@ impl Owner<'_, '_> {
         &self,
         command: &StrongCommand,
         record: Option<Record>,
-        (value, condition): (Option<&ByteBuf>, Precondition),
+        value: Option<&ByteBuf>,
+        condition: Precondition,
         draft: &mut Draft,
     ) -> Result<StrongResponse, StrongError> {
         let limits = &self.config.limits;
@@ -119,10 +125,12 @@ impl Owner<'_, '_> {
         {
             return Err(StrongError::OperationReused);
         }
-        mutant!(StrongRetryApplied => return Ok(written(draft.write(value, condition), false)));
+        mutant!(StrongRetryApplied => {
+            return Ok(written(draft.write(value, condition), Try::First));
+        });
         let mut decisions = record.into_iter().flat_map(|record| record.decisions);
         if let Some(first) = decisions.find(|it| draft.proposal.lineage.contains(it.ballot)) {
-            return Ok(written(first, true));
+            return Ok(written(first, Try::Repeated));
         }
         if self
             .vnode()
@@ -131,10 +139,10 @@ impl Owner<'_, '_> {
             return Err(StrongError::TooManyRecords(limits.records));
         }
         let decision = draft.write(value, condition);
-        let has_room = limits.room.takes(decision.version != 0);
-        has_room
-            .then(|| written(decision, false))
-            .ok_or(StrongError::DiskFull)
+        if !limits.room.takes(decision.version != 0) {
+            return Err(StrongError::DiskFull);
+        }
+        Ok(written(decision, Try::First))
     }
 
     /// Decides a command about a lease, whose contenders may have expired.
@@ -165,9 +173,10 @@ impl Owner<'_, '_> {
         } = &mut draft.proposal;
         let retried = self.vnode().map_or(0, Vnode::least_retried_term);
         lineage.forget_before(retried, self.hlc.passed_ms().saturating_sub(life_ms));
-        let fits = draft.decision.is_none() || lineage.push(*ballot, self.batch.now.wall_ms);
-        fits.then_some(())
-            .ok_or(StrongError::Refused(Refusal::Overloaded))
+        if draft.decision.is_some() && !lineage.push(*ballot, self.batch.now.wall_ms) {
+            return Err(StrongError::Refused(Refusal::Overloaded));
+        }
+        Ok(())
     }
 
     /// Notes a lease's next proposal. Wakes the waiter whose turn it is, and tells a new waiter
@@ -222,61 +231,57 @@ impl Draft {
         id: OpId,
         expired: &[OpId],
     ) -> Result<StrongResponse, StrongError> {
-        let Proposal {
-            ballot,
-            version: token,
-            content,
-            ..
-        } = &mut self.proposal;
-        let mut queue = match std::mem::take(content) {
+        let ballot = self.proposal.ballot;
+        let mut queue = match std::mem::take(&mut self.proposal.content) {
             Content::Lease(queue) => queue,
             Content::None | Content::Value(_) => Queue::default(),
         };
-        let (first, length) = (queue.first(), queue.0.len());
-        let is_released = |it: &Contender| *action == LeaseAction::Release && it.id == id;
-        queue
-            .0
-            .retain(|it| !expired.contains(&it.id) && !is_released(it));
-        self.is_new |= queue.0.len() < length;
-        let is_heard = match action {
-            LeaseAction::Acquire { .. } | LeaseAction::Renew if queue.renew(id, *ballot) => true,
+        let first_before = queue.first();
+
+        self.is_new |= queue.remove(expired);
+        let presence = match action {
+            LeaseAction::Acquire { .. } | LeaseAction::Renew if queue.renew(id, ballot) => {
+                Some(Presence::Renewed)
+            }
             LeaseAction::Acquire {
                 ttl_ms,
                 note,
                 wait_ms,
-            } if wait_ms.is_some() || queue.0.is_empty() => {
-                if queue.0.len() >= MAX_CONTENDERS {
+            } if wait_ms.is_some() || queue.is_empty() => {
+                if queue.is_full() {
                     return Err(StrongError::TooManyContenders);
                 }
-                // Its own earlier entry may just have expired. This is a new lease then.
-                *token = if first == Some(id) { 0 } else { *token };
-                queue.0.push(Contender {
+                queue.push(Contender {
                     id,
                     ttl_ms: *ttl_ms,
                     note: note.clone(),
                     renewal: ballot.0,
                 });
-                true
+                Some(Presence::Joined)
             }
-            LeaseAction::Acquire { .. }
-            | LeaseAction::Renew
-            | LeaseAction::Release
-            | LeaseAction::Show => false,
+            LeaseAction::Release => {
+                self.is_new |= queue.remove(&[id]);
+                None
+            }
+            LeaseAction::Acquire { .. } | LeaseAction::Renew | LeaseAction::Show => None,
         };
-        let is_own = is_heard && queue.first() == Some(id);
-        *token = if queue.first() == first { *token } else { 0 };
-        *token = if is_own && *token == 0 {
-            ballot.0
-        } else {
-            *token
-        };
-        self.is_new |= is_heard;
-        let holder = queue.holder(*token);
-        *content = if queue.0.is_empty() {
-            Content::None
-        } else {
-            Content::Lease(queue)
-        };
+        self.is_new |= presence.is_some();
+
+        // The version of a lease is its fencing token, or 0 until the first contender is heard.
+        // A holder that has just expired and joins again gets a new one.
+        let has_rejoined = presence == Some(Presence::Joined) && first_before == Some(id);
+        if queue.first() != first_before || has_rejoined {
+            self.proposal.version = 0;
+        }
+        let is_own = presence.is_some() && queue.first() == Some(id);
+        if is_own && self.proposal.version == 0 {
+            self.proposal.version = ballot.0;
+        }
+
+        let holder = queue.holder(self.proposal.version);
+        if !queue.is_empty() {
+            self.proposal.content = Content::Lease(queue);
+        }
         Ok(StrongResponse::Lease { holder, is_own })
     }
 }
@@ -304,17 +309,17 @@ fn next_version(before: u64, ballot: Ballot) -> u64 {
     ballot.0
 }
 
-fn written(
-    Decision {
-        is_applied,
-        version,
-        ..
-    }: Decision,
-    is_repeated: bool,
-) -> StrongResponse {
+/// Which attempt of a write is answered.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Try {
+    First,
+    Repeated,
+}
+
+fn written(decision: Decision, attempt: Try) -> StrongResponse {
     StrongResponse::Written {
-        is_applied,
-        version,
-        is_repeated,
+        is_applied: decision.is_applied,
+        version: decision.version,
+        is_repeated: attempt == Try::Repeated,
     }
 }

@@ -20,7 +20,7 @@ use crate::base::event::{Effect, Operation};
 use crate::base::keys::{KeyPrefix, RowKey, successor};
 use crate::base::marks::vacant;
 use crate::base::messages::{PeerReply, StrongCall, StrongCommand, StrongReply};
-use crate::base::proposals::{Content, Voting};
+use crate::base::proposals::{Content, Top, Voting};
 use crate::base::storage::{SourceError, Table};
 use crate::base::time::Time;
 use crate::mutants::mutant;
@@ -36,14 +36,29 @@ use wire::{Durability, StrongAction};
 pub(super) struct Maintenance {
     /// When to look for work next.
     look_at: Time,
-    /// The survey that is under way, and when it is given up.
-    survey: Option<(SurveyCall, Time)>,
+    survey: Option<Survey>,
     /// The earliest time for the next survey of the purge.
     purge_at: Time,
     /// What the last one has found.
     settled: Option<Settled>,
-    /// The pass over the index of tombstones: what may go, and the next entry.
-    pass: Option<(Settled, Vec<u8>)>,
+    pass: Option<Pass>,
+}
+
+/// A survey that is under way.
+#[derive(Debug)]
+struct Survey {
+    calls: SurveyCall,
+    /// When it is given up.
+    until: Time,
+}
+
+/// A pass over the index of tombstones.
+#[derive(Debug)]
+struct Pass {
+    /// The tombstones in it may be purged.
+    settled: Settled,
+    /// The entry at which the pass continues.
+    from: Vec<u8>,
 }
 
 /// What all owners had on their disks.
@@ -51,6 +66,13 @@ pub(super) struct Maintenance {
 struct Settled {
     dots: DotSet,
     term: u32,
+}
+
+impl Settled {
+    /// Did all owners have this proposal, and a claim that is no older?
+    fn includes(&self, top: &Top) -> bool {
+        self.dots.contains(top.dot) && top.proposal.ballot.term() <= self.term
+    }
 }
 
 impl Maintenance {
@@ -96,8 +118,8 @@ impl Owner<'_, '_> {
             });
             return Ok(());
         }
-        if let Some((settled, from)) = self.state.maintenance.pass.take() {
-            return self.purge(settled, &from);
+        if let Some(pass) = self.state.maintenance.pass.take() {
+            return self.purge(pass);
         }
         if self.state.maintenance.purge_at <= now {
             self.state.maintenance.purge_at = now.after(self.purge_pause());
@@ -117,18 +139,16 @@ impl Owner<'_, '_> {
 
     fn begin_survey(&mut self) {
         let until = self.now().after(self.config.call_timeout);
-        self.state.maintenance.survey = Some((QuorumCall::new(&self.state.view), until));
+        self.state.maintenance.survey = Some(Survey {
+            calls: QuorumCall::new(&self.state.view),
+            until,
+        });
     }
 
     fn continue_survey(&mut self, next: &mut Next) -> Result<(), Halt> {
         let now = self.now();
-        let Some((mut calls, until)) = self
-            .state
-            .maintenance
-            .survey
-            .take()
-            .filter(|(_, until)| now < *until)
-        else {
+        let survey = self.state.maintenance.survey.take();
+        let Some(Survey { mut calls, until }) = survey.filter(|survey| now < survey.until) else {
             return Ok(());
         };
         let (view, is_voter) = (self.state.view.digest, self.vnode()?.is_voter());
@@ -138,7 +158,7 @@ impl Owner<'_, '_> {
 
         if !has_heard_all(&calls, is_voter) || !self.covers(&calls, |it| &it.clock, next)? {
             next.wake(calls.next_due().min(until));
-            self.state.maintenance.survey = Some((calls, until));
+            self.state.maintenance.survey = Some(Survey { calls, until });
             Ok(())
         } else if is_voter {
             self.end_survey_of_purge(&calls)
@@ -163,7 +183,7 @@ impl Owner<'_, '_> {
             Some(PeerReply::Strong(StrongReply::Standing(answer))) => Some(answer),
             Some(_) | None => None,
         };
-        if let Some((calls, _)) = &mut self.state.maintenance.survey {
+        if let Some(Survey { calls, .. }) = &mut self.state.maintenance.survey {
             calls.handle(call, answer, again);
         }
     }
@@ -232,42 +252,42 @@ impl Owner<'_, '_> {
             settled.dots = settled.dots.intersection(answer.durable.dots());
             settled.term = settled.term.min(answer.durable_term);
         }
-        let (next, maintenance) = (
-            self.now().after(self.purge_pause()),
-            &mut self.state.maintenance,
-        );
-        maintenance.pass = maintenance
-            .settled
-            .replace(settled)
-            .map(|before| (before, Vec::new()));
+        let next = self.now().after(self.purge_pause());
+        let maintenance = &mut self.state.maintenance;
+        // Only what the survey before this one has found may go.
+        maintenance.pass = maintenance.settled.replace(settled).map(|settled| Pass {
+            settled,
+            from: Vec::new(),
+        });
         maintenance.purge_at = next;
         maintenance.hurry();
         Ok(())
     }
 
-    /// Looks at the next entries: removes old tombstones.
-    fn purge(&mut self, settled: Settled, from: &[u8]) -> Result<(), Halt> {
-        let entries = self.next_index_entries(from, ENTRIES_PER_STEP)?;
+    /// Looks at the next entries of the index, and removes the tombstones that may go.
+    fn purge(&mut self, mut pass: Pass) -> Result<(), Halt> {
+        let entries = self.next_index_entries(&pass.from, ENTRIES_PER_STEP)?;
         for entry in &entries {
             let row = self.row_of_entry(entry)?;
-            let top = self.read(|vnode, stage| vnode.strong_rows().top(&row, stage))?;
-            match top.map(|it| (it.dot, it.proposal.ballot, it.proposal.content)) {
-                None | Some((.., Content::Value(_))) => {
-                    self.batch.stage.delete(Table::Meta, entry.clone());
-                }
+            let Some(top) = self.read(|vnode, stage| vnode.strong_rows().top(&row, stage))? else {
+                self.batch.stage.delete(Table::Meta, entry.clone());
+                continue;
+            };
+            match top.proposal.content {
+                Content::Value(_) => self.batch.stage.delete(Table::Meta, entry.clone()),
                 // One that was never chosen may have come without a vote.
-                Some((.., Content::Lease(_))) => self.observe_lease(&row)?,
-                Some((dot, ballot, Content::None))
-                    if self.has_outlived_retries(dot)
-                        && settled.dots.contains(dot)
-                        && ballot.term() <= settled.term =>
-                {
-                    self.remove(&row)?;
+                Content::Lease(_) => self.observe_lease(&row)?,
+                Content::None => {
+                    if self.has_outlived_retries(top.dot) && pass.settled.includes(&top) {
+                        self.remove(&row)?;
+                    }
                 }
-                Some(_) => {}
             }
         }
-        self.state.maintenance.pass = entries.last().map(|last| (settled, successor(last)));
+        if let Some(last) = entries.last() {
+            pass.from = successor(last);
+            self.state.maintenance.pass = Some(pass);
+        }
         self.state.maintenance.look_at = self.now().after(ASK_AGAIN);
         Ok(())
     }

@@ -196,11 +196,13 @@ impl StrongHandler<'_> {
             let Some(mut owner) = self.owner(id, batch) else {
                 continue;
             };
-            let (next, awaits_sync) = owner.drive()?;
-            let before = std::mem::replace(&mut owner.state.timer, next);
+            let next = owner.drive()?;
+            let before = std::mem::replace(&mut owner.state.timer, next.at);
             self.keys.timers.remove(&(before, id));
-            self.keys.timers.insert((next, id));
-            self.keys.unsynced.extend(awaits_sync.then_some(id));
+            self.keys.timers.insert((next.at, id));
+            if next.awaits_sync {
+                self.keys.unsynced.insert(id);
+            }
         }
         self.keys.due.clear();
         Ok(())

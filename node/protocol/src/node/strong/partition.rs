@@ -76,7 +76,7 @@ pub(super) enum Halt {
 /// When an owner has something to do next, and whether it waits for the disk.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Next {
-    at: Time,
+    pub(super) at: Time,
     pub(super) awaits_sync: bool,
 }
 
@@ -131,8 +131,8 @@ impl Partition {
 }
 
 impl Owner<'_, '_> {
-    /// Does all that can be done now. Returns when to continue, and whether a sync is needed.
-    pub(super) fn drive(&mut self) -> Result<(Time, bool), SourceError> {
+    /// Does all that can be done now.
+    pub(super) fn drive(&mut self) -> Result<Next, SourceError> {
         let mut next = Next {
             at: Time::NEVER,
             awaits_sync: false,
@@ -144,10 +144,13 @@ impl Owner<'_, '_> {
             self.advance_jobs(&mut next)
         });
         match driven {
-            Ok(()) => Ok((next.at, next.awaits_sync)),
+            Ok(()) => Ok(next),
             Err(Halt::Refused(refusal)) => {
                 self.refuse_all(refusal);
-                Ok((self.now().after(Duration::from_secs(1)), false))
+                Ok(Next {
+                    at: self.now().after(Duration::from_secs(1)),
+                    awaits_sync: false,
+                })
             }
             Err(Halt::Failed(error)) => Err(error),
         }

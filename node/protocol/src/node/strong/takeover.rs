@@ -272,7 +272,7 @@ impl Owner<'_, '_> {
     ) {
         match std::mem::take(&mut self.state.role) {
             Role::Surveying(mut survey) if survey.calls.awaits(call) => {
-                let willing = self.willing(call.0, reply, survey.reason != Reason::Commands);
+                let willing = self.willing(call.0, reply, survey.reason);
                 survey
                     .calls
                     .handle(call, willing, self.now().after(ASK_AGAIN));
@@ -298,14 +298,14 @@ impl Owner<'_, '_> {
         &mut self,
         from: NodeId,
         reply: Option<PeerReply>,
-        insists: bool,
+        reason: Reason,
     ) -> Option<Box<Standing>> {
         let Some(PeerReply::Strong(StrongReply::Standing(answer))) = reply else {
             return None;
         };
         let Some(proposer) = answer
             .busy_with
-            .filter(|&node| node != self.state.view.here && !insists)
+            .filter(|&node| node != self.state.view.here && reason == Reason::Commands)
         else {
             return answer.is_ready.then_some(answer);
         };

@@ -279,7 +279,8 @@ impl Vnode {
         let filling = self.filling.as_ref()?;
         let owners = self.peers().map(|(node, _)| node);
         mutant!(FilledByOneOwner => {
-            let mut awaited = owners.map(|owner| filling.awaited([owner].into_iter(), &self.state.clock));
+            let clock = &self.state.clock;
+            let mut awaited = owners.map(|owner| filling.awaited([owner].into_iter(), clock));
             let first = self.peers().next().map(|(owner, _)| owner);
             return first.filter(|_| awaited.all(|owner| owner.is_some()));
         });

@@ -6,6 +6,7 @@ use crate::base::messages::Change;
 use crate::base::storage::{Source, SourceError, Stage};
 use crate::mutants::mutant;
 use crate::partition::vnode::Vnode;
+use crate::partition::vnode::state::EventOrigin;
 use crdt::Hlc;
 use crdt::dots::DotSet;
 
@@ -32,10 +33,12 @@ impl Vnode {
                     stage.overwritten(event.row.as_bytes(), &|dot| change.overwrites(dot));
                 let before = outline.map_or_else(|| stage.row(&event.row), Ok)?;
                 if !self.state.records.may_have_aliases(&event.row) {
-                    self.state.apply(event, before, delta, false, stage);
+                    self.state
+                        .apply(event, before, delta, EventOrigin::Other, stage);
                     continue;
                 }
-                self.state.apply(event, before.clone(), delta, false, stage);
+                self.state
+                    .apply(event, before.clone(), delta, EventOrigin::Other, stage);
                 own_changes.extend(self.state.remove_aliases(
                     hlc,
                     &event.row,

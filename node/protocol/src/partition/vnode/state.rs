@@ -39,6 +39,14 @@ pub(crate) struct State {
     pub(super) counters: BoundedCounters,
 }
 
+/// What has made an event, as far as the event log cares.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum EventOrigin {
+    /// It is the first event of a retry that this vnode has coordinated.
+    Retry,
+    Other,
+}
+
 impl State {
     /// Applies a new event: joins its delta into the row, which is given as it was before, and logs
     /// the event. Its operation must have been recorded. Events that come with a whole row are
@@ -48,7 +56,7 @@ impl State {
         event: &Event,
         mut row: Row,
         delta: &Row,
-        is_retry: bool,
+        origin: EventOrigin,
         stage: &mut Stage<'_>,
     ) {
         row.join(delta);
@@ -60,7 +68,7 @@ impl State {
             event,
             EntryFlags {
                 is_unsettled,
-                is_retry,
+                is_retry: origin == EventOrigin::Retry,
             },
             stage,
         );
@@ -136,7 +144,7 @@ impl State {
         };
         self.record_events(&[&event], stage)?;
         let before = stage.row(row)?;
-        self.apply(&event, before, &delta, false, stage);
+        self.apply(&event, before, &delta, EventOrigin::Other, stage);
         Ok(Change { event, delta })
     }
 

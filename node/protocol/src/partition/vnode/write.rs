@@ -8,6 +8,7 @@ use crate::base::messages::{Change, ReadRows, RowsRead};
 use crate::base::storage::{SourceError, Stage};
 use crate::partition::vnode::State;
 use crate::partition::vnode::plan::{Body, Plan, Planner};
+use crate::partition::vnode::state::EventOrigin;
 use crate::partition::vnode::{Limits, Vnode};
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
@@ -259,9 +260,12 @@ impl Writer<'_> {
                 // The plan does not show cleared versions, but these may have aliases here, too.
                 changed_rows.push((event.row.clone(), stage.row(&event.row)?));
             }
-            let is_retry = command.age_ms > 0 && changes.is_empty();
-            self.state
-                .apply(&event, plan.before, &delta, is_retry, stage);
+            let origin = if command.age_ms > 0 && changes.is_empty() {
+                EventOrigin::Retry
+            } else {
+                EventOrigin::Other
+            };
+            self.state.apply(&event, plan.before, &delta, origin, stage);
             changes.push(Change { event, delta });
         }
         let events: Vec<&Event> = changes.iter().map(|change| &change.event).collect();
