@@ -50,14 +50,14 @@ impl Audit {
 
     /// Counts a refusal, and logs it unless this requester has had too many.
     pub(crate) fn log_refusal(&self, attempt: Attempt<'_>, result: &str, reason: &dyn Display) {
-        self.metrics.access.refusals.inc();
+        self.metrics.refusals.inc();
         let admitted = self.refusals().admit_to_log(self.clock.time(), attempt.who);
         match admitted {
             Some(left_out) => {
                 let left_out = Some(left_out).filter(|&count| count > 0);
                 log(attempt, result, Some(&reason.to_string()), left_out);
             }
-            None => _ = self.metrics.access.unlogged.inc(),
+            None => _ = self.metrics.refusals_unlogged.inc(),
         }
     }
 

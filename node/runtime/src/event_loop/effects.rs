@@ -59,7 +59,7 @@ impl EventLoop {
             Update::Cluster(state) => {
                 self.endpoint.set_revoked(state.access.revoked_keys());
                 self.introduction.send_modify(|own| own.is_empty = false);
-                self.metrics.verdict.show_cluster(state);
+                self.metrics.show_cluster(state);
                 self.count_connections();
             }
             Update::Confirmed(..) => self.count_connections(),
@@ -71,7 +71,7 @@ impl EventLoop {
     fn send_gossip(&self, transmit: GossipTransmit) {
         let (to, size, peers) = (transmit.to, transmit.bytes.len(), &self.handler.peers);
         if peers.send_gossip(to, transmit.bytes, transmit.delivery) {
-            self.metrics.gossip.count_sent(size);
+            self.metrics.count_gossip_sent(size);
         }
     }
 
@@ -108,23 +108,24 @@ impl EventLoop {
     }
 
     fn show(&self, notice: Notice) {
-        let metrics = &self.metrics.gossip;
+        let metrics = &self.metrics;
         match notice {
             Notice::OwnState(state) => self.health.set_state(state),
             Notice::Members {
                 members,
                 local_health,
             } => {
-                members.iter().for_each(|member| metrics.show(member));
-                self.metrics.regions.show_members(&members);
-                metrics.health.set(local_health.into());
+                members
+                    .iter()
+                    .for_each(|member| metrics.show_member(member));
+                metrics.show_region_members(&members);
+                metrics.gossip_local_health.set(local_health.into());
                 self.metrics
-                    .verdict
                     .show_partitions(self.control.coverage(self.clock.time()));
                 let names = members.into_iter().map(|member| (member.id, member.name));
                 self.health.set_names(names.collect());
             }
-            Notice::MemberDown => _ = metrics.verdicts.inc(),
+            Notice::MemberDown => _ = metrics.members_down.inc(),
             Notice::Refuted => _ = metrics.refutations.inc(),
             Notice::Paused => _ = metrics.pauses.inc(),
         }

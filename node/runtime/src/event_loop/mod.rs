@@ -157,7 +157,7 @@ impl EventLoop {
             instance,
             bytes,
         } = message;
-        self.metrics.gossip.count_received(bytes.len());
+        self.metrics.count_gossip_received(bytes.len());
         let now = self.clock.now();
         if let Err(error) = self.control.handle_gossip(now, *from, *instance, bytes) {
             self.metrics.malformed_frames.inc();

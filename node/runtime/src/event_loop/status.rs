@@ -105,8 +105,8 @@ impl EventLoop {
                 version: env!("CARGO_PKG_VERSION").to_owned(),
                 certificates: self.health.expiries(),
                 free_bytes: statistics.free_bytes,
-                failures: self.metrics.requests.failures(),
-                latencies: self.metrics.requests.latencies(),
+                failures: self.metrics.requests().failures(),
+                latencies: self.metrics.requests().latencies(),
                 region_lags_ms: statistics.region_lags.iter().map(in_ms).collect(),
                 foreign_nodes: self
                     .control

@@ -39,9 +39,7 @@ async fn readiness(State((health, _)): Shared) -> impl IntoResponse {
 
 async fn exposition(State((health, metrics)): Shared) -> impl IntoResponse {
     let readiness = health.readiness();
-    metrics
-        .verdict
-        .show_readiness(readiness.is_ready, &readiness.problems);
+    metrics.show_readiness(readiness.is_ready, &readiness.problems);
     ([(header::CONTENT_TYPE, OPEN_METRICS)], metrics.encode())
 }
 

@@ -96,7 +96,7 @@ fn serve_client(connection: &Connection, inbox: &EventSink, metrics: &Arc<Metric
         .peer()
         .map_or_else(Requester::anonymous, certified);
     let client = Arc::new(ConnectedClient {
-        series: metrics.access.client(&requester.role),
+        series: metrics.client(&requester.role),
         requester,
         address: connection.peer_address(),
     });

@@ -34,7 +34,7 @@ impl GossipSender {
     /// Queues a message, or drops it if the queue is full.
     pub(crate) fn send(&self, message: GossipMessage) {
         if self.queue.try_send(message).is_err() {
-            self.metrics.gossip.dropped.inc();
+            self.metrics.gossip_dropped_messages.inc();
         }
     }
 }

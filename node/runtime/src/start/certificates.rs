@@ -127,9 +127,9 @@ impl CertificateWatch {
             seconds.unwrap_or(i64::MAX)
         };
         self.health.set_certificates(state.clone());
-        self.metrics.certificate_end.set(first(&state.own));
+        self.metrics.certificate_end_seconds.set(first(&state.own));
         let clients = first(&state.clients.earliest(1));
-        self.metrics.client_certificate_end.set(clients);
+        self.metrics.client_certificate_end_seconds.set(clients);
         let problems = state.problems();
         for problem in problems.iter().filter(|new| !reported.contains(new)) {
             match problem {

@@ -194,7 +194,7 @@ impl Worker {
         let expired = self.parts.replica.expired();
         let handled = self.parts.replica.handle_batch(now, inputs, engine);
         let expired = self.parts.replica.expired() - expired;
-        self.parts.metrics.expired.inc_by(expired);
+        self.parts.metrics.expired_requests.inc_by(expired);
         self.log_read_error();
         if self.parts.replica.shard().is_first() {
             let ahead_ms = self.parts.replica.wall_ahead_ms();

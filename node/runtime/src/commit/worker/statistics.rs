@@ -23,7 +23,7 @@ impl Worker {
                 let dots = pulled.bundle.events.iter().map(|event| event.dot);
                 let known = dots.filter(|&dot| vnode.clock().contains(dot)).count();
                 let known = u64::try_from(known).unwrap_or(u64::MAX);
-                self.parts.metrics.pulled_but_equal.inc_by(known);
+                self.parts.metrics.pulled_but_equal_dots.inc_by(known);
             }
         }
     }
@@ -35,7 +35,7 @@ impl Worker {
         let ranges = commit.changes.removed_from(Table::Dotlog);
         let ranges = ranges.map(|keys| dots_of_event_keys(&keys.start, &keys.end).len());
         let trimmed = gone.map(|_| 1).chain(ranges).sum();
-        self.parts.metrics.trimmed.inc_by(trimmed);
+        self.parts.metrics.trimmed_events.inc_by(trimmed);
     }
 
     /// Publishes statistics about once a second, and more often while some vnode is catching up.

@@ -146,9 +146,7 @@ impl Accounting {
             return Some(Arc::clone(series));
         }
         // Otherwise a client could use up the labels with invented names.
-        let series = api
-            .has_bucket(bucket)
-            .then(|| self.metrics.access.bucket(bucket));
+        let series = api.has_bucket(bucket).then(|| self.metrics.bucket(bucket));
         let series = Arc::new(series?);
         self.buckets.insert(bucket.to_owned(), Arc::clone(&series));
         Some(series)

@@ -137,7 +137,7 @@ impl RequestHandler {
     /// Hands an operation to the coordinator.
     pub(super) fn coordinate(&mut self, now: Moment, ticket: u64, operation: ClientOperation) {
         let is_expired = operation.deadline() <= now.time;
-        self.metrics.expired.inc_by(is_expired.into());
+        self.metrics.expired_requests.inc_by(is_expired.into());
         self.coordinator.handle_operation(now, ticket, operation);
     }
 

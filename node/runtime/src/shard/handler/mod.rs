@@ -313,7 +313,6 @@ impl RequestHandler {
         let counts = [self.coordinator.hedged(), self.coordinator.values_fetched()];
         let [hedged, fetched] = std::mem::replace(&mut self.state.counted, counts);
         self.metrics.hedges.inc_by(counts[0] - hedged);
-        let metrics = &self.metrics.large_values;
-        metrics.fetched.inc_by(counts[1] - fetched);
+        self.metrics.bodies_fetched.inc_by(counts[1] - fetched);
     }
 }

@@ -142,7 +142,7 @@ impl RequestHandler {
                 let reply = reply.and_then(NodeReply::into_replica);
                 if let Some(PeerReply::Rows(rows)) = &reply {
                     let versions = rows.left_out.len();
-                    self.metrics.large_values.left_out.inc_by(versions);
+                    self.metrics.bodies_left_out.inc_by(versions);
                     if let Some(ticket) = ticket {
                         self.count_memory(ticket, rows);
                     }
