@@ -214,6 +214,7 @@ mod lock;
 mod notice;
 mod observer;
 mod operation;
+mod outer_retries;
 pub mod prelude;
 mod retry;
 mod routing;
@@ -241,6 +242,8 @@ pub use context::{BadContextToken, Context};
 pub use error::{Error, ErrorKind, FailedAttempt};
 pub use notice::Notice;
 pub use observer::{Observation, Observer, OperationEnd};
+#[doc(hidden)]
+pub use outer_retries::OuterRetries;
 pub use routing::{ClusterMap, NodeInfo};
 pub use wire::trace::TraceParent;
 pub use wire::{

@@ -143,6 +143,13 @@ impl Error {
         self.details.kind.is_retryable() && !self.is_sold_out()
     }
 
+    /// Whether it is worth waiting for the cluster: the error is retryable, or comes from a node
+    /// whose storage has failed or that has not joined yet, so that another owner may do better.
+    #[doc(hidden)]
+    pub fn is_transient(&self) -> bool {
+        self.is_retryable() || matches!(self.kind(), ErrorKind::Storage | ErrorKind::NotInitialised)
+    }
+
     /// Whether a bounded counter has less left than the requested amount. If a spend fails as
     /// [`ErrorKind::Insufficient`] and this is false, enough is left, but too much of it is at
     /// owners that cannot be reached, or on its way. [`retry_after`](Error::retry_after) says when

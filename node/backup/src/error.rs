@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use crate::clock;
 use starling::wire::FailureCode;
-use starling::{ErrorKind, Outcome};
+use starling::{ErrorKind, OuterRetries};
 
 /// A failure. No message contains a credential.
 #[derive(Debug, thiserror::Error)]
@@ -58,41 +57,26 @@ impl Error {
     }
 }
 
-/// Returns whether another owner, or a later attempt, may succeed.
-pub(crate) fn may_pass(error: &starling::Error) -> bool {
-    error.is_retryable() || matches!(error.kind(), ErrorKind::Storage | ErrorKind::NotInitialised)
-}
-
 /// Returns whether the node that was asked does not know a request yet.
 pub(crate) fn is_of_older_node(error: &starling::Error) -> bool {
     error.code() == Some(&FailureCode::UNKNOWN_REQUEST)
 }
 
-/// Repeats a request for as long as a cluster may need to recover. `attempt` is told how long ago
-/// the first attempt began, if that may have been applied.
+/// Repeats a request for as long as a cluster may need to recover. `attempt` is told the
+/// [age](OuterRetries::age) of the operation.
 pub(crate) async fn persist<T, E, F>(attempt: impl Fn(Duration) -> F) -> Result<T, Error>
 where
     E: Into<Error>,
     F: IntoFuture<Output = Result<T, E>>,
 {
-    let (began, mut may_be_applied) = (clock::now(), false);
+    let mut retries = OuterRetries::start();
     loop {
-        let age = if may_be_applied {
-            began.elapsed()
-        } else {
-            Duration::ZERO
-        };
-        match attempt(age).await.map_err(Into::into) {
-            Err(Error::Cluster(error)) if may_pass(&error) && began.elapsed() < RETRY_FOR => {
-                may_be_applied |= error.outcome() != Outcome::NotApplied;
-                tokio::time::sleep(Duration::from_millis(200)).await;
-            }
+        match attempt(retries.age()).await.map_err(Into::into) {
+            Err(Error::Cluster(error)) => retries.wait(error).await?,
             result => return result,
         }
     }
 }
-
-const RETRY_FOR: Duration = Duration::from_secs(60);
 
 fn omit_advice(region: impl std::fmt::Display) -> String {
     format!("; they are in region {region}, which `--without-region {region}` omits")

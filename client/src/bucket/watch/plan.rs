@@ -263,13 +263,9 @@ impl Plan {
     }
 }
 
-/// Returns whether an error ends a watch. After all others, some owner may recover.
+/// Returns whether an error ends a watch. Unlike a tool, a watch also outwaits a full disk.
 pub(super) fn is_final(error: &Error) -> bool {
-    let may_pass = matches!(
-        error.kind(),
-        ErrorKind::DiskFull | ErrorKind::Storage | ErrorKind::NotInitialised
-    );
-    !error.is_retryable() && !may_pass
+    !error.is_transient() && error.kind() != ErrorKind::DiskFull
 }
 
 impl Outages {

@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout};
 use super::feed::{Feed, FeedError, FeedMap, FeedStep};
 use super::survey::{Silent, Survey, TIMEOUT, note_result};
 use crate::clock;
-use crate::error::{Error, may_pass};
+use crate::error::Error;
 use ring::{NodeId, Region};
 use starling::wire::{
     BackupBucket, BackupPage, BackupRead, BackupRequest, BackupResponse, WatchStart,
@@ -168,7 +168,7 @@ fn unless_transient(
     last: &mut Option<starling::Error>,
 ) -> Result<Option<BackupResponse>, Error> {
     match result {
-        Err(error) if may_pass(&error) => {
+        Err(error) if error.is_transient() => {
             *last = Some(error);
             Ok(None)
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_bytes::ByteBuf;
 
 use super::owners::Nodes;
-use crate::error::{Error, may_pass, persist};
+use crate::error::{Error, persist};
 use starling::wire::{BackupEntry, Content, Edit, Kind, Mutation};
 
 /// What the reads of a run have learnt.
@@ -44,7 +44,7 @@ impl StrongReads {
         } else {
             persist(get).await
         };
-        if matches!(&found, Err(Error::Cluster(error)) if may_pass(error)) {
+        if matches!(&found, Err(Error::Cluster(error)) if error.is_transient()) {
             self.is_impatient.set(true);
             return Ok(None);
         }

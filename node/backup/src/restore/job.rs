@@ -5,7 +5,7 @@ use serde_bytes::ByteBuf;
 use super::key::{KeyRestore, RestoreStep, RestoreWrite};
 use super::notes::Note;
 use super::{Event, Outcome, Reason, Restore};
-use crate::error::{Error, is_of_older_node, may_pass, persist};
+use crate::error::{Error, is_of_older_node, persist};
 use starling::wire::{
     Content, Edit, KeySurvey, Mutation, Part, ReadRequest, RestoreAction, RestoreResponse,
     WriteItem,
@@ -33,7 +33,7 @@ impl Job<'_> {
     /// Restores the key, and reports the outcome. Fails only if other keys would fail too.
     pub(super) async fn run(mut self) -> Result<(), Error> {
         let concerns_all = |error: &starling::Error| {
-            may_pass(error)
+            error.is_transient()
                 || matches!(
                     error.kind(),
                     ErrorKind::Denied | ErrorKind::DiskFull | ErrorKind::UnknownBucket

@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde_bytes::ByteBuf;
 
 use super::Event;
-use crate::error::{Error, is_of_older_node, may_pass, persist};
+use crate::error::{Error, is_of_older_node, persist};
 use starling::wire::{NotesChange, RestoreAction, RestoreResponse};
 use starling::{Client, Scope};
 
@@ -112,7 +112,8 @@ impl<'a> Notes<'a> {
                 .client
                 .ask_for_restore(bucket, RestoreAction::WriteNotes(change))
                 .await;
-            if written.as_ref().is_err_and(may_pass) && !self.scope.replace(Scope::Local).is_local()
+            if written.as_ref().is_err_and(starling::Error::is_transient)
+                && !self.scope.replace(Scope::Local).is_local()
             {
                 (self.observer)(Event::Notice(WITHOUT_REGION));
             }

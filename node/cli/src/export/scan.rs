@@ -18,7 +18,7 @@ use crate::output::Output;
 use crate::progress_bar;
 use crate::text::group_digits;
 use starling::wire::Content;
-use starling::{Bucket, Contents, Error, Key, Keys, Kind};
+use starling::{Bucket, Contents, Error, Key, Keys, Kind, OuterRetries};
 
 /// One export.
 #[derive(Debug)]
@@ -68,7 +68,7 @@ struct ExportRun {
 
 impl Export {
     /// Exports the keys after the cursor. Stops on Ctrl-C, or if the cluster does not answer for
-    /// [`RETRY_FOR`].
+    /// [`OuterRetries::LIMIT`].
     pub(super) async fn run(
         self,
         sink: Sink,
@@ -183,7 +183,7 @@ impl ExportRun {
                     return Err(anyhow::Error::new(error).context(format!(
                         "the cluster did not answer for {} s; run the command again: an export to \
                          a file resumes where it stopped",
-                        RETRY_FOR.as_secs()
+                        OuterRetries::LIMIT.as_secs()
                     )));
                 }
                 Err(error) => {
@@ -223,29 +223,21 @@ impl ExportRun {
 }
 
 async fn next_key(keys: &mut Keys) -> Result<Option<Key>, Error> {
-    let watch = Stopwatch::start();
+    let mut retries = OuterRetries::start();
     loop {
         match keys.try_next().await {
-            Err(error) if error.is_retryable() && watch.elapsed() < RETRY_FOR => {
-                tokio::time::sleep(PAUSE).await;
-            }
-            result => return result,
+            Err(error) => retries.wait(error).await?,
+            key => return key,
         }
     }
 }
 
 async fn next_page(contents: &mut Contents) -> Result<Option<Vec<Content>>, Error> {
-    let watch = Stopwatch::start();
+    let mut retries = OuterRetries::start();
     loop {
         match contents.next_page().await {
-            Err(error) if error.is_retryable() && watch.elapsed() < RETRY_FOR => {
-                tokio::time::sleep(PAUSE).await;
-            }
-            result => return result,
+            Err(error) => retries.wait(error).await?,
+            page => return page,
         }
     }
 }
-
-/// How long the export repeats a read that fails before it stops.
-const RETRY_FOR: Duration = Duration::from_secs(60);
-const PAUSE: Duration = Duration::from_millis(200);

@@ -12,13 +12,13 @@ use super::plan::ImportPlan;
 use super::precheck;
 use super::progress::{self, Progress, RecordStatus};
 use super::source::{RecordReader, SourceFile};
-use super::write::{RETRY_FOR, RecordWrite, WriteOutcome};
+use super::write::{RecordWrite, WriteOutcome};
 use crate::clock::{self, Stopwatch};
 use crate::concurrency::ConcurrencyLimit;
 use crate::export::ExportRecord;
 use crate::output::Output;
 use crate::progress_bar;
-use starling::{Client, Error, ErrorKind, Key, OperationId};
+use starling::{Client, Error, ErrorKind, Key, OperationId, OuterRetries};
 
 /// An import of one file.
 #[derive(Debug, Clone)]
@@ -142,7 +142,7 @@ impl Import {
 
 impl PreparedImport {
     /// Imports the records. Saves the progress and stops after `max_errors` records with errors, on
-    /// Ctrl-C, or if the cluster accepts no writes for [`RETRY_FOR`].
+    /// Ctrl-C, or if the cluster accepts no writes for [`OuterRetries::LIMIT`].
     pub async fn run(
         self,
         client: &Client,
@@ -289,11 +289,11 @@ impl ImportRun<'_> {
         };
         // If it is unknown whether a record was written, its write stays open in the saved
         // progress.
-        if error.is_retryable() {
+        if error.is_transient() {
             return Err(anyhow::Error::new(error).context(format!(
                 "the cluster did not accept the record of line {line} for {} s; the records \
                  written so far are kept: run the same command again to resume",
-                RETRY_FOR.as_secs()
+                OuterRetries::LIMIT.as_secs()
             )));
         }
         if error.kind() == ErrorKind::BadOperation && self.import.plan.is_additive() {

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use super::plan::ImportPlan;
-use crate::clock::{Stopwatch, wall};
+use crate::clock::wall;
 use crate::export::ExportRecord;
 use starling::wire::{Mutation, Outcome};
-use starling::{Bucket, Error, ErrorKind, Kind, OperationId, StrongBucket};
+use starling::{Bucket, Error, ErrorKind, Kind, OperationId, OuterRetries, StrongBucket};
 
 /// The write of one record.
 #[derive(Debug)]
@@ -32,8 +32,18 @@ pub(super) enum WriteOutcome {
     Expired,
 }
 
+impl WriteOutcome {
+    fn of(is_repeated: bool) -> Self {
+        if is_repeated {
+            Self::Repeated
+        } else {
+            Self::Written
+        }
+    }
+}
+
 impl RecordWrite {
-    /// Writes the record. Retries errors that may be temporary for [`RETRY_FOR`].
+    /// Writes the record, and retries after transient errors.
     pub(super) async fn run(mut self) -> Result<WriteOutcome, Error> {
         let expiry = self.record.expires_ms.map(Duration::from_millis);
         let left = expiry.map(|expiry| expiry.saturating_sub(wall()));
@@ -41,38 +51,28 @@ impl RecordWrite {
             return Ok(WriteOutcome::Expired);
         }
         let ttl = self.plan.ttl.or(left);
-        let watch = Stopwatch::start();
+        let mut retries = OuterRetries::resume(self.tried_before);
         let mut has_position = false;
-        let mut maybe_sent = !self.tried_before.is_zero();
         loop {
-            let age = maybe_sent.then(|| self.tried_before + watch.elapsed());
-            match self
-                .attempt(&mut has_position, ttl, age.unwrap_or_default())
-                .await
-            {
-                Ok(false) => return Ok(WriteOutcome::Written),
-                Ok(true) => return Ok(WriteOutcome::Repeated),
+            match self.attempt(&mut has_position, ttl, retries.age()).await {
                 // The cluster knows the operation id, but from a write with a longer time to live:
                 // it is the same record.
                 Err(error) if is_reused(&error) && expiry.is_some() => {
                     return Ok(WriteOutcome::Repeated);
                 }
-                Err(error) if error.is_retryable() && watch.elapsed() < RETRY_FOR => {
-                    maybe_sent |= error.outcome() != Outcome::NotApplied;
-                    tokio::time::sleep(PAUSE).await;
-                }
-                Err(error) => return Err(error),
+                Err(error) => retries.wait(error).await?,
+                outcome => return outcome,
             }
         }
     }
 
-    /// Sends the write once. Returns whether the cluster already had it.
+    /// Sends the write once.
     async fn attempt(
         &mut self,
         has_position: &mut bool,
         ttl: Option<Duration>,
         age: Duration,
-    ) -> Result<bool, Error> {
+    ) -> Result<WriteOutcome, Error> {
         let Self {
             bucket,
             plan,
@@ -95,9 +95,9 @@ impl RecordWrite {
                         .get(key)
                         .await?
                         .is_some_and(|it| it.value == value[..]);
-                    is_equal.then_some(true).ok_or(error)
+                    is_equal.then_some(WriteOutcome::Repeated).ok_or(error)
                 }
-                written => Ok(written?.is_repeated()),
+                written => Ok(WriteOutcome::of(written?.is_repeated())),
             };
         }
         if !*has_position {
@@ -122,7 +122,7 @@ impl RecordWrite {
             write = write.no_ttl();
         }
         let write = write.operation_id(self.operation).tried_before(age);
-        Ok(write.await?.is_repeated())
+        Ok(WriteOutcome::of(write.await?.is_repeated()))
     }
 }
 
@@ -130,7 +130,3 @@ impl RecordWrite {
 fn is_reused(error: &Error) -> bool {
     error.kind() == ErrorKind::BadOperation && error.outcome() == Outcome::NotApplied
 }
-
-/// How long the import repeats a write that fails before it stops.
-pub(super) const RETRY_FOR: Duration = Duration::from_secs(60);
-const PAUSE: Duration = Duration::from_millis(200);

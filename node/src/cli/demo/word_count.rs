@@ -20,7 +20,7 @@ use super::cluster::DemoCluster;
 use super::ring_changes;
 use super::run_tool;
 use super::steps::Steps;
-use starling::{Bucket, Client, Kind};
+use starling::{Bucket, Client, Kind, OuterRetries};
 use starling_cli::clock::Stopwatch;
 use starling_cli::text::{group_digits, per_second};
 
@@ -105,14 +105,15 @@ async fn start_clients(
 /// Increments the counter of a word. Retries use the same operation id.
 async fn increment(client: &Client, bucket: &Bucket, word: &str) -> anyhow::Result<()> {
     let operation = client.next_operation();
-    let watch = Stopwatch::start();
+    let mut retries = OuterRetries::start();
     loop {
-        match bucket.counter(word).add(1).operation_id(operation).await {
+        let add = bucket.counter(word).add(1).operation_id(operation);
+        match add.tried_before(retries.age()).await {
             Ok(_) => return Ok(()),
-            Err(error) if error.is_retryable() && watch.elapsed() < RETRY_FOR => {
-                tokio::time::sleep(error.retry_after().unwrap_or(PAUSE)).await;
-            }
-            Err(error) => return Err(error).with_context(|| format!("counting {word:?}")),
+            Err(error) => retries
+                .wait(error)
+                .await
+                .with_context(|| format!("counting {word:?}"))?,
         }
     }
 }
@@ -270,9 +271,6 @@ const LICENCES: &str = "/usr/share/common-licenses";
 const PIPELINE: &str = "export LC_ALL=C; tr -cs 'A-Za-z' '\\n' < \"$1\" | sort | uniq -c";
 const MIN_WORDS: usize = 60_000;
 const CLIENTS: usize = 8;
-/// How long a client repeats an increment before the demo fails.
-const RETRY_FOR: Duration = Duration::from_secs(60);
-const PAUSE: Duration = Duration::from_millis(50);
 
 #[cfg(test)]
 mod tests {
