@@ -28,7 +28,6 @@ pub mod export;
 mod fan_out;
 mod format;
 pub mod hints;
-pub mod http;
 pub mod import;
 pub mod inspect;
 pub mod lock;

@@ -24,9 +24,9 @@ use tracing_subscriber::{EnvFilter, Layer, fmt, reload};
 
 use super::config::ConfigPath;
 use runtime::config::{LogFormat, LogLevel, LogSection};
+use runtime::http::fetch;
 use runtime::{AUDIT_TARGET, LogQueue, Node, Stopper};
 use starling_cli::exit::Exit;
-use starling_cli::http;
 use starling_cli::terminal::{Content, EscapingWriter};
 
 /// How to run a node.
@@ -233,10 +233,7 @@ fn notify(states: &[NotifyState<'_>]) {
 /// service manager restarts the node if it hears nothing for `timeout`.
 fn feed_watchdog(http: SocketAddr, timeout: Duration) {
     loop {
-        let answer = super::block_on(http::get(http, "/livez"));
-        if let Ok(Ok(answer)) = answer
-            && answer.is_success()
-        {
+        if let Ok(Ok((200, _))) = super::block_on(fetch(http, "/livez")) {
             notify(&[NotifyState::Watchdog]);
         }
         thread::sleep(timeout / 4);

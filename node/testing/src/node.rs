@@ -5,13 +5,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::{fs, io};
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
-
 use crate::Error;
 use protocol::cluster::{InitGate, InitMember, InitPlan, Secret};
 use ring::{Address, ClusterId, NodeId, QBits, ReplicaCount};
 use runtime::config::Config;
+use runtime::http::fetch;
 use runtime::{Node, Paused, send_init};
 use store::MemoryEngine;
 
@@ -108,13 +106,8 @@ impl TestNode {
         let Some(node) = &self.running else {
             return Ok(false);
         };
-        let (mut stream, mut answer) = (
-            TcpStream::connect(node.http_address()).await?,
-            String::new(),
-        );
-        stream.write_all(b"GET /readyz HTTP/1.0\r\n\r\n").await?;
-        stream.read_to_string(&mut answer).await?;
-        Ok(answer.contains(" 200 OK") && answer.contains(", 0 of them catching up"))
+        let (status, body) = fetch(node.http_address(), "/readyz").await?;
+        Ok(status == 200 && body.contains(", 0 of them catching up"))
     }
 }
 

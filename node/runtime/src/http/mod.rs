@@ -4,6 +4,7 @@
 //! neither reads nor writes data. Every node has its own registry of metrics, since several nodes
 //! may run in one process.
 
+mod fetch;
 mod listener;
 mod metrics;
 mod readiness;
@@ -11,6 +12,7 @@ mod routes;
 mod shared_statistics;
 mod statistics;
 
+pub use fetch::fetch;
 pub(crate) use metrics::{BucketSeries, ClientSeries, RequestKind, outcome};
 pub use metrics::{MAX_BUCKET_LABELS, MAX_CLIENT_LABELS, Metrics, metric_groups};
 pub(crate) use readiness::{CertificateState, Health};

@@ -18,8 +18,8 @@ use super::steps::Steps;
 use crate::cli::init::initialise;
 use ring::{NodeId, QBits, ReplicaCount};
 use runtime::config::Config;
+use runtime::http::fetch;
 use starling_cli::clock::Stopwatch;
-use starling_cli::http;
 
 /// The demo's nodes.
 #[derive(Debug)]
@@ -243,10 +243,10 @@ impl DemoNode {
         let watch = Stopwatch::start();
         let mut last = String::new();
         while watch.elapsed() < START_TIMEOUT {
-            match http::get(self.prepared.config.listen.http, path).await {
-                Ok(answer) if answer.is_success() => return Ok(()),
-                Ok(answer) => last = answer.body,
-                Err(error) => last = error.to_string(),
+            match fetch(self.prepared.config.listen.http, path).await {
+                Ok((200, _)) => return Ok(()),
+                Ok((_, body)) => last = body,
+                Err(error) => last = format!("{:#}", anyhow::Error::new(error)),
             }
             if self.has_ended() {
                 bail!("{} ended before it was ready", self.prepared.name);

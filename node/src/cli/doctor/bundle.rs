@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 
 use super::{Report, reachable};
 use runtime::config::Config;
-use starling_cli::{clock, http};
+use runtime::http::fetch;
+use starling_cli::clock;
 
 pub(super) async fn write(
     file: &Path,
@@ -32,13 +33,9 @@ pub(super) async fn write(
         values.remove("traces.endpoint");
         bundle["configuration"] = json!(values);
         for page in ["readyz", "metrics"] {
-            let answer = http::get(reachable(config.listen.http), &format!("/{page}")).await;
-            bundle[page] = json!(
-                answer
-                    .as_ref()
-                    .ok()
-                    .map(|it| it.body.lines().collect::<Vec<_>>())
-            );
+            let answer = fetch(reachable(config.listen.http), &format!("/{page}")).await;
+            let body = answer.ok().map(|(_, body)| body);
+            bundle[page] = json!(body.as_ref().map(|body| Vec::from_iter(body.lines())));
         }
     }
     let written =
