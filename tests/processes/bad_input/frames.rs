@@ -30,6 +30,11 @@ async fn random_bytes_from_a_client_are_answered_with_an_error() -> anyhow::Resu
         ensure!(failure.kind == FailureKind::BadRequest, "{failure:?}");
         ensure!(failure.message.contains("nothing was done"), "{failure:?}");
     }
+    let (_, metrics) = fetch(cluster.nodes()[0].http(), "/metrics").await?;
+    ensure!(
+        metrics.contains("starling_malformed_frames_total 300\n"),
+        "{metrics}"
+    );
     witness.assert_undisturbed().await?;
     cluster.finish()
 }

@@ -11,6 +11,7 @@ mod damaged_database;
 mod damaged_log;
 mod frames;
 mod operations;
+mod peers;
 pub mod raw;
 mod requests;
 mod startup;

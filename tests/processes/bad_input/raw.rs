@@ -22,8 +22,13 @@ pub struct Raw {
 impl Raw {
     /// Connects as a client with the test's own certificate.
     pub async fn client(cluster: &Cluster) -> anyhow::Result<Self> {
+        Self::client_of(cluster, 0).await
+    }
+
+    /// Does the same at the node with this index.
+    pub async fn client_of(cluster: &Cluster, node: usize) -> anyhow::Result<Self> {
         let user = cluster.certificates().user();
-        Ok(Self::connect(cluster, Some(user), Alpn::Client).await?)
+        Ok(Self::connect_to(cluster, node, Some(user), Alpn::Client).await?)
     }
 
     /// Connects to the first node with the given certificate, or without one.
@@ -32,7 +37,16 @@ impl Raw {
         files: Option<&CertificateFiles>,
         alpn: Alpn,
     ) -> Result<Self, TransportError> {
-        let address = cluster.nodes()[0].quic();
+        Self::connect_to(cluster, 0, files, alpn).await
+    }
+
+    async fn connect_to(
+        cluster: &Cluster,
+        node: usize,
+        files: Option<&CertificateFiles>,
+        alpn: Alpn,
+    ) -> Result<Self, TransportError> {
+        let address = cluster.nodes()[node].quic();
         let identity = files
             .map(|files| Identity::from_files(&files.certificate, &files.private_key))
             .transpose()?;

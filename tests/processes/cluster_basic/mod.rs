@@ -14,6 +14,7 @@ mod many_operations;
 mod restart;
 #[cfg(feature = "rocksdb")]
 mod rolling_restart;
+mod single_nodes;
 mod slow_requests;
 mod unread_output;
 mod updates;

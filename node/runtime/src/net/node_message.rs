@@ -64,7 +64,10 @@ pub enum NodeReply {
 
 impl NodeRequest {
     /// Encodes the request as a frame.
-    pub(crate) fn encode(&self) -> Result<Bytes, MessageError> {
+    ///
+    /// # Errors
+    /// If the message is too large.
+    pub fn encode(&self) -> Result<Bytes, MessageError> {
         match self {
             Self::Replica { left, request } => {
                 let left = u32::try_from(left.as_millis()).unwrap_or(u32::MAX);

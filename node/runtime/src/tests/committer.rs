@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::harness::eventually;
+use super::support::eventually;
 use crate::clock::Clock;
 use crate::commit::{
     Committer, CommitterParts, Queued, ReaderParts, Readers, SharedStore, Views, past,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::committer::{VNODE, one_node_ring, readers};
-use super::harness::eventually;
+use super::support::eventually;
 use crate::clock::Clock;
 use crate::commit::{Committer, CommitterParts, DiskParts, Probe, Queued, SharedStore, Views};
 use crate::http::{Metrics, SharedStatistics};

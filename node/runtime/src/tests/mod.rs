@@ -1,11 +1,7 @@
-//! Tests of whole nodes in one process, over real sockets. They are few, because they are slow:
-//! most tests of the state machines are next to them and in the simulator.
+//! Tests of the threads of a node, and of its start. Tests of clusters run real processes.
 
-mod bad_input;
-mod cluster;
 mod committer;
 mod disk;
-mod harness;
-mod shards;
 mod start;
+mod support;
 mod views;

@@ -3,9 +3,10 @@
 use std::fs;
 use std::net::{TcpListener, UdpSocket};
 
-use super::harness::{CLUSTER, World, loopback};
+use super::support::{CLUSTER, World, loopback};
 use crate::config::{Config, EngineKind};
 use crate::{Node, StartError};
+use transport::Role;
 
 fn refused(config: Config) -> StartError {
     let error = Node::start(config).expect_err("the node must not start");
@@ -106,4 +107,30 @@ fn a_damaged_store_says_what_to_do() {
     let error = Node::start(config).expect_err("the store is damaged");
     assert!(matches!(error, StartError::Store(_)), "{error}");
     assert!(error.to_string().contains("mv "), "{error}");
+}
+
+#[test]
+fn a_node_can_be_stopped_twice_and_started_again() {
+    let world = World::new();
+    let mut config = world.config(1);
+    config.limits.drain = crate::config::TimeSpan::seconds(0);
+    let node = Node::start(config.clone()).expect("a node");
+    let stopper = node.stopper();
+    stopper.stop();
+    stopper.stop();
+    node.wait().expect("an orderly end");
+    // The ports and the directory are free again.
+    let node = Node::start(config).expect("the node again");
+    node.shutdown().expect("an orderly end");
+}
+
+#[test]
+fn a_node_needs_the_certificate_of_a_node() {
+    let world = World::new();
+    world.certify("someone", Role::Client("someone".to_owned()));
+    let mut config = world.config(1);
+    config.tls.cert = world.directory.path().join("someone.pem");
+    config.tls.key = world.directory.path().join("someone.key");
+    let error = Node::start(config).expect_err("a client is no node");
+    assert!(error.to_string().contains("client/someone"), "{error}");
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use serde_bytes::ByteBuf;
 
 use super::committer::{VNODE, committer, one_node_ring};
-use super::harness::eventually;
+use super::support::eventually;
 use crate::commit::{Queued, Views};
 use crdt::kinds::Leaf;
 use crdt::{Context, OpId};
