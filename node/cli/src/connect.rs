@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use anyhow::bail;
 
-use super::clock;
 use super::exit::UsageError;
 use super::output::{Color, Output};
 use ring::NodeId;
 use starling::{Client, ClientBuilder, Observation, Observer, Scope, Tls, TraceParent};
+use views::clock;
 
 /// Options of all commands.
 #[derive(Debug, Clone, clap::Args)]

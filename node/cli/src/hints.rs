@@ -6,10 +6,10 @@ use serde_json::json;
 
 use super::exit::Exit;
 use super::output::{Output, TableCell};
-use super::report::ClusterReport;
-use super::text::{format_age, group_digits};
 use starling::Client;
 use starling::wire::{HintStatus, MemberStatus};
+use views::report::ClusterReport;
+use views::text::{format_age, group_digits};
 
 /// Show the writes that stand-ins keep for owners that were down.
 #[derive(Debug, Clone, Copy, Subcommand)]

@@ -9,13 +9,15 @@ use std::time::{Duration, SystemTime};
 
 use serde_json::{Value, json};
 
-use super::bucket::BucketKind;
-use super::data::{KeyArgs, path_text};
+use super::data::KeyArgs;
 use super::exit::Exit;
 use super::output::{Output, Style};
-use super::text::{bytes_json, excerpt, hex};
+use crate::text::bytes_json;
 use starling::wire::{ReplicaState, RowState, VersionState};
 use starling::{Client, Inspection};
+use views::bucket::BucketKind;
+use views::bytes::hex;
+use views::text::{excerpt, path_text};
 
 /// Prints all replicas of a key. The result is degraded if they are not equal.
 pub async fn run(client: &Client, target: &KeyArgs, output: Output) -> anyhow::Result<Exit> {

@@ -12,12 +12,12 @@ use super::connect::find_node;
 use super::exit::Exit;
 use super::fan_out::{NodeAnswer, ask_all_nodes, require_one};
 use super::output::{Output, Style, TableCell};
-use super::report::{ClusterReport, phi, phi_text, state_name, suspecting_json};
-use super::text::format_age;
 use crdt::Hlc;
 use ring::{MemberState, NodeId};
 use starling::wire::{EdgeInfo, MemberInfo, MemberView, RecordInfo};
 use starling::{Client, ErrorKind};
+use views::report::{ClusterReport, phi, phi_text, state_name};
+use views::text::format_age;
 
 /// Show how the cluster sees a node, or drain a node.
 #[derive(Debug, Clone, Subcommand)]
@@ -258,7 +258,7 @@ fn answer_json((name, answer): &NodeAnswer<MemberInfo>) -> Value {
         "state": state_name(info.view.state),
         "state_for_ms": info.view.for_ms,
         "phi": info.view.phi_hundredths.map(|phi| f64::from(phi) / 100.0),
-        "suspected_by": suspecting_json(&info.view),
+        "suspected_by": views::status::Observer::all_in(&info.view),
         "quarantined": info.view.is_quarantined,
         "edge": info.edge.as_ref().map(|edge| json!({
             "heard_ms_ago": edge.heard_ms_ago,

@@ -14,6 +14,7 @@ use comfy_table::{Attribute, Cell, CellAlignment, Color as CellColor, Table, pre
 use serde::Serialize;
 
 use super::terminal::{Content, escape_controls};
+pub use views::Style;
 
 /// When to use colour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -33,21 +34,6 @@ pub struct Output {
     is_colored: bool,
     /// Whether stdout is a terminal.
     is_terminal: bool,
-}
-
-/// The style of a text.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Style {
-    /// All is well.
-    Good,
-    /// Something has failed.
-    Error,
-    /// Something needs attention.
-    Warning,
-    /// A heading or a name.
-    Bold,
-    /// A detail.
-    Dim,
 }
 
 /// A cell of a table. The style is kept apart from the text, because the column's width depends on

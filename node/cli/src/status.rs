@@ -1,27 +1,25 @@
 //! `starling status`: the state of the cluster, and the next command to type.
 
-use std::sync::Arc;
-use std::time::Duration;
-
-use serde_json::Value;
+use bytesize::ByteSize;
 
 use crate::exit::Exit;
-use crate::output::{Output, Style};
-use crate::report::{ClusterReport, RegionSummary, full_zone};
-use crate::ring::{destination, under_way};
-use protocol::health::{Assessment, Verdict};
-use ring::Layout;
+use crate::output::{Output, Style, TableCell};
+use protocol::health::{Fraction, Verdict};
 use starling::Client;
-use starling::wire::{MemberStatus, Vitals};
+use starling::wire::MemberStatus;
+use views::bytes::hex;
+use views::report::{ClusterReport, RegionSummary, full_zone, hint_count, phi};
+use views::ring_view::under_way;
+use views::status::{ClusterStatus, collect_with_seeds};
+use views::text::group_digits;
 
 /// Prints the state of the cluster. The exit code tells its health.
 pub async fn run(client: &Client, output: Output) -> anyhow::Result<Exit> {
     let cluster = collect_with_seeds(client).await?;
-    let change = under_way(&cluster);
     if output.is_json() {
-        output.json(&cluster.to_json(change.as_deref()))?;
+        output.json(&ClusterStatus::of(&cluster))?;
     } else {
-        cluster.print(change.as_deref(), output)?;
+        print(&cluster, output)?;
     }
     Ok(match cluster.health.verdict {
         Verdict::Healthy => Exit::Done,
@@ -30,119 +28,105 @@ pub async fn run(client: &Client, output: Output) -> anyhow::Result<Exit> {
     })
 }
 
-async fn collect_with_seeds(client: &Client) -> anyhow::Result<ClusterReport> {
-    let (cluster, foreign) = tokio::join!(collect(client), client.foreign_seeds());
-    let mut cluster = cluster?;
-    cluster.add_foreign_seeds(foreign);
-    Ok(cluster)
-}
-
-async fn collect(client: &Client) -> anyhow::Result<ClusterReport> {
-    let cluster = ClusterReport::collect(client).await?;
-    if !cluster.may_be_outdated() {
-        return Ok(cluster);
+fn print(cluster: &ClusterReport, output: Output) -> anyhow::Result<()> {
+    let members = &cluster.status.members;
+    let reachable = members.iter().filter(|member| member.reachable).count();
+    let id = hex(&cluster.status.cluster);
+    let (style, health) = cluster.health_word();
+    output.line(format_args!(
+        "cluster {}   {}   layout {}   {} partitions   {} nodes, {reachable} reachable",
+        id.get(..8).unwrap_or(&id),
+        output.styled(style, health),
+        cluster.status.layout,
+        cluster.status.partitions,
+        members.len()
+    ))?;
+    let rows = members.iter().map(|member| row(member, cluster)).collect();
+    output.table(&HEADINGS, rows)?;
+    print_regions(cluster, output)?;
+    print_partitions(cluster, output)?;
+    if let Some(change) = under_way(cluster) {
+        output.line(format_args!("the ring is changing: {change}"))?;
     }
-    tokio::time::sleep(STATISTICS_AGE).await;
-    ClusterReport::collect(client).await
-}
-
-/// What `status` says, for a program that shows it in another way.
-#[derive(Debug)]
-pub struct Summary {
-    /// The verdict, and the state of each partition.
-    pub health: Assessment,
-    /// A paragraph for each problem, with what to do about it.
-    pub advice: Vec<String>,
-    /// What is worth knowing, and is no problem.
-    pub notes: Vec<String>,
-    /// The members by their names.
-    pub members: Vec<MemberSummary>,
-    /// The regions, if there are several.
-    pub regions: Vec<RegionSummary>,
-    /// The layout whose owners have the data.
-    pub layout: Arc<Layout>,
-    /// The layout after the applied and the staged changes.
-    pub destination: Arc<Layout>,
-    /// Whether changes are staged.
-    pub has_plan: bool,
-    /// What a change of the ring waits for.
-    pub change: Option<String>,
-    /// The output of `status --json`.
-    pub json: Value,
-}
-
-/// What `status` says of one member.
-#[derive(Debug)]
-pub struct MemberSummary {
-    /// Its numbers.
-    pub status: MemberStatus,
-    /// Its zone, after its region if it has one.
-    pub zone: String,
-    /// Its state in a word or two.
-    pub state: String,
-    /// How bad that is.
-    pub style: Style,
-    /// The highest phi that another node has for it, in hundredths.
-    pub phi: Option<u32>,
-    /// The most writes that another node has and it lacks.
-    pub lag: u64,
-    /// `None` if it has not answered, or is too old.
-    pub vitals: Option<Vitals>,
-}
-
-impl Summary {
-    /// Asks all nodes.
-    pub async fn collect(client: &Client) -> anyhow::Result<Self> {
-        collect(client).await.map(Self::of)
+    for note in cluster.notes() {
+        output.line(note)?;
     }
-
-    /// Asks all nodes, and also whether a seed leads to another forming. That opens connections
-    /// each time, so it is not for a program that asks again and again.
-    pub async fn collect_with_seeds(client: &Client) -> anyhow::Result<Self> {
-        collect_with_seeds(client).await.map(Self::of)
+    for advice in cluster.advice() {
+        output.line(output.styled(Style::Warning, advice))?;
     }
+    Ok(())
+}
 
-    fn of(cluster: ClusterReport) -> Self {
-        let member = |status: &MemberStatus| {
-            let (style, state) = cluster.state_of(status);
-            let others = cluster
-                .reports
-                .iter()
-                .filter(|&(&node, _)| node != status.node);
-            let views = others.filter_map(|(_, report)| report.member(status.node));
-            MemberSummary {
-                status: status.clone(),
-                zone: full_zone(status),
-                state,
-                style,
-                phi: views.clone().filter_map(|it| it.view.phi_hundredths).max(),
-                lag: views.map(|it| it.missing_there).max().unwrap_or(0),
-                vitals: cluster
-                    .reports
-                    .get(&status.node)
-                    .and_then(|it| it.vitals.clone()),
-            }
+fn print_regions(cluster: &ClusterReport, output: Output) -> anyhow::Result<()> {
+    let row = |region: &RegionSummary| {
+        let (style, state) = region.state_word();
+        let nodes = format!("{} of {}", region.reachable, region.nodes);
+        let state = TableCell::styled(style, state);
+        vec![
+            region.name.clone().into(),
+            state,
+            nodes.into(),
+            region.lag_text().into(),
+        ]
+    };
+    let rows: Vec<_> = cluster.regions().iter().map(row).collect();
+    if !rows.is_empty() {
+        output.table(&["REGION", "STATE", "REACHABLE", "BEHIND"], rows)?;
+    }
+    Ok(())
+}
+
+fn print_partitions(cluster: &ClusterReport, output: Output) -> anyhow::Result<()> {
+    let coverage = cluster.health.partitions;
+    let share = |part| Fraction {
+        part,
+        whole: coverage.all,
+    };
+    output.line(format_args!(
+        "partitions   complete {}   below n {}   below quorum {}   unavailable {}",
+        share(coverage.complete),
+        share(coverage.below_n),
+        share(coverage.below_quorum),
+        share(coverage.unavailable)
+    ))?;
+    Ok(())
+}
+
+fn row(member: &MemberStatus, cluster: &ClusterReport) -> Vec<TableCell> {
+    let viewer = cluster.status.node;
+    let id = format!("{:016x}", member.node);
+    let (style, state) = cluster.state_of(member);
+    let mut row = vec![
+        format!("{}…", id.get(..6).unwrap_or(&id)).into(),
+        member.name.clone().into(),
+        full_zone(member).into(),
+        member.address.clone().into(),
+        TableCell::styled(style, state),
+        phi(&member.view, member.node == viewer).into(),
+        member.vnodes.to_string().into(),
+    ];
+    if member.reachable {
+        let rtt = match (member.node == viewer, member.rtt_us) {
+            (true, _) | (false, 0) => "-".to_owned(),
+            (false, rtt) => format!("{rtt} µs"),
         };
-        let mut members: Vec<_> = cluster.members().iter().map(member).collect();
-        members.sort_by_cached_key(|it| (it.status.name.len(), it.status.name.clone()));
-        let (layout, change) = (Arc::clone(cluster.ring.oldest()), under_way(&cluster));
-        let destination = destination(&cluster);
-        Self {
-            advice: cluster.advice(),
-            notes: cluster.notes(),
-            regions: cluster.regions(),
-            json: cluster.to_json(change.as_deref()),
-            has_plan: destination
-                .as_ref()
-                .is_some_and(|(_, is_staged)| *is_staged),
-            destination: destination.map_or_else(|| Arc::clone(&layout), |(it, _)| Arc::new(it)),
-            health: cluster.health,
-            members,
-            layout,
-            change,
-        }
+        let numbers = [
+            group_digits(member.rows),
+            ByteSize(member.disk_bytes).to_string(),
+            group_digits(member.reads),
+            group_digits(member.writes),
+            rtt,
+            group_digits(member.missing_there),
+            group_digits(hint_count(member)),
+        ];
+        row.extend(numbers.map(TableCell::from));
+    } else {
+        row.extend(std::iter::repeat_n(TableCell::from("-"), 7));
     }
+    row
 }
 
-/// Longer than a node keeps its statistics while vnodes catch up.
-const STATISTICS_AGE: Duration = Duration::from_millis(250);
+const HEADINGS: [&str; 14] = [
+    "ID", "NAME", "ZONE", "ADDRESS", "STATE", "PHI", "VNODES", "ROWS", "DISK", "READS", "WRITES",
+    "RTT", "LACKS", "HINTS",
+];

@@ -6,10 +6,10 @@ use serde_json::json;
 use super::confirmation::{confirmed_by_all, explain_older_node, report_change};
 use super::exit::Exit;
 use super::output::{Output, TableCell};
-use super::report::ClusterReport;
 use ring::NodeId;
 use starling::Client;
 use starling::wire::{Formats, MemberStatus};
+use views::report::ClusterReport;
 
 /// Show the nodes' formats, and turn the new ones on after an upgrade.
 #[derive(Debug, Clone, Copy, Subcommand)]

@@ -5,23 +5,7 @@ use utoipa::ToSchema;
 
 use crate::problem::Problem;
 use starling::{FieldState, Key, ListItem, MapState, State};
-use starling_cli::text::{hex, parse_hex};
-
-/// Any bytes: a string if they are UTF-8.
-#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
-#[serde(untagged, expecting = "expected a string, or an object with `hex`")]
-pub(crate) enum Bytes {
-    Text(String),
-    Binary(Hex),
-}
-
-/// Bytes that are no text.
-#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Hex {
-    #[schema(pattern = "^([0-9a-fA-F]{2})*$")]
-    hex: String,
-}
+use views::bytes::{JsonBytes, hex, parse_hex};
 
 /// How the keys in a path and in parameters are written.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -38,11 +22,11 @@ pub(crate) struct Contents {
     /// Of a value: all siblings. Of a register or a strong key: one at most.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    pub(crate) values: Option<Vec<Bytes>>,
+    pub(crate) values: Option<Vec<JsonBytes>>,
     /// Of a set.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    pub(crate) elements: Option<Vec<Bytes>>,
+    pub(crate) elements: Option<Vec<JsonBytes>>,
     /// Of a list.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -66,13 +50,13 @@ pub(crate) struct Contents {
 pub(crate) struct Item {
     /// Names the item in `insert` and `remove_items`.
     position: String,
-    pub(crate) item: Bytes,
+    pub(crate) item: JsonBytes,
 }
 
 /// A field of a map.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Field {
-    pub(crate) name: Bytes,
+    pub(crate) name: JsonBytes,
     pub(crate) kind: &'static str,
     pub(crate) contents: Contents,
 }
@@ -80,37 +64,26 @@ pub(crate) struct Field {
 /// A partition key, and a sort key that is often empty.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct KeyName {
-    key: Bytes,
-    sort: Bytes,
+    key: JsonBytes,
+    sort: JsonBytes,
 }
 
-impl Bytes {
-    pub(crate) fn of(bytes: impl AsRef<[u8]>) -> Self {
-        match str::from_utf8(bytes.as_ref()) {
-            Ok(text) => Self::Text(text.to_owned()),
-            Err(_) => Self::Binary(Hex {
-                hex: hex(bytes.as_ref()),
-            }),
-        }
-    }
+/// Returns the bytes that a client has sent.
+pub(crate) fn decode(bytes: &JsonBytes) -> Result<Vec<u8>, Problem> {
+    bytes.decode().map_err(not_hexadecimal)
+}
 
-    pub(crate) fn decode(&self) -> Result<Vec<u8>, Problem> {
-        match self {
-            Self::Text(text) => Encoding::Text.decode(text),
-            Self::Binary(Hex { hex }) => Encoding::Hex.decode(hex),
-        }
-    }
+fn not_hexadecimal(text: &str) -> Problem {
+    Problem::bad_request(format_args!(
+        "{text:.40} is not two hexadecimal digits for each byte"
+    ))
 }
 
 impl Encoding {
     pub(crate) fn decode(self, text: &str) -> Result<Vec<u8>, Problem> {
         match self {
             Self::Text => Ok(text.as_bytes().to_vec()),
-            Self::Hex => parse_hex(text).ok_or_else(|| {
-                Problem::bad_request(format_args!(
-                    "{text:.40} is not two hexadecimal digits for each byte"
-                ))
-            }),
+            Self::Hex => parse_hex(text).ok_or_else(|| not_hexadecimal(text)),
         }
     }
 
@@ -125,8 +98,8 @@ impl Encoding {
 impl From<&Key> for KeyName {
     fn from(key: &Key) -> Self {
         Self {
-            key: Bytes::of(&key.partition),
-            sort: Bytes::of(&key.sort),
+            key: JsonBytes::of(&key.partition),
+            sort: JsonBytes::of(&key.sort),
         }
     }
 }
@@ -135,7 +108,7 @@ impl From<&ListItem> for Item {
     fn from(item: &ListItem) -> Self {
         Self {
             position: hex(item.position.as_bytes()),
-            item: Bytes::of(&item.value),
+            item: JsonBytes::of(&item.value),
         }
     }
 }
@@ -145,7 +118,7 @@ impl Field {
         let fields = map.iter();
         fields
             .map(|(name, kind, state)| Self {
-                name: Bytes::of(name),
+                name: JsonBytes::of(name),
                 kind: kind.name(),
                 contents: state.into(),
             })
@@ -157,9 +130,13 @@ impl From<&FieldState> for Contents {
     fn from(state: &FieldState) -> Self {
         let mut it = Self::default();
         match state {
-            FieldState::Value(values) => it.values = Some(values.iter().map(Bytes::of).collect()),
-            FieldState::Register(value) => it.values = Some(value.iter().map(Bytes::of).collect()),
-            FieldState::Set(all) => it.elements = Some(all.iter().map(Bytes::of).collect()),
+            FieldState::Value(values) => {
+                it.values = Some(values.iter().map(JsonBytes::of).collect());
+            }
+            FieldState::Register(value) => {
+                it.values = Some(value.iter().map(JsonBytes::of).collect());
+            }
+            FieldState::Set(all) => it.elements = Some(all.iter().map(JsonBytes::of).collect()),
             FieldState::List(items) => it.items = Some(items.iter().map(Item::from).collect()),
             FieldState::Counter(number) => it.number = Some(number.to_string()),
             FieldState::Number(number) => it.number = number.map(|it| it.to_string()),

@@ -15,7 +15,7 @@
 )]
 
 mod api;
-mod command;
+mod credentials;
 mod dashboard;
 mod forms;
 mod guard;
@@ -26,7 +26,8 @@ mod server;
 mod state;
 mod trace;
 
-pub use command::{GatewayOptions, run};
+pub use credentials::{read_token, tls_config};
 pub use secrets::new_secret;
 pub use server::Server;
 pub use state::{Control, Demo, Pressed, Settings};
+pub use trace::Propagation;

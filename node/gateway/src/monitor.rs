@@ -9,8 +9,8 @@ use tokio::sync::Notify;
 use crate::secrets::lock;
 use starling::wire::Vitals;
 use starling::{Client, ErrorKind};
-use starling_cli::clock::Stopwatch;
-use starling_cli::status::Summary;
+use views::clock::Stopwatch;
+use views::status::Summary;
 
 /// How far back the plots go.
 pub(crate) const WINDOW: Duration = Duration::from_secs(300);

@@ -4,10 +4,11 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use anyhow::Context;
 use aws_lc_rs::digest::{SHA256, digest};
 
-use starling_cli::clock::Stopwatch;
-use starling_cli::text::{hex, randomness_error};
+use views::bytes::hex;
+use views::clock::Stopwatch;
 
 /// Only hashes are kept and compared, so the time of a comparison tells nothing.
 #[derive(Debug)]
@@ -23,7 +24,7 @@ type Hash = Vec<u8>;
 /// Returns 192 random bits as text.
 pub fn new_secret() -> anyhow::Result<String> {
     let mut bytes = [0; 24];
-    getrandom::fill(&mut bytes).map_err(randomness_error)?;
+    getrandom::fill(&mut bytes).context("the operating system could not provide random numbers")?;
     Ok(hex(&bytes))
 }
 

@@ -11,7 +11,8 @@ tokio::task_local! {
 }
 
 /// Tells the client the trace of the request that is being served.
-pub(crate) struct Propagation;
+#[derive(Debug)]
+pub struct Propagation;
 
 impl Observer for Propagation {
     fn operation_ended(&self, _: &Observation<'_>) {}

@@ -11,10 +11,10 @@ use authority::{Authority, AuthorityError, CA_CERTIFICATE, CertificateFiles, Iss
 use ring::NodeId;
 use starling::transport::{IdentityError, Pem, Principal, certified_key};
 use starling_cli::access::RevokeOptions;
-use starling_cli::clock;
 use starling_cli::connect::GlobalOptions;
 use starling_cli::exit::Exit;
 use starling_cli::output::Output;
+use views::clock;
 
 /// Create, show and revoke certificates.
 #[derive(Debug, Clone, Subcommand)]

@@ -8,6 +8,7 @@ mod config;
 mod demo;
 mod doctor;
 mod examples;
+mod gateway;
 mod init;
 mod manual;
 mod server;
@@ -25,8 +26,7 @@ pub use examples::{GROUPS, Group};
 use runtime::config::Config;
 use starling::Client;
 use starling_cli::connect::GlobalOptions;
-use starling_cli::data::watch;
-use starling_cli::data::{DataCommand, KeyArgs};
+use starling_cli::data::{DataCommand, KeyArgs, watch};
 use starling_cli::exit::{self, Exit};
 use starling_cli::output::{Color, Output, Style};
 use starling_cli::{

@@ -88,6 +88,7 @@ const FAMILY: &[&str] = &[
     "store",
     "runtime",
     "backup",
+    "views",
     "starling_cli",
     "gateway",
     "authority",

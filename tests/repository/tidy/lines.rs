@@ -180,7 +180,7 @@ const CLOCKS: &[&str] = &[
     "client/src/clock.rs",
     "client/transport/src/clock.rs",
     "node/backup/src/clock.rs",
-    "node/cli/src/clock.rs",
+    "node/views/src/clock.rs",
     "node/runtime/src/clock.rs",
 ];
 const CLOCK_CALLS: &[(&str, &str)] = &[

@@ -109,8 +109,6 @@ fn files_functions_and_lines_have_a_maximum_size() {
 fn comments_and_strings_are_not_checked_as_code() {
     let text = r##"//! No async here.
 
-use std::fs;
-use std::io;
 
 use bytes::Bytes;
 

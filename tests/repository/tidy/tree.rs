@@ -194,13 +194,20 @@ const CRATES: &[(&str, Names, Names)] = &[
         &["rocksdb", "axum"],
     ),
     (
+        "node/views",
+        &["ring", "starling", "protocol"],
+        &["rocksdb", "axum", "clap"],
+    ),
+    (
         "node/cli",
-        &["ring", "crdt", "starling", "protocol", "store", "backup"],
+        &[
+            "ring", "crdt", "starling", "protocol", "store", "backup", "views",
+        ],
         &["rocksdb", "axum"],
     ),
     (
         "node/gateway",
-        &["ring", "starling", "protocol", "starling-cli"],
+        &["ring", "starling", "protocol", "views"],
         &["rocksdb"],
     ),
     (
@@ -261,6 +268,7 @@ const FAMILY: &[&str] = &[
     "store",
     "runtime",
     "backup",
+    "views",
     "starling-cli",
     "gateway",
     "authority",

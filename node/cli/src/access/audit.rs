@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 use crate::exit::Exit;
 use crate::fan_out::{ask_all_nodes, require_one};
 use crate::output::{Output, TableCell};
-use crate::text::{format_age, group_digits};
 use starling::wire::{MissingRight, Role, validate_bucket_name};
 use starling::{AccessAudit, Client, Right};
+use views::text::{format_age, group_digits};
 
 /// What all nodes have seen.
 struct ClusterAudit {

@@ -4,12 +4,12 @@ use bytesize::ByteSize;
 use serde_json::{Value, json};
 
 use super::NOT_ENFORCED;
-use crate::clock::wall;
 use crate::exit::Exit;
 use crate::output::{Output, TableCell};
-use crate::text::{format_age, group_digits};
 use starling::wire::RevokedKey;
 use starling::{AccessList, BucketPattern, Client, Grant, Quota, Right};
+use views::clock::wall;
+use views::text::{format_age, group_digits};
 
 pub(super) async fn run(client: &Client, output: Output) -> anyhow::Result<Exit> {
     let list = client.access_list().await?;

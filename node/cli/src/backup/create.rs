@@ -13,10 +13,10 @@ use crate::connect::GlobalOptions;
 use crate::exit::{Exit, UsageError};
 use crate::output::Output;
 use crate::progress_bar;
-use crate::text::{group_digits, seconds};
 use backup::{CreateOptions, Manifest, Progress};
 use starling::Client;
 use starling::wire::MAX_KEEP_MS;
+use views::text::{group_digits, seconds};
 
 /// The options of `backup create`.
 #[derive(Debug, Clone, Args)]

@@ -12,13 +12,13 @@ use bytesize::ByteSize;
 use clap::{ArgGroup, Subcommand};
 use serde_json::{Value, json};
 
-use crate::clock::wall;
 use crate::exit::Exit;
 use crate::output::{Output, Style, TableCell};
-use crate::text::{format_age, group_digits};
 use backup::{BackupId, Manifest, Repository, Retention};
 pub use repository::newest_age;
 use repository::{RepositoryOptions, age_of_newest};
+use views::clock::wall;
+use views::text::{format_age, group_digits};
 
 /// The commands for backups.
 #[derive(Debug, Clone, Subcommand)]

@@ -6,9 +6,9 @@ use std::time::Duration;
 use anyhow::bail;
 use clap::Args;
 
-use crate::clock::wall;
 use crate::exit::UsageError;
 use backup::{BackupId, Credentials, EncryptionKey, Location, Manifest, Repository};
+use views::clock::wall;
 
 /// The options that name a repository.
 #[derive(Debug, Clone, Args)]

@@ -14,11 +14,12 @@ use super::{lacks, time};
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::progress_bar;
-use crate::text::{bytes_json, escape, group_digits};
+use crate::text::bytes_json;
 use backup::{
     BackupId, Event, Manifest, Mode, Outcome, Reason, Repository, RestoreOptions, Selection,
 };
 use starling::{Client, Key};
+use views::text::{escape, group_digits};
 
 /// The options of `restore`.
 #[derive(Debug, Clone, Args)]

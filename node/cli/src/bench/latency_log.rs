@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 
-use crate::clock;
+use views::clock;
 
 /// A CSV file with a line for each operation.
 #[derive(Debug)]

@@ -34,8 +34,6 @@ use clap::Args;
 use indicatif::ProgressBar;
 use tokio::task::JoinSet;
 
-use super::bucket::BucketKind;
-use super::clock::Stopwatch;
 use super::data::DurabilityName;
 use super::exit::{Exit, UsageError};
 use super::output::Output;
@@ -48,6 +46,8 @@ use report::BenchReport;
 use schedule::StopAfter;
 use starling::wire::MAX_VALUE;
 use starling::{Client, Context};
+use views::bucket::BucketKind;
+use views::clock::Stopwatch;
 use worker::{Benchmark, KeyContexts};
 use workload::Workload;
 

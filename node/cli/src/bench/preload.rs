@@ -12,11 +12,11 @@ use tokio::task::JoinSet;
 use super::operations::{ELEMENTS_PER_WRITE, OperationResult, OperationRunner};
 use super::worker::{Benchmark, KeyContexts};
 use super::{BenchOptions, draw_progress};
-use crate::clock::Stopwatch;
 use crate::concurrency::ConcurrencyLimit;
 use crate::output::Output;
-use crate::text::{group_digits, seconds};
 use starling::{Client, Error};
+use views::clock::Stopwatch;
+use views::text::{group_digits, seconds};
 
 /// Writes the data. Returns the last context of each key, if keys were written as a whole.
 pub(super) async fn run(

@@ -10,7 +10,7 @@ use super::cpu::ResourceUsage;
 use super::worker::OperationTally;
 use super::{BenchOptions, Output};
 use crate::output::{Style, TableCell};
-use crate::text::{group_digits, per_second, seconds};
+use views::text::{group_digits, per_second, seconds};
 
 /// The result of a benchmark.
 pub(super) struct BenchReport<'a> {

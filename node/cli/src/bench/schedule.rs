@@ -11,7 +11,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::clock::Stopwatch;
+use views::clock::Stopwatch;
 
 /// Hands out operations with their start times.
 #[derive(Debug)]

@@ -21,8 +21,8 @@ use super::latency_log::LatencyLog;
 use super::operations::{OperationResult, OperationRunner};
 use super::schedule::{Schedule, ScheduledOperation};
 use super::workload::{KeyElements, Workload};
-use crate::clock::Stopwatch;
 use starling::{Bucket, Client, Context, Durability, Error, Live};
+use views::clock::Stopwatch;
 
 /// The settings and the state that all workers share.
 #[derive(Debug)]

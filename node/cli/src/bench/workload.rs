@@ -3,8 +3,8 @@
 use clap::ValueEnum;
 
 use super::distribution::Distribution;
-use crate::bucket::BucketKind;
 use starling::Kind;
+use views::bucket::BucketKind;
 
 /// A kind of operations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

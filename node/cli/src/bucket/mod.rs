@@ -1,27 +1,26 @@
 //! `starling bucket`: creates, shows, changes, empties and drops buckets.
 
 mod defaults;
-mod kind;
 mod show;
 
 use std::io::{self, IsTerminal};
 
 use anyhow::ensure;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 
 use super::confirmation::{explain_older_node, report_change};
 use super::exit::{Exit, UsageError};
 use super::output::Output;
-use crate::report::ClusterReport;
-use crate::text::escape;
 use defaults::DefaultOptions;
-pub use kind::BucketKind;
 use ring::{NodeId, ReplicaCount};
-pub use show::to_json;
 use starling::{
     AdminRequest, BucketDetails, BucketProperties, BucketSetting, Client, Confirmation, NewBucket,
     Siblings,
 };
+use views::bucket::{BucketKind, BucketView};
+use views::report::ClusterReport;
+use views::text::escape;
 
 /// Create, show, change and drop buckets.
 #[derive(Debug, Clone, Subcommand)]
@@ -31,7 +30,7 @@ pub enum BucketCommand {
         /// The bucket's name: 1 to 255 letters, digits, '.', '_' and '-'.
         name: String,
         /// The kind of data that its keys hold. It cannot be changed later.
-        #[arg(long, value_parser = BucketKind::parser(), default_value = "value")]
+        #[arg(long, value_parser = kind_parser(), default_value = "value")]
         kind: BucketKind,
         /// Replicas of each key, 1 to 7; the cluster's default if omitted. It cannot be changed
         /// later.
@@ -304,7 +303,7 @@ fn note_weaknesses(client: &Client, bucket: &BucketProperties, output: Output) {
             "each key has only {owners} of its {n} replicas until more nodes join the ring"
         ));
     }
-    let (r, w) = (usize::from(show::default_r(bucket)), usize::from(bucket.w));
+    let (r, w) = (usize::from(BucketView::of(bucket).r), usize::from(bucket.w));
     if r.max(w) > owners {
         output.note(format_args!(
             "warning: until then, requests that need {} replicas fail",
@@ -315,4 +314,10 @@ fn note_weaknesses(client: &Client, bucket: &BucketProperties, output: Output) {
             "note: with r = {r} and w = {w} of {owners}, a read can miss an acknowledged write"
         ));
     }
+}
+
+/// Parses the name of a kind. `--help` lists all names.
+pub(crate) fn kind_parser() -> impl TypedValueParser<Value = BucketKind> {
+    let names = PossibleValuesParser::new(BucketKind::names());
+    names.map(|name| name.parse().map_or(BucketKind::Strong, BucketKind::Of))
 }

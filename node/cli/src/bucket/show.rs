@@ -1,13 +1,13 @@
 //! Prints buckets: a table of all, or the details and the size of one.
 
 use bytesize::ByteSize;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::BucketKind;
-use crate::clock::wall;
 use crate::output::{Output, TableCell};
-use crate::text::{format_age, group_digits};
-use starling::{BucketProperties, BucketSize, Client, Durability};
+use starling::{BucketProperties, BucketSize, Client};
+use views::bucket::BucketView;
+use views::clock::wall;
+use views::text::{format_age, group_digits};
 
 /// Prints the details of a bucket, and its size if that can be found out.
 pub(super) async fn details(client: &Client, name: &str, output: Output) -> anyhow::Result<()> {
@@ -16,7 +16,7 @@ pub(super) async fn details(client: &Client, name: &str, output: Output) -> anyh
     let bucket = &details.properties;
     if output.is_json() {
         let size = size.as_ref().ok();
-        let mut value = to_json(bucket);
+        let mut value = json!(BucketView::of(bucket));
         value["v"] = json!(1);
         value["ttl_ms"] = json!(details.ttl.map(|ttl| ttl.as_millis()));
         value["since_ms"] = json!(details.since_ms);
@@ -63,7 +63,7 @@ pub(super) fn describe(size: &BucketSize) -> String {
 /// Prints a table of buckets.
 pub(super) fn list(buckets: &[BucketProperties], output: Output) -> anyhow::Result<()> {
     if output.is_json() {
-        let buckets: Vec<_> = buckets.iter().map(to_json).collect();
+        let buckets: Vec<_> = buckets.iter().map(BucketView::of).collect();
         output.json(&json!({ "v": 1, "buckets": buckets }))?;
     } else if buckets.is_empty() {
         output.note(
@@ -78,47 +78,17 @@ pub(super) fn list(buckets: &[BucketProperties], output: Output) -> anyhow::Resu
 }
 
 fn cells(bucket: &BucketProperties) -> [String; HEADINGS.len()] {
+    let bucket = BucketView::of(bucket);
     [
-        bucket.name.clone(),
-        BucketKind::of(bucket).to_string(),
+        bucket.name,
+        bucket.kind,
         bucket.n.to_string(),
-        default_r(bucket).to_string(),
+        bucket.r.to_string(),
         bucket.w.to_string(),
-        durability_name(bucket.durability).to_owned(),
-        bucket.siblings.to_string(),
+        bucket.durability.to_owned(),
+        bucket.siblings,
         if bucket.sloppy { "yes" } else { "no" }.to_owned(),
     ]
-}
-
-/// Returns the JSON form of a bucket.
-pub fn to_json(bucket: &BucketProperties) -> Value {
-    json!({
-        "name": bucket.name,
-        "kind": BucketKind::of(bucket).to_string(),
-        "n": bucket.n,
-        "siblings": bucket.siblings.to_string(),
-        "r": default_r(bucket),
-        "w": bucket.w,
-        "durability": durability_name(bucket.durability),
-        "sloppy": bucket.sloppy,
-    })
-}
-
-/// Returns the r of its reads. Those of a strong bucket need the same majority as its writes.
-pub(super) fn default_r(bucket: &BucketProperties) -> u8 {
-    if bucket.is_strong() {
-        bucket.w
-    } else {
-        bucket.r
-    }
-}
-
-fn durability_name(durability: Durability) -> &'static str {
-    match durability {
-        Durability::Memory => "memory",
-        Durability::Wal => "wal",
-        Durability::Synced => "synced",
-    }
 }
 
 const HEADINGS: [&str; 8] = [

@@ -208,7 +208,7 @@ mod tests {
     use serde_bytes::ByteBuf;
 
     use super::{FieldChange, FieldMutation, Kind, Mutation, bytes};
-    use crate::data::path::path_text;
+    use views::text::path_text;
 
     fn parse(line: &str) -> (String, (Kind, Mutation)) {
         let change = line.parse::<FieldChange>().unwrap();

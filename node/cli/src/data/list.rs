@@ -15,8 +15,8 @@ use super::scan::print_scan;
 use super::target::TargetArgs;
 use super::{CommandEnv, write};
 use crate::exit::{Exit, UsageError};
-use crate::text::{hex, parse_hex};
 use starling::{Gap, Kind, List, ListItem, Position, Scan};
+use views::bytes::{hex, parse_hex};
 
 /// Commands on lists.
 #[derive(Debug, Clone, Subcommand)]

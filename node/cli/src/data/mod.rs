@@ -44,7 +44,6 @@ use list::ListCommand;
 use map::MapCommand;
 use number::NumberCommand;
 pub(crate) use options::DurabilityName;
-pub use path::path_text;
 use register::RegisterCommand;
 use scan::ScanCommand;
 use session::SessionFile;

@@ -9,7 +9,6 @@
 //!
 //! A printed path can be passed back as an argument.
 
-use std::fmt::Write;
 use std::str::FromStr;
 
 use crate::exit::UsageError;
@@ -67,38 +66,6 @@ impl FromStr for FieldPath {
     }
 }
 
-/// Formats a name as it appears in a path.
-pub(crate) fn name_text(name: &[u8]) -> String {
-    let mut text = String::with_capacity(name.len());
-    for piece in name.utf8_chunks() {
-        for c in piece.valid().chars() {
-            match c {
-                '.' | '\\' => text.extend(['\\', c]),
-                '\n' => text.push_str("\\n"),
-                '\r' => text.push_str("\\r"),
-                '\t' => text.push_str("\\t"),
-                c if c.is_control() => text.extend(c.encode_utf8(&mut [0; 4]).bytes().map(hex)),
-                c => text.push(c),
-            }
-        }
-        text.extend(piece.invalid().iter().copied().map(hex));
-    }
-    text
-}
-
-/// Formats names as a path.
-pub fn path_text<N: AsRef<[u8]>>(names: &[N]) -> String {
-    let names = names.iter().map(|name| name_text(name.as_ref()));
-    names.collect::<Vec<_>>().join(".")
-}
-
-fn hex(byte: u8) -> String {
-    let mut text = String::with_capacity(4);
-    // Writing to a string does not fail.
-    write!(text, "\\x{byte:02x}").unwrap_or_default();
-    text
-}
-
 /// Parses an escape sequence after its backslash, and returns the bytes that it stands for.
 fn parse_escape(rest: &mut std::str::Chars<'_>) -> Result<Vec<u8>, &'static str> {
     let plain = |byte: u8| Ok(vec![byte]);
@@ -124,7 +91,8 @@ mod tests {
     use proptest::collection::vec;
     use proptest::prelude::{any, prop_assert_eq, proptest};
 
-    use super::{FieldPath, name_text, path_text};
+    use super::FieldPath;
+    use views::text::{name_text, path_text};
 
     fn names(text: &str) -> Vec<Vec<u8>> {
         text.parse::<FieldPath>().unwrap().names().to_vec()

@@ -4,11 +4,12 @@ use std::io;
 
 use serde_json::{Value, json};
 
-use super::path::name_text;
 use crate::output::Output;
 use crate::terminal::Content;
-use crate::text::{bytes_json, escape, hex};
+use crate::text::bytes_json;
 use starling::{FieldState, Kind, ListItem, MapState};
+use views::bytes::hex;
+use views::text::{escape, name_text};
 
 /// A field of a map in the printed tree.
 struct TreeField {

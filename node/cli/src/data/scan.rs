@@ -10,9 +10,10 @@ use super::render::{lines, state_json};
 use super::{CommandEnv, kind_of};
 use crate::exit::Exit;
 use crate::terminal::Content;
-use crate::text::{bytes_json, escape};
+use crate::text::bytes_json;
 use starling::wire::State;
 use starling::{Entry, FieldState, Found, Key, Scan};
+use views::text::escape;
 
 /// Commands that read many keys.
 #[derive(Debug, Clone, Subcommand)]

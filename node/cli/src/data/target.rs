@@ -4,12 +4,13 @@ use clap::Args;
 use serde_bytes::ByteBuf;
 use serde_json::{Value, json};
 
-use super::path::{FieldPath, path_text};
+use super::path::FieldPath;
 use super::{CommandEnv, kind_of, kind_parser};
 use crate::exit::UsageError;
 use crate::text::bytes_json;
 use starling::wire::{Mutation, State};
 use starling::{Bucket, Found, GrowSet, Key, Kind, List, Map, Plain, Query, Set, Write};
+use views::text::path_text;
 
 /// The arguments that name a key.
 #[derive(Debug, Clone, Args)]

@@ -12,9 +12,10 @@ use super::target::TargetArgs;
 use super::{CommandEnv, kind_of, read, strong, write};
 use crate::exit::Exit;
 use crate::terminal::Content;
-use crate::text::{bytes_json, escape, read_value};
+use crate::text::{bytes_json, read_value};
 use starling::wire::State;
 use starling::{Error, FieldState, Found, Key};
+use views::text::escape;
 
 /// Commands on values, and on any kind of key.
 #[derive(Debug, Clone, Subcommand)]

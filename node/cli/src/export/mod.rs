@@ -25,7 +25,6 @@ use super::exit::{Exit, UsageError};
 use super::format::Format;
 use super::output::Output;
 use super::terminal::Content;
-use super::text::{group_digits, seconds};
 pub(crate) use record::{ExportRecord, parse_time};
 use scan::{Export, ExportSummary};
 pub(crate) use sink::progress_path;
@@ -33,6 +32,7 @@ use sink::{Existing, Sink};
 use starling::{BucketProperties, Client, ErrorKind};
 use table::TableFormat;
 pub(crate) use table::{COLUMNS, ESCAPED, unescape};
+use views::text::{group_digits, seconds};
 
 /// What to export, and where to.
 #[derive(Debug, Clone, Args)]

@@ -16,9 +16,9 @@ use std::time::{Duration, SystemTime};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
-use crate::text::{hex, parse_hex};
 use starling::wire::{Edit, Mutation};
 use starling::{Key, Kind};
+use views::bytes::JsonBytes;
 
 /// A key, and edits of it that belong to one write.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -80,14 +80,6 @@ enum JsonScalar {
     Bytes(JsonBytes),
 }
 
-/// Bytes: a string if they are UTF-8, otherwise hexadecimal digits.
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(untagged)]
-enum JsonBytes {
-    Text(String),
-    Hex { hex: String },
-}
-
 impl ExportRecord {
     /// Formats the record as a line of JSON.
     pub(crate) fn to_json(&self) -> serde_json::Result<String> {
@@ -101,15 +93,15 @@ impl ExportRecord {
                 .chunk_by(|a, b| a.kind == b.kind && a.path == b.path)
             {
                 fields.extend(edits.first().map(|first| JsonField {
-                    name: first.path.iter().map(|name| JsonBytes::new(name)).collect(),
+                    name: first.path.iter().map(JsonBytes::of).collect(),
                     kind: first.kind.name().to_owned(),
                     contents: JsonContents::new(edits),
                 }));
             }
         }
         serde_json::to_string(&JsonRecord {
-            key: JsonBytes::new(&self.key.partition),
-            sort: sort.map(|sort| JsonBytes::new(sort)),
+            key: JsonBytes::of(&self.key.partition),
+            sort: sort.map(JsonBytes::of),
             kind: self.kind.name().to_owned(),
             contents: if is_map {
                 JsonContents::default()
@@ -139,9 +131,14 @@ impl ExportRecord {
         if edits.is_empty() {
             return Err(format!("{INVALID_LINE}: the {kind} is empty"));
         }
-        let sort = line.sort.map_or(Ok(Vec::new()), JsonBytes::into_bytes)?;
+        let sort = line
+            .sort
+            .as_ref()
+            .map(decode)
+            .transpose()?
+            .unwrap_or_default();
         Ok(Self {
-            key: Key::new(line.key.into_bytes()?, sort),
+            key: Key::new(decode(&line.key)?, sort),
             kind,
             edits,
             expires_ms: line.expires.as_deref().map(parse_time).transpose()?,
@@ -156,7 +153,7 @@ impl JsonField {
             .kind
             .parse::<Kind>()
             .map_err(|error| format!("{error}"))?;
-        let path = self.name.into_iter().map(JsonBytes::into_buffer);
+        let path = self.name.iter().map(decode);
         self.contents
             .into_edits(&path.collect::<Result<Vec<_>, _>>()?, kind)
     }
@@ -167,20 +164,14 @@ impl JsonContents {
     fn new(edits: &[Edit]) -> Self {
         let mut contents = Self::default();
         for edit in edits {
-            let all = |all: &[ByteBuf]| {
-                all.iter()
-                    .map(|one| JsonBytes::new(one))
-                    .collect::<Vec<_>>()
-            };
+            let all = |all: &[ByteBuf]| all.iter().map(JsonBytes::of).collect::<Vec<_>>();
             match &edit.mutation {
                 Mutation::Put(registers) if edit.kind == Kind::Sketch => {
                     let all = contents.registers.get_or_insert_default();
-                    all.push(JsonBytes::Hex {
-                        hex: hex(registers),
-                    });
+                    all.push(JsonBytes::binary(registers));
                 }
                 Mutation::Put(value) => {
-                    contents.value = Some(JsonScalar::Bytes(JsonBytes::new(value)));
+                    contents.value = Some(JsonScalar::Bytes(JsonBytes::of(value)));
                 }
                 Mutation::Increment(number) | Mutation::Offer(number) => {
                     contents.value = Some(JsonScalar::Number(*number));
@@ -197,7 +188,7 @@ impl JsonContents {
 
     fn into_edits(self, path: &[ByteBuf], kind: Kind) -> Result<Vec<Edit>, String> {
         let all = |all: Vec<JsonBytes>| {
-            let all = all.into_iter().map(JsonBytes::into_buffer);
+            let all = all.iter().map(decode);
             all.collect::<Result<Vec<_>, _>>()
         };
         let mutations = match (kind, self) {
@@ -252,7 +243,7 @@ impl JsonScalar {
     fn into_mutation(self, kind: Kind) -> Result<Mutation, String> {
         match (kind, self) {
             (Kind::Value | Kind::Register, Self::Bytes(value)) => {
-                Ok(Mutation::Put(value.into_buffer()?))
+                Ok(Mutation::Put(decode(&value)?))
             }
             (Kind::Counter | Kind::BoundedCounter, Self::Number(n)) => Ok(Mutation::Increment(n)),
             (Kind::Max | Kind::Min, Self::Number(number)) => Ok(Mutation::Offer(number)),
@@ -262,26 +253,9 @@ impl JsonScalar {
     }
 }
 
-impl JsonBytes {
-    fn new(bytes: &[u8]) -> Self {
-        match std::str::from_utf8(bytes) {
-            Ok(text) => Self::Text(text.to_owned()),
-            Err(_) => Self::Hex { hex: hex(bytes) },
-        }
-    }
-
-    fn into_bytes(self) -> Result<Vec<u8>, String> {
-        match self {
-            Self::Text(text) => Ok(text.into_bytes()),
-            Self::Hex { hex } => {
-                parse_hex(&hex).ok_or_else(|| format!("{INVALID_LINE}: {hex:?} is not hexadecimal"))
-            }
-        }
-    }
-
-    fn into_buffer(self) -> Result<ByteBuf, String> {
-        self.into_bytes().map(ByteBuf::from)
-    }
+fn decode(bytes: &JsonBytes) -> Result<ByteBuf, String> {
+    let not_hex = |text| format!("{INVALID_LINE}: {text:?} is not hexadecimal");
+    bytes.decode().map(ByteBuf::from).map_err(not_hex)
 }
 
 /// Formats a time, given in milliseconds since the Unix epoch: `2026-12-24T18:00:00.000Z`.

@@ -12,13 +12,13 @@ use super::record::ExportRecord;
 use super::record_builder::RecordBuilder;
 use super::sink::Sink;
 use super::table::{self, Lines, TableFormat};
-use crate::clock::Stopwatch;
 use crate::concurrency::ConcurrencyLimit;
 use crate::output::Output;
 use crate::progress_bar;
-use crate::text::group_digits;
 use starling::wire::Content;
 use starling::{Bucket, Contents, Error, Key, Keys, Kind, OuterRetries};
+use views::clock::Stopwatch;
+use views::text::group_digits;
 
 /// One export.
 #[derive(Debug)]

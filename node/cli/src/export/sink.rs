@@ -15,11 +15,11 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::table::{COLUMNS, Lines};
-use crate::clock::Stopwatch;
 use crate::output::Output;
 use crate::terminal::Content;
 use starling::Kind;
 use store::{FileAccess, replace_file};
+use views::clock::Stopwatch;
 
 /// Writes the lines of an export.
 pub(super) struct Sink {

@@ -33,17 +33,18 @@ use std::time::Duration;
 use anyhow::bail;
 use clap::Args;
 
-use super::bucket::BucketKind;
 use super::data::DurabilityName;
 use super::exit::{Exit, UsageError};
 use super::export::progress_path;
 use super::output::Output;
-use super::text::{group_digits, per_second, seconds};
+use crate::bucket::kind_parser;
 pub use crate::format::Format;
 pub use plan::{ImportPlan, KeySpec, ValueSpec};
 pub use run::{Import, ImportSummary};
 pub use source::SourceFile;
 use starling::{Client, Kind};
+use views::bucket::BucketKind;
+use views::text::{group_digits, per_second, seconds};
 
 /// What to import, and how.
 #[derive(Debug, Clone, Args)]
@@ -54,7 +55,7 @@ pub struct ImportOptions {
     #[arg(long)]
     bucket: String,
     /// Create the bucket with this kind if it does not exist.
-    #[arg(long, value_parser = BucketKind::parser())]
+    #[arg(long, value_parser = kind_parser())]
     kind: Option<BucketKind>,
     /// Format of the file; inferred from its extension if omitted.
     #[arg(long, value_enum)]

@@ -13,12 +13,12 @@ use super::precheck;
 use super::progress::{self, Progress, RecordStatus};
 use super::source::{RecordReader, SourceFile};
 use super::write::{RecordWrite, WriteOutcome};
-use crate::clock::{self, Stopwatch};
 use crate::concurrency::ConcurrencyLimit;
 use crate::export::ExportRecord;
 use crate::output::Output;
 use crate::progress_bar;
 use starling::{Client, Error, ErrorKind, Key, OperationId, OuterRetries};
+use views::clock::{self, Stopwatch};
 
 /// An import of one file.
 #[derive(Debug, Clone)]

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use super::plan::ImportPlan;
-use crate::clock::wall;
 use crate::export::ExportRecord;
 use starling::wire::{Mutation, Outcome};
 use starling::{Bucket, Error, ErrorKind, Kind, OperationId, OuterRetries, StrongBucket};
+use views::clock::wall;
 
 /// The write of one record.
 #[derive(Debug)]

@@ -17,9 +17,9 @@ use tokio::time::timeout;
 use crate::exit::{Exit, UnavailableError};
 use crate::output::Output;
 use crate::sigterm;
-use crate::text::escape;
 use job::Job;
 use starling::{Client, Error, Lease, parse_duration};
+use views::text::escape;
 
 /// The lease to hold, and the command to run.
 #[derive(Debug, Clone, Args)]

@@ -10,14 +10,14 @@ use std::time::Duration;
 use clap::Subcommand;
 use serde_json::json;
 
-use super::clock::Stopwatch;
 use super::exit::Exit;
 use super::fan_out::{ask_all_nodes, require_one};
 use super::output::{Output, Style, TableCell};
-use super::report::ClusterReport;
-use super::text::{format_age, group_digits};
 use starling::Client;
 use starling::wire::{MemberStatus, ScrubStatus};
+use views::clock::Stopwatch;
+use views::report::ClusterReport;
+use views::text::{format_age, group_digits};
 
 /// Compare the replicas of all keys, and show damage.
 #[derive(Debug, Clone, Copy, Subcommand)]

@@ -7,9 +7,9 @@ use serde_json::json;
 use crate::exit::Exit;
 use crate::fan_out::{NodeAnswer, ask_all_nodes, require_one};
 use crate::output::{Output, Style, TableCell};
-use crate::text::format_age;
 use starling::Client;
 use starling::wire::VnodeStatus;
+use views::text::format_age;
 
 /// The name of a node, and one of its vnodes.
 type NodeVnode = (String, VnodeStatus);

@@ -3,15 +3,15 @@
 
 use anyhow::{anyhow, bail};
 
-use super::view::RingView;
 use super::{ApplyOption, plan, risk, transfers};
 use crate::exit::{Exit, UsageError};
 use crate::output::Output;
-use crate::report::ClusterReport;
 use protocol::cluster::RingError;
 use ring::NodeId;
 use starling::Client;
 use starling::wire::{AcceptedHarm, RingRequest, RoleChange};
+use views::report::ClusterReport;
+use views::ring_view::RingView;
 
 /// The harm that a plan may do.
 #[derive(Debug, Clone, Copy, clap::Args)]

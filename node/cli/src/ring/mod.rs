@@ -4,11 +4,11 @@
 //! do the work, whether or not a command is watching.
 
 mod apply;
+mod find;
 mod owners;
 mod plan;
 mod risk;
 mod transfers;
-mod view;
 
 use std::time::Duration;
 
@@ -19,13 +19,12 @@ use clap::Subcommand;
 use super::data::KeyArgs;
 use super::exit::{Exit, UsageError};
 use super::output::Output;
-use super::report::ClusterReport;
 use apply::{AcceptOptions, Change};
+use find::{Wanted, find};
 use starling::Client;
 use starling::wire::{RingRequest, RoleChange};
-pub(crate) use transfers::destination;
-pub use transfers::under_way;
-use view::{RingView, Wanted};
+use views::report::ClusterReport;
+use views::ring_view::RingView;
 
 /// Show and change which nodes own data.
 #[derive(Debug, Clone, Subcommand)]
@@ -199,7 +198,7 @@ impl RingCommand {
 
     /// Returns the changes of roles that this command wants.
     fn changes(self, view: &RingView<'_>) -> anyhow::Result<Vec<RoleChange>> {
-        let owner = |name: &str| view.find(name, Wanted::Member);
+        let owner = |name: &str| find(view, name, Wanted::Member);
         Ok(match self {
             Self::Join {
                 nodes,
@@ -209,7 +208,7 @@ impl RingCommand {
             } => {
                 let join = |name: &String| {
                     Ok(RoleChange::Join {
-                        node: view.find(name, Wanted::Guest)?.0,
+                        node: find(view, name, Wanted::Guest)?.0,
                         weight,
                         zone: zone.clone(),
                     })
@@ -226,7 +225,7 @@ impl RingCommand {
             }
             Self::Replace { lost, new, .. } => vec![RoleChange::Replace {
                 lost: owner(&lost)?.0,
-                new: view.find(&new, Wanted::Guest)?.0,
+                new: find(view, &new, Wanted::Guest)?.0,
             }],
             Self::Remove { nodes, .. } => {
                 let remove = |name: &String| {

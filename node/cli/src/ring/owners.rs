@@ -5,10 +5,10 @@ use serde_json::{Value, json};
 use crate::data::KeyArgs;
 use crate::exit::Exit;
 use crate::output::{Output, TableCell};
-use crate::report::decode;
 use ring::{BucketId, PartitionId, ReplicaCount, RingState};
 use starling::wire::RingRequest;
 use starling::{Client, NodeInfo};
+use views::report::decode;
 
 /// Lists the owners of a key.
 pub(super) async fn show(

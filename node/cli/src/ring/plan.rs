@@ -7,15 +7,15 @@ use bytesize::ByteSize;
 use serde_json::{Value, json};
 
 use super::risk;
-use super::view::RingView;
-use crate::clock::wall;
 use crate::exit::Exit;
 use crate::output::{Output, Style, TableCell};
-use crate::report::decode;
-use crate::text::format_age;
 use protocol::cluster::{Harms, StepSize};
 use ring::change::{Moves, Share};
 use ring::{Layout, NodeId, NodeRole, NodeState, Roles};
+use views::clock::wall;
+use views::report::decode;
+use views::ring_view::RingView;
+use views::text::format_age;
 
 /// Shows the plan: what is staged, or what is still under way.
 pub(super) fn show(view: &RingView<'_>, output: Output) -> anyhow::Result<Exit> {

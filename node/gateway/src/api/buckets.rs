@@ -4,7 +4,6 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 use utoipa::ToSchema;
 
 use super::BucketPath;
@@ -12,23 +11,30 @@ use super::write::Durability;
 use crate::problem::Problem;
 use crate::state::Shared;
 use starling::BucketSetting;
-use starling_cli::bucket::to_json;
-use starling_cli::status::Summary;
+use views::bucket::BucketView;
+use views::status::{ClusterStatus, Summary};
 
-/// The output of `starling status --json`, with `advice`: a paragraph for each problem.
+/// The output of `starling status --json`, with advice.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(value_type = Object)]
-pub(super) struct Status(Value);
+pub(super) struct Status {
+    #[serde(flatten)]
+    status: ClusterStatus,
+    /// A paragraph for each problem.
+    advice: Vec<String>,
+}
 
-/// The properties of a bucket, as in `starling bucket list --json`.
+/// The properties of a bucket, with its default time to live.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(value_type = Object)]
-pub(super) struct Bucket(Value);
+pub(super) struct BucketDetails {
+    #[serde(flatten)]
+    properties: BucketView,
+    ttl_ms: Option<u64>,
+}
 
 /// The buckets on which the gateway has a right.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Buckets {
-    buckets: Vec<Bucket>,
+    buckets: Vec<BucketView>,
 }
 
 /// A bucket to create. What is left out has its default.
@@ -67,11 +73,8 @@ pub(super) async fn get_status(State(gateway): Shared) -> Result<Json<Status>, P
             Err(error) => Problem::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", error),
         }
     });
-    let Summary {
-        mut json, advice, ..
-    } = summary?;
-    json["advice"] = json!(advice);
-    Ok(Json(Status(json)))
+    let Summary { status, advice, .. } = summary?;
+    Ok(Json(Status { status, advice }))
 }
 
 /// Lists the buckets.
@@ -86,8 +89,7 @@ pub(super) async fn list_buckets(State(gateway): Shared) -> Result<Json<Buckets>
         .client
         .topology()
         .buckets()
-        .map(to_json)
-        .map(Bucket)
+        .map(BucketView::of)
         .collect();
     Ok(Json(Buckets { buckets }))
 }
@@ -97,16 +99,19 @@ pub(super) async fn list_buckets(State(gateway): Shared) -> Result<Json<Buckets>
     get,
     path = "/v1/buckets/{bucket}",
     params(BucketPath),
-    responses((status = 200, description = "The bucket.", body = Bucket)),
+    responses((status = 200, description = "The bucket.", body = BucketDetails)),
 )]
 pub(super) async fn get_bucket(
     State(gateway): Shared,
     Path(path): Path<BucketPath>,
-) -> Result<Json<Bucket>, Problem> {
+) -> Result<Json<BucketDetails>, Problem> {
     let details = gateway.client.bucket_details(&path.bucket).await?;
-    let mut json = to_json(&details.properties);
-    json["ttl_ms"] = json!(details.ttl.map(|ttl| ttl.as_millis()));
-    Ok(Json(Bucket(json)))
+    Ok(Json(BucketDetails {
+        properties: BucketView::of(&details.properties),
+        ttl_ms: details
+            .ttl
+            .map(|ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX)),
+    }))
 }
 
 /// Creates a bucket, or confirms one with the same properties.
@@ -115,13 +120,13 @@ pub(super) async fn get_bucket(
     path = "/v1/buckets/{bucket}",
     params(BucketPath),
     request_body = NewBucket,
-    responses((status = 200, description = "The bucket.", body = Bucket)),
+    responses((status = 200, description = "The bucket.", body = BucketView)),
 )]
 pub(super) async fn create_bucket(
     State(gateway): Shared,
     Path(path): Path<BucketPath>,
     Json(wanted): Json<NewBucket>,
-) -> Result<Json<Bucket>, Problem> {
+) -> Result<Json<BucketView>, Problem> {
     let new = gateway.client.create_bucket(path.bucket);
     let new = match wanted.kind.as_deref() {
         None => new,
@@ -156,5 +161,5 @@ pub(super) async fn create_bucket(
         .into_iter()
         .fold(new, starling::NewBucket::n)
         .await?;
-    Ok(Json(Bucket(to_json(&created))))
+    Ok(Json(BucketView::of(&created)))
 }

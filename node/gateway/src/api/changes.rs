@@ -4,10 +4,11 @@ use serde::Deserialize;
 use serde_bytes::ByteBuf;
 use utoipa::ToSchema;
 
-use crate::forms::{Bytes, Encoding};
+use crate::forms::{Encoding, decode};
 use crate::problem::Problem;
 use starling::Kind;
 use starling::wire::{Edit, Mutation};
+use views::bytes::JsonBytes;
 
 /// Changes of one key, which are applied together or not at all.
 #[derive(Debug, Deserialize, ToSchema)]
@@ -23,13 +24,13 @@ pub(super) struct Changes {
 pub(super) struct Change {
     op: Operation,
     /// The names that lead to a field of a map, outermost first.
-    path: Option<Vec<Bytes>>,
+    path: Option<Vec<JsonBytes>>,
     /// The kind of that field, such as `counter`.
     kind: Option<String>,
     /// For `put`.
-    value: Option<Bytes>,
+    value: Option<JsonBytes>,
     /// For `add`, `remove`, `append` and `insert`.
-    values: Option<Vec<Bytes>>,
+    values: Option<Vec<JsonBytes>>,
     /// For `increment` and `offer`.
     number: Option<Number>,
     /// For `remove_items`.
@@ -135,13 +136,10 @@ impl Change {
                 .transpose()
         };
         Ok(match self.op {
-            Operation::Put => Mutation::Put(
-                self.value
-                    .take()
-                    .ok_or_else(|| missing("value"))?
-                    .decode()?
-                    .into(),
-            ),
+            Operation::Put => {
+                let value = self.value.take().ok_or_else(|| missing("value"))?;
+                Mutation::Put(decode(&value)?.into())
+            }
             Operation::Delete => Mutation::Delete,
             Operation::Increment => Mutation::Increment(number()?),
             Operation::Offer => Mutation::Offer(number()?),
@@ -173,9 +171,9 @@ impl Change {
     }
 }
 
-fn all_bytes(all: Vec<Bytes>) -> Result<Vec<ByteBuf>, Problem> {
+fn all_bytes(all: Vec<JsonBytes>) -> Result<Vec<ByteBuf>, Problem> {
     all.into_iter()
-        .map(|it| it.decode().map(ByteBuf::from))
+        .map(|it| decode(&it).map(ByteBuf::from))
         .collect()
 }
 

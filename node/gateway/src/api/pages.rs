@@ -11,10 +11,11 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::read::Entry;
 use super::{BucketPath, KeyPath};
-use crate::forms::{Bytes, Contents, Encoding, Field, Item, KeyName, Scope};
+use crate::forms::{Contents, Encoding, Field, Item, KeyName, Scope};
 use crate::problem::Problem;
 use crate::state::Shared;
 use starling::{Key, Keys, Kind, Scan};
+use views::bytes::JsonBytes;
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -204,7 +205,7 @@ pub(super) async fn get_entries(
             ));
         }
     };
-    let (elements, next) = options.page(elements, Bytes::of).await?;
+    let (elements, next) = options.page(elements, JsonBytes::of).await?;
     contents.elements = Some(elements);
     Ok(Json(EntryPage { contents, next }))
 }

@@ -10,10 +10,11 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::conditions::{Conditions, etag};
 use super::{CONTEXT, KeyPath};
-use crate::forms::{Bytes, Contents, Encoding, Scope};
+use crate::forms::{Contents, Encoding, Scope};
 use crate::problem::Problem;
 use crate::state::{Gateway, Shared};
 use starling::{Key, State as Held};
+use views::bytes::JsonBytes;
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -31,8 +32,8 @@ pub(super) struct ReadOptions {
 /// A key with what it holds.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Entry {
-    key: Bytes,
-    sort: Bytes,
+    key: JsonBytes,
+    sort: JsonBytes,
     contents: Contents,
     /// For the header `Starling-Context` of a write that is based on these contents.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -52,8 +53,8 @@ pub(super) struct RawValue(#[expect(dead_code, reason = "it only describes a bod
 impl Entry {
     pub(super) fn new(key: &Key, state: Held, context: Option<String>) -> Self {
         Self {
-            key: Bytes::of(&key.partition),
-            sort: Bytes::of(&key.sort),
+            key: JsonBytes::of(&key.partition),
+            sort: JsonBytes::of(&key.sort),
             contents: state.into(),
             context,
             version: None,

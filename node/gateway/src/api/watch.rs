@@ -19,11 +19,11 @@ use serde_json::{Value, json};
 use utoipa::{IntoParams, ToSchema};
 
 use super::{BucketPath, header};
-use crate::forms::{Bytes, Contents, Encoding};
+use crate::forms::{Contents, Encoding};
 use crate::problem::Problem;
 use crate::state::{Gateway, Shared};
 use starling::{Changes, Event, Kind, Watch};
-use starling_cli::text::hex;
+use views::bytes::{JsonBytes, hex};
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -68,8 +68,8 @@ pub(super) struct Checkpoint {
 pub(super) struct WatchEvent {
     /// The partition of the ring, whose keys a `reset` makes you forget.
     partition: u32,
-    key: Option<Bytes>,
-    sort: Option<Bytes>,
+    key: Option<JsonBytes>,
+    sort: Option<JsonBytes>,
     contents: Option<Contents>,
     /// For a write that is based on these contents.
     context: Option<String>,
@@ -303,16 +303,19 @@ fn convert(partition: u32, change: Event) -> sse::Event {
         }
         _ => return event("reset", &data),
     };
-    (data.key, data.sort) = (Some(Bytes::of(&key.partition)), Some(Bytes::of(&key.sort)));
+    (data.key, data.sort) = (
+        Some(JsonBytes::of(&key.partition)),
+        Some(JsonBytes::of(&key.sort)),
+    );
     data.contents = state.map(Contents::from);
     data.part = part.map(|part| {
         let mut json = json!({
-            "path": Vec::from_iter(part.path.iter().map(Bytes::of)),
+            "path": Vec::from_iter(part.path.iter().map(JsonBytes::of)),
             "kind": part.kind.name(),
         });
         match part.element {
             Some(position) if part.kind == Kind::List => json["position"] = json!(hex(&position)),
-            element => json["element"] = json!(element.map(Bytes::of)),
+            element => json["element"] = json!(element.map(JsonBytes::of)),
         }
         json
     });

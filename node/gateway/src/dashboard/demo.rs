@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 
 use super::layout;
 use crate::state::{Control, Demo, Shared};
-use starling_cli::status::MemberSummary;
+use views::status::MemberSummary;
 
 /// The button that was pressed.
 #[derive(Debug, Deserialize)]

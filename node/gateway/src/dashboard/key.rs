@@ -3,16 +3,16 @@
 use maud::{Markup, html};
 
 use super::layout::{badge, count, prose};
-use crate::forms::{Bytes, Contents};
+use crate::forms::Contents;
 use crate::problem::Problem;
 use crate::state::Gateway;
 use starling::wire::{ReplicaState, RowState};
 use starling::{Inspection, Key, State};
-use starling_cli::bucket::BucketKind;
-use starling_cli::clock::wall;
-use starling_cli::data::path_text;
-use starling_cli::output::Style;
-use starling_cli::text::{excerpt, format_age};
+use views::Style;
+use views::bucket::BucketKind;
+use views::bytes::JsonBytes;
+use views::clock::wall;
+use views::text::{excerpt, format_age, path_text};
 
 pub(super) async fn show(
     gateway: &Gateway,
@@ -152,7 +152,7 @@ fn row(row: &RowState) -> Markup {
     }
 }
 
-fn text(bytes: &Bytes) -> Markup {
+fn text(bytes: &JsonBytes) -> Markup {
     html! { bdi { (excerpt(&bytes.decode().unwrap_or_default(), WIDTH)) } }
 }
 

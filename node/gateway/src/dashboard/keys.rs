@@ -12,8 +12,9 @@ use crate::forms::Encoding;
 use crate::problem::Problem;
 use crate::state::{Gateway, Shared};
 use starling::{ClusterMap, Key};
-use starling_cli::bucket::BucketKind;
-use starling_cli::text::{excerpt, hex};
+use views::bucket::BucketKind;
+use views::bytes::hex;
+use views::text::excerpt;
 
 /// What the parameters of a page choose.
 #[derive(Debug, Default, Serialize, Deserialize)]

@@ -6,8 +6,8 @@ use maud::{DOCTYPE, Markup, html};
 
 use crate::monitor::View;
 use protocol::health::Verdict;
-use starling_cli::output::Style;
-use starling_cli::status::Summary;
+use views::Style;
+use views::status::Summary;
 
 /// Returns a whole page.
 pub(super) fn document(

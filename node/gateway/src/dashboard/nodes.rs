@@ -10,10 +10,10 @@ use super::plot;
 use crate::monitor::View;
 use crate::state::Shared;
 use ring::detector::DetectorConfig;
-use starling_cli::clock::wall;
-use starling_cli::output::Style;
-use starling_cli::status::MemberSummary;
-use starling_cli::text::group_digits;
+use views::Style;
+use views::clock::wall;
+use views::status::MemberSummary;
+use views::text::group_digits;
 
 pub(super) async fn page(State(gateway): Shared) -> Response {
     let view = gateway.monitor.view();

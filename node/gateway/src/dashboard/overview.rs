@@ -9,8 +9,8 @@ use super::{demo, plot};
 use crate::monitor::View;
 use crate::state::Shared;
 use protocol::health::Verdict;
-use starling_cli::output::Style;
-use starling_cli::status::Summary;
+use views::Style;
+use views::status::Summary;
 
 pub(super) async fn page(State(gateway): Shared) -> Response {
     let view = gateway.monitor.view();

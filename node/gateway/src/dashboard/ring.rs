@@ -13,8 +13,8 @@ use super::layout::{self, badge, prose, with_summary};
 use crate::state::Shared;
 use protocol::health::PartitionState;
 use ring::{BucketId, Layout, NodeId, PartitionId, ReplicaCount};
-use starling_cli::output::Style;
-use starling_cli::status::{MemberSummary, Summary};
+use views::Style;
+use views::status::{MemberSummary, Summary};
 
 /// The ring for the buckets with one n.
 struct Picture<'a> {

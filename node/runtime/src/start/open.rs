@@ -10,10 +10,9 @@ use tokio::net::TcpListener;
 
 use super::certificates::Certified;
 use super::error::StartError;
-use crate::cluster_file;
-use crate::commit;
 use crate::commit::SharedStore;
 use crate::config::{Config, EngineKind};
+use crate::{cluster_file, commit};
 use protocol::cluster::Hello;
 use protocol::control::StoredState;
 use protocol::replica::Past;

@@ -1,10 +1,9 @@
 //! Rows and clocks that are read beside the committer always belong together.
 
-use std::iter;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
-use std::thread;
 use std::time::Duration;
+use std::{iter, thread};
 
 use bytes::Bytes;
 use serde_bytes::ByteBuf;

@@ -10,9 +10,9 @@ use super::packages::{PACKAGES, Packages, SECTIONS, SIZES};
 use super::steps::Steps;
 use super::word_count::{WORDS, WordCounts};
 use starling::{Client, Error};
-use starling_cli::clock::Stopwatch;
-use starling_cli::report::ClusterReport;
-use starling_cli::text::{excerpt, group_digits};
+use views::clock::Stopwatch;
+use views::report::ClusterReport;
+use views::text::{excerpt, group_digits};
 
 /// The expected content of a key.
 #[derive(Debug, Clone)]

@@ -19,7 +19,7 @@ use crate::cli::init::initialise;
 use ring::{NodeId, QBits, ReplicaCount};
 use runtime::config::Config;
 use runtime::http::fetch;
-use starling_cli::clock::Stopwatch;
+use views::clock::Stopwatch;
 
 /// The demo's nodes.
 #[derive(Debug)]

@@ -18,9 +18,9 @@ use authority::{Authority, CA_CERTIFICATE, CertificateFiles, Validity};
 use protocol::cluster::InitMember;
 use ring::{Address, MemberName, NodeId, Zone};
 use runtime::config::{Config, EngineKind, ListenSection, NodeSection, StorageSection, TlsSection};
-use starling_cli::clock;
 use starling_cli::text::randomness_error;
 use store::free_bytes;
+use views::clock;
 
 /// The directory of a demo. A temporary one is removed on drop.
 #[derive(Debug)]

@@ -17,11 +17,11 @@ use serde_json::{Value, json};
 use super::run_tool;
 use super::steps::Steps;
 use starling::{Client, Kind};
-use starling_cli::clock::Stopwatch;
 use starling_cli::import::{
     Format, Import, ImportPlan, ImportSummary, KeySpec, SourceFile, ValueSpec,
 };
-use starling_cli::text::{group_digits, per_second};
+use views::clock::Stopwatch;
+use views::text::{group_digits, per_second};
 
 /// The data that the cluster must have after the import.
 #[derive(Debug, Default)]

@@ -8,9 +8,9 @@ use super::cluster::DemoCluster;
 use ring::NodeId;
 use starling::Client;
 use starling::wire::{RingRequest, RoleChange};
-use starling_cli::clock::Stopwatch;
-use starling_cli::report::ClusterReport;
-use starling_cli::ring::under_way;
+use views::clock::Stopwatch;
+use views::report::ClusterReport;
+use views::ring_view::under_way;
 
 /// Starts a new node and gives it a share of the data. Returns its index before the data moves.
 pub(super) async fn join(client: &Client, cluster: &mut DemoCluster) -> anyhow::Result<usize> {

@@ -4,9 +4,9 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use super::Output;
-use starling_cli::clock::Stopwatch;
 use starling_cli::output::Style;
-use starling_cli::text::{group_digits, seconds};
+use views::clock::Stopwatch;
+use views::text::{group_digits, seconds};
 
 /// Prints the steps of the demo.
 #[derive(Debug, Clone, Copy)]

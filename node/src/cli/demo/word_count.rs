@@ -17,12 +17,11 @@ use anyhow::{Context, bail};
 use tokio::task::JoinSet;
 
 use super::cluster::DemoCluster;
-use super::ring_changes;
-use super::run_tool;
 use super::steps::Steps;
+use super::{ring_changes, run_tool};
 use starling::{Bucket, Client, Kind, OuterRetries};
-use starling_cli::clock::Stopwatch;
-use starling_cli::text::{group_digits, per_second};
+use views::clock::Stopwatch;
+use views::text::{group_digits, per_second};
 
 /// The counters that the cluster must have after the job, as standard tools count them.
 pub(super) type WordCounts = BTreeMap<String, i64>;

@@ -5,18 +5,19 @@ use std::fs::File;
 use std::path::Path;
 
 use anyhow::Context;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{Report, reachable};
 use runtime::config::Config;
 use runtime::http::fetch;
-use starling_cli::clock;
+use views::clock;
+use views::status::ClusterStatus;
 
 pub(super) async fn write(
     file: &Path,
     report: &Report,
     config: Option<&Config>,
-    status: Option<Value>,
+    status: Option<ClusterStatus>,
 ) -> anyhow::Result<()> {
     let mut bundle = json!({
         "v": 1,

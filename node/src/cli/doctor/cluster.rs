@@ -2,17 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
-
 use super::{DAY, Finding, Report};
 use protocol::health::{PartitionState, Verdict};
 use ring::{NodeId, ReplicaCount};
 use starling::{Client, ClientBuilder, ErrorKind};
-use starling_cli::clock;
-use starling_cli::status::{MemberSummary, Summary};
+use views::clock;
+use views::status::{ClusterStatus, MemberSummary, Summary};
 
 /// Returns the output of `status --json`, if the cluster answers.
-pub(super) async fn check(builder: ClientBuilder, report: &mut Report) -> Option<Value> {
+pub(super) async fn check(builder: ClientBuilder, report: &mut Report) -> Option<ClusterStatus> {
     let collected = async {
         let client = builder.connect().await?;
         let summary = Summary::collect_with_seeds(&client).await?;
@@ -54,7 +52,7 @@ pub(super) async fn check(builder: ClientBuilder, report: &mut Report) -> Option
     report.add("versions", versions(&client, members).await);
     report.add("settings", settings(members));
     report.add("zones", zones(&summary));
-    let is_open = summary.json["access_enforced"] != true;
+    let is_open = !summary.status.access_enforced;
     report.add(
         "access",
         is_open.then(|| {
@@ -65,7 +63,7 @@ pub(super) async fn check(builder: ClientBuilder, report: &mut Report) -> Option
         }),
     );
     client.close().await;
-    Some(summary.json)
+    Some(summary.status)
 }
 
 /// Finds the nodes that their peers hear, and this machine does not.

@@ -8,7 +8,7 @@ use super::{DAY, Finding, Report, as_node};
 use crate::cli::config::{ConfigPath, seeds_mismatch};
 use runtime::FILES_NEEDED;
 use runtime::config::Config;
-use starling_cli::clock;
+use views::clock;
 
 /// Returns the configuration, if it can be read.
 pub(super) fn check(file: &ConfigPath, report: &mut Report) -> Option<Config> {

@@ -8,8 +8,7 @@ use std::ops::ControlFlow;
 use super::Observation;
 use crate::sim::ledger::Ledger;
 use protocol::keys::RowKey;
-use protocol::marks::in_maps;
-use protocol::marks::{fields, samples};
+use protocol::marks::{fields, in_maps, samples};
 use protocol::storage::{Source, SourceError, Table, decode_row};
 
 pub(super) fn check(observation: &Observation<'_>, _ledger: &Ledger) -> Result<(), String> {

@@ -5,12 +5,13 @@ use std::time::SystemTime;
 
 use serde_json::{Value, json};
 
-use crate::data::path::path_text;
 use crate::data::render::{lines, state_json};
 use crate::output::Output;
 use crate::terminal::Content;
-use crate::text::{bytes_json, escape, hex};
+use crate::text::bytes_json;
 use starling::{Event, FieldState, Key, KeyPart, Kind, State};
+use views::bytes::hex;
+use views::text::{escape, path_text};
 
 /// What all events have in common.
 struct Line<'a> {

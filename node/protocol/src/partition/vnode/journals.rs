@@ -4,8 +4,7 @@ use crate::base::keys::subscription_key;
 use crate::base::messages::{Change, ChangedRows, CopyJournal};
 use crate::base::storage::{SourceError, Stage, versions_of};
 use crate::partition::journal::{Journal, Journals, News, Subscription};
-use crate::partition::vnode::State;
-use crate::partition::vnode::{Limits, Vnode};
+use crate::partition::vnode::{Limits, State, Vnode};
 use crdt::{Context, Hlc, Row, Version};
 use ring::{BucketId, NodeId};
 

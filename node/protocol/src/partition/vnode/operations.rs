@@ -9,9 +9,8 @@ use crate::base::time::Time;
 use crate::mutants::mutant;
 use crate::partition::journal::Journal;
 use crate::partition::retries::{Cancellation, Increment, Record, duplicate_increments};
-use crate::partition::vnode::State;
 use crate::partition::vnode::write::share_of;
-use crate::partition::vnode::{Limits, Vnode};
+use crate::partition::vnode::{Limits, State, Vnode};
 use crdt::kinds::{Leaf, counter};
 use crdt::{Dot, Hlc, Row};
 

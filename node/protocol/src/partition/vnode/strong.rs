@@ -5,8 +5,7 @@ use crate::base::proposals::{Claim, Top, Voting};
 use crate::base::storage::{Source, SourceError, Stage, Table, WriteBatch};
 use crate::mutants::mutant;
 use crate::partition::retries::Record;
-use crate::partition::vnode::State;
-use crate::partition::vnode::Vnode;
+use crate::partition::vnode::{State, Vnode};
 use crdt::{Dot, OpId};
 
 impl Vnode {

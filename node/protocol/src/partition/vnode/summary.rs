@@ -11,8 +11,7 @@
 use crate::base::keys::summary_key;
 use crate::base::storage::{Source, SourceError, Stage, Table};
 use crate::mutants::mutant;
-use crate::partition::vnode::State;
-use crate::partition::vnode::{Limits, Vnode};
+use crate::partition::vnode::{Limits, State, Vnode};
 use crdt::codec::{DecodeError, Decoder, Encoder};
 use crdt::dots::DotSet;
 use ring::VnodeId;

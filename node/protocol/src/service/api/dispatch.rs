@@ -3,12 +3,11 @@
 use super::accepted::{Accepted, Answer, NodeTask, ResponseFormat};
 use super::client_api::ClientApi;
 use super::contents::contents;
-use super::failure;
 use super::keys::keys;
 use super::restore::notes_written;
 use super::sample::sample;
 use super::session::in_session;
-use super::strong;
+use super::{failure, strong};
 use crate::base::keys::StrongRow;
 use crate::base::time::Moment;
 use crate::coordinator::OperationResult;

@@ -10,9 +10,8 @@ use crate::base::messages::{
 };
 use crate::base::storage::{SourceError, Stage};
 use crate::mutants::mutant;
-use crate::partition::vnode::State;
 use crate::partition::vnode::strong::StrongRows;
-use crate::partition::vnode::{Limits, Vnode};
+use crate::partition::vnode::{Limits, State, Vnode};
 use crdt::dots::DotSet;
 use page::PageReader;
 use ring::BucketId;

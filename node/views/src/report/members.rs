@@ -1,12 +1,10 @@
 //! How the state of a member is shown.
 
-use serde_json::{Value, json};
-
 use ring::{MemberState, Region, Zone};
 use starling::wire::{MemberStatus, MemberView};
 
 /// Returns the name of a state, in tables and in JSON.
-pub(crate) fn state_name(state: MemberState) -> &'static str {
+pub fn state_name(state: MemberState) -> &'static str {
     match state {
         MemberState::Alive => "up",
         MemberState::Suspect => "suspect",
@@ -15,21 +13,8 @@ pub(crate) fn state_name(state: MemberState) -> &'static str {
     }
 }
 
-/// Converts the observers that suspect a member to JSON.
-pub(crate) fn suspecting_json(view: &MemberView) -> Value {
-    let observers = view.suspected_by.iter().map(|observer| {
-        json!({
-            "node": format!("{:016x}", observer.node),
-            "name": observer.name,
-            "phi": f64::from(observer.phi_hundredths) / 100.0,
-            "age_ms": observer.age_ms,
-        })
-    });
-    observers.collect()
-}
-
 /// Formats the phi of a member for a table. A node has no phi for itself.
-pub(crate) fn phi(view: &MemberView, is_itself: bool) -> String {
+pub fn phi(view: &MemberView, is_itself: bool) -> String {
     match view.phi_hundredths {
         Some(phi) if !is_itself => phi_text(phi),
         Some(_) | None => "-".to_owned(),
@@ -37,7 +22,7 @@ pub(crate) fn phi(view: &MemberView, is_itself: bool) -> String {
 }
 
 /// Formats a phi with one decimal. Above 99 the exact number has no meaning.
-pub(crate) fn phi_text(hundredths: u32) -> String {
+pub fn phi_text(hundredths: u32) -> String {
     if hundredths > 9_900 {
         return ">99".to_owned();
     }
@@ -45,7 +30,7 @@ pub(crate) fn phi_text(hundredths: u32) -> String {
 }
 
 /// Returns the name of a member's region.
-pub(super) fn region_of(member: &MemberStatus) -> String {
+pub(crate) fn region_of(member: &MemberStatus) -> String {
     Region::new(&*member.region).unwrap_or_default().to_string()
 }
 

@@ -62,7 +62,7 @@ fn problems_of_a_member_degrade_the_cluster_and_are_in_the_json() {
     }];
     let cluster = cluster(all);
     assert_eq!(cluster.health.verdict, Verdict::Degraded);
-    let shown = cluster.to_json(None);
+    let shown = serde_json::json!(crate::status::ClusterStatus::of(&cluster));
     let member = &shown["members"][1];
     assert_eq!(member["ready"], false);
     assert_eq!(member["reasons"][0]["code"], "duplicate");

@@ -1,30 +1,22 @@
-//! The command line of the gateway.
+//! `starling gateway`: checks its options, and serves until a signal arrives.
 
-use std::fs::File;
-use std::io::{self, IsTerminal, Read};
+use std::io::{self, IsTerminal};
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::path::PathBuf;
 
-use anyhow::{Context, bail};
+use anyhow::bail;
 use clap::Args;
-use rustls::ServerConfig;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::secrets::new_secret;
-use crate::server::Server;
-use crate::state::Settings;
-use crate::trace::Propagation;
+use gateway::{Propagation, Server, Settings, new_secret, read_token, tls_config};
 use starling::transport::{ChainPart, Role};
 use starling_cli::connect::GlobalOptions;
 use starling_cli::exit::{Exit, UsageError};
 
 /// The options of `gateway`.
 #[derive(Debug, Clone, Args)]
-pub struct GatewayOptions {
+pub(super) struct GatewayOptions {
     /// The address to listen on. Any but a loopback address needs TLS, or --allow-plain-http.
     #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7490")]
     listen: SocketAddr,
@@ -54,7 +46,7 @@ pub struct GatewayOptions {
 }
 
 /// Serves until a signal arrives.
-pub async fn run(options: GatewayOptions, global: &GlobalOptions) -> anyhow::Result<Exit> {
+pub(super) async fn run(options: GatewayOptions, global: &GlobalOptions) -> anyhow::Result<Exit> {
     let (output, builder) = (global.output(), global.builder()?);
     let is_admin =
         |part: &ChainPart| matches!(part, ChainPart::Leaf(Role::Admin(_) | Role::Node(_)));
@@ -108,35 +100,6 @@ pub async fn run(options: GatewayOptions, global: &GlobalOptions) -> anyhow::Res
     server.serve(stop).await;
     client.close().await;
     Ok(Exit::Done)
-}
-
-fn read_token(file: &Path) -> anyhow::Result<String> {
-    let mut text = String::new();
-    let read = File::open(file).and_then(|it| it.take(4_096).read_to_string(&mut text));
-    read.with_context(|| format!("the token in {} cannot be read", file.display()))?;
-    let token = text.trim();
-    if token.len() < 16 || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-        bail!(
-            "{} does not hold a token of 16 or more characters without spaces; the gateway was \
-             not started: make one with `head -c 24 /dev/urandom | base64`",
-            file.display()
-        );
-    }
-    Ok(token.to_owned())
-}
-
-fn tls_config(chain: &Path, key: &Path) -> anyhow::Result<ServerConfig> {
-    let unreadable = |file: &Path| format!("{} cannot be read as PEM", file.display());
-    let certificates = CertificateDer::pem_file_iter(chain).and_then(Iterator::collect);
-    let certificates = certificates.with_context(|| unreadable(chain))?;
-    let key = PrivateKeyDer::from_pem_file(key).with_context(|| unreadable(key))?;
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let builder =
-        ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
-    let config = builder
-        .with_no_client_auth()
-        .with_single_cert(certificates, key);
-    config.context("--tls-cert and --tls-key do not belong together")
 }
 
 const IS_ADMIN: &str = "this certificate is an admin's or a node's, so the token would open all \

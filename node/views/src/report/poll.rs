@@ -224,7 +224,7 @@ fn reasons_of(own: &MemberStatus) -> Vec<Reason> {
 }
 
 /// Decodes a part of a node's answer about the ring.
-pub(crate) fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> anyhow::Result<T> {
+pub fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> anyhow::Result<T> {
     rmp_serde::from_slice(bytes).context(
         "the node answered with a ring that this version cannot read: use the same version as the \
          node",

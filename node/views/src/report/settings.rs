@@ -6,13 +6,13 @@ use starling::wire::Formats;
 
 impl ClusterReport {
     /// Returns the formats of a node. `None` if it has not answered.
-    pub(crate) fn formats_of(&self, node: u64) -> Option<Formats> {
+    pub fn formats_of(&self, node: u64) -> Option<Formats> {
         let report = self.reports.get(&node)?;
         Some(report.formats.unwrap_or(Formats::UNREPORTED))
     }
 
     /// Returns the newest format that some node has turned on.
-    pub(crate) fn format(&self) -> u8 {
+    pub fn format(&self) -> u8 {
         let all = self
             .reports
             .keys()
@@ -21,12 +21,12 @@ impl ClusterReport {
     }
 
     /// Returns whether all nodes that answer enforce the access rules.
-    pub(super) fn enforces_access(&self) -> bool {
+    pub(crate) fn enforces_access(&self) -> bool {
         self.reports.values().all(|report| report.enforces_access)
     }
 
     /// Says what an upgrade waits for. `None` if none is under way.
-    pub(crate) fn upgrade_note(&self) -> Option<String> {
+    pub fn upgrade_note(&self) -> Option<String> {
         let supported = |node| self.formats_of(node).map(|it| it.supported);
         let newest = self.reports.keys().filter_map(|&it| supported(it)).max()?;
         let older = self.names(|node| supported(node).is_some_and(|format| format < newest));

@@ -2,49 +2,54 @@
 //!
 //! Every node is asked about itself and about its view of the others (`poll`). All answers together
 //! decide the [health](protocol::health) of the cluster. The screen shows the view of the
-//! node that reaches most of the others, with each member's own numbers (`screen`), and advice on
+//! node that reaches most of the others, with each member's own numbers, and advice on
 //! every problem (`advice`).
 
 mod advice;
 mod members;
 mod poll;
 mod regions;
-mod screen;
 mod settings;
 #[cfg(test)]
 mod tests;
+mod words;
 
 use std::collections::BTreeMap;
 
 use anyhow::Context;
 
 pub use members::full_zone;
-pub(crate) use members::{phi, phi_text, state_name, suspecting_json};
-pub(crate) use poll::decode;
+pub(crate) use members::region_of;
+pub use members::{phi, phi_text, state_name};
+pub use poll::decode;
 use poll::{KnownRing, ask_all, ask_for_ring, best_connected};
 use protocol::health::{Assessment, BucketGroup, MemberReport, MemberReports, Verdict, codes};
 pub use regions::{RegionState, RegionSummary};
 use ring::{FormingId, NodeId, RingState};
 use starling::wire::{ForeignNode, MemberStatus, Reason, RingReport};
 use starling::{Client, Status};
+pub use words::hint_count;
 
 /// What is known about the cluster.
 #[derive(Debug)]
 pub struct ClusterReport {
     /// The view of the node that reaches most of the others. Members that answered are shown with
     /// their own numbers.
-    status: Status,
+    pub status: Status,
     /// The answers of all nodes.
-    pub(super) reports: MemberReports,
-    pub(super) ring: RingState,
-    pub(super) buckets: Vec<BucketGroup>,
+    pub reports: MemberReports,
+    /// The live layouts, and the roles.
+    pub ring: RingState,
+    /// The buckets, grouped by their quorums.
+    pub buckets: Vec<BucketGroup>,
     /// The plan for the ring. `None` if the nodes are too old to change their ring.
-    pub(super) plan: Option<RingReport>,
-    pub(super) health: Assessment,
+    pub plan: Option<RingReport>,
+    /// The verdict, and the state of each partition.
+    pub health: Assessment,
     /// `None` if the nodes are too old to tell.
-    forming: Option<FormingId>,
+    pub(crate) forming: Option<FormingId>,
     /// The nodes of other formings that members have met or that seeds lead to, by their ids.
-    foreign: BTreeMap<u64, ForeignNode>,
+    pub(crate) foreign: BTreeMap<u64, ForeignNode>,
 }
 
 impl ClusterReport {
@@ -63,7 +68,7 @@ impl ClusterReport {
     }
 
     /// Adds nodes of other formings that the seeds lead to. Some clients may be using them.
-    pub(crate) fn add_foreign_seeds(&mut self, seeds: Vec<ForeignNode>) {
+    pub fn add_foreign_seeds(&mut self, seeds: Vec<ForeignNode>) {
         for foreign in seeds {
             self.health.verdict = self.health.verdict.max(Verdict::Degraded);
             self.foreign.insert(foreign.node, foreign);
@@ -100,12 +105,12 @@ impl ClusterReport {
     }
 
     /// Returns the members. The first one is the node whose view this is.
-    pub(crate) fn members(&self) -> &[MemberStatus] {
+    pub fn members(&self) -> &[MemberStatus] {
         &self.status.members
     }
 
     /// Returns whether a node owns partitions in some live layout.
-    pub(crate) fn owns_data(&self, node: NodeId) -> bool {
+    pub fn owns_data(&self, node: NodeId) -> bool {
         let mut owners = self.ring.layouts().flat_map(|it| it.owning_nodes());
         owners.any(|it| it == node)
     }
@@ -121,7 +126,7 @@ impl ClusterReport {
     }
 
     /// Returns the buckets to which requests would fail if a node stopped now.
-    pub(crate) fn failing_without(&self, node: NodeId) -> Vec<BucketGroup> {
+    pub fn failing_without(&self, node: NodeId) -> Vec<BucketGroup> {
         let health = Assessment::without(node, &self.ring, &self.buckets, &self.reports);
         let buckets = health.buckets.into_iter();
         let failing = buckets.filter(|buckets| buckets.partitions.failing().is_some());
@@ -130,13 +135,13 @@ impl ClusterReport {
 
     /// Returns whether an outage may only be apparent. A step of the ring can end, and its vnodes
     /// come into use, before the statistics of their nodes show that they have caught up.
-    pub(crate) fn may_be_outdated(&self) -> bool {
+    pub fn may_be_outdated(&self) -> bool {
         let is_starting = |it: &MemberReport| it.has(&[codes::CATCHING_UP, codes::NO_VNODES]);
         self.health.verdict == Verdict::Unavailable && self.reports.values().any(is_starting)
     }
 
     /// Returns the problems that a member reports about itself.
-    fn reasons(&self, node: u64) -> &[Reason] {
+    pub fn reasons(&self, node: u64) -> &[Reason] {
         self.reports
             .get(&node)
             .map_or(&[], |report| &report.reasons)

@@ -1,45 +1,42 @@
-//! The ring as the `ring` commands see it: one node's answer, decoded.
+//! The ring as operators see it: one node's answer, decoded.
 
-use anyhow::{Context, bail};
+mod waiting;
 
-use crate::exit::UsageError;
+use anyhow::Context;
+
 use crate::report::{ClusterReport, decode};
 use protocol::cluster::{Harms, Survey};
 use protocol::health::{BucketGroup, Conditions, MemberReport, MemberReports};
 use ring::change::Moves;
 use ring::{Layout, NodeId, NodeRole, ReplicaCount, RingState, Roles};
 use starling::wire::{RingNode, RingReport};
+pub use waiting::{Waiting, explain, under_way, waiting};
 
 /// The ring, the plan for it, and the nodes.
 #[derive(Debug)]
-pub(super) struct RingView<'a> {
-    pub(super) ring: RingState,
-    pub(super) staged: Roles,
-    pub(super) report: RingReport,
-    pub(super) buckets: &'a [BucketGroup],
+pub struct RingView<'a> {
+    /// The live layouts, and the roles.
+    pub ring: RingState,
+    /// The changes that are not applied yet.
+    pub staged: Roles,
+    /// The answer of the node.
+    pub report: RingReport,
+    /// The buckets, grouped by their quorums.
+    pub buckets: &'a [BucketGroup],
     /// What the nodes report of their disks and vnodes.
-    pub(super) members: &'a MemberReports,
-}
-
-/// Which of two nodes with the same name a command means.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Wanted {
-    /// One that has a role.
-    Member,
-    /// One that has none.
-    Guest,
+    pub members: &'a MemberReports,
 }
 
 impl<'a> RingView<'a> {
     /// Returns the ring as it was when the nodes reported.
-    pub(super) fn of(cluster: &'a ClusterReport) -> anyhow::Result<Self> {
+    pub fn of(cluster: &'a ClusterReport) -> anyhow::Result<Self> {
         let plan = cluster.plan.clone();
         let plan = plan.context("these nodes cannot change their ring: upgrade all of them")?;
         Self::new(plan, cluster)
     }
 
     /// Combines the answer of one node with what all nodes have reported.
-    pub(super) fn new(report: RingReport, cluster: &'a ClusterReport) -> anyhow::Result<Self> {
+    pub fn new(report: RingReport, cluster: &'a ClusterReport) -> anyhow::Result<Self> {
         let staged: Vec<(NodeId, NodeRole)> = decode(&report.staged)?;
         Ok(Self {
             ring: decode(&report.ring)?,
@@ -51,17 +48,17 @@ impl<'a> RingView<'a> {
     }
 
     /// Returns whether the answering node checks plans and lets nodes retire. Older ones do not.
-    pub(super) fn is_guarded(&self) -> bool {
+    pub fn is_guarded(&self) -> bool {
         self.report.buckets.is_some()
     }
 
     /// Returns whether a node hands over its data if it is removed now.
-    pub(super) fn hands_over(&self, node: NodeId) -> bool {
+    pub fn hands_over(&self, node: NodeId) -> bool {
         self.is_guarded() && self.members.contains_key(&node.0)
     }
 
     /// Returns the harm that the staged changes would do now.
-    pub(super) fn harms(&self) -> Harms {
+    pub fn harms(&self) -> Harms {
         let members = self.members.iter();
         let conditions = members.map(|(&node, report)| (NodeId(node), report.condition()));
         let mut conditions: Conditions = conditions.collect();
@@ -78,14 +75,14 @@ impl<'a> RingView<'a> {
     }
 
     /// Returns the roles that count when the plan is applied.
-    pub(super) fn pending_roles(&self) -> Roles {
+    pub fn pending_roles(&self) -> Roles {
         let mut roles = self.ring.roles().clone();
         roles.join(&self.staged);
         roles
     }
 
     /// Returns the layout that the wanted roles lead to, and with `staged` the staged ones too.
-    pub(super) fn target(&self, staged: bool) -> anyhow::Result<Layout> {
+    pub fn target(&self, staged: bool) -> anyhow::Result<Layout> {
         let roles = if staged {
             self.pending_roles()
         } else {
@@ -95,12 +92,12 @@ impl<'a> RingView<'a> {
     }
 
     /// Returns what moves until the ring has reached a layout, including the step under way.
-    pub(super) fn moves_to(&self, target: &Layout) -> Moves {
+    pub fn moves_to(&self, target: &Layout) -> Moves {
         Moves::for_counts(self.ring.oldest(), target, &self.counts())
     }
 
     /// Returns every n that a bucket has. Without buckets, the cluster's default.
-    pub(super) fn counts(&self) -> Vec<ReplicaCount> {
+    pub fn counts(&self) -> Vec<ReplicaCount> {
         let mut counts: Vec<ReplicaCount> = self.buckets.iter().map(|group| group.n).collect();
         counts.dedup();
         if counts.is_empty() {
@@ -110,7 +107,7 @@ impl<'a> RingView<'a> {
     }
 
     /// Estimates the size of one copy of a partition, in bytes.
-    pub(super) fn bytes_per_copy(&self) -> u64 {
+    pub fn bytes_per_copy(&self) -> u64 {
         let layout = self.ring.oldest();
         let of_n = |n| {
             layout
@@ -125,23 +122,23 @@ impl<'a> RingView<'a> {
     }
 
     /// Returns a node and its reachability, as the answering node sees them.
-    pub(super) fn node(&self, node: NodeId) -> Option<&RingNode> {
+    pub fn node(&self, node: NodeId) -> Option<&RingNode> {
         self.report.nodes.iter().find(|known| known.node == node.0)
     }
 
     /// Returns whether a node is known and can be reached.
-    pub(super) fn is_up(&self, node: NodeId) -> bool {
+    pub fn is_up(&self, node: NodeId) -> bool {
         self.node(node).is_some_and(|node| node.is_up)
     }
 
     /// Returns the name of a node, or its id if it has none.
-    pub(super) fn name(&self, node: NodeId) -> String {
+    pub fn name(&self, node: NodeId) -> String {
         let known = self.node(node);
         known.map_or_else(|| node.to_string(), |node| node.name.clone())
     }
 
     /// Returns what to type for a node: its name, or its id if another node has the same name.
-    pub(super) fn argument(&self, node: NodeId) -> String {
+    pub fn argument(&self, node: NodeId) -> String {
         let name = self.name(node);
         let namesakes = self.report.nodes.iter().filter(|it| it.name == name);
         let mut others = namesakes.map(|it| NodeId(it.node)).filter(|id| *id != node);
@@ -149,39 +146,6 @@ impl<'a> RingView<'a> {
             name
         } else {
             node.to_string()
-        }
-    }
-
-    /// Finds a node by its name or the first digits of its id. Of two nodes with the name, the
-    /// wanted one counts: a new machine often has the name of the lost one.
-    pub(super) fn find(&self, text: &str, wanted: Wanted) -> anyhow::Result<NodeId> {
-        let roles = self.pending_roles();
-        let is_wanted = |node: NodeId| {
-            let is_member = roles.role(node).is_some_and(NodeRole::may_own);
-            is_member == (wanted == Wanted::Member)
-        };
-        let nodes = self.report.nodes.iter();
-        let present = nodes.filter(|node| !self.ring.roles().is_removed(NodeId(node.node)));
-        let present: Vec<&RingNode> = present.collect();
-        let named = present.iter().filter(|node| node.name == text);
-        let named: Vec<NodeId> = named.map(|node| NodeId(node.node)).collect();
-        let best: Vec<NodeId> = named.iter().copied().filter(|id| is_wanted(*id)).collect();
-        let nodes = present.iter().map(|node| NodeId(node.node));
-        let has_prefix = |node: &NodeId| !text.is_empty() && node.to_string().starts_with(text);
-        let by_id: Vec<NodeId> = nodes.filter(has_prefix).collect();
-        match (&named[..], &best[..], &by_id[..]) {
-            ([node], _, _) | (_, [node], _) | ([], _, [node]) => Ok(*node),
-            ([], _, []) => {
-                let names = present.iter().map(|node| node.name.as_str());
-                let known = names.collect::<Vec<_>>().join(", ");
-                bail!(UsageError(format!(
-                    "there is no node {text}; nothing was changed: the nodes are {known}"
-                )))
-            }
-            _ => bail!(UsageError(format!(
-                "several nodes are called {text}; nothing was changed: give the first digits of an \
-                 id, which `starling status` shows"
-            ))),
         }
     }
 }

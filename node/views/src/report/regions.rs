@@ -1,9 +1,7 @@
 //! The regions of a cluster: which can be reached, and how far each is behind.
 
-use serde_json::{Value, json};
-
 use super::ClusterReport;
-use crate::output::Style;
+use crate::Style;
 use crate::text::format_age;
 use ring::{MemberState, NodeId, Region};
 use starling::wire::MemberStatus;
@@ -55,21 +53,11 @@ impl RegionSummary {
             None => "unknown".to_owned(),
         }
     }
-
-    pub(super) fn to_json(&self) -> Value {
-        json!({
-            "name": self.name,
-            "state": self.state_word().1,
-            "nodes": self.nodes,
-            "reachable": self.reachable,
-            "lag_seconds": self.lag_ms.map(|ms| ms / 1_000),
-        })
-    }
 }
 
 impl ClusterReport {
     /// Returns the regions that own data or will. Empty if there is only one.
-    pub(crate) fn regions(&self) -> Vec<RegionSummary> {
+    pub fn regions(&self) -> Vec<RegionSummary> {
         let mut regions = self.ring.roles().regions();
         regions.extend(self.ring.layouts().flat_map(|layout| layout.regions()));
         if regions.len() < 2 {

@@ -1,9 +1,11 @@
 //! Tests of the advice on each kind of problem.
 
-use super::{ClusterReport, MemberState, MemberStatus, Reason, SILENT};
-use super::{advice, hint_advice, split_advice};
+use super::{
+    ClusterReport, MemberState, MemberStatus, Reason, SILENT, advice, hint_advice, split_advice,
+};
 use crate::report::poll::KnownRing;
 use crate::report::tests::{cluster, cluster_with};
+use crate::status::ClusterStatus;
 use protocol::health::fixtures::{buckets, member, reports, ring_of, without};
 use protocol::health::{MemberReports, Problem, Verdict};
 use ring::FormingId;
@@ -114,7 +116,7 @@ fn a_node_of_another_forming_is_named_and_nobody_is_told_to_start_it() {
     let beside_stranger = cluster(with_foreign(reports(&[1, 2, 3], 3), 9));
     assert_eq!(beside_stranger.health.verdict, Verdict::Degraded);
     assert_eq!(
-        beside_stranger.to_json(None)["foreign_nodes"][0]["name"],
+        ClusterStatus::of(&beside_stranger).foreign_nodes[0].name,
         "n9"
     );
 }

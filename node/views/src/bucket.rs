@@ -1,0 +1,110 @@
+//! A bucket as operators see it.
+
+use std::fmt;
+
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use starling::{BucketProperties, Client, Durability, Kind, NewBucket};
+
+/// The properties of a bucket.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = Bucket)]
+pub struct BucketView {
+    /// Its name.
+    pub name: String,
+    /// Such as `value`, `counter`, `set`, `map` or `strong`.
+    pub kind: String,
+    /// The replicas of each key.
+    pub n: u8,
+    /// The replicas that a read asks by default.
+    pub r: u8,
+    /// The replicas that a write waits for by default.
+    pub w: u8,
+    /// `memory`, `wal` or `synced`.
+    pub durability: &'static str,
+    /// What becomes of concurrent values.
+    pub siblings: String,
+    /// Whether writes use stand-ins by default.
+    pub sloppy: bool,
+}
+
+impl BucketView {
+    /// Returns the view of a bucket.
+    pub fn of(bucket: &BucketProperties) -> Self {
+        Self {
+            name: bucket.name.clone(),
+            kind: BucketKind::of(bucket).to_string(),
+            n: bucket.n,
+            // The reads of a strong bucket need the same majority as its writes.
+            r: if bucket.is_strong() {
+                bucket.w
+            } else {
+                bucket.r
+            },
+            w: bucket.w,
+            durability: match bucket.durability {
+                Durability::Memory => "memory",
+                Durability::Wal => "wal",
+                Durability::Synced => "synced",
+            },
+            siblings: bucket.siblings.to_string(),
+            sloppy: bucket.sloppy,
+        }
+    }
+}
+
+/// The kind of a bucket, as operators name it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BucketKind {
+    /// Keys that merge concurrent writes.
+    Of(Kind),
+    /// Strong keys and leases.
+    Strong,
+}
+
+impl BucketKind {
+    /// Returns the kind of a bucket.
+    pub fn of(bucket: &BucketProperties) -> Self {
+        if bucket.is_strong() {
+            Self::Strong
+        } else {
+            Self::Of(bucket.kind)
+        }
+    }
+
+    /// Returns the names of all kinds.
+    pub fn names() -> impl Iterator<Item = &'static str> {
+        Kind::ALL
+            .into_iter()
+            .map(|(kind, _)| kind.name())
+            .chain([STRONG])
+    }
+
+    /// Returns the kind of its keys.
+    pub fn of_keys(self) -> Kind {
+        match self {
+            Self::Of(kind) => kind,
+            Self::Strong => Kind::Value,
+        }
+    }
+
+    /// Begins the creation of a bucket of this kind.
+    pub fn create(self, client: &Client, name: &str) -> NewBucket {
+        match self {
+            Self::Of(kind) => client.create_bucket(name).kind(kind),
+            Self::Strong => client.create_bucket(name).strong(),
+        }
+    }
+}
+
+impl fmt::Display for BucketKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Of(kind) => kind.name(),
+            Self::Strong => STRONG,
+        })
+    }
+}
+
+const STRONG: &str = "strong";

@@ -1,0 +1,135 @@
+//! What a change of the ring waits for, and what to do about it.
+
+use std::collections::BTreeSet;
+
+use super::RingView;
+use crate::report::ClusterReport;
+use protocol::health::codes;
+use ring::{NodeId, NodeRole};
+use starling::wire::Reason;
+
+/// What a change of the ring waits for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Waiting {
+    /// Nothing moves.
+    Nothing,
+    /// For the operator.
+    Resume,
+    /// For a node that cannot be reached.
+    Down(NodeId),
+    /// For a node whose disk is full or damaged.
+    Disk(NodeId, Reason),
+    /// For a node that receives this many vnodes.
+    Filling(NodeId, u32),
+    /// For a node that has not answered the newest layout.
+    Node(NodeId),
+    /// For the next step.
+    Step,
+    /// For the removal of a node that has handed over its vnodes.
+    Retiring(NodeId),
+}
+
+/// Returns what the ring waits for, as one node sees it.
+pub fn waiting(view: &RingView<'_>) -> anyhow::Result<Waiting> {
+    let ring = &view.ring;
+    let stage = |node: NodeId| view.node(node).map_or(0, |node| node.stage);
+    let participants = ring.participants();
+    let is_settled = ring.is_single() && participants.iter().all(|node| stage(*node) == DONE);
+    if is_settled && !ring.wants_change() {
+        let retiring = view.report.retiring.first();
+        return Ok(retiring.map_or(Waiting::Nothing, |node| Waiting::Retiring(NodeId(*node))));
+    }
+    let target = view.target(false)?;
+    let needed: BTreeSet<NodeId> = participants
+        .iter()
+        .copied()
+        .chain(target.owning_nodes())
+        .collect();
+    if let Some(node) = needed.iter().find(|node| !view.is_up(**node)) {
+        return Ok(Waiting::Down(*node));
+    }
+    if is_settled && view.report.is_paused {
+        return Ok(Waiting::Resume);
+    }
+    let slowest = participants.iter().min_by_key(|node| stage(**node));
+    let mut filling = participants.iter().filter_map(|node| {
+        let vnodes = view.members.get(&node.0)?.own()?.catching_up;
+        (vnodes > 0).then_some(Waiting::Filling(*node, vnodes))
+    });
+    let slowest = slowest.filter(|node| stage(**node) < DONE);
+    let slowest = slowest.map(|node| Waiting::Node(*node));
+    let mut disks = participants.iter().filter_map(|node| disk(view, *node));
+    let awaited = disks.next().filter(|_| !is_settled);
+    let awaited = awaited.or_else(|| filling.next()).or(slowest);
+    Ok(awaited.unwrap_or(Waiting::Step))
+}
+
+/// Returns the problem of a node's disk that holds up a change. Others cannot copy from damaged
+/// vnodes. A full disk matters only if the node keeps a share.
+fn disk(view: &RingView<'_>, node: NodeId) -> Option<Waiting> {
+    let report = view.members.get(&node.0)?;
+    let stays = view.ring.roles().role(node).is_some_and(NodeRole::may_own);
+    let damaged = || report.reasons.iter().find(|it| it.code == codes::DAMAGED);
+    let reason = report.disk_problem().filter(|_| stays).or_else(damaged)?;
+    Some(Waiting::Disk(node, reason.clone()))
+}
+
+/// Says what a change of the ring waits for. `None` if nothing moves, or if the nodes are too old
+/// to say so.
+pub fn under_way(cluster: &ClusterReport) -> Option<String> {
+    let view = RingView::of(cluster).ok()?;
+    let waiting = waiting(&view).ok()?;
+    (waiting != Waiting::Nothing).then(|| explain(&view, &waiting))
+}
+
+/// Says what the ring waits for, and what to do about it.
+pub fn explain(view: &RingView<'_>, waiting: &Waiting) -> String {
+    match waiting {
+        Waiting::Nothing => "nothing is moving: every node has its share".to_owned(),
+        Waiting::Resume => "paused: run `starling ring resume` to continue".to_owned(),
+        Waiting::Down(node) => {
+            let (name, argument) = (view.name(*node), view.argument(*node));
+            format!(
+                "waiting for {name}, which cannot be reached: start it, or if it is permanently \
+                 lost, run `starling ring remove {argument} --apply`"
+            )
+        }
+        Waiting::Disk(
+            node,
+            Reason {
+                code, what, next, ..
+            },
+        ) => {
+            let (name, argument) = (view.name(*node), view.argument(*node));
+            let other_way = if code == codes::DAMAGED {
+                format!("stop it and run `starling ring remove {argument} --apply`")
+            } else {
+                format!("`starling ring leave {argument} --apply`")
+            };
+            format!("waiting for {name}: {what}. Next: {next}; otherwise {other_way}")
+        }
+        Waiting::Retiring(node) => format!(
+            "{} has handed over its share, and will be removed once it has delivered its hints",
+            view.name(*node)
+        ),
+        Waiting::Filling(node, vnodes) => {
+            let name = view.name(*node);
+            let pace = match view.report.bytes_per_second {
+                0 => {
+                    ", slowly while clients use the cluster; `starling ring limit 50MB` allows \
+                     that much per second instead"
+                }
+                _ => "",
+            };
+            format!("{name} is receiving {vnodes} vnodes{pace}")
+        }
+        Waiting::Node(node) => format!(
+            "waiting for {} to catch up with the latest step",
+            view.name(*node)
+        ),
+        Waiting::Step => "the next step begins in a moment".to_owned(),
+    }
+}
+
+/// The stage of a node that has followed the newest layout to the end.
+const DONE: u8 = 3;

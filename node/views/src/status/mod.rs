@@ -1,0 +1,136 @@
+//! The status of a cluster: what `starling status` prints, and what the dashboard shows.
+
+mod document;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::Style;
+use crate::report::{ClusterReport, RegionSummary, full_zone};
+use crate::ring_view::{RingView, under_way};
+pub use document::{
+    BucketCoverage, ClusterStatus, Coverage, ForeignNode, Member, Observer, Reason, Region,
+};
+use protocol::health::Assessment;
+use ring::Layout;
+use starling::Client;
+use starling::wire::{MemberStatus, Vitals};
+
+/// Asks all nodes, and also whether a seed leads to another forming.
+pub async fn collect_with_seeds(client: &Client) -> anyhow::Result<ClusterReport> {
+    let (cluster, foreign) = tokio::join!(collect(client), client.foreign_seeds());
+    let mut cluster = cluster?;
+    cluster.add_foreign_seeds(foreign);
+    Ok(cluster)
+}
+
+async fn collect(client: &Client) -> anyhow::Result<ClusterReport> {
+    let cluster = ClusterReport::collect(client).await?;
+    if !cluster.may_be_outdated() {
+        return Ok(cluster);
+    }
+    tokio::time::sleep(STATISTICS_AGE).await;
+    ClusterReport::collect(client).await
+}
+
+/// What `status` says, for a program that shows it in another way.
+#[derive(Debug)]
+pub struct Summary {
+    /// The verdict, and the state of each partition.
+    pub health: Assessment,
+    /// A paragraph for each problem, with what to do about it.
+    pub advice: Vec<String>,
+    /// What is worth knowing, and is no problem.
+    pub notes: Vec<String>,
+    /// The members by their names.
+    pub members: Vec<MemberSummary>,
+    /// The regions, if there are several.
+    pub regions: Vec<RegionSummary>,
+    /// The layout whose owners have the data.
+    pub layout: Arc<Layout>,
+    /// The layout after the applied and the staged changes.
+    pub destination: Arc<Layout>,
+    /// Whether changes are staged.
+    pub has_plan: bool,
+    /// What a change of the ring waits for.
+    pub change: Option<String>,
+    /// The output of `status --json`.
+    pub status: ClusterStatus,
+}
+
+/// What `status` says of one member.
+#[derive(Debug)]
+pub struct MemberSummary {
+    /// Its numbers.
+    pub status: MemberStatus,
+    /// Its zone, after its region if it has one.
+    pub zone: String,
+    /// Its state in a word or two.
+    pub state: String,
+    /// How bad that is.
+    pub style: Style,
+    /// The highest phi that another node has for it, in hundredths.
+    pub phi: Option<u32>,
+    /// The most writes that another node has and it lacks.
+    pub lag: u64,
+    /// `None` if it has not answered, or is too old.
+    pub vitals: Option<Vitals>,
+}
+
+impl Summary {
+    /// Asks all nodes.
+    pub async fn collect(client: &Client) -> anyhow::Result<Self> {
+        collect(client).await.map(Self::of)
+    }
+
+    /// Asks all nodes, and also whether a seed leads to another forming. That opens connections
+    /// each time, so it is not for a program that asks again and again.
+    pub async fn collect_with_seeds(client: &Client) -> anyhow::Result<Self> {
+        collect_with_seeds(client).await.map(Self::of)
+    }
+
+    fn of(cluster: ClusterReport) -> Self {
+        let member = |status: &MemberStatus| {
+            let (style, state) = cluster.state_of(status);
+            let others = cluster
+                .reports
+                .iter()
+                .filter(|&(&node, _)| node != status.node);
+            let views = others.filter_map(|(_, report)| report.member(status.node));
+            MemberSummary {
+                status: status.clone(),
+                zone: full_zone(status),
+                state,
+                style,
+                phi: views.clone().filter_map(|it| it.view.phi_hundredths).max(),
+                lag: views.map(|it| it.missing_there).max().unwrap_or(0),
+                vitals: cluster
+                    .reports
+                    .get(&status.node)
+                    .and_then(|it| it.vitals.clone()),
+            }
+        };
+        let mut members: Vec<_> = cluster.members().iter().map(member).collect();
+        members.sort_by_cached_key(|it| (it.status.name.len(), it.status.name.clone()));
+        let (layout, change) = (Arc::clone(cluster.ring.oldest()), under_way(&cluster));
+        let view = RingView::of(&cluster).ok();
+        let destination = view.as_ref().and_then(|view| view.target(true).ok());
+        let has_plan =
+            destination.is_some() && view.is_some_and(|view| view.staged.iter().next().is_some());
+        Self {
+            advice: cluster.advice(),
+            notes: cluster.notes(),
+            regions: cluster.regions(),
+            status: ClusterStatus::of(&cluster),
+            has_plan,
+            destination: destination.map_or_else(|| Arc::clone(&layout), Arc::new),
+            health: cluster.health,
+            members,
+            layout,
+            change,
+        }
+    }
+}
+
+/// Longer than a node keeps its statistics while vnodes catch up.
+const STATISTICS_AGE: Duration = Duration::from_millis(250);
