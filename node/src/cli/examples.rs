@@ -8,7 +8,7 @@ use std::str::Split;
 
 use clap::Command;
 
-use starling_cli::output::{Output, Style};
+use client_commands::output::{Output, Style};
 
 /// A group of related commands.
 #[derive(Debug)]

@@ -9,8 +9,8 @@ use clap::{Args, Command};
 use clap_complete::Shell;
 use clap_mangen::Man;
 
-use starling_cli::exit::Exit;
-use starling_cli::output::Output;
+use client_commands::exit::Exit;
+use client_commands::output::Output;
 
 /// Which completions to print.
 #[derive(Debug, Clone, Args)]

@@ -1,18 +1,11 @@
 //! The `starling` command: runs nodes, operates clusters, and reads and writes data.
 //!
-//! This module has the command line, and the commands that need the code of a node. Those that only
-//! talk to a cluster are in [`starling_cli`].
+//! This module has the command line. The commands themselves are in `node_commands` if they need
+//! the code of a node, and in [`client_commands`] if they only talk to a cluster.
 
-mod cert;
-mod config;
-mod demo;
-mod doctor;
 mod examples;
-mod gateway;
-mod init;
 mod manual;
-mod server;
-mod version;
+mod node_commands;
 
 use std::ffi::OsString;
 use std::future::Future;
@@ -22,17 +15,18 @@ use std::process::ExitCode;
 use anyhow::{Context, bail};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
-pub use examples::{GROUPS, Group};
-use runtime::config::Config;
-use starling::Client;
-use starling_cli::connect::GlobalOptions;
-use starling_cli::data::{DataCommand, KeyArgs, watch};
-use starling_cli::exit::{self, Exit};
-use starling_cli::output::{Color, Output, Style};
-use starling_cli::{
+use client_commands::connect::GlobalOptions;
+use client_commands::data::{DataCommand, KeyArgs, watch};
+use client_commands::exit::{self, Exit};
+use client_commands::output::{Color, Output, Style};
+use client_commands::{
     access, backup, bench, bucket, export, hints, import, inspect, lock, node, repair, ring,
     status, upgrade,
 };
+pub use examples::{GROUPS, Group};
+use node_commands::{cert, config, demo, doctor, gateway, init, server, version};
+use runtime::config::Config;
+use starling::Client;
 
 /// A leaderless key-value store.
 #[derive(Debug, Parser)]

@@ -3,7 +3,7 @@
 use clap::{Command as Definition, CommandFactory};
 
 use super::{Cli, Command, GROUPS, Group, definition};
-use starling_cli::text::split_line;
+use client_commands::text::split_line;
 
 fn parse(line: &str) -> Result<Cli, clap::Error> {
     let words = split_line(line).expect("quotes are closed");

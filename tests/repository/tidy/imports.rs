@@ -89,7 +89,7 @@ const FAMILY: &[&str] = &[
     "runtime",
     "backup",
     "views",
-    "starling_cli",
+    "client_commands",
     "gateway",
     "authority",
     "starling_testing",

@@ -199,7 +199,7 @@ const CRATES: &[(&str, Names, Names)] = &[
         &["rocksdb", "axum", "clap"],
     ),
     (
-        "node/cli",
+        "node/client_commands",
         &[
             "ring", "crdt", "starling", "protocol", "store", "backup", "views",
         ],
@@ -269,7 +269,7 @@ const FAMILY: &[&str] = &[
     "runtime",
     "backup",
     "views",
-    "starling-cli",
+    "client_commands",
     "gateway",
     "authority",
     "starling-node",

@@ -222,7 +222,7 @@ fn files(directory: &Path) -> anyhow::Result<BTreeSet<PathBuf>> {
     let mut files = BTreeSet::new();
     for entry in entries {
         let path = fs::canonicalize(entry?.path())?;
-        if starling_cli::text::is_file(&path) {
+        if client_commands::text::is_file(&path) {
             files.insert(path);
         }
     }

@@ -5,7 +5,7 @@ use std::fs;
 use rustix::process::{Resource, getrlimit};
 
 use super::{DAY, Finding, Report, as_node};
-use crate::cli::config::{ConfigPath, seeds_mismatch};
+use crate::cli::node_commands::config::{ConfigPath, seeds_mismatch};
 use runtime::FILES_NEEDED;
 use runtime::config::Config;
 use views::clock;

@@ -16,10 +16,10 @@ use serde_json::{Value, json};
 
 use super::run_tool;
 use super::steps::Steps;
-use starling::{Client, Kind};
-use starling_cli::import::{
+use client_commands::import::{
     Format, Import, ImportPlan, ImportSummary, KeySpec, SourceFile, ValueSpec,
 };
+use starling::{Client, Kind};
 use views::clock::Stopwatch;
 use views::text::{group_digits, per_second};
 

@@ -11,13 +11,13 @@ use clap::Args;
 
 use super::cert::principal_of;
 use super::config::ConfigPath;
+use client_commands::exit::{Exit, UsageError};
+use client_commands::output::Output;
+use client_commands::text::randomness_error;
 use protocol::cluster::{InitGate, InitMember, InitPlan, Secret};
 use ring::{Address, MemberName, NodeId, QBits, Region, ReplicaCount, Zone};
 use runtime::config::Config;
 use runtime::{InitAnswer, InitReport, send_init};
-use starling_cli::exit::{Exit, UsageError};
-use starling_cli::output::Output;
-use starling_cli::text::randomness_error;
 
 /// How to form the cluster.
 #[derive(Debug, Clone, Args)]

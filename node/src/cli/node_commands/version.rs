@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
+use client_commands::output::Output;
 use starling::transport::Alpn;
-use starling_cli::output::Output;
 
 /// Prints the version, the protocols and the storage engines.
 pub(crate) fn run(output: Output) -> anyhow::Result<()> {

@@ -15,10 +15,10 @@ use anyhow::{Context, bail};
 
 use super::ports::ReservedPorts;
 use authority::{Authority, CA_CERTIFICATE, CertificateFiles, Validity};
+use client_commands::text::randomness_error;
 use protocol::cluster::InitMember;
 use ring::{Address, MemberName, NodeId, Zone};
 use runtime::config::{Config, EngineKind, ListenSection, NodeSection, StorageSection, TlsSection};
-use starling_cli::text::randomness_error;
 use store::free_bytes;
 use views::clock;
 

@@ -28,14 +28,14 @@ use std::process::Command;
 use anyhow::{Context, bail};
 use clap::{Args, ValueEnum};
 
+use client_commands::connect::GlobalOptions;
+use client_commands::exit::Exit;
+use client_commands::output::Output;
 use cluster::DemoCluster;
 use dashboard::{Dashboard, obey};
 use packages::{PACKAGES, SECTIONS, SIZES};
 use ready_file::ReadyFile;
 use starling::Client;
-use starling_cli::connect::GlobalOptions;
-use starling_cli::exit::Exit;
-use starling_cli::output::Output;
 use steps::Steps;
 use stop::{StopRequests, is_in_foreground};
 use word_count::WORDS;
@@ -105,7 +105,7 @@ enum AfterJob {
 /// Runs the demo, and stops the nodes at its end.
 pub(crate) fn run(options: &DemoOptions, global: &GlobalOptions) -> anyhow::Result<Exit> {
     let output = global.output();
-    super::block_on(async {
+    crate::cli::block_on(async {
         // Before anything else, so that a signal at any time finds the handlers, and nothing is
         // left behind.
         let mut stop = StopRequests::listen(options.exit_with_parent)?;

@@ -6,14 +6,14 @@ use anyhow::ensure;
 use clap::Subcommand;
 use serde_json::json;
 
-use super::with_client;
+use crate::cli::with_client;
 use authority::{Authority, AuthorityError, CA_CERTIFICATE, CertificateFiles, Issued, Validity};
+use client_commands::access::RevokeOptions;
+use client_commands::connect::GlobalOptions;
+use client_commands::exit::Exit;
+use client_commands::output::Output;
 use ring::NodeId;
 use starling::transport::{IdentityError, Pem, Principal, certified_key};
-use starling_cli::access::RevokeOptions;
-use starling_cli::connect::GlobalOptions;
-use starling_cli::exit::Exit;
-use starling_cli::output::Output;
 use views::clock;
 
 /// Create, show and revoke certificates.

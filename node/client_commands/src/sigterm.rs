@@ -3,9 +3,8 @@
 //! A command waits for the reader of its output, and drops nothing. While it waits, it cannot get
 //! to its handler. So a thread listens too, and ends the process if it stays stuck.
 
-use std::io;
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
 use tokio::runtime::Builder;
 use tokio::signal::unix::{Signal, SignalKind, signal};

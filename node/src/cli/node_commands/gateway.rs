@@ -9,14 +9,14 @@ use clap::Args;
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
+use client_commands::connect::GlobalOptions;
+use client_commands::exit::{Exit, UsageError};
 use gateway::{Propagation, Server, Settings, new_secret, read_token, tls_config};
 use starling::transport::{ChainPart, Role};
-use starling_cli::connect::GlobalOptions;
-use starling_cli::exit::{Exit, UsageError};
 
 /// The options of `gateway`.
 #[derive(Debug, Clone, Args)]
-pub(super) struct GatewayOptions {
+pub(crate) struct GatewayOptions {
     /// The address to listen on. Any but a loopback address needs TLS, or --allow-plain-http.
     #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7490")]
     listen: SocketAddr,
@@ -46,7 +46,7 @@ pub(super) struct GatewayOptions {
 }
 
 /// Serves until a signal arrives.
-pub(super) async fn run(options: GatewayOptions, global: &GlobalOptions) -> anyhow::Result<Exit> {
+pub(crate) async fn run(options: GatewayOptions, global: &GlobalOptions) -> anyhow::Result<Exit> {
     let (output, builder) = (global.output(), global.builder()?);
     let is_admin =
         |part: &ChainPart| matches!(part, ChainPart::Leaf(Role::Admin(_) | Role::Node(_)));
@@ -71,7 +71,7 @@ pub(super) async fn run(options: GatewayOptions, global: &GlobalOptions) -> anyh
     };
     let (mut interrupt, mut terminate) = (
         signal(SignalKind::interrupt())?,
-        starling_cli::sigterm::listen()?,
+        client_commands::sigterm::listen()?,
     );
     let client = builder.observer(Propagation).connect().await?;
     let settings = Settings {

@@ -19,17 +19,17 @@ use super::packages::SECTIONS;
 use super::ring_changes;
 use super::word_count::WORDS;
 use crate::cli::{examples, inspect, report, status};
+use client_commands::bucket::BucketCommand;
+use client_commands::connect::RequestOptions;
+use client_commands::data::{DataCommand, KeyArgs};
+use client_commands::exit::UsageError;
+use client_commands::hints::HintsCommand;
+use client_commands::node::NodeCommand;
+use client_commands::output::{Output, Style};
+use client_commands::repair::RepairCommand;
+use client_commands::ring::RingCommand;
+use client_commands::text::split_line;
 use starling::Client;
-use starling_cli::bucket::BucketCommand;
-use starling_cli::connect::RequestOptions;
-use starling_cli::data::{DataCommand, KeyArgs};
-use starling_cli::exit::UsageError;
-use starling_cli::hints::HintsCommand;
-use starling_cli::node::NodeCommand;
-use starling_cli::output::{Output, Style};
-use starling_cli::repair::RepairCommand;
-use starling_cli::ring::RingCommand;
-use starling_cli::text::split_line;
 
 /// A line of the shell.
 #[derive(Debug, Parser)]
@@ -414,8 +414,8 @@ mod tests {
 
     use super::{NodesCommand, Parser, ShellCommand, ShellLine, choose, help, parse};
     use crate::cli::examples::GROUPS;
-    use starling_cli::output::{Color, Output};
-    use starling_cli::text::split_line;
+    use client_commands::output::{Color, Output};
+    use client_commands::text::split_line;
 
     #[test]
     fn the_shell_has_no_conflicting_definitions() {

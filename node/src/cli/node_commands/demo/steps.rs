@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use super::Output;
-use starling_cli::output::Style;
+use client_commands::output::Style;
 use views::clock::Stopwatch;
 use views::text::{group_digits, seconds};
 

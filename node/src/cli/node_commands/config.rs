@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use anyhow::bail;
 use clap::{Args, Subcommand};
 
+use client_commands::exit::Exit;
+use client_commands::output::Output;
 use ring::Address;
 use runtime::check;
 use runtime::config::{Config, ConfigError};
-use starling_cli::exit::Exit;
-use starling_cli::output::Output;
 
 /// The option that names a node's configuration file.
 #[derive(Debug, Clone, Args)]
@@ -105,7 +105,7 @@ impl ConfigCommand {
 }
 
 /// Says why no cluster can form, if the seeds cannot be `cluster.expect` nodes.
-pub(super) fn seeds_mismatch(config: &Config) -> Option<String> {
+pub(crate) fn seeds_mismatch(config: &Config) -> Option<String> {
     let seeds: BTreeSet<&str> = config.node.seeds.iter().map(Address::as_str).collect();
     let (count, expect) = (seeds.len(), usize::from(config.cluster.expect));
     // A name may stand for several nodes, and a node that joins names only some of the others.

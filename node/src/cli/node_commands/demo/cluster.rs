@@ -15,7 +15,7 @@ use tokio::process::{Child, Command};
 use super::directory::{DemoDirectory, PreparedNode};
 use super::ports::ReservedPorts;
 use super::steps::Steps;
-use crate::cli::init::initialise;
+use crate::cli::node_commands::init::initialise;
 use ring::{NodeId, QBits, ReplicaCount};
 use runtime::config::Config;
 use runtime::http::fetch;

@@ -12,14 +12,14 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::block_on;
 use super::config::ConfigPath;
+use crate::cli::block_on;
+use client_commands::backup::newest_age;
+use client_commands::connect::GlobalOptions;
+use client_commands::exit::Exit;
+use client_commands::output::{Output, Style};
 use runtime::config::Config;
 use starling::{Client, ClientBuilder, Tls};
-use starling_cli::backup::newest_age;
-use starling_cli::connect::GlobalOptions;
-use starling_cli::exit::Exit;
-use starling_cli::output::{Output, Style};
 
 /// What to check.
 #[derive(Debug, Clone, Args)]

@@ -23,11 +23,11 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, fmt, reload};
 
 use super::config::ConfigPath;
+use client_commands::exit::Exit;
+use client_commands::terminal::{Content, EscapingWriter};
 use runtime::config::{LogFormat, LogLevel, LogSection};
 use runtime::http::fetch;
 use runtime::{AUDIT_TARGET, LogQueue, Node, Stopper};
-use starling_cli::exit::Exit;
-use starling_cli::terminal::{Content, EscapingWriter};
 
 /// How to run a node.
 #[derive(Debug, Clone, Args)]
@@ -233,7 +233,7 @@ fn notify(states: &[NotifyState<'_>]) {
 /// service manager restarts the node if it hears nothing for `timeout`.
 fn feed_watchdog(http: SocketAddr, timeout: Duration) {
     loop {
-        if let Ok(Ok((200, _))) = super::block_on(fetch(http, "/livez")) {
+        if let Ok(Ok((200, _))) = crate::cli::block_on(fetch(http, "/livez")) {
             notify(&[NotifyState::Watchdog]);
         }
         thread::sleep(timeout / 4);

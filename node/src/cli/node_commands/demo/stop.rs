@@ -1,8 +1,7 @@
 //! The signals that stop the demo: SIGINT, SIGTERM and SIGHUP, and optionally the end of its
 //! standard input.
 
-use std::fs;
-use std::thread;
+use std::{fs, thread};
 
 use anyhow::Context;
 use rustix::process::getpgrp;
@@ -10,8 +9,8 @@ use rustix::termios::tcgetpgrp;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{self, UnboundedReceiver};
 
-use crate::cli::server::wait_until_stdin_closes;
-use starling_cli::sigterm;
+use crate::cli::node_commands::server::wait_until_stdin_closes;
+use client_commands::sigterm;
 
 /// The requests to stop. None is missed after this was created.
 #[derive(Debug)]

@@ -1,0 +1,11 @@
+//! The commands that need the code of a node: they run one, set one up, check it, or serve beside
+//! it.
+
+pub(super) mod cert;
+pub(super) mod config;
+pub(super) mod demo;
+pub(super) mod doctor;
+pub(super) mod gateway;
+pub(super) mod init;
+pub(super) mod server;
+pub(super) mod version;
