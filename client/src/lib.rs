@@ -203,6 +203,7 @@
 #![deny(clippy::expect_used)]
 
 mod admission;
+mod answers;
 mod bucket;
 mod call;
 mod client;
@@ -213,28 +214,29 @@ mod hex;
 mod lock;
 mod notice;
 mod observer;
-mod operation;
+mod operation_id;
+mod operations;
 mod outer_retries;
 pub mod prelude;
 mod retry;
 mod routing;
+mod target;
 
 #[doc(inline)]
 pub use {transport, wire};
 
-pub use bucket::session::{MAX_SESSION_BYTES, Session};
+pub use answers::{
+    Batched, Conflict, Count, FieldState, Found, Gap, Items, ListItem, MapEntry, MapState, Members,
+    Position, Read, Written,
+};
 pub use bucket::strong::{Lease, LeaseRequest, StrongBucket, StrongCall, StrongWritten, Versioned};
 #[cfg(feature = "json")]
 pub use bucket::typed::Json;
 pub use bucket::typed::{Codec, MessagePack, ModifyTyped, Typed};
 pub use bucket::watch::{Changes, Event, Live, Mirror, MirrorRequest, Outage, Watch};
 pub use bucket::{
-    Adding, Batch, BatchEdits, BatchItem, Batched, BoundedCounter, Bucket, Bulk, BulkReport,
-    Conflict, Contents, Count, Counter, CounterEdits, Elements, Entry, Extreme, FieldState, Flag,
-    FlagEdits, Found, Gap, GrowSet, IntoBytes, Items, Keys, Length, List, ListEdits, ListItem, Map,
-    MapEdits, MapEntry, MapState, Members, Modify, ModifyBytes, MultiGet, MultiGetItem,
-    NumberEdits, Plain, Position, Query, Read, Register, RegisterEdits, Scan, Set, SetEdits,
-    Sketch, SketchEdits, Update, Value, ValueEdits, Write, Written,
+    BoundedCounter, Bucket, Contents, Counter, Extreme, Flag, GrowSet, Keys, List, Map, Register,
+    Session, Set, Sketch, Value,
 };
 pub use call::Profile;
 pub use client::{AdminRequest, BucketSize, Client, ClientBuilder, NewBucket, Tls};
@@ -242,9 +244,16 @@ pub use context::{BadContextToken, Context};
 pub use error::{Error, ErrorKind, FailedAttempt};
 pub use notice::Notice;
 pub use observer::{Observation, Observer, OperationEnd};
+pub use operations::{
+    Adding, Batch, BatchEdits, BatchItem, Bulk, BulkReport, CounterEdits, Elements, Entry,
+    FlagEdits, Length, ListEdits, MapEdits, Modify, ModifyBytes, MultiGet, MultiGetItem,
+    NumberEdits, Plain, Query, RegisterEdits, Scan, SetEdits, SketchEdits, Update, ValueEdits,
+    Write,
+};
 #[doc(hidden)]
 pub use outer_retries::OuterRetries;
 pub use routing::{ClusterMap, NodeInfo};
+pub use target::{IntoBytes, MAX_SESSION_BYTES};
 pub use wire::trace::TraceParent;
 pub use wire::{
     AccessAudit, AccessCheck, AccessList, BadDuration, BadOperationId, Bucket as BucketProperties,

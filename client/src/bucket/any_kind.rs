@@ -1,17 +1,14 @@
 //! Keys of any kind, for tools that learn the kind only at run time.
 
-use super::Bucket;
-use super::answers::{Found, ReadAnswer};
-use super::multi_get::MultiGet;
-use super::read::Query;
-use super::scan::{Entry, Scan};
-use super::write::{Plain, Write};
+use super::handle::Bucket;
+use crate::answers::{Found, ReadAnswer};
+use crate::operations::{Entry, MultiGet, Plain, Query, Scan, Write};
 use wire::{Key, Kind, Mutation, State};
 
 impl Bucket {
     /// Reads a key of a bucket of any kind.
     pub fn state(&self, key: impl Into<Key>, kind: Kind) -> Query<Found<State>> {
-        self.target(key).read(kind, ReadAnswer::any)
+        Query::whole(&self.target(key), kind, ReadAnswer::any)
     }
 
     /// Reads several keys of a bucket of any kind, like [`multi_get`](Bucket::multi_get).
@@ -39,6 +36,6 @@ impl Bucket {
     /// Changes a key of a bucket of any kind. The node refuses mutations that the kind does not
     /// support.
     pub fn change(&self, key: impl Into<Key>, kind: Kind, mutation: Mutation) -> Write<Plain> {
-        self.target(key).write(kind, mutation)
+        Write::new(self.target(key), kind, mutation)
     }
 }

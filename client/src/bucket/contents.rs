@@ -6,12 +6,11 @@ use std::time::Duration;
 
 use serde_bytes::ByteBuf;
 
-use super::options::read_options;
-use super::send::Draft;
-use super::write::{Plain, Write};
-use super::{Bucket, KeyTarget};
+use super::handle::Bucket;
 use crate::call::{CallOptions, Route};
 use crate::error::{Error, ErrorKind};
+use crate::operations::{Draft, Plain, Write, read_options};
+use crate::target::KeyTarget;
 use wire::{
     Content, ContentsRequest, Edit, FailureCode, Key, Kind, Mutation, Outcome, Request, Response,
 };

@@ -7,13 +7,15 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use futures_util::stream::{self, BoxStream};
 use serde_bytes::ByteBuf;
 
-use super::options::read_options;
-use super::{KeyTarget, cursor, strong};
+use super::strong;
 use crate::call::{CallOptions, Route};
 use crate::context::hash;
 use crate::error::{Error, ErrorKind};
+use crate::operations::read_options;
+use crate::target::{KeyTarget, cursor};
 use wire::{Key, KeysRequest, Outcome, Request, Response, validate_bucket_name};
 
 /// The keys of a bucket, page by page, in no particular order. Call [`try_next`](Keys::try_next)
@@ -229,6 +231,14 @@ impl Keys {
     fn binding(&self) -> u64 {
         let partitions = self.partitions.to_be_bytes();
         hash(CURSORS, &self.target.bucket, &Key::new("", ""), &partitions)
+    }
+
+    /// Returns the keys as a [`Stream`](futures_util::Stream), which ends after an error. Use
+    /// [`try_next`](Keys::try_next) to continue after one.
+    pub fn stream(self) -> BoxStream<'static, Result<Key, Error>> {
+        Box::pin(stream::try_unfold(self, async |mut keys| {
+            Ok(keys.try_next().await?.map(|key| (key, keys)))
+        }))
     }
 }
 

@@ -4,10 +4,10 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::answers::{Count, Found, Read, ReadAnswer};
 use super::typed::{MessagePack, Typed};
-use super::write::{Adding, Plain, Write, buffer, buffers};
-use super::{IntoBytes, KeyTarget, Query};
+use crate::answers::{Count, Found, Read, ReadAnswer};
+use crate::operations::{Adding, Plain, Query, Write, buffer, buffers};
+use crate::target::{IntoBytes, KeyTarget};
 use wire::{Kind, Mutation};
 
 /// A value: opaque bytes. Concurrent writes create siblings.
@@ -75,19 +75,19 @@ impl Value {
 
     /// Reads the value, with its siblings and the context for the next write.
     pub fn get(&self) -> Query<Read> {
-        self.target.read(Kind::Value, Read::new)
+        Query::whole(&self.target, Kind::Value, Read::new)
     }
 
     /// Writes the value in place of those that the context covers. Without a context it becomes a
     /// sibling of existing values.
     pub fn put(&self, value: impl IntoBytes) -> Write<Plain> {
         let mutation = Mutation::Put(buffer(value));
-        self.target.write(Kind::Value, mutation)
+        Write::new(self.target.clone(), Kind::Value, mutation)
     }
 
     /// Removes the values that the context covers, or without a context those that the owners have.
     pub fn delete(&self) -> Write<Plain> {
-        self.target.write(Kind::Value, Mutation::Delete)
+        Write::new(self.target.clone(), Kind::Value, Mutation::Delete)
     }
 }
 
@@ -98,19 +98,22 @@ impl Counter {
 
     /// Adds an amount. A negative amount subtracts. Automatic retries count once.
     pub fn add(&self, amount: i64) -> Write<Plain> {
-        self.target
-            .write(Kind::Counter, Mutation::Increment(amount))
+        Write::new(
+            self.target.clone(),
+            Kind::Counter,
+            Mutation::Increment(amount),
+        )
     }
 
     /// Reads the counter. It is 0 if it was never written.
     pub fn read(&self) -> Query<Count> {
-        self.target.read(Kind::Counter, Count::new)
+        Query::whole(&self.target, Kind::Counter, Count::new)
     }
 
     /// Resets the counter to zero. Concurrent increments still count. A context is refused,
     /// because it cannot say how much of a counter was seen.
     pub fn reset(&self) -> Write<Plain> {
-        self.target.write(Kind::Counter, Mutation::Delete)
+        Write::new(self.target.clone(), Kind::Counter, Mutation::Delete)
     }
 }
 
@@ -133,14 +136,14 @@ impl BoundedCounter {
     /// than can be spent at the moment. After a retry through another node it may be too high or
     /// too low for a while, but never below 0.
     pub fn value(&self) -> Query<Count> {
-        self.target.read(Kind::BoundedCounter, Count::new)
+        Query::whole(&self.target, Kind::BoundedCounter, Count::new)
     }
 
     fn change(&self, amount: i128) -> Write<Plain> {
         let change = i64::try_from(amount);
         // An amount that is too large becomes 0, which the node refuses.
         let mutation = Mutation::Increment(change.unwrap_or(0));
-        self.target.write(Kind::BoundedCounter, mutation)
+        Write::new(self.target.clone(), Kind::BoundedCounter, mutation)
     }
 }
 
@@ -157,17 +160,17 @@ impl Register {
     /// Assigns a value.
     pub fn set(&self, value: impl IntoBytes) -> Write<Plain> {
         let mutation = Mutation::Put(buffer(value));
-        self.target.write(Kind::Register, mutation)
+        Write::new(self.target.clone(), Kind::Register, mutation)
     }
 
     /// Reads the latest assignment. `None` if there is none.
     pub fn read(&self) -> Query<Found<Option<Bytes>>> {
-        self.target.read(Kind::Register, ReadAnswer::register)
+        Query::whole(&self.target, Kind::Register, ReadAnswer::register)
     }
 
     /// Removes the assignments that the context covers, or those that the owners have.
     pub fn delete(&self) -> Write<Plain> {
-        self.target.write(Kind::Register, Mutation::Delete)
+        Write::new(self.target.clone(), Kind::Register, Mutation::Delete)
     }
 }
 
@@ -178,17 +181,17 @@ impl Extreme {
 
     /// Raises a maximum to at least this number, or lowers a minimum to at most this number.
     pub fn offer(&self, number: i64) -> Write<Plain> {
-        self.target.write(self.kind, Mutation::Offer(number))
+        Write::new(self.target.clone(), self.kind, Mutation::Offer(number))
     }
 
     /// Reads the largest or smallest number offered. `None` if there is none.
     pub fn read(&self) -> Query<Found<Option<i64>>> {
-        self.target.read(self.kind, ReadAnswer::number)
+        Query::whole(&self.target, self.kind, ReadAnswer::number)
     }
 
     /// Removes the numbers that the context covers, or those that the owners have.
     pub fn delete(&self) -> Write<Plain> {
-        self.target.write(self.kind, Mutation::Delete)
+        Write::new(self.target.clone(), self.kind, Mutation::Delete)
     }
 }
 
@@ -199,17 +202,17 @@ impl Flag {
 
     /// Turns the flag on.
     pub fn enable(&self) -> Write<Plain> {
-        self.target.write(self.kind, Mutation::Switch(true))
+        Write::new(self.target.clone(), self.kind, Mutation::Switch(true))
     }
 
     /// Turns the flag off.
     pub fn disable(&self) -> Write<Plain> {
-        self.target.write(self.kind, Mutation::Switch(false))
+        Write::new(self.target.clone(), self.kind, Mutation::Switch(false))
     }
 
     /// Reads whether the flag is on. A flag that was never written is off.
     pub fn read(&self) -> Query<Found<bool>> {
-        self.target.read(self.kind, ReadAnswer::flag)
+        Query::whole(&self.target, self.kind, ReadAnswer::flag)
     }
 }
 
@@ -227,16 +230,16 @@ impl Sketch {
     /// Counts several items in one write.
     pub fn add_all<E: IntoBytes>(&self, items: impl IntoIterator<Item = E>) -> Write<Adding> {
         let mutation = Mutation::Add(buffers(items));
-        self.target.write(Kind::Sketch, mutation)
+        Write::new(self.target.clone(), Kind::Sketch, mutation)
     }
 
     /// Reads the estimated number of different items.
     pub fn estimate(&self) -> Query<Found<u64>> {
-        self.target.read(Kind::Sketch, ReadAnswer::estimate)
+        Query::whole(&self.target, Kind::Sketch, ReadAnswer::estimate)
     }
 
     /// Removes the items that the context covers, or without a context those that the owners have.
     pub fn clear(&self) -> Write<Plain> {
-        self.target.write(Kind::Sketch, Mutation::Delete)
+        Write::new(self.target.clone(), Kind::Sketch, Mutation::Delete)
     }
 }

@@ -5,13 +5,11 @@ use std::borrow::Borrow;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::answers::{Gap, Items, ListItem, Position, Written};
-use super::edits::insertion;
-use super::length::estimated_length;
 use super::typed::{MessagePack, Typed};
-use super::write::{Plain, Write};
-use super::{IntoBytes, KeyTarget, Length, Query, Scan};
+use crate::answers::{Gap, Items, ListItem, Position, Written};
 use crate::error::Error;
+use crate::operations::{Length, Plain, Query, Scan, Write, estimated_length, insertion};
+use crate::target::{IntoBytes, KeyTarget};
 use wire::{Kind, Mutation, Page, Part};
 
 /// Items in an order. Items that several writers insert at the same place concurrently stay
@@ -44,7 +42,7 @@ impl List {
     /// Reads all items at once. Use [`scan`](List::scan) for a list that does not fit into a
     /// message.
     pub fn read(&self) -> Query<Items> {
-        self.target.read(Kind::List, Items::new)
+        Query::whole(&self.target, Kind::List, Items::new)
     }
 
     /// Reads the items page by page, in order. Ranges are of [positions](Position::as_bytes).
@@ -69,7 +67,7 @@ impl List {
         gap: &Gap,
         items: impl IntoIterator<Item = E>,
     ) -> Write<Plain> {
-        self.target.write(Kind::List, insertion(gap, items))
+        Write::new(self.target.clone(), Kind::List, insertion(gap, items))
     }
 
     /// Reads the last item and inserts another one after it.
@@ -107,13 +105,16 @@ impl List {
         let positions = positions
             .into_iter()
             .map(|position| position.borrow().to_wire());
-        self.target
-            .write(Kind::List, Mutation::Remove(positions.collect()))
+        Write::new(
+            self.target.clone(),
+            Kind::List,
+            Mutation::Remove(positions.collect()),
+        )
     }
 
     /// Removes the items that the context covers, or without a context those that the owners have.
     pub fn clear(&self) -> Write<Plain> {
-        self.target.write(Kind::List, Mutation::Delete)
+        Write::new(self.target.clone(), Kind::List, Mutation::Delete)
     }
 
     /// Reads the first or the last item.

@@ -1,14 +1,13 @@
 //! Maps: fields of any kind, including other maps.
 
-use super::answers::{Found, MapEntry, MapState, ReadAnswer};
-use super::edits::{
-    CounterEdits, EditTarget, FlagEdits, ListEdits, NumberEdits, RegisterEdits, SetEdits,
-    SketchEdits, ValueEdits,
-};
 use super::kinds::{Counter, Extreme, Flag, Register, Sketch, Value};
-use super::length::estimated_length;
-use super::write::{Plain, Write};
-use super::{Draft, GrowSet, KeyTarget, Length, List, Query, Scan, Set};
+use super::list::List;
+use super::set::{GrowSet, Set};
+use crate::answers::{Found, MapEntry, MapState, ReadAnswer};
+use crate::operations::{
+    Draft, EditTarget, Length, MapEdits, Plain, Query, Scan, Write, estimated_length,
+};
+use crate::target::KeyTarget;
 use wire::{Kind, Mutation, Part, State};
 
 /// A map with named fields of any kind. A field exists once something was written to it. Its name
@@ -39,10 +38,6 @@ pub struct Map {
     target: KeyTarget,
 }
 
-/// The changes of a map in one write.
-#[derive(Debug)]
-pub struct MapEdits<'a>(pub(super) EditTarget<'a>);
-
 impl Map {
     pub(super) fn new(target: KeyTarget) -> Self {
         Self { target }
@@ -50,7 +45,7 @@ impl Map {
 
     /// Reads all fields at once. Use [`scan`](Map::scan) for a map of more than 4 MiB.
     pub fn read(&self) -> Query<Found<MapState>> {
-        self.target.read(Kind::Map, ReadAnswer::map)
+        Query::whole(&self.target, Kind::Map, ReadAnswer::map)
     }
 
     /// Reads the fields page by page, in byte order of their names, each with its whole content.
@@ -88,22 +83,22 @@ impl Map {
     /// Removes a field of any kind and everything below it: the writes that the context covers, or
     /// without a context those that the owners have.
     pub fn remove(&self, name: impl AsRef<[u8]>) -> Write<Plain> {
-        self.target.field(name).write(Kind::Map, Mutation::Delete)
+        Write::new(self.target.field(name), Kind::Map, Mutation::Delete)
     }
 
     /// Removes the fields that the context covers, or without a context those that the owners have.
     pub fn clear(&self) -> Write<Plain> {
-        self.target.write(Kind::Map, Mutation::Delete)
+        Write::new(self.target.clone(), Kind::Map, Mutation::Delete)
     }
 
     /// Reads a field of any kind, for tools that learn the kind only at run time.
     pub fn state(&self, name: impl AsRef<[u8]>, kind: Kind) -> Query<Found<State>> {
-        self.target.field(name).read(kind, ReadAnswer::any)
+        Query::whole(&self.target.field(name), kind, ReadAnswer::any)
     }
 
     /// Changes a field of any kind, like [`Bucket::change`](super::Bucket::change) does for a key.
     pub fn change(&self, name: impl AsRef<[u8]>, kind: Kind, mutation: Mutation) -> Write<Plain> {
-        self.target.field(name).write(kind, mutation)
+        Write::new(self.target.field(name), kind, mutation)
     }
 
     /// Returns a value in the map.
@@ -169,86 +164,5 @@ impl Map {
     /// Returns a map in the map.
     pub fn map(&self, name: impl AsRef<[u8]>) -> Self {
         Self::new(self.target.field(name))
-    }
-}
-
-impl MapEdits<'_> {
-    /// Removes a field of any kind and everything below it. A write that both removes and changes a
-    /// field is refused.
-    pub fn remove(&mut self, name: impl AsRef<[u8]>) -> &mut Self {
-        let mut field = self.0.field(name.as_ref());
-        field.push(Kind::Map, Mutation::Delete);
-        self
-    }
-
-    /// Changes a field of any kind, for tools that learn the kind only at run time.
-    pub fn change(&mut self, name: impl AsRef<[u8]>, kind: Kind, mutation: Mutation) -> &mut Self {
-        self.0.field(name.as_ref()).push(kind, mutation);
-        self
-    }
-
-    /// Changes a value.
-    pub fn value(&mut self, name: impl AsRef<[u8]>) -> ValueEdits<'_> {
-        ValueEdits(self.0.field(name.as_ref()))
-    }
-
-    /// Changes a counter.
-    pub fn counter(&mut self, name: impl AsRef<[u8]>) -> CounterEdits<'_> {
-        CounterEdits(self.0.field(name.as_ref()))
-    }
-
-    /// Changes a set in which an add wins over a concurrent removal.
-    pub fn set(&mut self, name: impl AsRef<[u8]>) -> SetEdits<'_> {
-        SetEdits(self.0.field(name.as_ref()), Kind::Set)
-    }
-
-    /// Changes a set in which a removal wins over a concurrent add.
-    pub fn remove_set(&mut self, name: impl AsRef<[u8]>) -> SetEdits<'_> {
-        SetEdits(self.0.field(name.as_ref()), Kind::RemoveSet)
-    }
-
-    /// Changes a set that only grows.
-    pub fn grow_set(&mut self, name: impl AsRef<[u8]>) -> SetEdits<'_> {
-        SetEdits(self.0.field(name.as_ref()), Kind::GrowSet)
-    }
-
-    /// Changes a register.
-    pub fn register(&mut self, name: impl AsRef<[u8]>) -> RegisterEdits<'_> {
-        RegisterEdits(self.0.field(name.as_ref()))
-    }
-
-    /// Changes a maximum.
-    pub fn max(&mut self, name: impl AsRef<[u8]>) -> NumberEdits<'_> {
-        NumberEdits(self.0.field(name.as_ref()), Kind::Max)
-    }
-
-    /// Changes a minimum.
-    pub fn min(&mut self, name: impl AsRef<[u8]>) -> NumberEdits<'_> {
-        NumberEdits(self.0.field(name.as_ref()), Kind::Min)
-    }
-
-    /// Changes a flag in which enabling wins.
-    pub fn flag(&mut self, name: impl AsRef<[u8]>) -> FlagEdits<'_> {
-        FlagEdits(self.0.field(name.as_ref()), Kind::Flag)
-    }
-
-    /// Changes a flag in which disabling wins.
-    pub fn disable_flag(&mut self, name: impl AsRef<[u8]>) -> FlagEdits<'_> {
-        FlagEdits(self.0.field(name.as_ref()), Kind::DisableFlag)
-    }
-
-    /// Changes a sketch.
-    pub fn hll(&mut self, name: impl AsRef<[u8]>) -> SketchEdits<'_> {
-        SketchEdits(self.0.field(name.as_ref()))
-    }
-
-    /// Changes a list.
-    pub fn list(&mut self, name: impl AsRef<[u8]>) -> ListEdits<'_> {
-        ListEdits(self.0.field(name.as_ref()))
-    }
-
-    /// Changes a nested map.
-    pub fn map(&mut self, name: impl AsRef<[u8]>) -> MapEdits<'_> {
-        MapEdits(self.0.field(name.as_ref()))
     }
 }

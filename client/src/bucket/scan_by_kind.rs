@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 
-use super::Bucket;
-use super::answers::{Count, Found, Items, MapState, Members, Read, ReadAnswer};
-use super::scan::{Entry, Scan};
+use super::handle::Bucket;
+use crate::answers::{Count, Found, Items, MapState, Members, Read, ReadAnswer};
 use crate::error::Error;
+use crate::operations::{Entry, Scan};
 use wire::{Key, Kind};
 
 /// Scans of the keys with one partition key, in order of their sort keys.

@@ -1,18 +1,10 @@
 //! Sessions: a program reads its own writes, and never sees an older state than before.
 
-use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
-use serde_bytes::ByteBuf;
-
-use super::Bucket;
-use crate::call::{CallOptions, CallReply, ClientCore};
-use crate::error::{Error, ErrorKind};
-use crate::hex;
-use crate::lock::lock;
-use ring::FormingId;
-use wire::{Outcome, Request, Response, SessionRequest, SessionWork};
+use super::handle::Bucket;
+use crate::target::SessionState;
 
 /// Operations that build on each other, in one or several processes. [`Session::token`] converts a
 /// session to text, with which [`Client::resume`](crate::Client::resume) continues it elsewhere.
@@ -26,15 +18,16 @@ use wire::{Outcome, Request, Response, SessionRequest, SessionWork};
 ///   in the key's partition (*writes follow reads*, *monotonic writes*), so it removes or counts
 ///   from that state. A put still replaces only what its context covers.
 ///
-/// Otherwise it fails: with [`SessionBehind`](ErrorKind::SessionBehind) if no owner with this state
-/// answers in time, or with [`SessionLost`](ErrorKind::SessionLost) if the state is lost.
+/// Otherwise it fails: with [`SessionBehind`](crate::ErrorKind::SessionBehind) if no owner with
+/// this state answers in time, or with [`SessionLost`](crate::ErrorKind::SessionLost) if the state
+/// is lost.
 ///
 /// Operations in flight at the same time do not see each other. Failed writes are not guaranteed to
 /// be seen. Lists of a bucket's keys are not part of sessions. A reader outside of the session may
 /// see a later write and not yet an earlier one, if their keys are in different partitions.
 ///
 /// A session stores 50 to 300 bytes for each partition that it has used, up to
-/// [`MAX_SESSION_BYTES`].
+/// [`MAX_SESSION_BYTES`](crate::MAX_SESSION_BYTES).
 ///
 /// ```no_run
 /// # async fn run(client: starling::Client) -> Result<(), starling::Error> {
@@ -49,186 +42,22 @@ use wire::{Outcome, Request, Response, SessionRequest, SessionWork};
 /// # }
 /// ```
 #[derive(Clone)]
-pub struct Session {
-    client: Arc<ClientCore>,
-    seen: Arc<Mutex<SeenTokens>>,
-    /// The forming of the cluster when the session began or was resumed.
-    forming: Option<FormingId>,
-}
-
-/// The tokens that nodes have returned, by partition. There are several for one partition only
-/// after parallel operations, until the next operation joins them.
-type SeenTokens = BTreeMap<u32, Vec<ByteBuf>>;
+pub struct Session(pub(crate) SessionState);
 
 impl Session {
-    pub(crate) fn new(client: Arc<ClientCore>) -> Self {
-        Self {
-            forming: client.map().forming(),
-            client,
-            seen: Arc::default(),
-        }
-    }
-
-    pub(crate) fn resume(client: Arc<ClientCore>, token: &str) -> Result<Self, Error> {
-        let seen = decode(token);
-        let seen = seen.ok_or_else(|| Error::local(ErrorKind::BadContext, DAMAGED))?;
-        let seen = Arc::new(Mutex::new(seen));
-        Ok(Self {
-            seen,
-            ..Self::new(client)
-        })
-    }
-
     /// Returns a bucket with all its operations in this session.
     pub fn bucket(&self, name: impl Into<String>) -> Bucket {
-        Bucket::new(Arc::clone(&self.client), name.into()).in_session(self)
+        Bucket::new(Arc::clone(self.0.client()), name.into()).in_session(self)
     }
 
     /// Returns the current state of the session as hexadecimal text.
     pub fn token(&self) -> String {
-        let seen = self.seen();
-        let tokens = seen.iter().flat_map(|(partition, tokens)| {
-            tokens.iter().flat_map(|token| {
-                let size = u32::try_from(token.len()).unwrap_or(u32::MAX);
-                let head = partition
-                    .to_be_bytes()
-                    .into_iter()
-                    .chain(size.to_be_bytes());
-                head.chain(token.iter().copied())
-            })
-        });
-        hex::encode([VERSION].into_iter().chain(tokens))
-    }
-
-    /// Runs a read, a scan or a write in this session.
-    pub(crate) async fn call(
-        &self,
-        options: CallOptions,
-        work: SessionWork,
-    ) -> Result<CallReply, Error> {
-        let (bucket, partition_key) = work.bucket_and_partition_key();
-        let map = self.client.map();
-        // The new cluster refuses the tokens, but may have other partitions and so get none.
-        if map.is_foreign(self.forming) {
-            return Err(Error::local(ErrorKind::SessionLost, FORMED_AGAIN));
-        }
-        let partition = map.ring_partition(bucket, partition_key);
-        let sent = self.tokens_to_send(partition)?;
-        let is_write = matches!(work, SessionWork::Write(_));
-        let seen = sent.clone();
-        let request = SessionRequest { seen, work };
-        request.check()?;
-        let request = Request::InSession(Box::new(request));
-        let reply = self.client.call(options, request).await?;
-        let Response::InSession(response) = reply.response else {
-            let outcome = if is_write {
-                Outcome::MaybeApplied
-            } else {
-                Outcome::NotApplied
-            };
-            return Err(Error::unexpected(reply.node, outcome));
-        };
-        self.replace_tokens(partition, &sent, response.seen);
-        Ok(CallReply {
-            response: response.done.into(),
-            ..reply
-        })
-    }
-
-    /// Returns the tokens of a partition, which each request sends along.
-    fn tokens_to_send(&self, partition: u32) -> Result<Vec<ByteBuf>, Error> {
-        let seen = self.seen();
-        let bytes: usize = seen.values().flatten().map(|token| token.len()).sum();
-        if bytes > MAX_SESSION_BYTES {
-            return Err(Error::local(ErrorKind::TooLarge, TOO_LARGE));
-        }
-        Ok(seen.get(&partition).cloned().unwrap_or_default())
-    }
-
-    /// Replaces the tokens that were sent by the one of the answer, which includes them.
-    fn replace_tokens(&self, partition: u32, sent: &[ByteBuf], token: ByteBuf) {
-        let mut seen = self.seen();
-        let tokens = seen.entry(partition).or_default();
-        // The node joins only tokens of buckets with the same n. The others must stay.
-        let is_joined = |known: &ByteBuf| sent.contains(known) && n_of(known) == n_of(&token);
-        tokens.retain(|known| !is_joined(known));
-        tokens.push(token);
-    }
-
-    fn seen(&self) -> MutexGuard<'_, SeenTokens> {
-        lock(&self.seen)
+        self.0.token()
     }
 }
 
-/// Shows the size of the session but not its content.
 impl fmt::Debug for Session {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Session({} partitions)", self.seen().len())
-    }
-}
-
-/// Returns the number of owners, which is the second byte of a node's token.
-fn n_of(token: &ByteBuf) -> Option<u8> {
-    token.get(1).copied()
-}
-
-fn decode(text: &str) -> Option<SeenTokens> {
-    if text.len() > 2 * (1 + MAX_SESSION_BYTES + 8 * MAX_TOKENS) {
-        return None;
-    }
-    let bytes = hex::decode(text)?;
-    let (&VERSION, mut rest) = bytes.split_first()? else {
-        return None;
-    };
-    let mut seen = SeenTokens::new();
-    while !rest.is_empty() {
-        let (partition, after) = rest.split_first_chunk::<4>()?;
-        let (size, after) = after.split_first_chunk::<4>()?;
-        let size = usize::try_from(u32::from_be_bytes(*size)).ok()?;
-        let (token, after) = after.split_at_checked(size)?;
-        let tokens = seen.entry(u32::from_be_bytes(*partition)).or_default();
-        tokens.push(ByteBuf::from(token));
-        rest = after;
-    }
-    Some(seen)
-}
-
-/// The most bytes that a session can store.
-pub const MAX_SESSION_BYTES: usize = 256 * 1024;
-/// More tokens than a session of this size can have.
-const MAX_TOKENS: usize = MAX_SESSION_BYTES / 16;
-const VERSION: u8 = 1;
-const DAMAGED: &str = "the session token is damaged or of another version; nothing was sent: start \
-                       a new session";
-const FORMED_AGAIN: &str = "the cluster has formed again, and has nothing that this session has \
-                            seen; nothing was sent: start a new session";
-const TOO_LARGE: &str = "the session has become too large; nothing was sent: start a new session";
-
-#[cfg(test)]
-mod tests {
-    use super::{ByteBuf, SeenTokens, decode};
-    use crate::hex;
-
-    #[test]
-    fn a_token_is_read_as_it_was_written_and_a_damaged_one_is_refused() {
-        let bytes = [
-            &[1][..],
-            &[0, 0, 0, 7, 0, 0, 0, 3],
-            b"abc",
-            &[0, 0, 0, 7, 0, 0, 0, 0],
-            &[0, 0, 1, 0, 0, 0, 0, 1],
-            b"d",
-        ]
-        .concat();
-        let token = |bytes: &[u8]| ByteBuf::from(bytes);
-        let expected = SeenTokens::from([
-            (7, vec![token(b"abc"), token(b"")]),
-            (256, vec![token(b"d")]),
-        ]);
-        assert_eq!(decode(&hex::encode(bytes.clone())), Some(expected));
-        for end in [0, 2, 9, 11, 13] {
-            assert_eq!(decode(&hex::encode(bytes[..end].to_vec())), None, "{end}");
-        }
-        assert_eq!(decode("zz"), None);
+        self.0.fmt(f)
     }
 }

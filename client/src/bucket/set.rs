@@ -4,11 +4,12 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::answers::{Members, ReadAnswer};
-use super::length::estimated_length;
 use super::typed::{MessagePack, Typed};
-use super::write::{Adding, Elements, Plain, Write, buffer, buffers};
-use super::{IntoBytes, KeyTarget, Length, Query, Scan};
+use crate::answers::{Members, ReadAnswer};
+use crate::operations::{
+    Adding, Elements, Length, Plain, Query, Scan, Write, buffer, buffers, estimated_length,
+};
+use crate::target::{IntoBytes, KeyTarget};
 use wire::{Kind, Mutation, Part};
 
 /// A set of byte strings. If an element is added and removed concurrently, the add wins; in a
@@ -44,7 +45,7 @@ impl Set {
     /// Adds several elements in one write.
     pub fn add_all<E: IntoBytes>(&self, elements: impl IntoIterator<Item = E>) -> Write<Elements> {
         let mutation = Mutation::Add(buffers(elements));
-        self.target.write(self.kind, mutation)
+        Write::new(self.target.clone(), self.kind, mutation)
     }
 
     /// Removes an element: the additions that the context covers, or without a context all that the
@@ -60,13 +61,13 @@ impl Set {
         elements: impl IntoIterator<Item = E>,
     ) -> Write<Elements> {
         let mutation = Mutation::Remove(buffers(elements));
-        self.target.write(self.kind, mutation)
+        Write::new(self.target.clone(), self.kind, mutation)
     }
 
     /// Reads all elements at once. Use [`scan`](Set::scan) for a set that does not fit into a
     /// message.
     pub fn members(&self) -> Query<Members> {
-        self.target.read(self.kind, Members::new)
+        Query::whole(&self.target, self.kind, Members::new)
     }
 
     /// Reads the elements page by page, in byte order.
@@ -95,7 +96,7 @@ impl Set {
     /// Removes the elements that the context covers, or without a context those that the owners
     /// have.
     pub fn clear(&self) -> Write<Plain> {
-        self.target.write(self.kind, Mutation::Delete)
+        Write::new(self.target.clone(), self.kind, Mutation::Delete)
     }
 }
 
@@ -118,7 +119,7 @@ impl GrowSet {
     /// Adds several elements in one write.
     pub fn add_all<E: IntoBytes>(&self, elements: impl IntoIterator<Item = E>) -> Write<Adding> {
         let mutation = Mutation::Add(buffers(elements));
-        self.set.target.write(Kind::GrowSet, mutation)
+        Write::new(self.set.target.clone(), Kind::GrowSet, mutation)
     }
 
     /// Reads all elements at once, like [`Set::members`].

@@ -33,7 +33,7 @@ use crate::error::{Error, ErrorKind};
 use crate::lock::lock;
 use crate::notice::{Notice, NoticeListener};
 use crate::observer::OptionalObserver;
-use crate::operation::FIRST_SEQUENCE;
+use crate::operation_id::FIRST_SEQUENCE;
 use crate::retry::Budget;
 use crate::routing::{ClusterMap, Ranking};
 use connections::Connections;

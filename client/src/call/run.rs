@@ -12,7 +12,7 @@ use super::request::{
 use crate::admission::CallPermit;
 use crate::clock;
 use crate::error::{Error, ErrorKind};
-use crate::operation::is_of_idempotency_key;
+use crate::operation_id::is_of_idempotency_key;
 use crate::retry::{Access, Cause, Decision, RetryState, StopReason};
 use crate::routing::{ClusterMap, Ranking, has_write_affinity};
 use ring::{NodeId, NodeRole, PreferenceList, Ring};

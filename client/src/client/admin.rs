@@ -4,10 +4,10 @@ use std::future::IntoFuture;
 use std::time::Duration;
 
 use super::Client;
-use crate::bucket::OperationFuture;
 use crate::call::{CallOptions, Route};
 use crate::error::Error;
 use crate::retry::Access;
+use crate::target::OperationFuture;
 use ring::NodeId;
 use wire::{
     BucketChange, Confirmation, InspectRequest, Inspection, Key, MemberInfo, NodeStatus, Outcome,

@@ -6,10 +6,10 @@ use std::time::Duration;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::{AdminRequest, Client};
-use crate::bucket::OperationFuture;
 use crate::call::{CallOptions, Route};
 use crate::error::{Error, ErrorKind};
 use crate::retry::Access;
+use crate::target::OperationFuture;
 use wire::{
     Bucket as BucketProperties, BucketChange, BucketDetails, BucketSetting, Confirmation,
     CreateBucket, Kind, Outcome, Request, Response, Sample, SampleRequest, Siblings,

@@ -13,13 +13,14 @@ use std::sync::Arc;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::bucket::session::Session;
 use crate::bucket::strong::StrongBucket;
 use crate::bucket::typed::Typed;
-use crate::bucket::{Bucket, Bulk};
+use crate::bucket::{Bucket, Session};
 use crate::call::ClientCore;
 use crate::error::Error;
+use crate::operations::Bulk;
 use crate::routing::{ClusterMap, NodeInfo};
+use crate::target::SessionState;
 use wire::{ForeignNode, Key, OperationId};
 
 pub use admin::AdminRequest;
@@ -96,7 +97,7 @@ impl Client {
 
     /// Starts a session: operations that build on each other, whichever nodes answer.
     pub fn session(&self) -> Session {
-        Session::new(Arc::clone(&self.core))
+        Session(SessionState::new(Arc::clone(&self.core)))
     }
 
     /// Continues a session from its [token](Session::token), in any process.
@@ -104,7 +105,7 @@ impl Client {
     /// # Errors
     /// If the token is damaged. A forged token may pass here, but the nodes refuse it.
     pub fn resume(&self, token: &str) -> Result<Session, Error> {
-        Session::resume(Arc::clone(&self.core), token)
+        SessionState::resume(Arc::clone(&self.core), token).map(Session)
     }
 
     /// Returns the cluster as this client knows it now.

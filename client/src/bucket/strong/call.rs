@@ -5,11 +5,11 @@ use std::future::IntoFuture;
 use std::time::Duration;
 
 use super::StrongWritten;
-use crate::bucket::{KeyTarget, OperationFuture};
 use crate::call::{CallOptions, Route};
 use crate::error::Error;
-use crate::operation::of_idempotency_key;
+use crate::operation_id::of_idempotency_key;
 use crate::retry::Access;
+use crate::target::{KeyTarget, OperationFuture};
 use wire::{
     OperationId, Outcome, Precondition, Request, Response, StrongAction, StrongRequest,
     StrongResponse,

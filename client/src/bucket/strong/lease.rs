@@ -9,10 +9,10 @@ use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 
 use super::StrongCall;
-use crate::bucket::{KeyTarget, OperationFuture};
 use crate::clock::Clock;
 use crate::error::Error;
 use crate::lock::lock;
+use crate::target::{KeyTarget, OperationFuture};
 use wire::{
     LeaseAction, LeaseTenure, LeaseTurn, LeaseWaiter, OperationId, StrongAction, StrongResponse,
 };

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 
-use crate::bucket::KeyTarget;
 use crate::error::Error;
+use crate::target::KeyTarget;
 use wire::{Bucket, Key};
 
 /// Returns whether the target's bucket exists and is strong.

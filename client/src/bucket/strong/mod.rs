@@ -9,10 +9,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde_bytes::ByteBuf;
 
+use super::handle::Bucket;
+use super::keys::Keys;
 use super::watch::watch_methods;
-use super::{Bucket, IntoBytes, KeyTarget, Keys};
 use crate::clock::random_fraction;
 use crate::error::{Error, ErrorKind};
+use crate::target::{IntoBytes, KeyTarget};
 use wire::{Key, LeaseAction, LeaseHolder, Precondition, State, StrongAction, StrongResponse};
 
 pub use call::StrongCall;

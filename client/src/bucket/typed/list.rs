@@ -6,17 +6,17 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{Codec, Typed, decode, encode, write};
-use crate::bucket::{
-    Bucket, Entry, Gap, Items, List, ListItem, Plain, Position, Query, ReadAnswer, Scan, Write,
-    Written,
-};
+use crate::answers::{Gap, Items, ListItem, Position, ReadAnswer, Written};
+use crate::bucket::handle::Bucket;
+use crate::bucket::list::List;
 use crate::error::Error;
+use crate::operations::{Entry, Plain, Query, Scan, Write};
 use wire::{Kind, Mutation};
 
 impl<T: Serialize + DeserializeOwned + 'static, C: Codec> Typed<T, C, List> {
     /// Reads all items at once.
     pub fn read(&self) -> Query<Items<T>> {
-        self.handle.target.read(Kind::List, decoded::<T, C>)
+        Query::whole(&self.handle.target, Kind::List, decoded::<T, C>)
     }
 
     /// Reads the items page by page, in order.

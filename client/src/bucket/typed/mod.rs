@@ -20,8 +20,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_bytes::ByteBuf;
 
-use super::{Bucket, Draft, KeyTarget, Plain, Write};
+use super::handle::Bucket;
 use crate::error::{Error, ErrorKind};
+use crate::operations::{Draft, Plain, Write};
+use crate::target::KeyTarget;
 use wire::{Edit, Kind, Mutation};
 
 #[cfg(feature = "json")]

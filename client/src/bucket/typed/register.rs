@@ -5,8 +5,11 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{Codec, Typed, decode, put, write};
-use crate::bucket::{Bucket, Entry, Found, Plain, Query, ReadAnswer, Register, Scan, Write};
+use crate::answers::{Found, ReadAnswer};
+use crate::bucket::handle::Bucket;
+use crate::bucket::kinds::Register;
 use crate::error::Error;
+use crate::operations::{Entry, Plain, Query, Scan, Write};
 use wire::Kind;
 
 impl<T: Serialize + DeserializeOwned + 'static, C: Codec> Typed<T, C, Register> {
@@ -17,7 +20,7 @@ impl<T: Serialize + DeserializeOwned + 'static, C: Codec> Typed<T, C, Register> 
 
     /// Reads the latest assignment. `None` if there is none.
     pub fn read(&self) -> Query<Found<Option<T>>> {
-        self.handle.target.read(Kind::Register, decoded::<T, C>)
+        Query::whole(&self.handle.target, Kind::Register, decoded::<T, C>)
     }
 
     /// Removes the assignments that the context covers, or those that the owners have.

@@ -6,8 +6,11 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{Codec, Typed, decode, encode, write};
-use crate::bucket::{Bucket, Entry, GrowSet, Members, Plain, Query, ReadAnswer, Scan, Set, Write};
+use crate::answers::{Members, ReadAnswer};
+use crate::bucket::handle::Bucket;
+use crate::bucket::set::{GrowSet, Set};
 use crate::error::Error;
+use crate::operations::{Entry, Plain, Query, Scan, Write};
 use wire::{Kind, Mutation};
 
 impl<T: Serialize + DeserializeOwned + 'static, C: Codec> Typed<T, C, Set> {
@@ -37,7 +40,7 @@ impl<T: Serialize + DeserializeOwned + 'static, C: Codec> Typed<T, C, Set> {
     /// Reads all elements at once, in the order of their bytes.
     pub fn members(&self) -> Query<Members<T>> {
         let Set { target, kind } = &self.handle;
-        target.read(*kind, decoded::<T, C>)
+        Query::whole(target, *kind, decoded::<T, C>)
     }
 
     /// Reads the elements page by page, in the order of their bytes.

@@ -4,7 +4,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{Codec, Typed, decode, encode};
-use crate::bucket::Bucket;
+use crate::bucket::handle::Bucket;
 use crate::bucket::strong::{self, StrongBucket, StrongCall, StrongWritten, Versioned};
 use crate::error::Error;
 use wire::{Key, Precondition};

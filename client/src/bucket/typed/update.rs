@@ -8,8 +8,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{Codec, Marker, decode, encode};
-use crate::bucket::{KeyTarget, Modify, Read, Written};
+use crate::answers::{Read, Written};
 use crate::error::Error;
+use crate::operations::Modify;
+use crate::target::KeyTarget;
 
 /// Merges the siblings of a value and changes the result.
 pub struct ModifyTyped<T, C, M, F> {

@@ -5,16 +5,17 @@ use serde::de::DeserializeOwned;
 
 use super::update::ModifyTyped;
 use super::{Codec, Typed, decode, put, write};
-use crate::bucket::{
-    Bucket, Entry, MultiGet, Plain, Query, Read, ReadAnswer, Scan, Update, Value, Write,
-};
+use crate::answers::{Read, ReadAnswer};
+use crate::bucket::handle::Bucket;
+use crate::bucket::kinds::Value;
 use crate::error::Error;
+use crate::operations::{Entry, MultiGet, Plain, Query, Scan, Update, Write};
 use wire::{Key, Kind};
 
 impl<T: Serialize + DeserializeOwned + 'static, C: Codec> Typed<T, C, Value> {
     /// Reads the value, with its siblings and the context for the next write.
     pub fn get(&self) -> Query<Read<T>> {
-        self.handle.target.read(Kind::Value, decoded::<T, C>)
+        Query::whole(&self.handle.target, Kind::Value, decoded::<T, C>)
     }
 
     /// Writes the value in place of those that its [`context`](Write::context) covers. Without a

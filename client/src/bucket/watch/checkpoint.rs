@@ -3,9 +3,10 @@
 use serde_bytes::ByteBuf;
 
 use super::plan::Plan;
-use crate::bucket::{KeyTarget, Register, cursor};
+use crate::bucket::kinds::Register;
 use crate::context::Context;
 use crate::error::Error;
+use crate::target::{KeyTarget, cursor};
 use wire::WatchStart;
 
 /// The register with the cursor of a partition.

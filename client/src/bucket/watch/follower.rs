@@ -9,9 +9,9 @@ use super::changes::{Changes, Event, Raw};
 use super::checkpoint::Checkpoint;
 use super::plan::{Plan, is_final};
 use super::strong_reads::StrongReads;
-use crate::bucket::KeyTarget;
 use crate::call::PollPool;
 use crate::error::{Error, ErrorKind};
+use crate::target::KeyTarget;
 use wire::{
     FailureCode, FollowerStep, PollFailure, WatchEvent, WatchFollower, WatchRequest, WatchScope,
     WatchStart,

@@ -24,8 +24,9 @@ use serde_bytes::ByteBuf;
 use tokio::sync::{RwLock, mpsc, oneshot};
 use tokio::task::JoinSet;
 
-use super::{Bucket, KeyTarget};
+use super::handle::Bucket;
 use crate::error::{Error, ErrorKind};
+use crate::target::KeyTarget;
 use follower::{Delivery, Follower, Saving};
 use plan::{Options, Outages};
 use wire::{Key, State, WatchScope};

@@ -9,8 +9,9 @@ use super::changes::{Changes, Event};
 use super::checkpoint::register_of;
 use super::follower::{Sender, deliver};
 use super::plan::Plan;
-use crate::bucket::{Bucket, KeyTarget};
+use crate::bucket::handle::Bucket;
 use crate::error::Error;
+use crate::target::KeyTarget;
 
 /// Resets the checkpoints of another cluster. `own` are the partitions that the watch follows.
 pub(super) async fn reset_checkpoints(

@@ -7,11 +7,11 @@ use std::time::Duration;
 use serde_bytes::ByteBuf;
 use tokio::sync::Semaphore;
 
-use crate::bucket::{KeyTarget, cursor};
 use crate::clock::random_fraction;
 use crate::context::hash;
 use crate::error::{Error, ErrorKind};
 use crate::lock::lock;
+use crate::target::{KeyTarget, cursor};
 use wire::{Bucket, WatchScope, WatchStart, validate_bucket_name};
 
 /// What a program has asked for.

@@ -8,9 +8,9 @@ use serde_bytes::ByteBuf;
 
 use super::changes::{Event, Raw};
 use super::plan::Plan;
-use crate::bucket::KeyTarget;
 use crate::call::{CallOptions, Route};
 use crate::error::Error;
+use crate::target::KeyTarget;
 use wire::{Key, Outcome, Request, Response, State, StrongAction, StrongRequest, StrongResponse};
 
 /// The versions that some strong keys of a partition were last reported with; 0 for none.

@@ -12,10 +12,10 @@ use tokio::task::JoinSet;
 use super::changes::Raw;
 use super::plan::{Outages, SHORT_KEEP};
 use super::{Convert, Watch};
-use crate::bucket::{KeyTarget, OperationFuture};
 use crate::clock;
 use crate::error::Error;
 use crate::lock::lock;
+use crate::target::{KeyTarget, OperationFuture};
 use contents::Contents;
 use wire::{Key, State};
 

@@ -3,8 +3,9 @@
 use std::future::IntoFuture;
 use std::time::Duration;
 
-use super::answers::{Found, ReadAnswer};
-use super::{KeyTarget, OperationFuture, Scan};
+use super::scan::Scan;
+use crate::answers::{Found, ReadAnswer};
+use crate::target::{KeyTarget, OperationFuture};
 use wire::{Kind, MAX_PAGE};
 
 /// Counts elements, items or field names. Await it for the result.
@@ -32,7 +33,7 @@ pub struct Length {
 }
 
 impl Length {
-    pub(super) fn new(target: KeyTarget, kind: Kind) -> Self {
+    pub(crate) fn new(target: KeyTarget, kind: Kind) -> Self {
         let pages = Scan::of_lengths(target, kind).page_size(MAX_PAGE);
         Self { pages }
     }
@@ -63,7 +64,7 @@ impl Length {
 }
 
 /// Reads the answer to [`Part::Estimate`](wire::Part::Estimate).
-pub(super) fn estimated_length(answer: ReadAnswer) -> Result<u64, crate::Error> {
+pub(crate) fn estimated_length(answer: ReadAnswer) -> Result<u64, crate::Error> {
     answer.estimate().map(Found::into_value)
 }
 

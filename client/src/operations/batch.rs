@@ -5,17 +5,17 @@ use std::future::IntoFuture;
 
 use serde_bytes::ByteBuf;
 
-use super::answers::{Batched, owned};
 use super::edits::{
     CounterEdits, EditTarget, FlagEdits, ListEdits, NumberEdits, RegisterEdits, SetEdits,
     SketchEdits, ValueEdits,
 };
-use super::map::MapEdits;
+use super::map_edits::MapEdits;
 use super::options::{sloppy_options, write_options};
 use super::send::{Draft, WriteOptions, send};
-use super::{KeyTarget, OperationFuture};
+use crate::answers::{Batched, owned};
 use crate::context::Context;
 use crate::error::Error;
+use crate::target::{KeyTarget, OperationFuture};
 use wire::{Kind, Mutation};
 
 /// An atomic write of several keys with the same partition key. Await it to send it.
@@ -41,7 +41,7 @@ pub struct BatchItem<'a> {
 }
 
 impl Batch {
-    pub(super) fn new(target: KeyTarget, edits: BatchEdits) -> Self {
+    pub(crate) fn new(target: KeyTarget, edits: BatchEdits) -> Self {
         let options = WriteOptions::new(target.client.profile());
         Self {
             target,

@@ -9,9 +9,9 @@ mod written;
 use bytes::Bytes;
 use serde_bytes::ByteBuf;
 
-use super::KeyTarget;
 use crate::context::Context;
 use crate::error::Error;
+use crate::target::KeyTarget;
 use info::{read_info, write_info};
 use ring::NodeId;
 use wire::{ReadResponse, State};

@@ -6,8 +6,9 @@ use std::task::Poll;
 use std::time::Duration;
 
 use super::options::read_options;
-use super::{OperationFuture, Query};
+use super::read::Query;
 use crate::error::Error;
+use crate::target::OperationFuture;
 use wire::Key;
 
 /// Reads of many keys. [`next`](MultiGet::next) returns them as they arrive, each with its own
@@ -95,7 +96,7 @@ impl<T> fmt::Debug for MultiGet<T> {
 pub type MultiGetItem<T> = (Key, Result<T, Error>);
 
 /// Operations in flight, each with an id.
-pub(super) struct InFlight<I, T> {
+pub(crate) struct InFlight<I, T> {
     operations: Vec<(I, OperationFuture<T>)>,
 }
 
@@ -108,17 +109,17 @@ impl<I, T> Default for InFlight<I, T> {
 }
 
 impl<I, T> InFlight<I, T> {
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.operations.len()
     }
 
-    pub(super) fn push(&mut self, id: I, operation: OperationFuture<T>) {
+    pub(crate) fn push(&mut self, id: I, operation: OperationFuture<T>) {
         self.operations.push((id, operation));
     }
 
     /// Returns the first operation that ends, or `None` if there is none. Each wake-up polls all of
     /// them, which is cheap because they are few.
-    pub(super) async fn next(&mut self) -> Option<(I, Result<T, Error>)> {
+    pub(crate) async fn next(&mut self) -> Option<(I, Result<T, Error>)> {
         let (index, result) = poll_fn(|context| {
             for (index, (_, operation)) in self.operations.iter_mut().enumerate() {
                 if let Poll::Ready(result) = operation.as_mut().poll(context) {
@@ -138,6 +139,6 @@ impl<I, T> InFlight<I, T> {
 }
 
 /// How many operations are in flight at a time by default.
-pub(super) const DEFAULT_CONCURRENCY: usize = 32;
+pub(crate) const DEFAULT_CONCURRENCY: usize = 32;
 /// How many operations can be in flight at a time.
-pub(super) const MAX_CONCURRENCY: usize = 256;
+pub(crate) const MAX_CONCURRENCY: usize = 256;

@@ -4,10 +4,10 @@ use std::fmt;
 use std::future::IntoFuture;
 use std::time::Duration;
 
-use super::answers::ReadAnswer;
-use super::{KeyTarget, OperationFuture};
+use crate::answers::ReadAnswer;
 use crate::call::{CallOptions, CallReply, Route};
 use crate::error::Error;
+use crate::target::{KeyTarget, OperationFuture};
 use ring::NodeId;
 use wire::{Kind, Outcome, Part, ReadRequest, Request, Response};
 
@@ -29,6 +29,15 @@ pub struct Query<T> {
 }
 
 impl<T> Query<T> {
+    /// Returns the read of a whole key or field.
+    pub(crate) fn whole(
+        target: &KeyTarget,
+        kind: Kind,
+        finish: fn(ReadAnswer) -> Result<T, Error>,
+    ) -> Self {
+        Self::new(target.clone(), kind, Part::Whole, finish)
+    }
+
     pub(crate) fn new(
         target: KeyTarget,
         kind: Kind,

@@ -2,53 +2,53 @@
 
 use serde_bytes::ByteBuf;
 
-use super::IntoBytes;
-use super::answers::{Gap, Position};
 use super::write::{buffer, buffers};
+use crate::answers::{Gap, Position};
+use crate::target::IntoBytes;
 use wire::{Edit, Kind, Mutation};
 
 /// The field or key that an editor changes.
 #[derive(Debug)]
-pub(super) struct EditTarget<'a> {
-    pub(super) edits: &'a mut Vec<Edit>,
-    pub(super) path: Vec<ByteBuf>,
+pub(crate) struct EditTarget<'a> {
+    pub(crate) edits: &'a mut Vec<Edit>,
+    pub(crate) path: Vec<ByteBuf>,
 }
 
 /// Changes of a value.
 #[derive(Debug)]
-pub struct ValueEdits<'a>(pub(super) EditTarget<'a>);
+pub struct ValueEdits<'a>(pub(crate) EditTarget<'a>);
 
 /// Changes of a counter.
 #[derive(Debug)]
-pub struct CounterEdits<'a>(pub(super) EditTarget<'a>);
+pub struct CounterEdits<'a>(pub(crate) EditTarget<'a>);
 
 /// Changes of a set.
 #[derive(Debug)]
-pub struct SetEdits<'a>(pub(super) EditTarget<'a>, pub(super) Kind);
+pub struct SetEdits<'a>(pub(crate) EditTarget<'a>, pub(crate) Kind);
 
 /// Changes of a register.
 #[derive(Debug)]
-pub struct RegisterEdits<'a>(pub(super) EditTarget<'a>);
+pub struct RegisterEdits<'a>(pub(crate) EditTarget<'a>);
 
 /// Changes of a maximum or minimum.
 #[derive(Debug)]
-pub struct NumberEdits<'a>(pub(super) EditTarget<'a>, pub(super) Kind);
+pub struct NumberEdits<'a>(pub(crate) EditTarget<'a>, pub(crate) Kind);
 
 /// Changes of a flag.
 #[derive(Debug)]
-pub struct FlagEdits<'a>(pub(super) EditTarget<'a>, pub(super) Kind);
+pub struct FlagEdits<'a>(pub(crate) EditTarget<'a>, pub(crate) Kind);
 
 /// Changes of a sketch.
 #[derive(Debug)]
-pub struct SketchEdits<'a>(pub(super) EditTarget<'a>);
+pub struct SketchEdits<'a>(pub(crate) EditTarget<'a>);
 
 /// Changes of a list.
 #[derive(Debug)]
-pub struct ListEdits<'a>(pub(super) EditTarget<'a>);
+pub struct ListEdits<'a>(pub(crate) EditTarget<'a>);
 
 impl EditTarget<'_> {
     /// Returns a field of the map that this is.
-    pub(super) fn field(&mut self, name: &[u8]) -> EditTarget<'_> {
+    pub(crate) fn field(&mut self, name: &[u8]) -> EditTarget<'_> {
         let mut path = self.path.clone();
         path.push(ByteBuf::from(name));
         EditTarget {
@@ -57,7 +57,7 @@ impl EditTarget<'_> {
         }
     }
 
-    pub(super) fn push(&mut self, kind: Kind, mutation: Mutation) {
+    pub(crate) fn push(&mut self, kind: Kind, mutation: Mutation) {
         let path = self.path.clone();
         let edit = Edit {
             path,
@@ -70,7 +70,7 @@ impl EditTarget<'_> {
 
 /// Appends an edit. If the last edit adds elements to the same field, or removes elements from it,
 /// and the new one does the same, the two become one.
-pub(super) fn push_edit(edits: &mut Vec<Edit>, mut edit: Edit) {
+pub(crate) fn push_edit(edits: &mut Vec<Edit>, mut edit: Edit) {
     let last = edits.last_mut();
     if let Some(last) = last.filter(|last| (last.kind, &last.path) == (edit.kind, &edit.path)) {
         match (&mut last.mutation, &mut edit.mutation) {
@@ -212,7 +212,7 @@ impl ListEdits<'_> {
 }
 
 /// Returns the mutation that inserts items into a gap.
-pub(super) fn insertion<E: IntoBytes>(gap: &Gap, items: impl IntoIterator<Item = E>) -> Mutation {
+pub(crate) fn insertion<E: IntoBytes>(gap: &Gap, items: impl IntoIterator<Item = E>) -> Mutation {
     Mutation::Insert {
         after: gap.after.as_ref().map(Position::to_wire),
         before: gap.before.as_ref().map(Position::to_wire),

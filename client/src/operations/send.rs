@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use serde_bytes::ByteBuf;
 
-use super::KeyTarget;
-use super::answers::WriteInfo;
 use super::edits::push_edit;
+use crate::answers::WriteInfo;
 use crate::call::{CallOptions, ClientCore, Profile, Route};
 use crate::context::Context;
 use crate::error::{Error, ErrorKind};
 use crate::retry::Access;
+use crate::target::KeyTarget;
 use ring::NodeId;
 use wire::{
     Durability, Edit, Key, Kind, Mutation, OperationId, Outcome, Request, Response, WriteItem,

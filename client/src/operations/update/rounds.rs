@@ -28,14 +28,14 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::Modify;
-use crate::bucket::answers::WriteInfo;
-use crate::bucket::send::WriteOptions;
-use crate::bucket::session::Session;
-use crate::bucket::write::buffer;
-use crate::bucket::{Draft, KeyTarget, OperationFuture, Plain, Read, Write, Written};
+use crate::answers::{Read, WriteInfo, Written};
 use crate::clock;
 use crate::context::Context;
 use crate::error::{Error, ErrorKind};
+use crate::operations::read::Query;
+use crate::operations::send::{Draft, WriteOptions};
+use crate::operations::write::{Plain, Write, buffer};
+use crate::target::{KeyTarget, OperationFuture, SessionState};
 use wire::{Edit, Kind, Mutation, OperationId, Outcome};
 
 /// What an update keeps from one round to the next.
@@ -107,11 +107,11 @@ impl<M: Modify> UpdateRounds<M> {
         let client = &self.target.client;
         self.target
             .session
-            .get_or_insert_with(|| Session::new(Arc::clone(client)));
+            .get_or_insert_with(|| SessionState::new(Arc::clone(client)));
     }
 
     pub(super) fn read(&self) -> UpdateStage<M::Kept> {
-        let read = self.target.read(Kind::Value, Read::new);
+        let read = Query::whole(&self.target, Kind::Value, Read::new);
         let mut read = read.timeout(self.left());
         if let Some(r) = self.r {
             read = read.r(r);
@@ -136,7 +136,7 @@ impl<M: Modify> UpdateRounds<M> {
         let write = self.write(
             bytes.clone(),
             &context,
-            crate::operation::of_update(operation, bucket, key),
+            crate::operation_id::of_update(operation, bucket, key),
         );
         ControlFlow::Continue(UpdateStage::Writing(write, NewValue { bytes, kept }))
     }
@@ -200,7 +200,7 @@ impl<M: Modify> UpdateRounds<M> {
 
     /// Reads the value from as many replicas as must have the change.
     fn read_applied(&self) -> OperationFuture<Read> {
-        let read = self.target.read(Kind::Value, Read::new).monotonic();
+        let read = Query::whole(&self.target, Kind::Value, Read::new).monotonic();
         let mut read = read.timeout(self.left());
         if let Some(w) = self.options.w {
             read = read.r(w);

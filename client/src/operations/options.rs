@@ -84,7 +84,7 @@ macro_rules! write_options {
         pub fn idempotency_key(self, name: &str) -> Self {
             let target = &self.$($target).+;
             let operation =
-                crate::operation::of_idempotency_key(&target.bucket, &target.key, name);
+                crate::operation_id::of_idempotency_key(&target.bucket, &target.key, name);
             self.operation_id(operation)
         }
     };
@@ -112,4 +112,4 @@ macro_rules! sloppy_options {
     };
 }
 
-pub(super) use {read_options, sloppy_options, write_options};
+pub(crate) use {read_options, sloppy_options, write_options};

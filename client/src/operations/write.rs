@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use serde_bytes::ByteBuf;
 
-use super::answers::Written;
 use super::options::{sloppy_options, write_options};
 use super::send::{Draft, WriteOptions, send};
-use super::{IntoBytes, KeyTarget, OperationFuture};
+use crate::answers::Written;
 use crate::context::Context;
 use crate::error::Error;
+use crate::target::{IntoBytes, KeyTarget, OperationFuture};
 use wire::{Edit, Kind, Mutation, Outcome};
 
 /// A write. Await it to send it. It has an operation id, so automatic retries count once. Several
@@ -59,7 +59,7 @@ impl<M> Write<M> {
     }
 
     /// Returns the same write with all options replaced.
-    pub(super) fn with_options(mut self, options: WriteOptions) -> Self {
+    pub(crate) fn with_options(mut self, options: WriteOptions) -> Self {
         self.options = options;
         self
     }

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use serde_bytes::ByteBuf;
 
 use super::{ReadAnswer, ReadInfo, owned, read_info};
-use crate::bucket::IntoBytes;
 use crate::error::Error;
+use crate::target::IntoBytes;
 use wire::{Item, State};
 
 /// The position of an item. It never changes, and no other item ever has the same one. Positions

@@ -4,8 +4,9 @@ use std::fmt;
 
 use bytes::Bytes;
 
-use crate::bucket::{IntoBytes, Read, Written};
+use crate::answers::{Read, Written};
 use crate::error::Error;
+use crate::target::IntoBytes;
 
 /// Creates the new value of an [`Update`](super::Update). The functions passed to
 /// [`Bucket::update`](crate::Bucket::update) and [`Typed::update`](crate::Typed::update) are
@@ -34,7 +35,7 @@ pub trait Modify {
 }
 
 /// Creates the new value from the bytes of all siblings.
-pub struct ModifyBytes<F>(pub(in crate::bucket) F);
+pub struct ModifyBytes<F>(pub(crate) F);
 
 impl<V: IntoBytes, F: FnMut(&[Bytes]) -> V> Modify for ModifyBytes<F> {
     type Kept = ();

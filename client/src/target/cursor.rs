@@ -12,13 +12,13 @@ use crate::error::{Error, ErrorKind};
 use crate::hex;
 
 /// Returns the text of a position.
-pub(super) fn encode(binding: u64, position: impl IntoIterator<Item = u8>) -> String {
+pub(crate) fn encode(binding: u64, position: impl IntoIterator<Item = u8>) -> String {
     let head = [VERSION].into_iter().chain(binding.to_be_bytes());
     hex::encode(head.chain(position))
 }
 
 /// Returns the position in a cursor. Fails if the cursor is damaged or has another binding.
-pub(super) fn decode(cursor: &str, binding: u64) -> Result<Vec<u8>, Error> {
+pub(crate) fn decode(cursor: &str, binding: u64) -> Result<Vec<u8>, Error> {
     let (found, position) = split(cursor).ok_or_else(damaged)?;
     if found != binding {
         return Err(Error::local(ErrorKind::BadRequest, FOREIGN));
@@ -27,14 +27,14 @@ pub(super) fn decode(cursor: &str, binding: u64) -> Result<Vec<u8>, Error> {
 }
 
 /// Returns the binding and the position of a cursor, if it is one.
-pub(super) fn split(cursor: &str) -> Option<(u64, Vec<u8>)> {
+pub(crate) fn split(cursor: &str) -> Option<(u64, Vec<u8>)> {
     let bytes = hex::decode(cursor)?;
     let (&[version, binding @ ..], position) = bytes.split_first_chunk::<9>()?;
     (version == VERSION).then(|| (u64::from_be_bytes(binding), position.to_vec()))
 }
 
 /// Returns the error for a text that is not a cursor.
-pub(super) fn damaged() -> Error {
+pub(crate) fn damaged() -> Error {
     Error::local(ErrorKind::BadRequest, DAMAGED)
 }
 

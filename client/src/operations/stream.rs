@@ -1,20 +1,10 @@
-//! Scans, lists of keys and reads of many keys as streams for the `futures` crates.
+//! Scans and reads of many keys as streams for the `futures` crates.
 
 use futures_util::stream::{self, BoxStream};
 
-use super::{Keys, MultiGet, MultiGetItem, Scan};
+use super::multi_get::{MultiGet, MultiGetItem};
+use super::scan::Scan;
 use crate::error::Error;
-use wire::Key;
-
-impl Keys {
-    /// Returns the keys as a [`Stream`](futures_util::Stream), which ends after an error. Use
-    /// [`try_next`](Keys::try_next) to continue after one.
-    pub fn stream(self) -> BoxStream<'static, Result<Key, Error>> {
-        Box::pin(stream::try_unfold(self, async |mut keys| {
-            Ok(keys.try_next().await?.map(|key| (key, keys)))
-        }))
-    }
-}
 
 impl<T: Send + Sync + 'static> Scan<T> {
     /// Returns the remaining entries as a [`Stream`](futures_util::Stream), which ends after an

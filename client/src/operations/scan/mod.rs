@@ -21,10 +21,10 @@ use bytes::Bytes;
 use serde_bytes::ByteBuf;
 
 use super::options::read_options;
-use super::{KeyTarget, cursor};
 use crate::call::{CallOptions, Route};
 use crate::context::hash;
 use crate::error::Error;
+use crate::target::{KeyTarget, cursor};
 use ring::NodeId;
 use wire::{Key, Page, Request, Response};
 

@@ -10,9 +10,9 @@ use std::ops::ControlFlow;
 use std::pin::Pin;
 use std::task::{self, Poll};
 
-use super::KeyTarget;
 use super::options::write_options;
 use crate::error::Error;
+use crate::target::KeyTarget;
 use rounds::{UpdateRounds, UpdateStage};
 
 pub use modify::{Modify, ModifyBytes};

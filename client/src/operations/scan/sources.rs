@@ -3,9 +3,9 @@
 use bytes::Bytes;
 
 use super::{Entry, PageReader, PageRequest, Scan};
-use crate::bucket::KeyTarget;
-use crate::bucket::answers::{ListItem, MapEntry, ReadAnswer, owned};
+use crate::answers::{ListItem, MapEntry, ReadAnswer, owned};
 use crate::error::Error;
+use crate::target::KeyTarget;
 use wire::{
     Kind, Outcome, Page, Part, ReadRequest, ReadResponse, Request, Response, ScanRequest, State,
 };
@@ -108,7 +108,7 @@ impl<T: 'static> Scan<ListItem<T>> {
 
 impl Scan<MapEntry> {
     /// Scans the fields of a map.
-    pub(in crate::bucket) fn of_fields(target: KeyTarget) -> Self {
+    pub(crate) fn of_fields(target: KeyTarget) -> Self {
         let request = page_request(&target, Kind::Map, Part::Page);
         let read: PageReader<MapEntry> = Box::new(|node, response| match response {
             Response::Read(ReadResponse {
@@ -128,7 +128,7 @@ impl Scan<MapEntry> {
 
 impl Scan<u64> {
     /// Counts the elements, items or field names of each page, without sending them.
-    pub(in crate::bucket) fn of_lengths(target: KeyTarget, kind: Kind) -> Self {
+    pub(crate) fn of_lengths(target: KeyTarget, kind: Kind) -> Self {
         let request = page_request(&target, kind, Part::Count);
         let read: PageReader<u64> = Box::new(|node, response| match response {
             Response::Read(ReadResponse {

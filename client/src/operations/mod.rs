@@ -1,0 +1,35 @@
+//! Operations on a target: each is a builder of options, and sends its requests when it is awaited.
+
+mod batch;
+mod bulk;
+mod edits;
+mod length;
+mod map_edits;
+mod multi_get;
+mod options;
+mod read;
+mod scan;
+mod send;
+mod stream;
+mod update;
+mod write;
+
+pub use batch::{Batch, BatchEdits, BatchItem};
+pub use bulk::{Bulk, BulkReport};
+pub use edits::{
+    CounterEdits, FlagEdits, ListEdits, NumberEdits, RegisterEdits, SetEdits, SketchEdits,
+    ValueEdits,
+};
+pub use length::Length;
+pub use map_edits::MapEdits;
+pub use multi_get::{MultiGet, MultiGetItem};
+pub use read::Query;
+pub use scan::{Entry, Scan};
+pub use update::{Modify, ModifyBytes, Update};
+pub use write::{Adding, Elements, Plain, Write};
+
+pub(crate) use edits::{EditTarget, insertion};
+pub(crate) use length::estimated_length;
+pub(crate) use options::read_options;
+pub(crate) use send::Draft;
+pub(crate) use write::{buffer, buffers};
