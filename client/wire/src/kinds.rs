@@ -137,6 +137,16 @@ impl Mutation {
             Self::Delete | Self::Increment(_) | Self::Offer(_) | Self::Switch(_) => 0,
         }
     }
+
+    /// Returns an insertion of items that names no neighbours.
+    #[must_use]
+    pub fn insert(items: Vec<ByteBuf>) -> Self {
+        Self::Insert {
+            after: None,
+            before: None,
+            items,
+        }
+    }
 }
 
 impl Edit {
@@ -148,6 +158,29 @@ impl Edit {
             kind,
             mutation,
         }
+    }
+
+    /// Returns whether both change the same key or field.
+    #[must_use]
+    pub fn is_of_same_field(&self, other: &Self) -> bool {
+        self.path == other.path && self.kind == other.kind
+    }
+
+    /// Takes over the elements or items of a change of the same sort that follows this one. Returns
+    /// that change if it is of another sort or field, or if this one is full.
+    #[must_use]
+    pub fn append(&mut self, mut next: Self) -> Option<Self> {
+        if self.is_of_same_field(&next)
+            && let (Mutation::Add(all), Mutation::Add(more))
+            | (Mutation::Remove(all), Mutation::Remove(more))
+            | (Mutation::Insert { items: all, .. }, Mutation::Insert { items: more, .. }) =
+                (&mut self.mutation, &mut next.mutation)
+            && all.len() < crate::limits::MAX_ELEMENTS
+        {
+            all.append(more);
+            return None;
+        }
+        Some(next)
     }
 }
 

@@ -204,11 +204,7 @@ impl JsonContents {
                 Self {
                     items: Some(items), ..
                 },
-            ) => vec![Mutation::Insert {
-                after: None,
-                before: None,
-                items: all(items)?,
-            }],
+            ) => vec![Mutation::insert(all(items)?)],
             (
                 Kind::Set | Kind::GrowSet | Kind::RemoveSet,
                 Self {

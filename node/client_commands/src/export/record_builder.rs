@@ -46,7 +46,7 @@ impl RecordBuilder {
     }
 
     fn add_edit(&mut self, edit: Edit, expires_ms: Option<u64>) -> Option<ExportRecord> {
-        let size = size_of(&edit.mutation);
+        let size = edit.mutation.bytes();
         if let Some(current) = &mut self.current
             && current.expires_ms == expires_ms
             && self.size + size <= MAX_BYTES
@@ -74,7 +74,7 @@ impl RecordBuilder {
 /// Whether an edit can be in the same write as others. Several fields can, but two values of one
 /// field cannot: the second would replace the first, and in the export they are siblings.
 fn fits_one_write(others: &[Edit], edit: &Edit) -> bool {
-    let is_same = |other: &Edit| other.path == edit.path && other.kind == edit.kind;
+    let is_same = |other: &Edit| other.is_of_same_field(edit);
     edit.kind == Kind::Sketch || (!edit.path.is_empty() && !others.iter().any(is_same))
 }
 
@@ -101,25 +101,11 @@ fn split(edit: Edit) -> Vec<Edit> {
         path: edit.path.clone(),
         kind: edit.kind,
         mutation: match edit.mutation {
-            Mutation::Insert { .. } => Mutation::Insert {
-                after: None,
-                before: None,
-                items: part,
-            },
+            Mutation::Insert { .. } => Mutation::insert(part),
             _ => Mutation::Add(part),
         },
     };
     parts.map(of).collect()
-}
-
-fn size_of(mutation: &Mutation) -> usize {
-    match mutation {
-        Mutation::Put(value) => value.len(),
-        Mutation::Add(all) | Mutation::Remove(all) | Mutation::Insert { items: all, .. } => {
-            all.iter().map(|one| one.len()).sum()
-        }
-        Mutation::Delete | Mutation::Increment(_) | Mutation::Offer(_) | Mutation::Switch(_) => 8,
-    }
 }
 
 /// Bytes in one record, before they are encoded as JSON. A single larger value has a record of its
@@ -185,11 +171,7 @@ mod tests {
     #[test]
     fn fields_share_a_record_if_one_write_can_set_them() {
         let of = |name, kind, mutation| content(&["a", name], kind, mutation, None);
-        let insert = |item: &str| Mutation::Insert {
-            after: None,
-            before: None,
-            items: vec![ByteBuf::from(item)],
-        };
+        let insert = |item: &str| Mutation::insert(vec![ByteBuf::from(item)]);
         let records = records(
             Kind::Map,
             vec![

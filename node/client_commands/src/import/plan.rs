@@ -234,11 +234,7 @@ fn mutation(kind: Kind, text: &str, number: ParseNumber) -> Result<Mutation, Str
         Kind::Set | Kind::GrowSet | Kind::RemoveSet | Kind::Sketch => Mutation::Add(vec![bytes()]),
         Kind::Flag | Kind::DisableFlag => Mutation::Switch(switch(text)?),
         Kind::Value | Kind::Register => Mutation::Put(bytes()),
-        Kind::List => Mutation::Insert {
-            after: None,
-            before: None,
-            items: vec![bytes()],
-        },
+        Kind::List => Mutation::insert(vec![bytes()]),
         Kind::Map => return Err("a map does not fit in one column".to_owned()),
     })
 }

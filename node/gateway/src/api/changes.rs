@@ -148,11 +148,7 @@ impl Change {
             Operation::Enable | Operation::Disable => {
                 Mutation::Switch(self.op == Operation::Enable)
             }
-            Operation::Append => Mutation::Insert {
-                after: None,
-                before: None,
-                items: values()?,
-            },
+            Operation::Append => Mutation::insert(values()?),
             Operation::Insert => Mutation::Insert {
                 after: neighbour(self.after.take(), "after")?,
                 before: neighbour(self.before.take(), "before")?,

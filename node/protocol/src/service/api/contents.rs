@@ -24,8 +24,8 @@ use crdt::kinds::Leaf;
 use crdt::kinds::hll::Block;
 use crdt::kinds::value::{self, Sibling};
 use wire::{
-    Content, ContentsRequest, ContentsResponse, Edit, Failure, Kind, MAX_ELEMENTS, Mutation,
-    Response, Siblings, State,
+    Content, ContentsRequest, ContentsResponse, Edit, Failure, Kind, Mutation, Response, Siblings,
+    State,
 };
 
 /// A change, and when what it writes expires.
@@ -194,11 +194,7 @@ fn values(query: StateQuery, row: &Row) -> Vec<Change> {
     let change = |one: Sibling| {
         let value = ByteBuf::from(&one.value[..]);
         let mutation = match query.kind {
-            Kind::List => Mutation::Insert {
-                after: None,
-                before: None,
-                items: vec![value],
-            },
+            Kind::List => Mutation::insert(vec![value]),
             _ => Mutation::Put(value),
         };
         let version = row.versions().get(&one.dot);
@@ -216,18 +212,10 @@ fn last_expiry(row: &Row) -> Option<u64> {
 
 /// Adds a change. Elements and items that expire together become one change, up to the limit of a
 /// request.
-fn add(contents: &mut Vec<Content>, mut content: Content) {
-    if let Some(last) = contents.last_mut()
-        && last.expires_ms == content.expires_ms
-        && (&last.edit.path, last.edit.kind) == (&content.edit.path, content.edit.kind)
-        && let (
-            Mutation::Add(all) | Mutation::Insert { items: all, .. },
-            Mutation::Add(more) | Mutation::Insert { items: more, .. },
-        ) = (&mut last.edit.mutation, &mut content.edit.mutation)
-        && all.len() < MAX_ELEMENTS
-    {
-        all.append(more);
-        return;
-    }
-    contents.push(content);
+fn add(contents: &mut Vec<Content>, Content { edit, expires_ms }: Content) {
+    let rest = match contents.last_mut() {
+        Some(last) if last.expires_ms == expires_ms => last.edit.append(edit),
+        Some(_) | None => Some(edit),
+    };
+    contents.extend(rest.map(|edit| Content { edit, expires_ms }));
 }

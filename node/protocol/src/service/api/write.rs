@@ -437,11 +437,7 @@ fn without_neighbours(edit: &Edit) -> Cow<'_, Edit> {
     Cow::Owned(Edit {
         path: edit.path.clone(),
         kind: edit.kind,
-        mutation: Mutation::Insert {
-            after: None,
-            before: None,
-            items: items.clone(),
-        },
+        mutation: Mutation::insert(items.clone()),
     })
 }
 

@@ -43,11 +43,7 @@ fn changes_of_fields() -> Vec<WriteRequest> {
 /// Returns the same mutations with other payloads.
 fn other_payloads() -> Vec<WriteRequest> {
     let bytes = |all: &[&'static str]| all.iter().map(|one| ByteBuf::from(*one)).collect();
-    let insert = |items: &[&'static str]| Mutation::Insert {
-        after: None,
-        before: None,
-        items: bytes(items),
-    };
+    let insert = |items: &[&'static str]| Mutation::insert(bytes(items));
     vec![
         write("value", Mutation::Put(ByteBuf::from("w"))),
         write("value", Mutation::Put(ByteBuf::new())),

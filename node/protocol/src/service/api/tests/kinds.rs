@@ -10,11 +10,7 @@ use wire::{Edit, FailureKind, Kind, Mutation, Outcome, Request, WriteRequest};
 pub(super) fn mutations() -> Vec<(Mutation, Vec<Kind>)> {
     let bytes = || vec![ByteBuf::from(b"e")];
     let but_grow_sets = Kind::ALL.map(|(kind, _)| kind).into_iter();
-    let insert = Mutation::Insert {
-        after: None,
-        before: None,
-        items: bytes(),
-    };
+    let insert = Mutation::insert(bytes());
     vec![
         (
             Mutation::Delete,
@@ -218,11 +214,7 @@ fn only_some_kinds_take_a_time_to_live_and_it_has_bounds() {
 #[test]
 fn the_items_of_one_insertion_have_the_same_positions_through_any_coordinator() {
     let items = || ["x", "y"].map(ByteBuf::from).to_vec();
-    let insert = Mutation::Insert {
-        after: None,
-        before: None,
-        items: items(),
-    };
+    let insert = Mutation::insert(items());
     let edits = vec![
         Edit::of_key(Kind::List, insert.clone()),
         Edit::of_key(Kind::List, insert),
