@@ -76,7 +76,7 @@ async fn use_backup(manifest: &[u8], chunk: &[u8]) {
 /// A restore into an empty key comes to an end.
 fn plan_restore(bucket: &BackupBucket, contents: Vec<Content>) {
     let (bucket, rules) = (Arc::new(bucket.clone()), KeyRules::default());
-    let mut restore = KeyRestore::new(&bucket, [contents, Vec::new()], rules, 1);
+    let mut restore = KeyRestore::new(&bucket, contents, Vec::new(), rules, 1);
     loop {
         match restore.next_step() {
             RestoreStep::ReadContents => restore.handle_contents(Vec::new(), 1),
@@ -119,11 +119,7 @@ fn manifest() -> Vec<u8> {
 
 fn chunk() -> Vec<u8> {
     let value = || b"v".to_vec().into();
-    let items = Mutation::Insert {
-        after: None,
-        before: None,
-        items: vec![value()],
-    };
+    let items = Mutation::insert(vec![value()]);
     let edits = [
         Edit::of_key(Kind::Value, Mutation::Put(value())),
         Edit::of_key(Kind::Counter, Mutation::Increment(i64::MIN)),

@@ -54,11 +54,7 @@ impl Fields {
                 Mutation::Add(all) => all.into_iter().for_each(|it| add(Mutation::Add(vec![it]))),
                 Mutation::Insert { items, .. } => {
                     for item in items {
-                        add(Mutation::Insert {
-                            after: None,
-                            before: None,
-                            items: vec![item],
-                        });
+                        add(Mutation::insert(vec![item]));
                     }
                 }
                 other => add(other),

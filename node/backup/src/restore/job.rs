@@ -4,6 +4,7 @@ use serde_bytes::ByteBuf;
 
 use super::key::{KeyRestore, RestoreStep, RestoreWrite};
 use super::notes::Note;
+use super::targets::TargetIndex;
 use super::{Event, Outcome, Reason, Restore};
 use crate::error::{Error, is_of_older_node, persist};
 use starling::wire::{
@@ -15,8 +16,7 @@ use starling::{Bucket, ErrorKind, Key, Kind, Scope};
 /// A key to restore.
 pub(super) struct Job<'a> {
     pub(super) restore: &'a Restore<'a>,
-    /// The index of its target.
-    pub(super) at: usize,
+    pub(super) index: TargetIndex,
     pub(super) key: Key,
     pub(super) machine: KeyRestore,
 }
@@ -45,13 +45,16 @@ impl Job<'_> {
             }
             result => result?,
         };
-        self.restore.report(self.at, &self.key, &outcome);
+        self.restore.report(self.index, &self.key, &outcome);
         Ok(())
     }
 
     async fn drive(&mut self) -> Result<Outcome, Error> {
         let (restore, mut seen) = (self.restore, Seen::default());
-        let (target, hash) = (&restore.targets[self.at], restore.hash(self.at, &self.key));
+        let (target, hash) = (
+            restore.target(self.index),
+            restore.hash(self.index, &self.key),
+        );
         let (begun, is_strong) = ([Note::Begun(hash)], target.saved.is_strong);
         let mut is_begun = target.notes.contains(&begun[0]) && !restore.options.is_dry_run;
         loop {
@@ -87,7 +90,10 @@ impl Job<'_> {
     }
 
     async fn read(&mut self, step: &RestoreStep, seen: &mut Seen) -> Result<(), Error> {
-        let (restore, is_strong) = (self.restore, self.restore.targets[self.at].saved.is_strong);
+        let (restore, is_strong) = (
+            self.restore,
+            self.restore.target(self.index).saved.is_strong,
+        );
         match step {
             RestoreStep::ReadContext => seen.context = self.read_context().await?,
             RestoreStep::Survey => {
@@ -162,7 +168,7 @@ impl Job<'_> {
     }
 
     async fn write(&self, mut step: RestoreWrite, seen: &Seen) -> Result<(), Error> {
-        if self.restore.targets[self.at].saved.is_strong {
+        if self.restore.target(self.index).saved.is_strong {
             return self.write_strong(&step, seen.version).await;
         }
         (self.restore.observer)(Event::Writing);
@@ -183,7 +189,7 @@ impl Job<'_> {
         };
         let first = (&self.key, item);
         self.restore
-            .load(self.at, first, Vec::new(), step.expires_ms)
+            .load(self.index, first, Vec::new(), step.expires_ms)
             .await
     }
 
@@ -203,7 +209,7 @@ impl Job<'_> {
     async fn write_strong(&self, step: &RestoreWrite, version: Option<u64>) -> Result<(), Error> {
         let (bucket, key) = (self.restore.client.strong(self.name()), &self.key);
         let operation = self.restore.client.next_operation();
-        self.restore.renew_claim(self.at).await?;
+        self.restore.renew_claim(self.index).await?;
         persist(|age| {
             let write = match (step.edits.first().map(|it| &it.mutation), version) {
                 (Some(Mutation::Put(value)), None) => bucket.create(key, &value[..]),
@@ -219,11 +225,11 @@ impl Job<'_> {
     }
 
     fn name(&self) -> &str {
-        &self.restore.targets[self.at].name
+        &self.restore.target(self.index).name
     }
 
     fn kind(&self) -> Kind {
-        self.restore.targets[self.at].saved.kind
+        self.restore.target(self.index).saved.kind
     }
 
     fn bucket(&self) -> Bucket {
@@ -231,6 +237,6 @@ impl Job<'_> {
     }
 
     fn majority(&self) -> u8 {
-        self.restore.majority(self.at, &self.key)
+        self.restore.majority(self.index, &self.key)
     }
 }

@@ -109,19 +109,19 @@ impl KeyRestore {
     #[must_use]
     pub fn new(
         bucket: &Arc<BackupBucket>,
-        contents: [Vec<Content>; 2],
+        saved: Vec<Content>,
+        expected: Vec<Content>,
         rules: KeyRules,
         now_ms: u64,
     ) -> Self {
         let shows_latest = bucket
             .settings
             .contains(&BucketSetting::Siblings(Siblings::Latest));
-        let [saved, expected] =
-            contents.map(|it| Fields::of(it, bucket.kind, shows_latest, now_ms));
+        let fields = |contents| Fields::of(contents, bucket.kind, shows_latest, now_ms);
         Self {
             bucket: Arc::clone(bucket),
-            saved,
-            expected,
+            saved: fields(saved),
+            expected: fields(expected),
             rules,
             steps: VecDeque::new(),
             has_context: None,

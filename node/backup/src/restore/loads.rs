@@ -8,6 +8,7 @@ use serde_bytes::ByteBuf;
 use super::claims::WRITE_TIMEOUT;
 use super::job::Job;
 use super::plan::Step;
+use super::targets::TargetIndex;
 use super::{Event, Outcome, Restore};
 use crate::clock::millis;
 use crate::error::{Error, persist};
@@ -17,7 +18,7 @@ use starling::{ErrorKind, Key, Scope};
 /// The loads in the making, by target and by partition of the live ring.
 #[derive(Default)]
 pub(super) struct Loads<'a> {
-    open: BTreeMap<(usize, u32), Load<'a>>,
+    open: BTreeMap<(TargetIndex, u32), Load<'a>>,
     bytes: usize,
 }
 
@@ -38,7 +39,7 @@ impl<'a> Loads<'a> {
 
     /// Adds a key. Returns a load that is to be sent.
     pub(super) fn add(&mut self, partition: u32, job: Job<'a>, step: Step) -> Option<Load<'a>> {
-        let (place, key) = ((job.at, partition), &job.key);
+        let (place, key) = ((job.index, partition), &job.key);
         let bytes =
             step.bytes + key.partition.len() + key.sort.len() + step.pieces * size_of::<Edit>();
         let load = self.open.entry(place).or_default();
@@ -64,7 +65,10 @@ impl Load<'_> {
         let mut keys = self.jobs.iter().zip(self.edits);
         let Some((
             Job {
-                restore, at, key, ..
+                restore,
+                index,
+                key,
+                ..
             },
             edits,
         )) = keys.next()
@@ -80,7 +84,7 @@ impl Load<'_> {
         let others = keys.map(|(job, edits)| (job.key.clone(), edits)).collect();
         let _turn = restore.load_turns.acquire().await;
         (restore.observer)(Event::Writing);
-        match restore.load(*at, (key, item), others, None).await {
+        match restore.load(*index, (key, item), others, None).await {
             // A program has written one of the keys.
             Err(error) if error.is(ErrorKind::NotCurrent) => {
                 let jobs = stream::iter(self.jobs).map(Job::run);
@@ -89,7 +93,7 @@ impl Load<'_> {
             written => written?,
         }
         for job in &self.jobs {
-            restore.report(job.at, &job.key, &Outcome::Created);
+            restore.report(job.index, &job.key, &Outcome::Created);
         }
         Ok(())
     }
@@ -99,20 +103,20 @@ impl Restore<'_> {
     /// Writes one key of a target, and perhaps others with it.
     pub(super) async fn load(
         &self,
-        at: usize,
+        index: TargetIndex,
         (key, item): (&Key, WriteItem),
         others: Vec<(Key, Vec<Edit>)>,
         expires_ms: Option<u64>,
     ) -> Result<(), Error> {
         let ttl_ms = expires_ms.map(|it| it.saturating_sub(self.time.now_ms()).max(1));
         let first = WriteRequest {
-            bucket: self.targets[at].name.clone(),
+            bucket: self.target(index).name.clone(),
             partition: key.partition.clone(),
             items: vec![item],
             operation: self.client.next_operation(),
             age_ms: 0,
             ttl_ms: ttl_ms.or(Some(NO_TTL)),
-            w: Some(self.majority(at, key)),
+            w: Some(self.majority(index, key)),
             durability: None,
             return_value: false,
             timeout_ms: u32::try_from(millis(WRITE_TIMEOUT)).unwrap_or(0),
@@ -122,7 +126,7 @@ impl Restore<'_> {
         };
         let load = LoadRequest { first, others };
         persist(async |age| {
-            self.renew_claim(at).await?;
+            self.renew_claim(index).await?;
             let mut load = load.clone();
             load.first.age_ms = millis(age);
             Ok::<_, Error>(self.client.load(load).await?)

@@ -24,7 +24,7 @@ use crate::repository::{Manifest, Repository};
 use claims::Claim;
 use notes::{Note, Notes};
 use starling::{Client, Key};
-use targets::Target;
+use targets::{Target, TargetIndex};
 
 pub use key::{KeyProgress, KeyRestore, KeyRules, Overwrites, RestoreStep, RestoreWrite};
 pub use options::{Event, Mode, Outcome, Reason, RestoreOptions, Selection};
@@ -42,6 +42,14 @@ struct Restore<'a> {
     /// One for each target, except in a dry run.
     claims: Vec<Claim>,
     load_turns: Semaphore,
+}
+
+/// How much of its buckets a restore has written when it ends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ending {
+    /// All, so the next restore has nothing to continue, and finds buckets that have keys.
+    Filled,
+    Partial,
 }
 
 /// Restores a backup. It is not atomic, and the same call continues after an interruption.
@@ -79,11 +87,16 @@ pub async fn restore(
     }
     // After a failure the claims stay, so that the next restore outwaits the writes in flight.
     restore.write_all().await?;
-    let is_whole = options.selection.as_ref().is_none_or(|it| it.key.is_none());
-    let replaces = matches!(options.mode, Mode::Replace { .. });
-    restore
-        .release(options.mode == Mode::Empty || (replaces && is_whole))
-        .await
+    let is_whole = options
+        .selection
+        .as_ref()
+        .is_none_or(|selection| selection.key.is_none());
+    let ending = match options.mode {
+        Mode::Empty => Ending::Filled,
+        Mode::Replace { .. } if is_whole => Ending::Filled,
+        _ => Ending::Partial,
+    };
+    restore.release(ending).await
 }
 
 impl Restore<'_> {
@@ -96,20 +109,20 @@ impl Restore<'_> {
         self.claims = claims::acquire(&self.notes, &names, self.observer).await?;
         // Another restore may have come and gone since the first look.
         if let Err(error) = self.read_notes(|_| true).await {
-            self.release(false).await.ok();
+            self.release(Ending::Partial).await.ok();
             return Err(error);
         }
         let Some(filling) = self.filling() else {
             return Ok(());
         };
-        let mark = async |target: &Target| {
+        let note_filling = async |target: &Target| {
             // The count of partitions is not true of a bucket that begins now.
             let is_void = |it: &Note| matches!(it, Note::Finished(..)) && !self.is_continued();
             let void: Vec<_> = target.notes.iter().copied().filter(is_void).collect();
             self.notes.write(&target.name, &[filling], &void).await
         };
-        let marks = stream::iter(&self.targets).map(mark);
-        marks.buffered(BUCKETS_AT_ONCE).try_collect().await
+        let writes = stream::iter(&self.targets).map(note_filling);
+        writes.buffered(BUCKETS_AT_ONCE).try_collect().await
     }
 
     async fn read_notes(&mut self, is_wanted: impl Fn(&Target) -> bool) -> Result<(), Error> {
@@ -119,23 +132,31 @@ impl Restore<'_> {
         reads.buffered(BUCKETS_AT_ONCE).try_collect().await
     }
 
-    /// Ends the claims. With `has_filled`, the next restore finds buckets that have keys.
-    async fn release(&self, has_filled: bool) -> Result<(), Error> {
+    /// Ends the claims.
+    async fn release(&self, ending: Ending) -> Result<(), Error> {
         let release = async |claim: &Claim, name| {
-            let mut notes = match has_filled {
-                true => self.notes.read(name).await?.unwrap_or_default(),
-                false => Default::default(),
-            };
-            notes.retain(|it| matches!(it, Note::Filling(_) | Note::Finished(..)));
-            claim.release(&self.notes, &Vec::from_iter(notes)).await
+            let mut outdated = Vec::new();
+            if ending == Ending::Filled {
+                outdated.extend(self.notes.read(name).await?.unwrap_or_default());
+                outdated.retain(|note| matches!(note, Note::Filling(_) | Note::Finished(..)));
+            }
+            claim.release(&self.notes, &outdated).await
         };
         let all = stream::iter(self.claims.iter().zip(&self.targets));
         let all = all.map(|(claim, target)| release(claim, &target.name));
         all.buffer_unordered(BUCKETS_AT_ONCE).try_collect().await
     }
 
-    async fn renew_claim(&self, at: usize) -> Result<(), Error> {
-        self.claims[at].renew_if_due(&self.notes).await
+    fn target(&self, index: TargetIndex) -> &Target {
+        &self.targets[index.0]
+    }
+
+    fn indexed_targets(&self) -> impl Iterator<Item = (TargetIndex, &Target)> {
+        (0..).map(TargetIndex).zip(&self.targets)
+    }
+
+    async fn renew_claim(&self, index: TargetIndex) -> Result<(), Error> {
+        self.claims[index.0].renew_if_due(&self.notes).await
     }
 
     /// Returns the note of a restore without a mode. The same command has the same one.
@@ -170,18 +191,18 @@ impl Restore<'_> {
     }
 
     /// The r and w of a restore, whatever the defaults of the bucket are.
-    fn majority(&self, at: usize, key: &Key) -> u8 {
-        let owners = self.client.topology().owners(&self.targets[at].name, key);
+    fn majority(&self, index: TargetIndex, key: &Key) -> u8 {
+        let owners = self.client.topology().owners(&self.target(index).name, key);
         u8::try_from(owners.iter().count() / 2 + 1).unwrap_or(u8::MAX)
     }
 
     /// Returns a hash of a key that no other backup or bucket gives it.
-    fn hash(&self, at: usize, key: &Key) -> u128 {
-        hash_of(&(self.backup.id, &self.targets[at].saved.name, key))
+    fn hash(&self, index: TargetIndex, key: &Key) -> u128 {
+        hash_of(&(self.backup.id, &self.target(index).saved.name, key))
     }
 
-    fn report(&self, at: usize, key: &Key, outcome: &Outcome) {
-        (self.observer)(Event::Key(&self.targets[at].name, key, outcome));
+    fn report(&self, index: TargetIndex, key: &Key, outcome: &Outcome) {
+        (self.observer)(Event::Key(&self.target(index).name, key, outcome));
     }
 }
 

@@ -32,6 +32,13 @@ pub(super) struct Step {
     pub(super) bytes: usize,
 }
 
+/// Whether a change is written with the context of the read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Writing {
+    WithContext,
+    Blind,
+}
+
 impl Plan {
     pub(super) fn new(kind: Kind, saved: &Fields, live: &Fields, has_context: bool) -> Self {
         let mut plan = Self {
@@ -66,7 +73,12 @@ impl Plan {
                 }
                 for (at, piece) in saved.iter().enumerate() {
                     // A write with the context replaces the live value. The others are siblings.
-                    self.add(field, piece.mutation.clone(), piece.expires_ms, at > 0);
+                    let writing = if at == 0 {
+                        Writing::WithContext
+                    } else {
+                        Writing::Blind
+                    };
+                    self.add(field, piece.mutation.clone(), piece.expires_ms, writing);
                 }
             }
             // These cannot be lowered or reordered in place.
@@ -75,7 +87,12 @@ impl Plan {
                     self.delete(field, live);
                 }
                 for piece in saved {
-                    self.add(field, piece.mutation.clone(), piece.expires_ms, false);
+                    self.add(
+                        field,
+                        piece.mutation.clone(),
+                        piece.expires_ms,
+                        Writing::WithContext,
+                    );
                 }
             }
         }
@@ -87,7 +104,7 @@ impl Plan {
             _ => 0,
         };
         mutant!(CounterAddedNotSet => return {
-            self.add(field, saved[0].mutation.clone(), None, false);
+            self.add(field, saved[0].mutation.clone(), None, Writing::WithContext);
         });
         let mut missing = value(saved) - value(live);
         self.raises_stock |= field.1 == Kind::BoundedCounter && missing > 0;
@@ -95,7 +112,12 @@ impl Plan {
         loop {
             let amount =
                 i64::try_from(missing).unwrap_or(if missing < 0 { i64::MIN } else { i64::MAX });
-            self.add(field, Mutation::Increment(amount), None, false);
+            self.add(
+                field,
+                Mutation::Increment(amount),
+                None,
+                Writing::WithContext,
+            );
             missing -= i128::from(amount);
             if missing == 0 {
                 return;
@@ -110,7 +132,12 @@ impl Plan {
                 .remove(piece.bytes())
                 .is_some_and(|it| it.equals(piece))
             {
-                self.add(field, piece.mutation.clone(), piece.expires_ms, false);
+                self.add(
+                    field,
+                    piece.mutation.clone(),
+                    piece.expires_ms,
+                    Writing::WithContext,
+                );
             }
         }
         if field.1 == Kind::GrowSet {
@@ -122,7 +149,7 @@ impl Plan {
                 field,
                 Mutation::Remove(vec![ByteBuf::from(element)]),
                 None,
-                false,
+                Writing::WithContext,
             );
         }
     }
@@ -130,7 +157,12 @@ impl Plan {
     fn delete(&mut self, field: &Field, live: &[Piece]) {
         // A counter is reset by what its coordinator sees.
         let is_counter = field.1 == Kind::Counter;
-        self.add(field, Mutation::Delete, None, is_counter);
+        let writing = if is_counter {
+            Writing::Blind
+        } else {
+            Writing::WithContext
+        };
+        self.add(field, Mutation::Delete, None, writing);
         if let Some(step) = self.steps.last_mut() {
             step.pieces += if is_counter { SHARES } else { live.len() };
         }
@@ -142,8 +174,9 @@ impl Plan {
         (path, kind): &Field,
         mutation: Mutation,
         expires_ms: Option<u64>,
-        is_blind: bool,
+        writing: Writing,
     ) {
+        let is_blind = writing == Writing::Blind;
         let edit = Edit {
             path: path.clone(),
             kind: *kind,
@@ -168,28 +201,21 @@ impl Step {
         let collides = self.edits.last().is_some_and(|last| {
             let deletes =
                 |a: &Edit, b: &Edit| a.mutation == Mutation::Delete && b.path.starts_with(&a.path);
-            let is_again = (&last.path, last.kind) == (&edit.path, edit.kind)
-                && matches!(edit.kind, Kind::Value | Kind::Counter);
+            let is_again =
+                last.is_of_same_field(edit) && matches!(edit.kind, Kind::Value | Kind::Counter);
             is_again || deletes(last, edit) || deletes(edit, last)
         });
         !collides && self.pieces < MAX_ELEMENTS && self.bytes < MAX_VALUE
     }
 
-    fn add(&mut self, mut edit: Edit) {
+    fn add(&mut self, edit: Edit) {
         self.pieces += 1;
         self.bytes += edit.mutation.bytes() + edit.path.iter().map(|it| it.len()).sum::<usize>();
-        let last = self
-            .edits
-            .last_mut()
-            .filter(|it| (&it.path, it.kind) == (&edit.path, edit.kind));
-        match (last.map(|it| &mut it.mutation), &mut edit.mutation) {
-            (Some(Mutation::Add(all)), Mutation::Add(more))
-            | (Some(Mutation::Remove(all)), Mutation::Remove(more))
-            | (Some(Mutation::Insert { items: all, .. }), Mutation::Insert { items: more, .. }) => {
-                all.append(more);
-            }
-            _ => self.edits.push(edit),
-        }
+        let rest = match self.edits.last_mut() {
+            Some(last) => last.append(edit),
+            None => Some(edit),
+        };
+        self.edits.extend(rest);
     }
 }
 

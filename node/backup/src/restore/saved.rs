@@ -3,24 +3,27 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
+use super::targets::TargetIndex;
 use crate::error::Error;
 use crate::layers::{Merged, Removals};
 use crate::repository::{Layer, Repository};
 use starling::Key;
 use starling::wire::{BackupChange, BackupEntry, Content};
 
+/// The target for the id of each bucket in one backup.
+pub(super) type TargetsById = BTreeMap<u64, TargetIndex>;
+
 /// The keys of some buckets in one partition of one backup.
 pub(super) struct SavedKeys<'a> {
     entries: Merged<'a>,
-    /// The index of the target for the id of each bucket.
-    targets: &'a BTreeMap<u64, usize>,
+    targets: &'a TargetsById,
     /// The first entry that is not taken, and its target.
-    head: Option<(usize, BackupEntry)>,
+    head: Option<(TargetIndex, BackupEntry)>,
 }
 
 /// A key with its contents in the backup, and in the other one.
 pub(super) struct SavedKey {
-    pub(super) target: usize,
+    pub(super) target: TargetIndex,
     pub(super) key: Key,
     pub(super) contents: Vec<Content>,
     pub(super) other: Vec<Content>,
@@ -31,7 +34,7 @@ impl<'a> SavedKeys<'a> {
     pub(super) fn new(
         repository: &'a Repository,
         layers: &[Layer],
-        targets: &'a BTreeMap<u64, usize>,
+        targets: &'a TargetsById,
         token: Option<u64>,
     ) -> Self {
         let narrow = |layer: &Layer| {
@@ -64,20 +67,18 @@ impl<'a> SavedKeys<'a> {
             (Some(first), _) | (None, Some(first)) => first,
             (None, None) => return Ok(None),
         };
-        let (target, key) = (first.0, first.1.key.clone());
-        let (contents, other) = (
-            self.take(target, &key).await?,
-            other.take(target, &key).await?,
-        );
+        let (target, entry) = first;
+        let target = *target;
+        let key = entry.key.clone();
         Ok(Some(SavedKey {
             target,
+            contents: self.take(target, &key).await?,
+            other: other.take(target, &key).await?,
             key,
-            contents,
-            other,
         }))
     }
 
-    async fn take(&mut self, target: usize, key: &Key) -> Result<Vec<Content>, Error> {
+    async fn take(&mut self, target: TargetIndex, key: &Key) -> Result<Vec<Content>, Error> {
         let mut all = Vec::new();
         while let Some((_, entry)) = self
             .head
@@ -105,7 +106,7 @@ impl<'a> SavedKeys<'a> {
 }
 
 /// Orders keys as their positions do, but without the id of the bucket, which `empty` changes.
-fn compare(a: &(usize, BackupEntry), b: &(usize, BackupEntry)) -> Ordering {
+fn compare(a: &(TargetIndex, BackupEntry), b: &(TargetIndex, BackupEntry)) -> Ordering {
     let [a, b] = [a, b].map(|(target, it)| (it.token(), *target, it.key.partition.len(), &it.key));
     a.cmp(&b)
 }

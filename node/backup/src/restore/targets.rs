@@ -25,6 +25,10 @@ pub(super) struct Target {
     settings: Vec<BucketSetting>,
 }
 
+/// Which of the targets of a restore is meant.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct TargetIndex(pub(super) usize);
+
 /// Checks all buckets before anything is written.
 pub(super) async fn check(
     client: &Client,

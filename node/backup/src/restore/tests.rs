@@ -31,7 +31,7 @@ fn outcome(
         is_strong: false,
         settings: Vec::new(),
     });
-    let mut restore = KeyRestore::new(&bucket, [saved, Vec::new()], rules, 0);
+    let mut restore = KeyRestore::new(&bucket, saved, Vec::new(), rules, 0);
     loop {
         match restore.next_step() {
             RestoreStep::ReadContents => restore.handle_contents(live.clone(), 0),

@@ -1,6 +1,6 @@
 //! Goes through the keys of a backup, partition by partition, and starts the work for each.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::{LocalBoxFuture, try_join};
@@ -10,28 +10,35 @@ use tokio::sync::mpsc;
 use super::job::Job;
 use super::loads::Loads;
 use super::notes::Note;
-use super::saved::SavedKeys;
+use super::saved::{SavedKey, SavedKeys, TargetsById};
+use super::targets::TargetIndex;
 use super::{Event, KeyProgress, KeyRestore, KeyRules, Mode, Overwrites, Restore};
 use crate::clock;
 use crate::error::Error;
-use crate::repository::Layer;
+use crate::repository::{Layer, Manifest};
 use protocol::mutant;
 use ring::{BucketId, QBits, Token};
 use starling::Key;
-use starling::wire::Content;
 
 type Work<'a> = LocalBoxFuture<'a, Result<(), Error>>;
 
 /// How far a restore has come.
 struct Walk<'a> {
-    /// The layers of each partition, in the backup and in the other one.
-    partitions: Vec<[&'a [Layer]; 2]>,
+    partitions: Vec<PartitionLayers<'a>>,
     /// How many of them it has read.
     done: usize,
     /// How many of them an interrupted restore has finished.
     finished_before: usize,
     /// The hashes of the keys of the backup, if all others are to be deleted.
     seen: Option<BTreeSet<u128>>,
+}
+
+/// The layers of one partition.
+#[derive(Clone, Copy, Default)]
+struct PartitionLayers<'a> {
+    saved: &'a [Layer],
+    /// Those in the other backup of `--undo` or `--since`.
+    other: &'a [Layer],
 }
 
 impl Restore<'_> {
@@ -41,8 +48,12 @@ impl Restore<'_> {
             return Ok(());
         }
         let inventory = self.repository.inventory().await?;
-        let layers = self.partitions().into_iter().flatten().flatten();
-        layers.flatten().try_for_each(|it| inventory.check(it))
+        for partition in self.partitions() {
+            for chunk in partition.saved.iter().chain(partition.other).flatten() {
+                inventory.check(chunk)?;
+            }
+        }
+        Ok(())
     }
 
     /// Restores all keys. Now and then it lets the work end, and notes how far it has come.
@@ -69,8 +80,11 @@ impl Restore<'_> {
             run(async |work| self.read_some(&mut walk, work).await).await?;
             let done = u32::try_from(walk.done).unwrap_or(0);
             if self.filling().is_some() && !self.options.is_dry_run && done > noted {
-                let [new, old] = [done, noted].map(|it| [Note::Finished(self.id(), it)]);
-                self.notes.write(&self.targets[0].name, &new, &old).await?;
+                let new = Note::Finished(self.id(), done);
+                let old = Note::Finished(self.id(), noted);
+                self.notes
+                    .write(&self.targets[0].name, &[new], &[old])
+                    .await?;
                 noted = done;
             }
         }
@@ -81,21 +95,39 @@ impl Restore<'_> {
     }
 
     /// Returns the layers of each partition that has keys to restore.
-    fn partitions(&self) -> Vec<[&[Layer]; 2]> {
-        let bits = QBits::new(self.backup.partition_bits).ok();
-        let only = self
-            .token()
-            .zip(bits)
-            .map(|(token, bits)| bits.partition(token).0);
-        let counts: BTreeSet<_> = self.targets.iter().map(|it| it.saved.n).collect();
-        let all = self.backup.partitions.iter();
-        all.filter(|it| counts.contains(&it.n) && only.is_none_or(|only| only == it.number))
-            .map(|it| {
-                let other = self.options.mode.other();
-                let other = other.and_then(|other| other.partition(it.n, it.number));
-                [&it.layers[..], other.map_or(&[][..], |it| &it.layers)]
-            })
-            .collect()
+    fn partitions(&self) -> Vec<PartitionLayers<'_>> {
+        let selected = match (self.token(), QBits::new(self.backup.partition_bits)) {
+            (Some(token), Ok(bits)) => Some(bits.partition(token).0),
+            _ => None,
+        };
+        let replica_counts: BTreeSet<u8> =
+            self.targets.iter().map(|target| target.saved.n).collect();
+        let other_backup = self.options.mode.other();
+
+        let mut partitions = Vec::new();
+        for saved in &self.backup.partitions {
+            let is_selected = selected.is_none_or(|number| number == saved.number);
+            if !is_selected || !replica_counts.contains(&saved.n) {
+                continue;
+            }
+            let other = other_backup.and_then(|backup| backup.partition(saved.n, saved.number));
+            partitions.push(PartitionLayers {
+                saved: &saved.layers,
+                other: other.map_or(&[], |other| &other.layers),
+            });
+        }
+        partitions
+    }
+
+    /// Returns the targets by the ids that their buckets have in a backup.
+    fn targets_in(&self, backup: &Manifest) -> TargetsById {
+        let mut by_id = TargetsById::new();
+        for (index, target) in self.indexed_targets() {
+            if let Some(bucket) = backup.bucket(&target.saved.name) {
+                by_id.insert(bucket.id, index);
+            }
+        }
+        by_id
     }
 
     /// Reads the next partitions, and sends the work for their keys.
@@ -104,34 +136,36 @@ impl Restore<'_> {
         walk: &mut Walk<'_>,
         work: mpsc::Sender<Work<'a>>,
     ) -> Result<(), Error> {
-        let ids = [Some(self.backup), self.options.mode.other()].map(|manifest| {
-            let targets = self.targets.iter().enumerate();
-            let ids =
-                targets.filter_map(|(at, it)| Some((manifest?.bucket(&it.saved.name)?.id, at)));
-            ids.collect::<BTreeMap<_, _>>()
-        });
-        let (mut loads, began) = (Loads::default(), clock::now());
+        let targets = self.targets_in(self.backup);
+        let other_backup = self.options.mode.other();
+        let other_targets = other_backup
+            .map(|backup| self.targets_in(backup))
+            .unwrap_or_default();
+        let token = self.token().map(|token| token.0);
+        let mut loads = Loads::default();
+        let began = clock::now();
+
         while let Some(mut layers) = walk.partitions.get(walk.done).copied()
             && began.elapsed() < NOTE_EVERY
         {
-            if layers[0] == layers[1] && ids[0] == ids[1] {
+            if layers.saved == layers.other && targets == other_targets {
                 // Nothing has changed between the two backups.
-                layers = [&[], &[]];
+                layers = PartitionLayers::default();
             }
-            let token = self.token().map(|it| it.0);
-            let [mut keys, mut other] =
-                [0, 1].map(|at| SavedKeys::new(self.repository, layers[at], &ids[at], token));
+            let progress = if walk.done < walk.finished_before {
+                KeyProgress::Finished
+            } else {
+                KeyProgress::Unknown
+            };
+            let mut keys = SavedKeys::new(self.repository, layers.saved, &targets, token);
+            let mut other = SavedKeys::new(self.repository, layers.other, &other_targets, token);
             while let Some(saved) = self.unless_damaged(keys.next(&mut other).await)? {
-                let (contents, is_finished) = (
-                    [saved.contents, saved.other],
-                    walk.done < walk.finished_before,
-                );
-                let job = self.job(saved.target, saved.key, contents, is_finished);
+                let job = self.job(saved, progress);
                 if !self.selects(&job.key) || !job.machine.is_needed() {
                     continue;
                 }
                 if let Some(seen) = &mut walk.seen {
-                    seen.insert(self.hash(job.at, &job.key));
+                    seen.insert(self.hash(job.index, &job.key));
                 }
                 if let Some(next) = self.work(job, &mut loads) {
                     // If the receiver is gone, its error ends the restore.
@@ -152,16 +186,17 @@ impl Restore<'_> {
         seen: &BTreeSet<u128>,
         work: mpsc::Sender<Work<'a>>,
     ) -> Result<(), Error> {
-        for (at, target) in self
-            .targets
-            .iter()
-            .enumerate()
-            .filter(|(_, it)| it.exists())
-        {
+        for (index, target) in self.indexed_targets().filter(|(_, target)| target.exists()) {
             let mut keys = self.client.bucket(&target.name).keys();
             while let Some(key) = keys.try_next().await? {
-                if self.selects(&key) && !seen.contains(&self.hash(at, &key)) {
-                    let job = self.job(at, key, Default::default(), false);
+                if self.selects(&key) && !seen.contains(&self.hash(index, &key)) {
+                    let absent = SavedKey {
+                        target: index,
+                        key,
+                        contents: Vec::new(),
+                        other: Vec::new(),
+                    };
+                    let job = self.job(absent, KeyProgress::Unknown);
                     work.send(Box::pin(job.run())).await.ok();
                 }
             }
@@ -179,14 +214,21 @@ impl Restore<'_> {
         }
     }
 
-    /// Returns the job for a key with its contents in the backup, and in the other one.
-    fn job(&self, at: usize, key: Key, contents: [Vec<Content>; 2], is_finished: bool) -> Job<'_> {
-        let (target, options) = (&self.targets[at], self.options);
+    /// Returns the job for a key. `progress` is what an earlier restore has done with its
+    /// partition.
+    fn job(&self, saved: SavedKey, progress: KeyProgress) -> Job<'_> {
+        let SavedKey {
+            target: index,
+            key,
+            contents,
+            other,
+        } = saved;
+        let (target, options) = (self.target(index), self.options);
         // Most restores find no such note, and need not compute the hash.
         let has_begun = matches!(target.notes.last(), Some(Note::Begun(_)));
         let is_begun = || {
             mutant!(BegunKeySkipped => return false);
-            has_begun && target.notes.contains(&Note::Begun(self.hash(at, &key)))
+            has_begun && target.notes.contains(&Note::Begun(self.hash(index, &key)))
         };
         let rules = KeyRules {
             overwrites: match options.mode {
@@ -195,29 +237,29 @@ impl Restore<'_> {
                 Mode::Replace { .. } => Overwrites::Any,
                 Mode::Undo(_) | Mode::Since(_) => Overwrites::Expected,
             },
-            progress: match is_begun() {
-                true => KeyProgress::Begun,
-                false if is_finished => KeyProgress::Finished,
-                false => KeyProgress::Unknown,
+            progress: if is_begun() {
+                KeyProgress::Begun
+            } else {
+                progress
             },
             is_new: target.is_empty,
             may_be_lacking: !self.backup.is_complete(),
-            allows_oversell: options.allows_oversell || self.follows_elsewhere(at),
+            allows_oversell: options.allows_oversell || self.follows_elsewhere(index),
             is_dry_run: options.is_dry_run,
         };
         Job {
             restore: self,
-            at,
+            index,
             key,
-            machine: KeyRestore::new(&target.saved, contents, rules, self.time.now_ms()),
+            machine: KeyRestore::new(&target.saved, contents, other, rules, self.time.now_ms()),
         }
     }
 
     /// Returns whether a copy of a bucket follows its original. Stock that equals the earlier
     /// backup has not been sold there.
-    fn follows_elsewhere(&self, at: usize) -> bool {
+    fn follows_elsewhere(&self, index: TargetIndex) -> bool {
         matches!(self.options.mode, Mode::Since(_)) && {
-            let (map, target) = (self.client.topology(), &self.targets[at]);
+            let (map, target) = (self.client.topology(), self.target(index));
             let formings = self.backup.forming.zip(map.forming());
             target.name != target.saved.name
                 || self.backup.cluster != map.cluster()
@@ -231,7 +273,7 @@ impl Restore<'_> {
             return Some(Box::pin(job.run()));
         };
         let map = self.client.topology();
-        let bucket = BucketId::of_name(&self.targets[job.at].name);
+        let bucket = BucketId::of_name(&self.target(job.index).name);
         let token = map.ring().token(bucket, &job.key.partition);
         let load = loads.add(map.ring().partition(token).0, job, step)?;
         Some(Box::pin(load.send()))

@@ -81,10 +81,10 @@ fn compare(
     // Each of the two hides what has expired at its own time. It may be the latest value of a
     // register, so the whole key is left out.
     let expires = |content: &Content| content.expires_ms.is_some();
-    let contents = [saved.to_vec(), read.to_vec()];
     let difference = KeyRestore::new(
         &described(subject),
-        contents,
+        saved.to_vec(),
+        read.to_vec(),
         KeyRules::default(),
         ledger.wall_ms,
     );

@@ -181,8 +181,13 @@ impl Simulation {
                 },
                 ..KeyRules::default()
             };
-            let contents = [saved.clone(), Vec::new()];
-            let mut machine = KeyRestore::new(&described(&subject), contents, rules, wall_ms(now));
+            let mut machine = KeyRestore::new(
+                &described(&subject),
+                saved.clone(),
+                Vec::new(),
+                rules,
+                wall_ms(now),
+            );
             let began = (self.next_number(), now);
             self.restores.0.push_back(Job {
                 step: machine.next_step(),
