@@ -14,7 +14,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let hits = client.bucket("example-hits").counter("/home");
     let before = hits.read().await?.value();
     // Ten increments from two tasks at the same time. Each counts once, even if it is retried.
-    let (left, right) = (hits.clone(), hits.clone());
+    let left = hits.clone();
+    let right = hits.clone();
     let add = |counter: starling::Counter| async move {
         for _ in 0..5 {
             counter.add(1).await?;

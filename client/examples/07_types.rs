@@ -11,7 +11,8 @@ use starling::prelude::*;
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let client = Client::connect_url(&std::env::var("STARLING_URL")?).await?;
     let bucket = |name: &str, kind: Kind| {
-        let (client, name) = (client.clone(), format!("example-{name}"));
+        let client = client.clone();
+        let name = format!("example-{name}");
         async move {
             client.create_bucket(&name).kind(kind).await?;
             Ok::<_, Error>(client.bucket(name))

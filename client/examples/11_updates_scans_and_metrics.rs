@@ -72,7 +72,8 @@ async fn scan(client: &Client) -> Result<(), Error> {
     client.create_bucket("example-log").await?;
     let log = client.bucket("example-log");
     for minute in 0..20 {
-        let (key, text) = (format!("{minute:02}"), format!("line {minute}\n"));
+        let key = format!("{minute:02}");
+        let text = format!("line {minute}\n");
         let seen = log.get(("app", &key)).await?;
         // Values, elements and contents of registers can be borrowed: `&str`, `&String`, `&[u8]`.
         let put = log.put(("app", &key), text.trim_end());

@@ -52,10 +52,8 @@ async fn index(
     id: &[u8],
     siblings: Vec<User>,
 ) -> Result<(), Error> {
-    let (by_email, indexed) = (
-        client.bucket("by-email"),
-        client.bucket("indexed").set((partition, id)),
-    );
+    let by_email = client.bucket("by-email");
+    let indexed = client.bucket("indexed").set((partition, id));
     let old = indexed.members().await?;
     for User { email } in &siblings {
         indexed.add(email).await?;

@@ -21,10 +21,8 @@ enum Step {
 /// Carries out one step, and returns the next.
 async fn carry_out(client: &Client, order: &str, step: Step) -> Result<Step, Error> {
     let shop = client.bucket("shop");
-    let (stock, credit) = (
-        shop.bounded_counter((order, "stock")),
-        shop.bounded_counter((order, "credit")),
-    );
+    let stock = shop.bounded_counter((order, "stock"));
+    let credit = shop.bounded_counter((order, "credit"));
     let (write, next, if_short) = match step {
         Step::Reserve => (stock.spend(1), Step::Charge, Step::Cancelled),
         Step::Charge => (credit.spend(30), Step::Done, Step::Restock),

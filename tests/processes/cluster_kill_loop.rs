@@ -53,7 +53,8 @@ async fn kill_9_loses_no_acknowledged_write_and_counts_none_twice() -> anyhow::R
 
     let result = check_history(&cluster, &client, &shared).await?;
     let summary = result.summary;
-    let (equal, settled) = (result.equal_after, result.settled_after);
+    let equal = result.equal_after;
+    let settled = result.settled_after;
     println!("{kills} kills; {summary}; equal after {equal:.1?}, settled after {settled:.1?}");
     println!("{}", shared.failures());
     result.ensure_correct(seed)?;

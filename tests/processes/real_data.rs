@@ -39,7 +39,8 @@ async fn every_line_of_the_c_headers_is_counted_once_despite_a_killed_node() -> 
     let (done, mut progress) = watch::channel(0);
     let mut writers = JoinSet::new();
     for _ in 0..WRITERS {
-        let (writes, next) = (Arc::clone(&writes), Arc::clone(&next));
+        let writes = Arc::clone(&writes);
+        let next = Arc::clone(&next);
         writers.spawn(write_all(client.clone(), writes, next, done.clone()));
     }
     drop(done);

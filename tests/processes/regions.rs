@@ -23,7 +23,8 @@ async fn a_region_joins_under_load_and_takes_over_from_one_that_leaves() -> anyh
         make_bucket(&cluster, &east, bucket, *kind).await?;
     }
     east.bucket("values").put("old", "x").await?;
-    let (shared, mut sessions) = (Arc::new(Shared::new("")), JoinSet::new());
+    let shared = Arc::new(Shared::new(""));
+    let mut sessions = JoinSet::new();
     for number in 0..4 {
         let clients = clients(&cluster).await?;
         sessions.spawn(Session::new(number, 1, clients, Arc::clone(&shared)).run());

@@ -142,7 +142,8 @@ impl Admission {
 
     /// Decides at random whether to drop a request, because the node has recently refused many.
     pub(crate) fn is_throttled(&self, node: NodeId) -> bool {
-        let (now, fraction) = (self.clock.now(), clock::random_fraction());
+        let now = self.clock.now();
+        let fraction = clock::random_fraction();
         self.with(node, |load| load.throttle.rejects(now, fraction))
     }
 

@@ -82,12 +82,19 @@ impl Keys {
         }
     }
 
-    /// Returns a list of the keys or the leases of a strong bucket.
-    pub(super) fn of_strong(target: KeyTarget, lists_leases: bool) -> Self {
+    /// Returns a list of the keys of a strong bucket.
+    pub(super) fn of_strong(target: KeyTarget) -> Self {
         Self {
             r: None,
-            lists_leases,
             ..Self::new(target)
+        }
+    }
+
+    /// Returns a list of its leases.
+    pub(super) fn of_leases(target: KeyTarget) -> Self {
+        Self {
+            lists_leases: true,
+            ..Self::of_strong(target)
         }
     }
 

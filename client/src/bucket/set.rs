@@ -82,7 +82,8 @@ impl Set {
 
     /// Estimates the number of elements. The cost does not grow with the set: see [`Length`].
     pub fn approximate_len(&self) -> Query<u64> {
-        let (target, kind) = (self.target.clone(), self.kind);
+        let target = self.target.clone();
+        let kind = self.kind;
         Query::new(target, kind, Part::Estimate, estimated_length)
     }
 

@@ -183,7 +183,8 @@ impl Connections {
         let (sender, receiver) = watch::channel(ConnectionState::Connecting);
         nodes.insert(node, receiver.clone());
         drop(nodes);
-        let (connections, addresses) = (Arc::downgrade(self), addresses.to_vec());
+        let connections = Arc::downgrade(self);
+        let addresses = addresses.to_vec();
         tokio::spawn(async move {
             let expect = Expect {
                 cluster,

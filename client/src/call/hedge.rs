@@ -167,7 +167,8 @@ impl ClientCore {
         timing: AttemptTiming,
         permit: Option<CallPermit>,
     ) -> AttemptFuture {
-        let (client, mut request) = (Arc::clone(self), request.clone());
+        let client = Arc::clone(self);
+        let mut request = request.clone();
         Box::pin(async move { client.attempt(node, &mut request, timing, permit).await })
     }
 }

@@ -68,7 +68,8 @@ impl ClientCore {
             fetched
         });
         let of_seeds = self.seeds.iter().map(|seed| {
-            let (client, seed) = (Arc::clone(self), seed.clone());
+            let client = Arc::clone(self);
+            let seed = seed.clone();
             let fetched: MapFuture = Box::pin(async move { client.fetch_map_of_seed(&seed).await });
             fetched
         });

@@ -44,10 +44,8 @@ impl ClientCore {
     ) -> impl Future<Output = Result<CallReply, Error>> + Send + use<> {
         // Boxed, because each layer of futures reserves memory for its arguments, and there may be
         // many waiting calls.
-        let (client, call) = (
-            Arc::clone(self),
-            Box::new(OutgoingCall { options, request }),
-        );
+        let client = Arc::clone(self);
+        let call = Box::new(OutgoingCall { options, request });
         async move {
             let mut reported = ReportedCall::new(&client, &call.request);
             let span = reported.span.clone();
@@ -89,7 +87,8 @@ impl ClientCore {
 
     /// Sends a node no envelope for a while, after which it may have been upgraded.
     pub(super) fn pause_tracing(&self, node: NodeId) {
-        let (now, mut untraced) = (self.clock.now(), lock(&self.untraced));
+        let now = self.clock.now();
+        let mut untraced = lock(&self.untraced);
         untraced.retain(|_, until| now < *until);
         untraced.insert(node, now.saturating_add(Duration::from_secs(60)));
     }

@@ -101,10 +101,8 @@ impl ClientCore {
         node: NodeId,
         poll: WatchRequest,
     ) -> Result<WatchResponse, Error> {
-        let (wait, began) = (
-            Duration::from_millis(poll.wait_ms.into()),
-            self.clock.uptime(),
-        );
+        let wait = Duration::from_millis(poll.wait_ms.into());
+        let began = self.clock.uptime();
         let timeout = wait + lock(&pool.patience).0;
         let mut request = Request::Watch(poll);
         set_times(&mut request, timeout, None);
@@ -130,7 +128,9 @@ impl ClientCore {
             self.refresh_if_due(Some(node)).await;
         }
         let error = Error::local(cause.into(), message).with(|details| {
-            (details.code, details.node, details.attempts) = (code, Some(node), 1);
+            details.code = code;
+            details.node = Some(node);
+            details.attempts = 1;
         });
         Err(error.with_names(|node| map.unique_name_of(node)))
     }

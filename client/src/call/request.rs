@@ -187,7 +187,8 @@ pub(super) fn set_times(request: &mut Request, timeout: Duration, age: Option<Du
 }
 
 fn set_write_times(write: &mut WriteRequest, allowed_ms: u32, age: Option<Duration>) {
-    (write.timeout_ms, write.age_ms) = (allowed_ms, age_ms(age));
+    write.timeout_ms = allowed_ms;
+    write.age_ms = age_ms(age);
 }
 
 /// Rounds an age up, because an age of 0 marks a first attempt.

@@ -92,7 +92,8 @@ impl ClientCore {
         options: &CallOptions,
         request: &Request,
     ) -> Result<AdmittedCall, Error> {
-        let (begun, weight) = (self.clock.now(), weight(request));
+        let begun = self.clock.now();
+        let weight = weight(request);
         let admitted_at = |node, mut nodes: Vec<NodeId>, permit| {
             nodes.sort_by_key(|&other| other != node);
             let permit = Some(permit);
@@ -156,7 +157,8 @@ impl ClientCore {
             };
             attempts.store(progress.retry.attempts(), Ordering::Relaxed);
             let begun = self.clock.now();
-            let (permit, request) = (permit.take(), &mut request);
+            let permit = permit.take();
+            let request = &mut request;
             let (node, result) = self
                 .ask(node, &nodes, &options, request, permit, &mut progress)
                 .await;
@@ -211,11 +213,13 @@ impl ClientCore {
         error: &AttemptError,
         nodes: usize,
     ) -> Decision {
-        let (now, fraction) = (self.clock.now(), clock::random_fraction());
+        let now = self.clock.now();
+        let fraction = clock::random_fraction();
         let mut budget = self.budget();
         let decision = retry.handle_failure(now, &error.report, nodes, &mut budget, fraction);
         drop(budget);
-        let (node, reason) = (error.report.node, &error.message);
+        let node = error.report.node;
+        let reason = &error.message;
         tracing::debug!(%node, ?decision, reason, "an attempt failed");
         let is_misrouted = error.report.cause == Cause::Failed(FailureKind::NotOwner);
         if is_misrouted && matches!(decision, Decision::Stop(_)) {
@@ -260,7 +264,8 @@ impl ClientCore {
                 .unwrap_or_default(),
             (Route::Owners, None) | (Route::Any, _) => all_nodes(&map),
         };
-        let (now, ranking) = (self.clock.now(), self.ranking());
+        let now = self.clock.now();
+        let ranking = self.ranking();
         match (measured_access(request), as_write(request)) {
             // The first owner usually is the proposer.
             _ if matches!(request, Request::Strong(_)) => {

@@ -99,7 +99,8 @@ fn unescaped(text: &str) -> Result<String, Error> {
             continue;
         }
         let digit = |byte: Option<u8>| char::from(byte?).to_digit(16);
-        let (high, low) = (digit(rest.next()), digit(rest.next()));
+        let high = digit(rest.next());
+        let low = digit(rest.next());
         let (high, low) = high.zip(low).ok_or_else(wrong)?;
         bytes.extend(u8::try_from(high * 16 + low));
     }

@@ -49,7 +49,8 @@ mod tests {
 
     #[test]
     fn known_ids_become_names_and_the_rest_stays() {
-        let (known, unknown) = (NodeId(0xab), NodeId(0xcd));
+        let known = NodeId(0xab);
+        let unknown = NodeId(0xcd);
         let message = format!("node {known}, not node {unknown}; the node has key {known}");
         let name_of = |node| (node == known).then(|| "kv-1".to_owned());
         let names = NodeNames::of([].into_iter(), &message, name_of);

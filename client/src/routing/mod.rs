@@ -108,7 +108,8 @@ impl ClusterMap {
         // Any node may have answered, and has described its own region.
         let ring = newest.ring_in(&self.home);
         let all_regions = newest.all_regions.clone();
-        let (mut nodes, mut buckets) = (self.nodes.clone(), self.buckets.clone());
+        let mut nodes = self.nodes.clone();
+        let mut buckets = self.buckets.clone();
         // A node may not know every member yet, so an owner stays even if `other` lacks it.
         let roles = all_regions.as_ref().unwrap_or(&ring).layout().roles();
         nodes.retain(|node, _| roles.role(*node).is_some_and(NodeRole::may_own));

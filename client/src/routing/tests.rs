@@ -36,7 +36,8 @@ fn layout(nodes: u64) -> Layout {
 }
 
 fn bucket(name: &str, n: u8) -> Bucket {
-    let (name, durability) = (name.to_owned(), Durability::Wal);
+    let name = name.to_owned();
+    let durability = Durability::Wal;
     Bucket {
         name,
         kind: Kind::Value,
@@ -91,7 +92,8 @@ fn the_owners_are_those_of_the_ring_for_the_buckets_n() {
 fn the_newer_ring_wins_in_either_order() {
     let old = layout(3);
     let new = old.next(&roles(4, 2)).unwrap();
-    let (old, new) = (map(&old, &[]), map(&new, &[]));
+    let old = map(&old, &[]);
+    let new = map(&new, &[]);
     assert_eq!(old.joined(new.clone()).layout(), new.layout());
     assert_eq!(new.joined(old.clone()).layout(), new.layout());
     assert_eq!(old.joined(new).nodes().count(), 4);
@@ -99,7 +101,8 @@ fn the_newer_ring_wins_in_either_order() {
 
 #[test]
 fn a_member_without_a_share_is_known_for_as_long_as_the_nodes_list_it() {
-    let (without, mut with) = (map(&layout(3), &[]), map(&layout(4), &[]));
+    let without = map(&layout(3), &[]);
+    let mut with = map(&layout(4), &[]);
     with.ring = without.ring.clone();
     assert_eq!(without.joined(with.clone()).nodes().count(), 4);
     assert_eq!(with.joined(without).nodes().count(), 3);
@@ -108,7 +111,8 @@ fn a_member_without_a_share_is_known_for_as_long_as_the_nodes_list_it() {
 #[test]
 fn a_bucket_is_not_forgotten_when_a_node_does_not_know_it_yet() {
     let layout = layout(3);
-    let (knows, does_not) = (map(&layout, &[bucket("b", 3)]), map(&layout, &[]));
+    let knows = map(&layout, &[bucket("b", 3)]);
+    let does_not = map(&layout, &[]);
     assert!(knows.joined(does_not.clone()).bucket("b").is_some());
     assert!(does_not.joined(knows.clone()).bucket("b").is_some());
     assert!(does_not.with_bucket(bucket("c", 1)).bucket("c").is_some());

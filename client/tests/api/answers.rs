@@ -49,7 +49,8 @@ async fn a_write_sends_the_context_of_the_read_or_write_before_it() {
 fn clients_and_their_operations_can_be_sent_to_other_threads() {
     fn goes_anywhere<T: Send + Sync>() {}
     fn can_be_spawned(client: &Client) -> Vec<tokio::task::JoinHandle<()>> {
-        let (bucket, handle) = (client.bucket("values"), client.clone());
+        let bucket = client.bucket("values");
+        let handle = client.clone();
         let update = async move { drop(bucket.update("k", |all| all.concat()).await) };
         let refresh = async move { drop(handle.refresh().await) };
         vec![tokio::spawn(update), tokio::spawn(refresh)]

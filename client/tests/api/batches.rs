@@ -122,7 +122,8 @@ async fn each_of_many_reads_has_its_own_result() {
     let values = fake.client().await.bucket("values");
     let keys = (0..200).map(|key: u32| key.to_string());
     let mut reads = values.multi_get(keys).concurrency(8).r(1);
-    let (mut found, mut errors) = (BTreeSet::new(), 0);
+    let mut found = BTreeSet::new();
+    let mut errors = 0;
     while let Some((key, result)) = reads.next().await {
         match result {
             Ok(read) => {

@@ -65,10 +65,8 @@ const IN_FLIGHT: usize = 64;
 async fn a_waiting_call_takes_little_memory() {
     let fake = FakeCluster::start(1, |_, _| Action::Silence);
     let values = fake.client().await.bucket("values");
-    let (put, get) = (
-        values.put("ada", "x").into_future(),
-        values.get("ada").into_future(),
-    );
+    let put = values.put("ada", "x").into_future();
+    let get = values.get("ada").into_future();
     let sizes = [size_of_val(&*put), size_of_val(&*get)];
     assert!(sizes.iter().all(|&size| size < 1_536), "{sizes:?}");
 }

@@ -163,7 +163,8 @@ impl FakeCluster {
 }
 
 fn bucket(name: &str, kind: Kind) -> Bucket {
-    let (name, durability) = (name.to_owned(), Durability::Wal);
+    let name = name.to_owned();
+    let durability = Durability::Wal;
     Bucket {
         name,
         kind,

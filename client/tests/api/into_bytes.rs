@@ -28,7 +28,8 @@ async fn values_of_every_type_are_written_as_their_bytes() {
     }
     let fake = cluster();
     let b = fake.client().await.bucket("values");
-    let (text, bytes) = ("abc".to_owned(), b"abc".to_vec());
+    let text = "abc".to_owned();
+    let bytes = b"abc".to_vec();
     // All of these end with this function.
     let (borrowed, slice): (&str, &[u8]) = (&text, &bytes);
     let shared = &Bytes::from_static(b"abc");
@@ -61,7 +62,8 @@ async fn elements_items_and_registers_may_be_borrowed() {
     let fake = cluster();
     let client = fake.client().await;
     let names: Vec<String> = ["a", "b"].map(str::to_owned).to_vec();
-    let (first, second) = (&names[0], &names[1][..]);
+    let first = &names[0];
+    let second = &names[1][..];
     let b = client.bucket("any");
     b.set("k")
         .add(first)

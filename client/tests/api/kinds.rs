@@ -355,7 +355,8 @@ async fn invalid_field_names_are_refused_before_anything_is_sent() {
     let deep = deep.clear().await.unwrap_err();
     let nothing = maps.map("k").update(|_| {}).await.unwrap_err();
     let kinds = [empty, read, deep, nothing].map(|error| error.kind());
-    let (bad, large) = (ErrorKind::BadRequest, ErrorKind::TooLarge);
+    let bad = ErrorKind::BadRequest;
+    let large = ErrorKind::TooLarge;
     assert_eq!(kinds, [bad, bad, large, bad]);
     assert!(fake.nodes[0].requests().is_empty());
 }

@@ -94,7 +94,8 @@ async fn after_not_owner_the_client_refreshes_the_map_and_continues() {
 #[tokio::test]
 async fn a_request_bound_to_a_node_that_has_left_says_so_and_refreshes_the_map() {
     let fake = cluster(4);
-    let (reader, operator) = (fake.client().await, fake.client().await);
+    let reader = fake.client().await;
+    let operator = fake.client().await;
     let gone = NodeId(4);
     let mut after = roles(4, 1);
     let mut role = roles(4, 2).role(gone).unwrap().clone();

@@ -213,7 +213,9 @@ async fn a_scan_continues_after_an_error_and_skips_nothing() {
             }
         });
     }
-    let (mut scan, mut found, mut errors) = (orders.scan("c-7").page_size(4), Vec::new(), 0);
+    let mut scan = orders.scan("c-7").page_size(4);
+    let mut found = Vec::new();
+    let mut errors = 0;
     loop {
         match scan.try_next().await {
             Ok(Some(entry)) => {

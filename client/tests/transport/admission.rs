@@ -36,7 +36,8 @@ async fn both_sides_know_the_identity_of_the_other() {
         other.connect(address, Alpn::Peer, Some(expect)),
         server.accept()
     );
-    let (ours, theirs) = (ours.expect("admitted"), theirs.expect("one connection"));
+    let ours = ours.expect("admitted");
+    let theirs = theirs.expect("one connection");
     assert_eq!(ours.peer().and_then(Principal::node), Some(NODE));
     assert_eq!(theirs.peer().and_then(Principal::node), Some(NodeId(0xb)));
     assert_eq!((ours.alpn(), theirs.alpn()), (Alpn::Peer, Alpn::Peer));
@@ -44,7 +45,8 @@ async fn both_sides_know_the_identity_of_the_other() {
 
 #[tokio::test]
 async fn a_node_with_an_unknown_authority_is_not_trusted() {
-    let (authority, stranger) = (Authority::new(), Authority::new());
+    let authority = Authority::new();
+    let stranger = Authority::new();
     let (_server, address) = echo(&authority, quick());
     for identity in [None, Some(stranger.client()), Some(authority.client())] {
         let ours = endpoint(client_config(identity, stranger.roots(), quick()));
@@ -60,7 +62,8 @@ async fn a_node_with_an_unknown_authority_is_not_trusted() {
 
 #[tokio::test]
 async fn a_client_with_an_unknown_authority_is_not_trusted() {
-    let (authority, stranger) = (Authority::new(), Authority::new());
+    let authority = Authority::new();
+    let stranger = Authority::new();
     let (_server, address) = echo(&authority, quick());
     for alpn in [Alpn::Client, Alpn::Peer] {
         let ours = endpoint(client_config(

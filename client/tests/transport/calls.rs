@@ -309,10 +309,8 @@ async fn a_panic_in_a_handler_closes_only_its_own_connection() {
     let config = server_config(&authority, Limits::default());
     let (_server, address) = serve(config, ClientAuth::Required, on_request);
     let endpoint = client(&authority, Limits::default());
-    let (good, bad) = (
-        connect(&endpoint, address).await,
-        connect(&endpoint, address).await,
-    );
+    let good = connect(&endpoint, address).await;
+    let bad = connect(&endpoint, address).await;
     assert!(bad.call(Bytes::from_static(b"poison"), LONG).await.is_err());
     patiently(bad.closed()).await;
     assert_eq!(good.call(Bytes::new(), LONG).await, Ok(Bytes::new()));

@@ -90,10 +90,8 @@ async fn an_oversized_frame_closes_only_its_own_connection() {
         },
     );
     let endpoint = client(&authority, Limits::default());
-    let (good, bad) = (
-        connect(&endpoint, address).await,
-        connect(&endpoint, address).await,
-    );
+    let good = connect(&endpoint, address).await;
+    let bad = connect(&endpoint, address).await;
     let error = bad.call(Bytes::from(vec![0; 101]), LONG).await.unwrap_err();
     assert!(
         matches!(error, TransportError::ConnectionLost { .. }),

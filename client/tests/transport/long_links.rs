@@ -34,7 +34,8 @@ impl Link {
     /// Forwards each packet after half of the round trip, and loses some.
     async fn run(self) {
         let mut client = None;
-        let (mut out, mut back) = ([0; LARGEST + 1], [0; LARGEST + 1]);
+        let mut out = [0; LARGEST + 1];
+        let mut back = [0; LARGEST + 1];
         for count in 1_u64.. {
             let (packet, to) = tokio::select! {
                 received = self.client_side.recv_from(&mut out) => {

@@ -20,7 +20,8 @@ type Signer = CertifiedIssuer<'static, KeyPair>;
 
 #[tokio::test]
 async fn removing_an_authority_closes_the_incoming_connections_that_it_has_signed() {
-    let (old, new) = (root("old", YEAR), root("new", YEAR));
+    let old = root("old", YEAR);
+    let new = root("new", YEAR);
     let mut config = node(identity(Role::Node(NODE), YEAR, &new, &[]), &[&old, &new]);
     let server = echo(&config);
     let mut open = Vec::new();
@@ -42,7 +43,8 @@ async fn removing_an_authority_closes_the_incoming_connections_that_it_has_signe
 
 #[tokio::test]
 async fn removing_an_authority_closes_the_outgoing_connections_of_every_socket() {
-    let (old, new) = (root("old", YEAR), root("new", YEAR));
+    let old = root("old", YEAR);
+    let new = root("new", YEAR);
     let peer = echo(&node(
         identity(other_node(), YEAR, &old, &[]),
         &[&old, &new],
@@ -103,7 +105,8 @@ async fn a_connection_ends_when_any_certificate_of_either_side_expires() {
 
 #[test]
 fn only_the_certificates_that_a_chain_needs_are_reported() {
-    let (authority, unrelated) = (root("root", 3 * DAY), root("unrelated", DAY));
+    let authority = root("root", 3 * DAY);
+    let unrelated = root("unrelated", DAY);
     let key = KeyPair::generate().expect("a key");
     let same_key = KeyPair::from_pem(&key.serialize_pem()).expect("our own PEM");
     let earlier = intermediate(DAY, key, &authority);

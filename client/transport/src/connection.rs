@@ -236,7 +236,8 @@ impl Connection {
     /// The counters of the connection.
     pub fn stats(&self) -> ConnectionStats {
         let link = &self.handle.link;
-        let (mut frames_sent, mut writes) = (0, 0);
+        let mut frames_sent = 0;
+        let mut writes = 0;
         for queue in link.calls.both().into_iter().chain(link.replies.both()) {
             let (frames, batches) = queue.frames_and_writes();
             frames_sent += frames;

@@ -54,7 +54,8 @@ impl Expiry {
 
     /// Says which certificate expires when, and with what effect. The text changes once a day.
     pub fn describe(&self, now: Duration) -> String {
-        let (certificate, date) = (&self.certificate, date(self.at));
+        let certificate = &self.certificate;
+        let date = date(self.at);
         let when = match self.at.saturating_sub(now).as_secs() / DAY {
             _ if self.has_passed(now) => format!("expired at {date}"),
             0 => format!("expires within a day, at {date}"),

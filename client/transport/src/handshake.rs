@@ -256,7 +256,8 @@ impl AcceptSide {
             };
         };
         if peer.cluster != self.ours.cluster {
-            let (ours, theirs) = (self.ours.cluster, peer.cluster);
+            let ours = self.ours.cluster;
+            let theirs = peer.cluster;
             return Err(TransportError::WrongCluster { ours, theirs });
         }
         match (alpn, peer.node()) {

@@ -211,7 +211,8 @@ impl FromStr for Principal {
         let parse = || {
             let mut parts = uri.strip_prefix(SCHEME)?.split('/');
             let cluster = ClusterId(parse_hex(parts.next()?, 32)?);
-            let (role, name) = (parts.next()?, parts.next()?);
+            let role = parts.next()?;
+            let name = parts.next()?;
             let role = match (role, parts.next()) {
                 ("node", None) => Role::Node(NodeId(u64::try_from(parse_hex(name, 16)?).ok()?)),
                 ("client", None) => Role::Client(parse_name(name)?),

@@ -59,7 +59,8 @@ impl Link {
         streams: Streams,
         limits: Limits,
     ) -> (Arc<Self>, FrameReader) {
-        let (calls, replies) = (StreamQueues::new(&limits), StreamQueues::new(&limits));
+        let calls = StreamQueues::new(&limits);
+        let replies = StreamQueues::new(&limits);
         let link = Arc::new(Self {
             quinn,
             limits,

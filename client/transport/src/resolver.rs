@@ -4,11 +4,10 @@
 //! runtime waits for its blocking tasks when it stops, and would delay the end of the program. So
 //! each look-up runs in its own thread, and nothing waits for that thread.
 
-use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
 use tokio::sync::{Semaphore, oneshot};
 
@@ -50,7 +49,8 @@ impl Resolver {
         let permit = Arc::clone(&self.permits).acquire_owned().await;
         let permit = permit.map_err(io::Error::other)?;
         let (sender, found) = oneshot::channel();
-        let (look_up, address) = (Arc::clone(&self.look_up), address.to_owned());
+        let look_up = Arc::clone(&self.look_up);
+        let address = address.to_owned();
         thread::Builder::new()
             .name("name look-up".to_owned())
             .spawn(move || {

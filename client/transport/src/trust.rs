@@ -172,7 +172,8 @@ impl TrustedPeer {
     }
 
     fn verify(&mut self) -> Result<(), String> {
-        let (roots, now) = (self.roots.borrow_and_update().clone(), clock::wall());
+        let roots = self.roots.borrow_and_update().clone();
+        let now = clock::wall();
         self.chain.verify(&roots, now).map_err(|why| {
             let holder = &self.chain.holder;
             format!("the certificate of {holder} is no longer accepted: {why}")

@@ -38,7 +38,10 @@ impl TraceParent {
             let field = fields.next().filter(|it| it.len() == digits)?;
             u128::from_str_radix(field, 16).ok()
         };
-        let (version, trace, span, flags) = (next(2)?, next(32)?, next(16)?, next(2)?);
+        let version = next(2)?;
+        let trace = next(32)?;
+        let span = next(16)?;
+        let flags = next(2)?;
         Self::new(trace, u64::try_from(span).ok()?).filter(|_| version != 0xff && flags & 1 == 1)
     }
 

@@ -106,7 +106,8 @@ impl Authority {
         let unusable = |error: &dyn fmt::Display| AuthorityError::Unusable {
             reason: error.to_string(),
         };
-        let (chain, text) = (certificate.certificates()?, certificate.text()?);
+        let chain = certificate.certificates()?;
+        let text = certificate.text()?;
         let own = chain.first().ok_or(IdentityError::NoCertificate)?;
         let principal = Principal::from_certificate(own)?;
         let key = KeyPair::try_from(&private_key.private_key()?);

@@ -82,7 +82,8 @@ fn no_file_is_overwritten() {
 #[test]
 fn a_renewed_certificate_keeps_the_identity_and_the_key() {
     let directory = tempfile::tempdir().expect("a directory");
-    let (path, authority) = (directory.path(), authority());
+    let path = directory.path();
+    let authority = authority();
     let node = authority.issue_node(validity()).expect("a certificate");
     let client = authority.issue_client("shop", validity());
     for (issued, name) in [(node, "kv-1"), (client.expect("a certificate"), "shop")] {
@@ -109,7 +110,8 @@ fn a_renewed_certificate_keeps_the_identity_and_the_key() {
 #[test]
 fn a_renewal_replaces_neither_the_authority_nor_a_key() {
     let directory = tempfile::tempdir().expect("a directory");
-    let (path, authority) = (directory.path(), authority());
+    let path = directory.path();
+    let authority = authority();
     authority.save(path).expect("written");
     let shop = authority.issue_client("shop", validity());
     let shop = shop.expect("a certificate");
@@ -154,7 +156,8 @@ fn a_name_that_could_not_be_parsed_again_is_refused() {
 
 #[test]
 fn the_key_of_another_authority_is_refused() {
-    let (one, other) = (authority(), authority());
+    let one = authority();
+    let other = authority();
     assert_ne!(one.cluster(), other.cluster());
     let mixed = Authority::from_pem(one.certificate(), &other.private_key());
     assert!(

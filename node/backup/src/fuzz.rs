@@ -75,7 +75,8 @@ async fn use_backup(manifest: &[u8], chunk: &[u8]) {
 
 /// A restore into an empty key comes to an end.
 fn plan_restore(bucket: &BackupBucket, contents: Vec<Content>) {
-    let (bucket, rules) = (Arc::new(bucket.clone()), KeyRules::default());
+    let bucket = Arc::new(bucket.clone());
+    let rules = KeyRules::default();
     let mut restore = KeyRestore::new(&bucket, contents, Vec::new(), rules, 1);
     loop {
         match restore.next_step() {

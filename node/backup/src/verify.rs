@@ -45,7 +45,8 @@ pub async fn verify(
         None => repository.backups().await?,
     };
     backups.first().ok_or_else(|| repository.empty())?;
-    let (mut chunks, mut damage) = (BTreeMap::new(), Vec::new());
+    let mut chunks = BTreeMap::new();
+    let mut damage = Vec::new();
     for &id in &backups {
         match repository.backup(id).await {
             Ok(manifest) => {
@@ -64,7 +65,8 @@ pub async fn verify(
             Err(error) => return Err(error),
         }
     }
-    let (objects, bytes) = (chunks.len(), chunks.values().map(|(it, _)| it.bytes).sum());
+    let objects = chunks.len();
+    let bytes = chunks.values().map(|(it, _)| it.bytes).sum();
     let inventory = repository.inventory().await?;
     let checks = chunks.into_values().map(async |(chunk, backups)| {
         let checked = match inventory.check(&chunk) {
@@ -88,10 +90,8 @@ pub async fn verify(
 
 async fn read(repository: &Repository, chunk: Chunk) -> Result<(), Error> {
     let name = chunk.name.clone();
-    let (mut entries, mut last) = (
-        Merged::new(repository, &[vec![chunk]], Removals::Kept),
-        None,
-    );
+    let mut entries = Merged::new(repository, &[vec![chunk]], Removals::Kept);
+    let mut last = None;
     while let Some(entry) = entries.next().await? {
         if last.as_ref() >= Some(&entry.position) {
             return Err(Error::Damaged(name));

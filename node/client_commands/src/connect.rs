@@ -178,17 +178,17 @@ impl GlobalOptions {
         let builder =
             builder.on_notice(move |notice| notes.note(format_args!("warning: {notice}")));
         let header = std::env::var("TRACEPARENT").unwrap_or_default();
-        let (parent, output) = (
-            TraceParent::parse(&header),
-            self.explain.then(|| self.output()),
-        );
+        let parent = TraceParent::parse(&header);
+        let output = self.explain.then(|| self.output());
         let builder = match (parent, output) {
             (None, None) => builder,
             _ => builder.observer(Tracing { parent, output }),
         };
-        let (expiries, now) = (builder.certificate_expiries(), clock::wall());
+        let expiries = builder.certificate_expiries();
+        let now = clock::wall();
         for expiry in expiries.iter().filter(|expiry| expiry.is_near(now)) {
-            let (what, next) = (expiry.describe(now), expiry.remedy());
+            let what = expiry.describe(now);
+            let next = expiry.remedy();
             self.output()
                 .note(format_args!("warning: {what}. Next: {next}"));
         }

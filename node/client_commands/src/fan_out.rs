@@ -19,7 +19,8 @@ pub(crate) async fn ask_all_nodes<T: Send + 'static>(
     let mut requests = JoinSet::new();
     for node in client.topology().nodes() {
         let request = request(client).on_node(node.node).timeout(TIMEOUT);
-        let (name, answer) = (node.name.clone(), request.into_future());
+        let name = node.name.clone();
+        let answer = request.into_future();
         requests.spawn(async move { (name, answer.await) });
     }
     let mut answers = requests.join_all().await;

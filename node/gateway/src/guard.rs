@@ -39,7 +39,9 @@ async fn admit(gateway: &Gateway, request: Request) -> Result<Request, Box<Respo
     let refuse =
         |status, kind, detail: &str| Box::new(Problem::new(status, kind, detail).into_response());
     let (head, body) = request.into_parts();
-    let (path, headers, is_change) = (head.uri.path(), &head.headers, !head.method.is_safe());
+    let path = head.uri.path();
+    let headers = &head.headers;
+    let is_change = !head.method.is_safe();
     let is_api = path.starts_with("/v1/");
     let addressee = text(headers, header::HOST).unwrap_or_default();
     // A page elsewhere can make its own name resolve to this address.

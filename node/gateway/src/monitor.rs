@@ -87,13 +87,15 @@ impl Monitor {
             .map(|before| Sample::between(before, &summary, elapsed));
         view.samples.retain(|it| it.age.elapsed() < WINDOW);
         view.samples.extend(sample.map(Arc::new));
-        (view.summary, view.error) = (Some(Arc::new(summary)), None);
+        view.summary = Some(Arc::new(summary));
+        view.error = None;
     }
 }
 
 impl Sample {
     fn between(before: &Summary, after: &Summary, elapsed: Duration) -> Self {
-        let (mut counts, mut latencies) = ([0; 3], [0; Vitals::BUCKETS]);
+        let mut counts = [0; 3];
+        let mut latencies = [0; Vitals::BUCKETS];
         for new in after.members.iter().filter(|it| it.status.reachable) {
             let mut old = before.members.iter().filter(|it| it.status.reachable);
             let Some(old) = old.find(|it| it.status.node == new.status.node) else {
@@ -131,7 +133,8 @@ impl Sample {
 }
 
 fn percentile(buckets: &[u64], percent: u64) -> Option<f64> {
-    let (all, mut below) = (buckets.iter().sum::<u64>(), 0);
+    let all = buckets.iter().sum::<u64>();
+    let mut below = 0;
     let bucket = buckets.iter().position(|count| {
         below += count;
         below > 0 && below * 100 >= all * percent

@@ -60,10 +60,8 @@ impl Problem {
 
     /// Turns what the router and its extractors refuse into a problem too.
     pub(crate) async fn of_rejection(response: Response) -> Response {
-        let (status, kind) = (
-            response.status(),
-            response.headers().get(header::CONTENT_TYPE),
-        );
+        let status = response.status();
+        let kind = response.headers().get(header::CONTENT_TYPE);
         let is_plain = kind.is_none_or(|it| it.as_bytes().starts_with(b"text/plain"));
         if !status.is_client_error() || !is_plain || response.extensions().get::<Self>().is_some() {
             return response;

@@ -55,7 +55,8 @@ impl Secrets {
     }
 
     pub(crate) fn new_session(&self) -> anyhow::Result<String> {
-        let (id, mut sessions) = (new_secret()?, lock(&self.sessions));
+        let id = new_secret()?;
+        let mut sessions = lock(&self.sessions);
         if sessions.len() >= MAX_SESSIONS {
             sessions.pop_front();
         }

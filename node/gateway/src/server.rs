@@ -98,8 +98,10 @@ impl Server {
                 guard::guard,
             ))
             .with_state(Arc::clone(&gateway));
-        let (mut connections, (stopping, stopped)) = (JoinSet::new(), watch::channel(()));
-        let (mut stop, mut monitor) = (pin!(stop), pin!(gateway.monitor.run(&gateway.client)));
+        let mut connections = JoinSet::new();
+        let (stopping, stopped) = watch::channel(());
+        let mut stop = pin!(stop);
+        let mut monitor = pin!(gateway.monitor.run(&gateway.client));
         loop {
             tokio::select! {
                 () = &mut stop => break,
@@ -107,7 +109,8 @@ impl Server {
                 Some(_) = connections.join_next() => {}
                 accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => {
                     if let Ok((stream, _)) = accepted {
-                        let (tls, router) = (tls.clone(), router.clone());
+                        let tls = tls.clone();
+                        let router = router.clone();
                         connections.spawn(connect(stream, tls, router, stopped.clone()));
                     } else {
                         // The process may be out of file descriptors.

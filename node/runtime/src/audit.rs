@@ -79,7 +79,8 @@ impl Audit {
 
     /// Remembers a request that the rules do not allow.
     pub(crate) fn record(&self, attempt: Attempt<'_>, lack: &Lack<'_>) {
-        let (now, Attempt { who, from, .. }) = (self.clock.time(), attempt);
+        let now = self.clock.time();
+        let Attempt { who, from, .. } = attempt;
         self.refusals().record(now, who, from, attempt.action, lack);
     }
 

@@ -3,10 +3,9 @@
 //! A thread of its own does that, so a collector that is slow or down costs requests nothing. What
 //! does not fit into its queue is dropped and counted.
 
-use std::io;
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
 use serde_json::{Value, json};
 use tokio::runtime::Builder;
@@ -141,7 +140,8 @@ async fn send_all(
     metrics: Arc<Metrics>,
     clock: Clock,
 ) {
-    let (mut batch, mut is_failing) = (Vec::new(), false);
+    let mut batch = Vec::new();
+    let mut is_failing = false;
     while let count @ 1.. = queue.recv_many(&mut batch, MAX_BATCH).await
         && let Some(request) = request.try_clone()
     {

@@ -71,7 +71,8 @@ pub(super) fn list(definition: &Command, output: Output) -> String {
 /// manual pages.
 fn help_template(definition: &Command) -> String {
     let styles = definition.get_styles();
-    let (header, literal) = (styles.get_header(), styles.get_literal());
+    let header = styles.get_header();
+    let literal = styles.get_literal();
     let names = GROUPS.iter().flat_map(Group::commands);
     let width = names.map(str::len).max().unwrap_or_default();
     let mut text = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();

@@ -15,7 +15,8 @@ pub fn memory_limit() -> Option<u64> {
 fn smallest(groups: &str, read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
     let files = groups.lines().flat_map(|line| {
         let mut parts = line.splitn(3, ':').skip(1);
-        let (controllers, group) = (parts.next(), parts.next());
+        let controllers = parts.next();
+        let group = parts.next();
         let (root, file) = match controllers {
             Some("") => (Path::new("/sys/fs/cgroup"), "memory.max"),
             _ => (Path::new("/sys/fs/cgroup/memory"), "memory.limit_in_bytes"),

@@ -98,7 +98,8 @@ impl TestCluster {
             directory,
         };
         for number in 0..nodes {
-            let (name, path) = (format!("n{number}"), cluster.directory.path());
+            let name = format!("n{number}");
+            let path = cluster.directory.path();
             authority.issue_node(validity)?.save(path, &name)?;
             cluster.nodes.push(TestNode::start(path, &name)?);
         }

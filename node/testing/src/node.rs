@@ -29,7 +29,8 @@ impl TestNode {
     pub(crate) fn start(directory: &Path, name: &str) -> Result<Self, Error> {
         let file = directory.join(format!("{name}.toml"));
         fs::write(&file, CONFIG.replace("NAME", name))?;
-        let (mut config, memory) = (Config::load(&file)?, Arc::new(MemoryEngine::new()));
+        let mut config = Config::load(&file)?;
+        let memory = Arc::new(MemoryEngine::new());
         let node = Node::start_with(config.clone(), Arc::clone(&memory))?;
         config.listen.quic = node.quic_address();
         Ok(Self {

@@ -44,7 +44,8 @@ async fn data_survives_the_restart_of_all_nodes_and_a_paused_node_is_silent() {
 #[tokio::test]
 async fn a_panic_ends_a_paused_node_and_removes_its_files() {
     let mut cluster = TestCluster::start(1).await.unwrap();
-    let (path, address) = (cluster.directory.path().to_owned(), cluster.addresses()[0]);
+    let path = cluster.directory.path().to_owned();
+    let address = cluster.addresses()[0];
     cluster.pause(0);
     assert!(std::thread::spawn(move || cluster.kill(7)).join().is_err());
     assert!(!path.exists() && UdpSocket::bind(address).is_ok());

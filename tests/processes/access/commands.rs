@@ -116,7 +116,8 @@ async fn revoke_and_check(cluster: &Cluster, shop: &CertificateFiles) -> anyhow:
     as_admin("access revoke shop all payroll")
         .await?
         .expect(0, &["was not granted: shop read,write,manage payroll"])?;
-    let (both, own) = (shop.certificate.with_extension("both"), &shop.certificate);
+    let both = shop.certificate.with_extension("both");
+    let own = &shop.certificate;
     std::fs::write(&both, std::fs::read_to_string(own)?.repeat(2))?;
     let revoke_both = format!("cert revoke {}", both.display());
     let refused = cluster.run_line(&revoke_both).await?;

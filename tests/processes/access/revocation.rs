@@ -99,7 +99,8 @@ async fn revoke_while_a_node_is_down(
 async fn a_node_with_a_revoked_key_is_cut_off_until_it_has_a_new_one() -> anyhow::Result<()> {
     let cluster = Cluster::start(Options::default()).await?;
     let admin = cluster.client().await?;
-    let (first, third) = (&cluster.nodes()[0], &cluster.nodes()[2]);
+    let first = &cluster.nodes()[0];
+    let third = &cluster.nodes()[2];
     let files = &third.config().certificate;
     let pem = Pem::Text(fs::read(&files.certificate)?);
     let refused = admin.revoke_key(&pem).on_node(third.id()).await.err();
@@ -143,8 +144,10 @@ struct Load {
 
 impl Load {
     fn start(client: Client, key: &'static str) -> Self {
-        let (done, is_over) = (Arc::<AtomicI64>::default(), Arc::<AtomicBool>::default());
-        let (count, stop) = (Arc::clone(&done), Arc::clone(&is_over));
+        let done = Arc::<AtomicI64>::default();
+        let is_over = Arc::<AtomicBool>::default();
+        let count = Arc::clone(&done);
+        let stop = Arc::clone(&is_over);
         let task = tokio::spawn(async move {
             let counter = client.bucket("hits").counter(key);
             while !stop.load(Ordering::Relaxed) {

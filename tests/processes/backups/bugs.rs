@@ -31,10 +31,8 @@ struct Scene {
 impl Scene {
     async fn new(kind: Kind) -> anyhow::Result<Self> {
         let cluster = single_node(1).await?;
-        let (client, location) = (
-            cluster.client().await?,
-            Location::Directory(cluster.directory().join("r")),
-        );
+        let client = cluster.client().await?;
+        let location = Location::Directory(cluster.directory().join("r"));
         client.create_bucket("b").kind(kind).await?;
         location.prepare()?;
         let repository = Repository::open(&location, &Credentials::Environment, None).await?;
@@ -77,7 +75,8 @@ impl Scene {
 
     /// Drops a restore without a mode before its nth write.
     async fn interrupt_restore(&self, into: &str, nth: usize) {
-        let (writes, is_due) = (Cell::new(0), Notify::new());
+        let writes = Cell::new(0);
+        let is_due = Notify::new();
         let observer = |event: Event<'_>| {
             if matches!(event, Event::Writing) && writes.replace(writes.get() + 1) + 1 == nth {
                 is_due.notify_one();
@@ -289,7 +288,8 @@ async fn a_restore_into_a_new_bucket_keeps_what_programs_write_meanwhile() -> an
             .await?;
     }
     it.create(&drop).await?;
-    let (is_first, kept) = (Cell::new(true), Cell::new(0));
+    let is_first = Cell::new(true);
+    let kept = Cell::new(0);
     let observer = |event: Event<'_>| match event {
         Event::Writing if is_first.replace(false) => {
             it.interject("register set copy k new --sort b")
@@ -319,7 +319,8 @@ async fn a_restore_into_a_new_bucket_keeps_what_programs_write_meanwhile() -> an
 async fn an_overtaken_run_begins_again() -> anyhow::Result<()> {
     let it = Scene::new(Kind::Value).await?;
     it.client.bucket("b").put("k", "v").await?;
-    let (is_first, path) = (Cell::new(true), it.cluster.directory().join("r"));
+    let is_first = Cell::new(true);
+    let path = it.cluster.directory().join("r");
     let report = |progress| {
         if matches!(progress, Progress::Finished { done: 2, .. }) && is_first.replace(false) {
             it.interject(&format!("backup create {} --full", path.display()));

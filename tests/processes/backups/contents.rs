@@ -127,7 +127,8 @@ pub(super) async fn dump(client: &Client) -> anyhow::Result<Dump> {
             )],
         );
         for key in client.bucket(name).keys().collect().await? {
-            let (mut pages, mut pieces) = (client.bucket(name).contents(&key, kind), Vec::new());
+            let mut pages = client.bucket(name).contents(&key, kind);
+            let mut pieces = Vec::new();
             while let Some(page) = pages.next_page().await? {
                 for content in page {
                     let Edit {

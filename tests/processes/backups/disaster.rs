@@ -21,7 +21,8 @@ struct Rounds {
 }
 
 async fn write(client: Client, name: String, rounds: Arc<Rounds>) {
-    let (visits, pairs) = (client.bucket("visits"), client.bucket("pairs"));
+    let visits = client.bucket("visits");
+    let pairs = client.bucket("pairs");
     loop {
         let round = rounds.begun.fetch_add(1, SeqCst) + 1;
         let counted = visits.counter(&name).add(1).timeout(PATIENCE).await;
@@ -77,7 +78,8 @@ async fn back_up_under_faults(repository: &str) -> anyhow::Result<Promised> {
         .set(("large", "sort\0"))
         .add("after the clear")
         .await?;
-    let (contents, version) = (dump(&client).await?, strong_version(&client).await?);
+    let contents = dump(&client).await?;
+    let version = strong_version(&client).await?;
     cluster.node(1).kill()?;
     let least: Vec<_> = rounds
         .iter()
@@ -134,10 +136,8 @@ async fn check_writer(
 ) -> anyhow::Result<()> {
     let visits = client.bucket("visits").counter(name).read().await?.value();
     let side = |side| client.bucket("pairs").register((name, side)).read();
-    let (left, right) = (
-        side("left").await?.into_value(),
-        side("right").await?.into_value(),
-    );
+    let left = side("left").await?.into_value();
+    let right = side("right").await?.into_value();
     ensure!(left == right, "a batch is torn");
     let round = str::from_utf8(&left.context("no round")?)?.parse()?;
     ensure!(

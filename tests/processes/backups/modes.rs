@@ -162,7 +162,8 @@ async fn the_right_backup_is_enough_and_no_other_is() -> anyhow::Result<()> {
     everywhere(|| admin.grant("shop", &[Right::Read, Right::Write, Right::Manage], &["*"])).await?;
     run(&cluster, &["access enforce"]).await?;
     let [shop, archivist] = ["shop", "archivist"].map(|it| cluster.certificates().client(it));
-    let (shop, archivist) = (&shop?, &archivist?);
+    let shop = &shop?;
+    let archivist = &archivist?;
     for (user, line, code, says) in [
         (shop, "backup create r", 1, "lacks `backup`"),
         (archivist, "backup create r", 0, "buckets: 16"),

@@ -44,7 +44,8 @@ impl Index {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restored_checkpoints_give_a_reset_with_more_and_with_fewer_partitions()
 -> anyhow::Result<()> {
-    let (mut index, directory) = (Index::default(), tempfile::tempdir()?);
+    let mut index = Index::default();
+    let directory = tempfile::tempdir()?;
     let mut before = None;
     for (round, bits) in [2, 4, 1].into_iter().enumerate() {
         let cluster = single_node(bits).await?;
@@ -77,7 +78,8 @@ async fn restored_checkpoints_give_a_reset_with_more_and_with_fewer_partitions()
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_cluster_follows_the_old_one_from_backup_to_backup() -> anyhow::Result<()> {
     let (old, new) = tokio::try_join!(single_node(1), single_node(3))?;
-    let (client, repository) = (old.client().await?, old.directory().join("r"));
+    let client = old.client().await?;
+    let repository = old.directory().join("r");
     let repository = repository.display();
     fill(&client).await?;
     let (first, _) = back_up(&old, "r").await?;

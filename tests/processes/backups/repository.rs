@@ -24,7 +24,8 @@ fn files(directory: &Path) -> Vec<PathBuf> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_killed_run_is_continued_and_damage_is_named_and_mended() -> anyhow::Result<()> {
     let cluster = single_node(4).await?;
-    let (client, root) = (cluster.client().await?, cluster.directory().join("r"));
+    let client = cluster.client().await?;
+    let root = cluster.directory().join("r");
     client.create_bucket("blobs").await?;
     for key in 0..160 {
         client
@@ -88,10 +89,8 @@ async fn finds_damage(cluster: &Cluster, first: &str) -> anyhow::Result<()> {
         .await?
         .expect(1, &["is damaged"])?;
     fs::remove_file(&lost)?;
-    let (damaged, missing) = (
-        format!("{} is damaged", name(&flipped)),
-        format!("{} is missing", name(&lost)),
-    );
+    let damaged = format!("{} is damaged", name(&flipped));
+    let missing = format!("{} is missing", name(&lost));
     cluster
         .run_line("backup verify r --read")
         .await?

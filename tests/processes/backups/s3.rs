@@ -23,7 +23,8 @@ impl S3 {
         let Some(minio) = outside_program("minio")? else {
             return Ok(None);
         };
-        let (directory, port) = (tempfile::tempdir()?, Port::reserve()?);
+        let directory = tempfile::tempdir()?;
+        let port = Port::reserve()?;
         fs::create_dir_all(directory.path().join("data/backups"))?;
         let process = Command::new(minio)
             .args([

@@ -67,7 +67,8 @@ fn changes(kind: Kind) -> anyhow::Result<[Request; 2]> {
         write.w = Some(3);
         if kind == Kind::Map {
             let edit = &mut write.items[0].edits[0];
-            (edit.path, edit.kind) = (vec![b"field".to_vec().into()], Kind::Register);
+            edit.path = vec![b"field".to_vec().into()];
+            edit.kind = Kind::Register;
         }
     }
     Ok(requests)

@@ -56,7 +56,8 @@ async fn the_error_for_a_port_in_use_names_the_port() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_data_directory_of_another_node_is_refused() -> anyhow::Result<()> {
     let mut setup = TestSetup::new()?;
-    let (mut owner, mut intruder) = (setup.node("n1")?, setup.node("n2")?);
+    let mut owner = setup.node("n1")?;
+    let mut intruder = setup.node("n2")?;
     owner.start()?;
     owner.wait_alive().await?;
     // First another process of the same node uses the directory, then none does.
@@ -69,10 +70,8 @@ async fn a_data_directory_of_another_node_is_refused() -> anyhow::Result<()> {
     let before = fs::read(owner.data_directory().join("VERSION"))?;
     config.certificate = intruder.config().certificate.clone();
     let message = setup.refusal(&mut intruder, &config).await?;
-    let (theirs, ours) = (
-        format!("{:016x}", owner.id().0),
-        format!("{:016x}", intruder.id().0),
-    );
+    let theirs = format!("{:016x}", owner.id().0);
+    let ours = format!("{:016x}", intruder.id().0);
     contains(
         &message,
         &["belongs to", &theirs, &ours, "Nothing was changed"],
@@ -138,7 +137,8 @@ async fn certificates_of_clients_are_refused_for_nodes() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn certificates_that_do_not_match_are_refused() -> anyhow::Result<()> {
     let mut setup = TestSetup::new()?;
-    let (mut node, other) = (setup.node("n1")?, setup.node("n2")?);
+    let mut node = setup.node("n1")?;
+    let other = setup.node("n2")?;
     let valid = node.config().clone();
     let files = valid.certificate.clone();
     let stranger = Certificates::make(&setup.directory.path().join("another"))?;

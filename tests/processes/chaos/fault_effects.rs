@@ -48,7 +48,8 @@ fn a_full_disk_refuses_writes_until_space_is_freed() -> anyhow::Result<()> {
         return Ok(());
     }
     let disk = Disk::make(Path::new("/run/disks/n1"))?;
-    let (old, new) = (disk.path().join("old"), disk.path().join("new"));
+    let old = disk.path().join("old");
+    let new = disk.path().join("new");
     fs::write(&old, [1; 100_000])?;
     disk.fill()?;
     let error = fs::write(&new, [2; 100_000])
@@ -83,7 +84,8 @@ fn can_reach_clients(network: &Network) -> anyhow::Result<bool> {
     let socket = UdpSocket::bind((Endpoint::Clients.address(), 0))?;
     socket.set_read_timeout(Some(Duration::from_secs(1)))?;
     let address = socket.local_addr()?;
-    let (to, port) = (address.ip(), address.port());
+    let to = address.ip();
+    let port = address.port();
     let mut words = network.launcher(0);
     words.extend(["bash", "-c"].map(Into::into));
     words.push(format!("echo heard >/dev/udp/{to}/{port}").into());

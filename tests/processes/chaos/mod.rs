@@ -39,8 +39,7 @@ use tokio::task::JoinSet;
 use nemesis::Nemesis;
 use plan::{Fault, RoundPlan};
 use starling::{Client, Kind};
-use starling_tests::cluster::print_notice;
-use starling_tests::cluster::{Engine, PATIENCE};
+use starling_tests::cluster::{Engine, PATIENCE, print_notice};
 use starling_tests::environment::number;
 use starling_tests::netns::{Sandbox, enter};
 use starling_tests::workload::{
@@ -136,7 +135,8 @@ async fn round(
 ) -> anyhow::Result<(HistoryCheck, StrongCounts)> {
     println!("\nround with seed {seed}, {:.1?}:", plan.window);
     for episode in &plan.episodes {
-        let (begin, end) = (episode.begin.as_secs_f64(), episode.end.as_secs_f64());
+        let begin = episode.begin.as_secs_f64();
+        let end = episode.end.as_secs_f64();
         println!("  {begin:>4.1} s to {end:>4.1} s  {}", episode.fault);
     }
     let shared = Arc::new(Shared::new(&format!("{seed:016x}-")));
@@ -170,7 +170,8 @@ async fn round(
     let strong = strong.await??;
     ring_changes::wait(&nemesis.cluster).await?;
     let result = check_history(&nemesis.cluster, client, &shared).await?;
-    let (equal, settled) = (result.equal_after, result.settled_after);
+    let equal = result.equal_after;
+    let settled = result.settled_after;
     println!("  {}", result.summary);
     println!("  equal after {equal:.1?}, checked after {settled:.1?}");
     print!("{}", shared.failures());

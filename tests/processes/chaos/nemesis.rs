@@ -38,7 +38,8 @@ impl Nemesis {
         let clocks = WallClocks::find(Path::new("/run/clocks"))?;
         let directory = tempfile::Builder::new().prefix("cluster-").tempdir()?;
         let certificates = Certificates::make(directory.path())?;
-        let (mut nodes, mut disks) = (Vec::new(), Vec::new());
+        let mut nodes = Vec::new();
+        let mut disks = Vec::new();
         for at in 0..NODES {
             let name = format!("n{}", at + 1);
             let disk = Disk::make(&Path::new("/run/disks").join(&name))?;

@@ -77,7 +77,8 @@ async fn run() -> anyhow::Result<()> {
 
 async fn start(network: &Network) -> anyhow::Result<Cluster> {
     let directory = tempfile::Builder::new().prefix("cluster-").tempdir()?;
-    let (path, mut nodes) = (directory.path(), Vec::new());
+    let path = directory.path();
+    let mut nodes = Vec::new();
     let certificates = Certificates::make(path)?;
     for (at, name) in NODES.into_iter().enumerate() {
         let launch = LaunchOptions::at(network.address(at), path.join(name).join("data"));

@@ -32,11 +32,9 @@ pub async fn run(
     seed: u64,
     shared: Arc<Shared>,
 ) -> anyhow::Result<StrongCounts> {
-    let (registers, writes, holders) = (
-        Registers::new(BUCKET),
-        AtomicU32::new(0),
-        Holders::default(),
-    );
+    let registers = Registers::new(BUCKET);
+    let writes = AtomicU32::new(0);
+    let holders = Holders::default();
     let writers = clients
         .iter()
         .cycle()

@@ -12,13 +12,15 @@ async fn a_second_init_does_not_give_an_empty_node_a_cluster_of_its_own() -> any
         ..Options::default()
     })
     .await?;
-    let (member, certificates) = (&cluster.nodes()[0], cluster.certificates());
+    let member = &cluster.nodes()[0];
+    let certificates = cluster.certificates();
     let mut empty = Node::new(cluster.directory(), "n2", certificates, Engine::Memory)?;
     empty.start()?;
     empty.wait_alive().await?;
 
     let config = member.config_file().display().to_string();
-    let (first, second) = (empty.member(), member.member());
+    let first = empty.member();
+    let second = member.member();
     let line = format!("init -c {config} --n 1 --member {first} --member {second}");
     let output = cluster.run_line(&line).await?;
     let is_told = output.code == 0 && output.out.contains("got no plan");

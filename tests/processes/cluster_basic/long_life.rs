@@ -16,9 +16,11 @@ async fn contexts_stay_short_through_restarts_and_old_ones_keep_working() -> any
     .await?;
     let client = cluster.client().await?;
     client.create_bucket("users").await?;
-    let (users, session) = (client.bucket("users"), client.session());
+    let users = client.bucket("users");
+    let session = client.session();
     // Both keys have one partition key, so they share a clock.
-    let (kept, written) = (("ada", "kept"), ("ada", "written"));
+    let kept = ("ada", "kept");
+    let written = ("ada", "written");
     session.bucket("users").put(kept, "old").await?;
     let mut contexts = Vec::new();
     for other in ["n1", "n3"] {

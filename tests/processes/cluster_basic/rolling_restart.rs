@@ -75,7 +75,8 @@ async fn work(
     is_over: Arc<AtomicBool>,
     done: Arc<AtomicUsize>,
 ) -> Vec<String> {
-    let (users, hits) = (client.bucket("users"), client.bucket("hits"));
+    let users = client.bucket("users");
+    let hits = client.bucket("hits");
     let mut failed = Vec::new();
     for turn in 0.. {
         if is_over.load(Ordering::Relaxed) {

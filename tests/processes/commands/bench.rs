@@ -90,7 +90,8 @@ async fn a_benchmark_at_a_rate_ends_although_the_nodes_are_gone() -> anyhow::Res
         cluster.node(0).kill()
     };
     let (output, killed) = tokio::join!(tokio::time::timeout(PATIENCE, running), killing);
-    let (output, ()) = (output??, killed?);
+    let output = output??;
+    let () = killed?;
     let report: Value = serde_json::from_slice(&output.stdout)?;
     ensure!(report["missed"].as_u64() > Some(0), "{report}");
     cluster.finish()

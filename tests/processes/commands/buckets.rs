@@ -95,7 +95,8 @@ async fn defaults_are_set_and_shown_and_nothing_is_deleted_without_the_flag() ->
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_was_down_brings_back_neither_a_bucket_nor_its_keys() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
-    let (admin, program) = (cluster.client().await?, cluster.client().await?);
+    let admin = cluster.client().await?;
+    let program = cluster.client().await?;
     for name in ["dropped", "emptied", "reused"] {
         program.create_bucket(name).await?;
         program.bucket(name).put("old", "x").w(3).await?;

@@ -152,10 +152,8 @@ async fn scans_and_key_listings_can_be_resumed_with_a_cursor() -> anyhow::Result
     }
     let all = cluster.run_line("scan orders c7").await?.out;
     ensure!(seen == all && all.lines().count() == 5, "{seen}");
-    let (first, mut rest) = (
-        cluster.run_line("keys orders --limit 1").await?,
-        String::new(),
-    );
+    let first = cluster.run_line("keys orders --limit 1").await?;
+    let mut rest = String::new();
     if let Some(cursor) = first.err.trim().strip_prefix("more with --cursor ") {
         rest = cluster
             .run_line(&format!("keys orders --cursor {cursor}"))

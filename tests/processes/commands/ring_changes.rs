@@ -60,7 +60,8 @@ async fn the_only_copy_of_a_key_is_neither_drained_nor_removed_by_mistake() -> a
     // The plan is harmless when it is staged, and the node checks it when a program applies it.
     cluster.node(3).start()?;
     wait_for_status(&cluster, 0).await?;
-    let (client, asked) = (cluster.client().await?, cluster.nodes()[0].id());
+    let client = cluster.client().await?;
+    let asked = cluster.nodes()[0].id();
     let node = cluster.nodes()[3].id().0;
     let stage = RingRequest::Stage(vec![RoleChange::Remove { node }]);
     client.change_ring(stage).on_node(asked).await?;
@@ -156,10 +157,8 @@ async fn writes_go_past_a_node_that_lost_its_disk_during_a_change() -> anyhow::R
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_is_restored_from_before_a_join_follows_the_ring() -> anyhow::Result<()> {
     let mut cluster = start(3, &[3]).await?;
-    let (data, copy) = (
-        cluster.nodes()[0].data_directory().to_owned(),
-        cluster.directory().join("copy"),
-    );
+    let data = cluster.nodes()[0].data_directory().to_owned();
+    let copy = cluster.directory().join("copy");
     cluster.node(0).stop().await?;
     ensure!(
         Command::new("cp")
@@ -224,7 +223,8 @@ async fn start_slow_join() -> anyhow::Result<Cluster> {
 /// Starts a new node, and waits until all nodes know it.
 async fn add(cluster: &mut Cluster, name: &str) -> anyhow::Result<()> {
     cluster.add(name).await?;
-    let (cluster, line) = (&*cluster, format!("node info {name} --json"));
+    let cluster = &*cluster;
+    let line = format!("node info {name} --json");
     until("all nodes know the new one", || async {
         let shown = run(cluster, &line, 0).await.ok()?;
         (!shown.contains("\"error\"")).then_some(())

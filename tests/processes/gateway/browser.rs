@@ -22,7 +22,8 @@ impl Browser {
         let Some(program) = outside_program("chromedriver")? else {
             return Ok(None);
         };
-        let (port, profile) = (Port::reserve()?, tempfile::tempdir()?);
+        let port = Port::reserve()?;
+        let profile = tempfile::tempdir()?;
         let address = port.address();
         let mut command = Command::new(program);
         command

@@ -96,7 +96,8 @@ async fn a_read_only_gateway_refuses_every_change() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_command_needs_flags_for_risks_and_serves_the_manual_over_tls() -> anyhow::Result<()> {
     let (cluster, api) = start(1).await?;
-    let (directory, user) = (cluster.directory(), cluster.certificates().client("web")?);
+    let directory = cluster.directory();
+    let user = cluster.certificates().client("web")?;
     let tls = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
     for (name, text) in [
         ("token", TOKEN),
@@ -131,7 +132,8 @@ async fn the_command_needs_flags_for_risks_and_serves_the_manual_over_tls() -> a
 }
 
 async fn serves_the_manual(cluster: &Cluster, user: &CertificateFiles) -> anyhow::Result<()> {
-    let (admin, directory) = (cluster.client().await?, cluster.directory());
+    let admin = cluster.client().await?;
+    let directory = cluster.directory();
     everywhere(|| {
         admin.grant(
             "web",

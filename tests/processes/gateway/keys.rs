@@ -107,15 +107,11 @@ async fn takes_any_bytes_and_refuses_bad_requests(
 /// Returns each kind with a change, and the contents after it.
 fn changes() -> Vec<(&'static str, Value, Value)> {
     let large = "9007199254740993";
-    let (add, set) = (
-        json!({ "op": "add", "values": ["x"] }),
-        json!({ "elements": ["x"] }),
-    );
+    let add = json!({ "op": "add", "values": ["x"] });
+    let set = json!({ "elements": ["x"] });
     let field = json!({ "name": "n", "kind": "counter", "contents": { "number": "2" } });
-    let (put, values) = (
-        json!({ "op": "put", "value": "x" }),
-        json!({ "values": ["x"] }),
-    );
+    let put = json!({ "op": "put", "value": "x" });
+    let values = json!({ "values": ["x"] });
     vec![
         ("value", put.clone(), values.clone()),
         ("register", put.clone(), values.clone()),
@@ -167,10 +163,8 @@ async fn every_kind_is_changed_once_by_a_retry() -> anyhow::Result<()> {
     let (cluster, api) = start(1).await?;
     for (kind, change, contents) in changes() {
         api.create(kind, kind).await?;
-        let (line, once) = (
-            format!("POST {kind}/keys/k"),
-            [("idempotency-key", "order-17")],
-        );
+        let line = format!("POST {kind}/keys/k");
+        let once = [("idempotency-key", "order-17")];
         for is_retry in [false, true] {
             let written = api
                 .send(&line, &once, json!({ "changes": [change] }), 200)
@@ -213,10 +207,8 @@ async fn refuses_bad_changes(api: &Api) -> anyhow::Result<()> {
             409,
         ),
     ] {
-        let (line, body) = (
-            format!("POST {bucket}/keys/k"),
-            json!({ "changes": [change] }),
-        );
+        let line = format!("POST {bucket}/keys/k");
+        let body = json!({ "changes": [change] });
         ensure!(
             api.send(&line, &[("idempotency-key", key)], body, status)
                 .await?
@@ -236,7 +228,8 @@ async fn strong_keys_honour_conditions() -> anyhow::Result<()> {
     let first = api
         .send("PUT s/keys/k", &[("if-none-match", "*")], "x", 200)
         .await?;
-    let (tag, weak) = (first.header("etag"), format!("W/{}", first.header("etag")));
+    let tag = first.header("etag");
+    let weak = format!("W/{}", first.header("etag"));
     ensure!(
         api.send("GET s/keys/k/raw", &[], "", 200)
             .await?
@@ -282,7 +275,8 @@ async fn pages_have_each_key_and_item_once() -> anyhow::Result<()> {
         .await?;
     }
     let all = async |path: &str, list: &str, field: &str| {
-        let (mut all, mut cursor) = (Vec::new(), String::new());
+        let mut all = Vec::new();
+        let mut cursor = String::new();
         loop {
             let page = api.get(&format!("{path}&limit=2{cursor}")).await.unwrap();
             let entries = page.pointer(list).unwrap().as_array().unwrap().iter();

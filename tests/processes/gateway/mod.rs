@@ -62,7 +62,9 @@ impl Api {
             settings,
         )
         .await?;
-        let (url, link, mut tasks) = (server.url(), server.new_link()?, JoinSet::new());
+        let url = server.url();
+        let link = server.new_link()?;
+        let mut tasks = JoinSet::new();
         tasks.spawn(server.serve(std::future::pending()));
         Ok(Self {
             url,
@@ -127,11 +129,9 @@ impl Answer {
 /// Sends a request. Every refusal of the API must be a problem document.
 async fn expect(request: RequestBuilder, status: u16) -> anyhow::Result<Answer> {
     let response = request.send().await?;
-    let (found, url, headers) = (
-        response.status(),
-        response.url().clone(),
-        response.headers().clone(),
-    );
+    let found = response.status();
+    let url = response.url().clone();
+    let headers = response.headers().clone();
     let body = response.bytes().await?.to_vec();
     ensure!(
         found == status,

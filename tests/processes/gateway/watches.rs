@@ -57,14 +57,10 @@ async fn a_range_resumes_by_its_id_and_a_bucket_by_its_checkpoint() -> anyhow::R
     api.create("b", "register").await?;
     api.create("cursors", "register").await?;
     api.send("PUT b/keys/k?sort=1", &[], "x", 200).await?;
-    let (range, bucket) = (
-        "GET b/watch?key=k&to=5",
-        "GET b/watch?checkpoint=cursors/index",
-    );
-    let (mut of_range, mut of_bucket) = (
-        Events::open(api.request(range)).await?,
-        Events::open(api.request(bucket)).await?,
-    );
+    let range = "GET b/watch?key=k&to=5";
+    let bucket = "GET b/watch?checkpoint=cursors/index";
+    let mut of_range = Events::open(api.request(range)).await?;
+    let mut of_bucket = Events::open(api.request(bucket)).await?;
     ensure!(
         of_range.catch_up().await? == ["changed 1"] && of_bucket.catch_up().await? == ["changed 1"]
     );

@@ -138,8 +138,10 @@ async fn contents(client: &Client, bucket: &str, kind: Kind) -> anyhow::Result<V
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn exported_buckets_of_every_kind_are_equal_after_an_import() -> anyhow::Result<()> {
-    let (here, there) = (cluster(3).await?, cluster(1).await?);
-    let (from, to) = (here.client().await?, there.client().await?);
+    let here = cluster(3).await?;
+    let there = cluster(1).await?;
+    let from = here.client().await?;
+    let to = there.client().await?;
     for (kind, name) in Kind::ALL {
         from.create_bucket(name).kind(kind).await?;
         fill(&from.bucket(name), kind).await?;
@@ -150,10 +152,8 @@ async fn exported_buckets_of_every_kind_are_equal_after_an_import() -> anyhow::R
             &format!("import {} --bucket {name}", file.display()),
         )
         .await?;
-        let (sent, arrived) = (
-            contents(&from, name, kind).await?,
-            contents(&to, name, kind).await?,
-        );
+        let sent = contents(&from, name, kind).await?;
+        let arrived = contents(&to, name, kind).await?;
         ensure!(
             !sent.is_empty() && sent == arrived,
             "{name}:\n{sent:?}\n{arrived:?}"

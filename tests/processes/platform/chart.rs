@@ -136,10 +136,8 @@ impl Kubernetes {
 
     /// Starts the pods that are missing, each with a new address.
     async fn scale(&mut self, replicas: usize) -> anyhow::Result<()> {
-        let (map, set) = (
-            self.render("configmap", replicas).await?,
-            self.render("statefulset", replicas).await?,
-        );
+        let map = self.render("configmap", replicas).await?;
+        let set = self.render("statefulset", replicas).await?;
         for ordinal in 0..replicas {
             if self.pods.contains_key(&ordinal) {
                 continue;
@@ -174,7 +172,8 @@ impl Kubernetes {
         namespace: usize,
     ) -> anyhow::Result<Command> {
         let container = &workload["spec"]["template"]["spec"]["containers"][0];
-        let (launcher, pod) = (self.network.launcher(namespace), format!("kv-{ordinal}"));
+        let launcher = self.network.launcher(namespace);
+        let pod = format!("kv-{ordinal}");
         let mut command = self.program(&launcher[0])?;
         let words = container["command"]
             .as_array()

@@ -117,7 +117,8 @@ async fn a_client_whose_cluster_has_formed_again_says_so_and_goes_on() -> anyhow
     let client = builder.connect().await?;
     client.create_bucket("users").await?;
     client.create_bucket("orders").await?;
-    let (users, session) = (client.bucket("users"), client.session());
+    let users = client.bucket("users");
+    let session = client.session();
     session.bucket("users").put("ada", "Ada").await?;
     let context = users.get("ada").await?.context().clone();
     let old = client.topology().forming().context("no forming")?;
@@ -149,7 +150,8 @@ async fn a_client_whose_cluster_has_formed_again_says_so_and_goes_on() -> anyhow
 
 async fn form_alone(cluster: &Cluster, at: usize) -> anyhow::Result<()> {
     let node = &cluster.nodes()[at];
-    let (config, member) = (node.config_file(), node.member());
+    let config = node.config_file();
+    let member = node.member();
     let line = format!(
         "init -c {} --partition-bits 4 --member {member}",
         config.display()
@@ -159,7 +161,8 @@ async fn form_alone(cluster: &Cluster, at: usize) -> anyhow::Result<()> {
 
 /// Connects a client whose only seed is one node.
 async fn client_of(cluster: &Cluster, at: usize) -> anyhow::Result<Client> {
-    let (url, seed) = (cluster.url(), cluster.nodes()[at].quic());
+    let url = cluster.url();
+    let seed = cluster.nodes()[at].quic();
     let (_, parameters) = url.split_once('?').context("no parameters")?;
     let url = format!("starling://{seed}/?{parameters}");
     until("the node answers", async || {

@@ -43,7 +43,8 @@ async fn every_panel_has_data_and_a_killed_node_fires_alerts() -> anyhow::Result
         return Ok(());
     };
     let mut cluster = Cluster::start(Options::default()).await?;
-    let (directory, port) = (tempfile::tempdir()?, Port::reserve()?);
+    let directory = tempfile::tempdir()?;
+    let port = Port::reserve()?;
     let rules = fs::read_to_string(root().join("deploy/prometheus/alerts.yaml"))?;
     fs::write(
         directory.path().join("alerts.yaml"),

@@ -18,10 +18,8 @@ const CALLER: &str = "b7ad6b7169203331";
 
 /// Starts a collector. Returns its URL, and the spans that it gets, each with its `node`.
 async fn collector() -> anyhow::Result<(String, Arc<Mutex<Vec<Value>>>)> {
-    let (listener, spans) = (
-        TcpListener::bind("127.0.0.1:0").await?,
-        Arc::<Mutex<Vec<_>>>::default(),
-    );
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let spans = Arc::<Mutex<Vec<_>>>::default();
     let (url, all) = (
         format!("http://{}", listener.local_addr()?),
         Arc::clone(&spans),

@@ -92,7 +92,8 @@ async fn callers(
         (removal.code == 0).then_some(())
     })
     .await?;
-    let (first, last) = (&cluster.nodes()[0], &cluster.nodes()[3]);
+    let first = &cluster.nodes()[0];
+    let last = &cluster.nodes()[3];
     until("n1 knows that", async || {
         let status = admin.node_status().on_node(first.id()).await.ok()?.status;
         let mut members = status.members.iter().filter(|it| it.node == last.id().0);
@@ -237,7 +238,8 @@ fn requests(admin: &Client, spare: &CertificateFiles) -> anyhow::Result<Vec<Requ
     }
     all.extend(restore_requests(admin));
     let node = admin.topology().nodes().next().map_or(0, |it| it.node.0);
-    let (is_paused, bytes_per_second) = (None, None);
+    let is_paused = None;
+    let bytes_per_second = None;
     all.extend(strong_requests(admin));
     all.extend(bucket_requests(admin));
     all.extend([
@@ -331,7 +333,8 @@ fn strong_requests(admin: &Client) -> Vec<Request> {
 
 /// The requests that delete have one id, so all but the first are retries, which delete nothing.
 fn bucket_requests(admin: &Client) -> [Request; 7] {
-    let (name, id) = (|| "carts".to_owned(), admin.next_operation());
+    let name = || "carts".to_owned();
+    let id = admin.next_operation();
     let change = |change| Request::ChangeBucket {
         name: name(),
         change,
@@ -387,8 +390,11 @@ fn access_requests(spare: &CertificateFiles) -> anyhow::Result<[AccessRequest; 8
 }
 
 fn reads() -> [Request; 7] {
-    let (bucket, key, kind) = (|| "carts".to_owned(), || Key::from("ada"), Kind::Value);
-    let (r, timeout_ms) = (None, TIMEOUT_MS);
+    let bucket = || "carts".to_owned();
+    let key = || Key::from("ada");
+    let kind = Kind::Value;
+    let r = None;
+    let timeout_ms = TIMEOUT_MS;
     let read = ReadRequest {
         bucket: bucket(),
         key: key(),

@@ -64,7 +64,8 @@ async fn a_large_key_arrives_in_parts_and_a_mirror_has_a_limit() -> anyhow::Resu
     let (cluster, client) = start().await?;
     client.create_bucket("maps").kind(Kind::Map).await?;
     let bucket = client.bucket("maps");
-    let (early, map) = (bucket.mirror().await?, bucket.map("k"));
+    let early = bucket.mirror().await?;
+    let map = bucket.map("k");
     for name in ["a", "b"] {
         map.set(name)
             .add_all((0..900).map(|it| it.to_string()))
@@ -91,7 +92,8 @@ async fn a_large_key_arrives_in_parts_and_a_mirror_has_a_limit() -> anyhow::Resu
 async fn a_range_shows_its_keys_their_contexts_and_their_expiry() -> anyhow::Result<()> {
     let (cluster, client) = start().await?;
     client.create_bucket("days").await?;
-    let (raw, typed) = (client.bucket("days"), client.typed::<u32>("days"));
+    let raw = client.bucket("days");
+    let typed = client.typed::<u32>("days");
     typed.put(("ada", "2"), &0).await?;
     let mut watch = typed.watch_range("ada", "2"..="4").from_now();
     ensure!(catch_up(&mut watch).await?.is_empty());

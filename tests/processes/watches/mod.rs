@@ -168,7 +168,8 @@ async fn a_cursor_that_is_too_old_or_of_an_emptied_bucket_is_reset() -> anyhow::
 async fn workers_share_a_bucket_and_continue_from_their_checkpoints() -> anyhow::Result<()> {
     let (cluster, client) = start().await?;
     client.create_bucket("cursors").kind(Kind::Register).await?;
-    let (bucket, cursors) = (client.bucket(BUCKET), client.bucket("cursors"));
+    let bucket = client.bucket(BUCKET);
+    let cursors = client.bucket("cursors");
     let run = async |workers| {
         let mut changed = 0;
         for worker in 0..workers {
@@ -212,7 +213,8 @@ async fn a_watch_from_now_has_its_checkpoint_before_the_program_sees_a_batch() -
 {
     let (cluster, client) = start().await?;
     client.create_bucket("cursors").kind(Kind::Register).await?;
-    let (bucket, cursors) = (client.bucket(BUCKET), client.bucket("cursors"));
+    let bucket = client.bucket(BUCKET);
+    let cursors = client.bucket("cursors");
     let mut watch = bucket.watch().from_now().checkpoints(&cursors, "job");
     let first = next(&mut watch).await?;
     let checkpoint = cursors.register(("job", first.partition().to_string()));
@@ -226,10 +228,8 @@ async fn a_watch_ends_when_its_right_is_revoked_or_its_bucket_dropped() -> anyho
     everywhere(|| admin.grant("reader", &[Right::Read], &[BUCKET])).await?;
     cluster.run_line("access enforce").await?.expect(0, &[])?;
     let reader = connect(&cluster, &cluster.certificates().client("reader")?).await?;
-    let (mut revoked, mut dropped) = (
-        reader.bucket(BUCKET).live("0").await?,
-        admin.bucket(BUCKET).mirror().await?,
-    );
+    let mut revoked = reader.bucket(BUCKET).live("0").await?;
+    let mut dropped = admin.bucket(BUCKET).mirror().await?;
     everywhere(|| admin.revoke("reader", &[Right::Read], &[BUCKET])).await?;
     write(&admin, 1, 1).await?;
     denial(tokio::time::timeout(PATIENCE, revoked.changed()).await?)?;

@@ -135,7 +135,8 @@ fn cycles(files: &[File<'_>]) -> Vec<StyleViolation> {
         }
     }
     let reached_from = |start: &String| {
-        let (mut seen, mut next) = (BTreeSet::new(), vec![start.clone()]);
+        let mut seen = BTreeSet::new();
+        let mut next = vec![start.clone()];
         while let Some(at) = next.pop() {
             let edges = imports.keys().filter(|(from, _)| *from == at);
             next.extend(

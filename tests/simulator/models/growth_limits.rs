@@ -29,7 +29,8 @@ fn two_concurrent_clients_never_see_more_than_two_siblings() {
     let mut in_transit: Vec<(usize, Vec<Change>)> = Vec::new();
     let mut most = 0;
     for _ in 0..3_000 {
-        let (client, at) = (random.usize(..2), random.usize(..3));
+        let client = random.usize(..2);
+        let at = random.usize(..3);
         if random.bool() {
             contexts[client].join(&partition.owners[at].seen(&key(0)));
         } else {
@@ -103,7 +104,8 @@ fn deleted_keys_leave_no_data() {
     let before: Vec<usize> = partition.owners.iter().map(size_of_clock).collect();
     let keys = count("STARLING_DELETES", 20_000);
     for index in 1..=keys {
-        let (making, deleting) = (index % 3, (index / 3) % 3);
+        let making = index % 3;
+        let deleting = (index / 3) % 3;
         let name = u32::try_from(index).expect("there are fewer keys");
         let (make, delete) = create_and_delete(index);
         let made = partition.edit(making, name, make);

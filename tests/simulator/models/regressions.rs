@@ -62,7 +62,8 @@ fn a_crash_before_the_first_batch_does_not_end_the_catching_up() {
 /// other copy must wait for that knowledge only.
 #[test]
 fn a_duplicate_increment_is_cancelled_when_the_last_owner_confirms_the_winning_copy() {
-    let (mut winner, mut loser) = (TestVnode::begin(1), TestVnode::begin(2));
+    let mut winner = TestVnode::begin(1);
+    let mut loser = TestVnode::begin(2);
     let first = winner.write(1, Action::Increment(5), Context::default());
     let duplicate = loser.write(1, Action::Increment(5), Context::default());
     winner.receive(&duplicate);
@@ -116,7 +117,8 @@ fn a_pulled_row_comes_with_every_event_that_changed_it() {
 /// counted twice.
 #[test]
 fn a_counter_share_is_not_applied_without_the_earlier_increments_it_includes() {
-    let (mut source, mut other) = (TestVnode::begin(1), TestVnode::begin(2));
+    let mut source = TestVnode::begin(1);
+    let mut other = TestVnode::begin(2);
     let first = source.write(1, Action::Increment(5), Context::default());
     let second = source.write(2, Action::Increment(7), Context::default());
     assert!(other.lacks(&second));

@@ -115,10 +115,8 @@ struct Search {
 fn every_mutant_is_caught_by_its_invariant() {
     let only = std::env::var("STARLING_MUTANTS").unwrap_or_default();
     let is_asked = |it: &&Search| only.split(',').any(|name| format!("{it:?}").contains(name));
-    let (searches, escaped) = (
-        Mutex::new(SEARCHES.iter().filter(is_asked)),
-        Mutex::new(Vec::new()),
-    );
+    let searches = Mutex::new(SEARCHES.iter().filter(is_asked));
+    let escaped = Mutex::new(Vec::new());
     let next = || {
         searches
             .lock()
@@ -191,7 +189,9 @@ impl Search {
         let Some((runs, failure)) = caught else {
             return false;
         };
-        let (bug, seed, invariant) = (self.bug, failure.plan.seed, failure.invariant);
+        let bug = self.bug;
+        let seed = failure.plan.seed;
+        let invariant = failure.invariant;
         println!(
             "{bug:?}: seed {seed} after {runs} runs: {invariant}: {:.80}",
             failure.what

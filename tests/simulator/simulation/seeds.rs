@@ -35,7 +35,8 @@ fn the_fixed_seeds_draw_every_pair_of_features_that_any_seed_does() {
         }
         pairs
     };
-    let (all, fixed) = (pairs_of(0..10 * FIXED), pairs_of(0..FIXED));
+    let all = pairs_of(0..10 * FIXED);
+    let fixed = pairs_of(0..FIXED);
     assert_eq!(all.difference(&fixed).next(), None);
 }
 

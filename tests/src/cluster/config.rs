@@ -92,11 +92,10 @@ impl ConfigFile {
             Engine::Rocks => "rocksdb",
             Engine::Memory => "memory",
         };
-        let (data, authority) = (data_directory.display(), authority.display());
-        let (cert, key) = (
-            certificate.certificate.display(),
-            certificate.private_key.display(),
-        );
+        let data = data_directory.display();
+        let authority = authority.display();
+        let cert = certificate.certificate.display();
+        let key = certificate.private_key.display();
         let text = format!(
             "[node]\nname = \"{name}\"\ndata_dir = \"{data}\"\nzone = \"zone-{name}\"\n\
              seeds = {seeds:?}\n{region}{shards}\n\

@@ -314,7 +314,8 @@ impl Node {
         if addresses.is_empty() {
             addresses.push(self.quic().to_string());
         }
-        let (id, addresses) = (id.0, addresses.join(",addr="));
+        let id = id.0;
+        let addresses = addresses.join(",addr=");
         let region = self
             .config
             .region
@@ -353,7 +354,8 @@ impl Node {
     }
 
     async fn wait_for(&mut self, path: &str) -> anyhow::Result<()> {
-        let (http, what) = (self.http(), format!("{} answers {path}", self.name));
+        let http = self.http();
+        let what = format!("{} answers {path}", self.name);
         let mut child = self.child.take().context("no process is running")?;
         let mut ended = None;
         let waiting = until(&what, || {

@@ -53,7 +53,8 @@ impl WallClocks {
     /// If its file cannot be written.
     pub fn set(&self, node: &str, ahead: i64) -> anyhow::Result<()> {
         // The rename is atomic, so a node never reads a partly written file.
-        let (file, new) = (self.file(node), self.directory.join("new"));
+        let file = self.file(node);
+        let new = self.directory.join("new");
         fs::write(&new, format!("{ahead:+}\n"))?;
         fs::rename(new, file).context("cannot set a clock")
     }

@@ -57,10 +57,8 @@ impl Registers {
         value: u32,
         over: Option<&Versioned<u32>>,
     ) -> anyhow::Result<()> {
-        let (bucket, id) = (
-            client.typed::<u32>(self.bucket).strong(),
-            client.next_operation(),
-        );
+        let bucket = client.typed::<u32>(self.bucket).strong();
+        let id = client.next_operation();
         let operation = |status| match over {
             Some(over) => EtcdOperation::CompareAndSwap(status, (over.value, value)),
             None => EtcdOperation::Write(status, value),

@@ -167,10 +167,8 @@ impl Session {
         let element = self.new_item();
         let action = Action::Add(vec![element.clone()]);
         let event = self.begin(subject, action, None, Attempts::Many);
-        let (set, operation) = (
-            self.client.bucket(SETS).set(&subject.key),
-            self.client.next_operation(),
-        );
+        let set = self.client.bucket(SETS).set(&subject.key);
+        let operation = self.client.next_operation();
         let send = || set.add(element.clone()).operation_id(operation);
         until_definite(&self.shared, event, send).await;
     }
@@ -209,10 +207,8 @@ impl Session {
         let subject = self.pick(COUNTS, 8);
         let amount = [1, 2, 5, -3][self.random.usize(..4)];
         let event = self.begin(&subject, Action::Increment(amount), None, Attempts::Many);
-        let (counter, operation) = (
-            self.client.bucket(COUNTS).counter(&subject.key),
-            self.client.next_operation(),
-        );
+        let counter = self.client.bucket(COUNTS).counter(&subject.key);
+        let operation = self.client.next_operation();
         let send = || counter.add(amount).operation_id(operation);
         until_definite(&self.shared, event, send).await;
     }
@@ -271,7 +267,8 @@ impl Session {
         self.shared.recorder.finish_write(event, &written);
         match written {
             Ok(written) => {
-                let (by, context) = (event, written.context().clone());
+                let by = event;
+                let context = written.context().clone();
                 let seen = LastSeen { by, context, items };
                 self.seen.insert(subject.clone(), seen);
             }
@@ -280,7 +277,8 @@ impl Session {
     }
 
     fn pick(&mut self, bucket: &str, keys: usize) -> Subject {
-        let (prefix, number) = (&self.shared.prefix, self.random.usize(..keys));
+        let prefix = &self.shared.prefix;
+        let number = self.random.usize(..keys);
         Subject::new(bucket, &format!("{prefix}key-{number}"))
     }
 

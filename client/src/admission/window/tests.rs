@@ -94,7 +94,8 @@ impl SimulatedClient {
 #[test]
 fn one_client_keeps_a_node_busy_without_refusals() {
     for per_ms in [1, 5, 20] {
-        let (mut node, mut clients) = (SimulatedNode::new(per_ms), [SimulatedClient::new()]);
+        let mut node = SimulatedNode::new(per_ms);
+        let mut clients = [SimulatedClient::new()];
         node.serve(&mut clients, 5_000);
         let [client] = clients;
         assert_eq!((client.refused, client.answered), (0, 5_000 * per_ms));
@@ -105,7 +106,8 @@ fn one_client_keeps_a_node_busy_without_refusals() {
 
 #[test]
 fn a_client_that_starts_later_gets_its_share() {
-    let (mut node, mut clients) = (SimulatedNode::new(20), vec![SimulatedClient::new()]);
+    let mut node = SimulatedNode::new(20);
+    let mut clients = vec![SimulatedClient::new()];
     node.serve(&mut clients, 3_000);
     clients.push(SimulatedClient::new());
     node.serve(&mut clients, 3_000);
@@ -118,11 +120,13 @@ fn a_client_that_starts_later_gets_its_share() {
 
 #[test]
 fn many_clients_share_a_node_and_few_calls_are_refused() {
-    let (mut node, mut clients) = (SimulatedNode::new(20), Vec::new());
+    let mut node = SimulatedNode::new(20);
+    let mut clients = Vec::new();
     clients.resize_with(60, SimulatedClient::new);
     node.serve(&mut clients, 10_000);
     let sum = |of: fn(&SimulatedClient) -> usize| clients.iter().map(of).sum::<usize>();
-    let (answered, refused) = (sum(|client| client.answered), sum(|client| client.refused));
+    let answered = sum(|client| client.answered);
+    let refused = sum(|client| client.refused);
     assert_eq!(answered, 200_000, "the node is always busy");
     assert!(refused * 20 < answered, "{refused}");
     let least = clients.iter().map(|client| client.answered).min();

@@ -97,16 +97,16 @@ impl<T: 'static> IntoFuture for StrongCall<T> {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let (target, action) = (self.target, self.action?);
+            let target = self.target;
+            let action = self.action?;
             let operation = self
                 .operation
                 .unwrap_or_else(|| target.client.next_operation());
-            let (mut options, mut outcome) = (
-                CallOptions::read(Route::Owners, self.timeout),
-                Outcome::NotApplied,
-            );
+            let mut options = CallOptions::read(Route::Owners, self.timeout);
+            let mut outcome = Outcome::NotApplied;
             if let StrongAction::Write { .. } = action {
-                (options.access, options.operation) = (Access::Write, Some(operation));
+                options.access = Access::Write;
+                options.operation = Some(operation);
                 outcome = Outcome::MaybeApplied;
             }
             let request = StrongRequest {

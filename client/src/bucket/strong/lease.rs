@@ -99,7 +99,8 @@ impl LeaseRequest {
     /// clients wait already.
     pub async fn wait_at_most(self, wait: Duration) -> Result<Option<Lease>, Error> {
         let Self { target, ttl, note } = self;
-        let (clock, id) = (target.client.clock(), target.client.next_operation());
+        let clock = target.client.clock();
+        let id = target.client.next_operation();
         let timeout = target.client.profile().default_timeout();
         let mut waiter = LeaseWaiter::new(clock.uptime(), ttl, note, wait);
         let mut place = Place {
@@ -221,7 +222,8 @@ impl Contender {
     }
 
     async fn keep_renewing(self, tenure: Arc<Mutex<LeaseTenure>>) {
-        let (clock, longest) = (self.clock(), self.target.client.profile().default_timeout());
+        let clock = self.clock();
+        let longest = self.target.client.profile().default_timeout();
         let next_renewal = || lock(&tenure).next_renewal(clock.uptime());
         while let Some(pause) = next_renewal() {
             tokio::time::sleep(pause).await;

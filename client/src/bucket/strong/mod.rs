@@ -140,12 +140,12 @@ impl StrongBucket {
 
     /// Lists the keys that have a value.
     pub fn keys(&self) -> Keys {
-        Keys::of_strong(self.target(""), false)
+        Keys::of_strong(self.target(""))
     }
 
     /// Lists the names of the leases that are held.
     pub fn leases(&self) -> Keys {
-        Keys::of_strong(self.target(""), true)
+        Keys::of_leases(self.target(""))
     }
 
     watch_methods!(Versioned, versioned, bucket);
@@ -272,7 +272,8 @@ pub(super) async fn update<T>(
     mut change: impl FnMut(&KeyTarget, Option<Bytes>) -> Result<(T, Bytes), Error>,
 ) -> Result<Versioned<T>, Error> {
     let clock = target.client.clock();
-    let (until, mut spread) = (clock.now().saturating_add(LONGEST_UPDATE), 1);
+    let until = clock.now().saturating_add(LONGEST_UPDATE);
+    let mut spread = 1;
     loop {
         let began = clock.now();
         let old = get(target.clone(), |_, value| Ok(value)).await?;

@@ -33,7 +33,8 @@ impl<T: Serialize + DeserializeOwned + 'static, C: Codec> Typed<T, C, List> {
         items: impl IntoIterator<Item = impl Borrow<T>>,
     ) -> Write<Plain> {
         let position = |of: &Option<Position>| of.as_ref().map(Position::to_wire);
-        let (after, before) = (position(&gap.after), position(&gap.before));
+        let after = position(&gap.after);
+        let before = position(&gap.before);
         let target = &self.handle.target;
         write::<T, C>(target, Kind::List, items, |items| Mutation::Insert {
             after,

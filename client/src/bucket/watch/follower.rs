@@ -105,7 +105,8 @@ impl Follower {
     async fn ask_owners(&self, machine: &mut WatchFollower) -> (FollowerStep, Option<Error>) {
         let KeyTarget { client, bucket, .. } = &self.plan.options.target;
         let owners = client.owners_to_poll(bucket, self.partition);
-        let (mut last, mut ending) = (None, None);
+        let mut last = None;
+        let mut ending = None;
         let mut step = machine.begin_round(client.clock().now(), owners);
         while let FollowerStep::Poll(owner) = step {
             let result = client.poll(&self.pool, owner, self.request(machine)).await;
@@ -148,7 +149,8 @@ impl Follower {
         if is_first {
             self.strong = StrongReads::default();
         }
-        let (mut events, mut candidates) = (Vec::new(), Vec::new());
+        let mut events = Vec::new();
+        let mut candidates = Vec::new();
         for event in page {
             match Event::of(&self.plan.options.target.bucket, event) {
                 Ok(event) => events.push(event),
@@ -176,7 +178,8 @@ impl Follower {
     }
 
     fn batch(&self, machine: &WatchFollower, events: Vec<Event<Raw>>) -> Changes<Raw> {
-        let (options, partition) = (&self.plan.options, self.partition);
+        let options = &self.plan.options;
+        let partition = self.partition;
         if *machine.start() == WatchStart::Snapshot {
             let bucket = &options.target.bucket;
             tracing::warn!(bucket, partition, "a watch starts again with a snapshot");

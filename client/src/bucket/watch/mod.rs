@@ -155,7 +155,8 @@ impl<T> Watch<T> {
         }
         let next = self.receive().await;
         if !matches!(next, Ok(Some(_))) {
-            (self.has_ended, self.running) = (true, None);
+            self.has_ended = true;
+            self.running = None;
         }
         next
     }
@@ -230,7 +231,8 @@ impl Running {
         // Each follower has one batch in it at most.
         let (sender, batches) = mpsc::unbounded_channel();
         let behind: BTreeSet<u32> = starts.keys().copied().collect();
-        let (own, mut followers) = (behind.clone(), Vec::new());
+        let own = behind.clone();
+        let mut followers = Vec::new();
         for (partition, start) in starts {
             let follower = Follower::new(Arc::clone(&plan), partition, sender.clone())?;
             followers.push(follower.run(start));

@@ -27,13 +27,15 @@ pub(super) async fn reset_checkpoints(
         plan.persist(first, write).await.map(drop)
     };
     let texts = plan.persist(first, || read_all(target)).await?;
-    let (map, (worker, workers)) = (target.client.map(), plan.options.share);
+    let map = target.client.map();
+    let (worker, workers) = plan.options.share;
     let saved: BTreeMap<u32, &String> = texts
         .iter()
         .filter_map(|(sort, text)| Some((sort.parse().ok()?, text)))
         .filter(|(partition, _)| partition % workers == worker)
         .collect();
-    let (here, noted) = (map.forming().map(|it| it.to_string()), texts.get(FORMING));
+    let here = map.forming().map(|it| it.to_string());
+    let noted = texts.get(FORMING);
     // Other workers may have yet to find that they have moved.
     let after_move = here.as_ref().map(|it| format!("{it} moved"));
     let is_here = here.is_some() && noted == here.as_ref();
@@ -53,7 +55,8 @@ pub(super) async fn reset_checkpoints(
         set(&partition.to_string(), &format!("{partition}:")).await?;
     }
     for &partition in saved.keys() {
-        let (sort, cursor) = (partition.to_string(), format!("{partition}:"));
+        let sort = partition.to_string();
+        let cursor = format!("{partition}:");
         let is_left = !own.contains(&partition);
         let changes = Changes {
             partition,

@@ -128,7 +128,8 @@ impl Options {
     }
 
     fn starts(&self) -> Result<BTreeMap<u32, WatchStart>, Error> {
-        let (map, (worker, workers)) = (self.target.client.map(), self.share);
+        let map = self.target.client.map();
+        let (worker, workers) = self.share;
         let all = match &self.scope {
             Some(WatchScope::Key(key) | WatchScope::Range { from: key, .. }) => {
                 key.check()?;

@@ -17,7 +17,8 @@ impl<T: 'static> Scan<Entry<T>> {
         kind: Kind,
         finish: fn(ReadAnswer) -> Result<T, Error>,
     ) -> Self {
-        let (bucket, partition) = (target.bucket.clone(), target.key.partition.clone());
+        let bucket = target.bucket.clone();
+        let partition = target.key.partition.clone();
         let request: PageRequest = Box::new(move |page, r, scope| {
             Request::Scan(ScanRequest {
                 bucket: bucket.clone(),
@@ -34,7 +35,8 @@ impl<T: 'static> Scan<Entry<T>> {
             let Response::Scanned(response) = response else {
                 return Err(Error::unexpected(node, Outcome::NotApplied));
             };
-            let (answered, mut entries) = (response.answered, Vec::new());
+            let answered = response.answered;
+            let mut entries = Vec::new();
             for scanned in response.keys {
                 let mut target = of.clone();
                 target.key.sort = scanned.sort.clone();
@@ -143,11 +145,9 @@ impl Scan<u64> {
 }
 
 fn page_request(target: &KeyTarget, kind: Kind, part: fn(Page) -> Part) -> PageRequest {
-    let (bucket, key, path) = (
-        target.bucket.clone(),
-        target.key.clone(),
-        target.path.clone(),
-    );
+    let bucket = target.bucket.clone();
+    let key = target.key.clone();
+    let path = target.path.clone();
     Box::new(move |page, r, scope| {
         Request::Read(ReadRequest {
             bucket: bucket.clone(),

@@ -261,7 +261,8 @@ impl<M: Modify> UpdateRounds<M> {
         let is_timeout =
             error.kind() == ErrorKind::Timeout && error.outcome() == Outcome::NotApplied;
         let error = last_conflict.filter(|_| is_timeout).unwrap_or(error);
-        let (conflicts, operation) = (self.conflicts, self.operation);
+        let conflicts = self.conflicts;
+        let operation = self.operation;
         let is_in_doubt = self.is_in_doubt;
         error.with(|details| {
             if details.kind == ErrorKind::NotCurrent {

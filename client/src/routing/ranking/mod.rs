@@ -114,7 +114,8 @@ impl Ranking {
     /// Records that a node has answered any request, even with an error.
     pub(crate) fn handle_heard(&mut self, now: Duration, node: NodeId) {
         let node = self.nodes.entry(node).or_default();
-        (node.heard, node.silent) = (now, None);
+        node.heard = now;
+        node.silent = None;
     }
 
     /// Records that a node is silent. Its hedged requests raise the usual latency, by which alone

@@ -15,7 +15,8 @@ fn certificates_and_key() -> (String, String, String) {
         let certificate = params.self_signed(&key).expect("a sound certificate");
         (certificate.pem(), key.serialize_pem())
     };
-    let ((one, key), (other, _)) = (make(), make());
+    let (one, key) = make();
+    let (other, _) = make();
     (one, other, key)
 }
 

@@ -156,7 +156,8 @@ impl WatchFollower {
     }
 
     fn move_to(&mut self, start: WatchStart, is_caught_up: bool) {
-        (self.start, self.is_caught_up) = (start, is_caught_up);
+        self.start = start;
+        self.is_caught_up = is_caught_up;
         self.rule = ResetRule::default();
     }
 }

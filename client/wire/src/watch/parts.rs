@@ -32,13 +32,15 @@ impl KeyPart {
                 Kind::Map
             };
             let Some(State::Map(mut fields)) = old else {
-                let (name, state) = (name.clone(), self.apply_at(rest, None, new)?);
+                let name = name.clone();
+                let state = self.apply_at(rest, None, new)?;
                 return Some(State::Map(vec![Field { name, kind, state }]));
             };
             let found = fields.binary_search_by(|it| (&it.name, it.kind).cmp(&(name, kind)));
             let old = found.ok().map(|at| fields.remove(at).state);
             if let Some(state) = self.apply_at(rest, old, new) {
-                let (name, Ok(at) | Err(at)) = (name.clone(), found);
+                let name = name.clone();
+                let (Ok(at) | Err(at)) = found;
                 fields.insert(at, Field { name, kind, state });
             }
             return (!fields.is_empty()).then_some(State::Map(fields));

@@ -59,7 +59,7 @@ pub(super) async fn begin(
             .map(|it| (Folder::Backups, it)),
     };
     match parent {
-        Some((folder, parent)) => build_on(repository, manifest, (folder, parent), report).await?,
+        Some((folder, parent)) => build_on(repository, manifest, folder, parent, report).await?,
         None => repository.put_manifest(Folder::Running, manifest).await?,
     }
     Ok(Earlier {
@@ -110,13 +110,15 @@ async fn is_of_cluster(
 async fn build_on(
     repository: &Repository,
     manifest: &mut Manifest,
-    (folder, parent): (Folder, &Manifest),
+    folder: Folder,
+    parent: &Manifest,
     report: &dyn Fn(Progress),
 ) -> Result<(), Error> {
     if folder == Folder::Running {
         report(Progress::Resumes(parent.id));
     }
-    (manifest.partitions, manifest.term) = (parent.partitions.clone(), parent.term);
+    manifest.partitions = parent.partitions.clone();
+    manifest.term = parent.term;
     repository.put_manifest(Folder::Running, manifest).await?;
     // A prune that removes the parent from now on sees this run. One that was earlier may not have.
     match repository.manifest(folder, parent.id).await {

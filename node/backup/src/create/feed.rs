@@ -176,7 +176,8 @@ impl Feed {
                 Round::Pages(round) => self.ask_next(now, round, silent),
                 Round::Answered(page) => {
                     self.read.start = WatchStart::Cursor(page.cursor.clone());
-                    (self.began, self.is_resumed) = (None, false);
+                    self.began = None;
+                    self.is_resumed = false;
                     Some(FeedStep::Page(page))
                 }
             };
@@ -209,7 +210,8 @@ impl Feed {
                 survey.handle_result(now, node, cursors.contains_key(&node));
             }
             (Round::Pages(_), Some(BackupResponse::Page(page))) => {
-                (self.preferred, self.round) = (Some(node), Round::Answered(page));
+                self.preferred = Some(node);
+                self.round = Round::Answered(page);
             }
             (Round::Pages(round), answer) => {
                 round.is_waiting = false;

@@ -130,10 +130,8 @@ impl<'a> Run<'a> {
         options: &CreateOptions,
         report: &'a dyn Fn(Progress),
     ) -> Result<Self, Error> {
-        let (time, map) = (
-            ClusterTime::ask(nodes.client).await?,
-            nodes.client.topology(),
-        );
+        let time = ClusterTime::ask(nodes.client).await?;
+        let map = nodes.client.topology();
         let bits = map.ring().layout().q_bits().into();
         let mut manifest = Manifest {
             buckets: nodes.buckets().await?,
@@ -207,7 +205,8 @@ impl<'a> Run<'a> {
         let all = counts
             .iter()
             .flat_map(|&n| (0..partitions).map(move |number| (n, number)));
-        let (count, done) = (all.clone().count(), Cell::new(0));
+        let count = all.clone().count();
+        let done = Cell::new(0);
         let reads = all.map(async |(n, number)| {
             let earlier = self.manifest.borrow().partition(n, number).cloned();
             let new = Partition {

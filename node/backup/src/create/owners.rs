@@ -53,7 +53,8 @@ impl<'a> Nodes<'a> {
         let ask = |&node| self.ask(0, node, BackupRequest::Buckets);
         let mut pending: FuturesUnordered<_> = nodes.iter().map(ask).collect();
         let mut survey = Survey::new(self.now(), vec![nodes]);
-        let (mut lists, mut last) = (Vec::new(), None);
+        let mut lists = Vec::new();
+        let mut last = None;
         while let Some(left) = self.with_silent(|it| survey.time_left(self.now(), it)) {
             let Ok(Some(((_, node), result))) = timeout(left, pending.next()).await else {
                 continue;
@@ -90,8 +91,8 @@ impl<'a> Nodes<'a> {
         });
         let map = self.client.topology();
         let ask = |it: &NodeInfo| self.ask(0, it.node, request.clone());
-        let (mut pending, mut source) =
-            (map.nodes().map(ask).collect::<FuturesUnordered<_>>(), None);
+        let mut pending = map.nodes().map(ask).collect::<FuturesUnordered<_>>();
+        let mut source = None;
         while let Some((_, result)) = pending.next().await {
             match result {
                 Ok(Some(answer)) => return Ok(answer != BackupResponse::Gap),
@@ -108,7 +109,8 @@ impl<'a> Nodes<'a> {
         feed: &mut Feed,
         (n, partition): (u8, u32),
     ) -> Result<Option<BackupPage>, Error> {
-        let (mut pending, mut last) = (FuturesUnordered::new(), None);
+        let mut pending = FuturesUnordered::new();
+        let mut last = None;
         loop {
             let topology = self.client.topology();
             let map = FeedMap {
@@ -209,7 +211,8 @@ fn home_region(map: &ClusterMap) -> Option<&Region> {
 /// Refuses to omit a region that does not exist, or the one whose nodes would send the pages.
 pub(super) fn check_omitted(client: &Client, without: &BTreeSet<String>) -> Result<(), Error> {
     let map = client.topology();
-    let (all, own) = (map.all_regions(), home_region(&map));
+    let all = map.all_regions();
+    let own = home_region(&map);
     let others = all.layout().regions().filter(|it| Some(*it) != own);
     let others: Vec<&str> = others.map(Region::as_str).collect();
     let wrong = without.iter().find(|it| !others.contains(&it.as_str()));

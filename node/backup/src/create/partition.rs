@@ -32,7 +32,8 @@ struct Attempt<'a> {
 
 /// Returns a partition as it is now, on top of what an earlier backup has of it.
 pub(super) async fn back_up(run: &Run<'_>, mut earlier: Partition) -> Result<Partition, Error> {
-    let (n, number) = (earlier.n, earlier.number);
+    let n = earlier.n;
+    let number = earlier.number;
     // A scan also finds damaged objects, and drops what expired or was emptied without an event.
     if run.time.now_ms().abs_diff(earlier.scanned_ms) > WEEK_MS {
         earlier.cursor = None;
@@ -54,7 +55,8 @@ pub(super) async fn back_up(run: &Run<'_>, mut earlier: Partition) -> Result<Par
                 run.warn(format!(
                     "{error}; its partition is stored again, and earlier backups may need it"
                 ));
-                (earlier.cursor, earlier.layers) = (None, Vec::new());
+                earlier.cursor = None;
+                earlier.layers = Vec::new();
                 feed.restart();
             }
             Err(error) => return Err(error),
@@ -69,7 +71,8 @@ impl<'a> Attempt<'a> {
             Some(_) => self.page().await?,
             None => self.scan().await?,
         };
-        let (mut next, mut overlay) = (first, Overlay::default());
+        let mut next = first;
+        let mut overlay = Overlay::default();
         while let Some(page) = next {
             self.changes += page.entries.len() as u64;
             page.entries
@@ -100,7 +103,9 @@ impl<'a> Attempt<'a> {
 
     /// Gives the strong keys without a majority the state that they have in the backup before.
     async fn carry_over(&mut self, overlay: &mut Overlay) -> Result<(), Error> {
-        let (earlier, n, number) = (&self.run.earlier, self.partition.n, self.partition.number);
+        let earlier = &self.run.earlier;
+        let n = self.partition.n;
+        let number = self.partition.number;
         let previous = earlier.previous.as_ref();
         let previous = previous.filter(|_| earlier.is_own && !self.unconfirmed.is_empty());
         let Some(previous) = previous.and_then(|it| it.partition(n, number)) else {
@@ -140,8 +145,10 @@ impl<'a> Attempt<'a> {
             &self.partition.layers,
             Removals::Applied,
         );
-        let (mut old, mut writer) = (stored.next().await?, self.writer());
-        let (mut next, mut counted) = (self.page().await?, Volume::default());
+        let mut old = stored.next().await?;
+        let mut writer = self.writer();
+        let mut next = self.page().await?;
+        let mut counted = Volume::default();
         while let Some(page) = next.as_mut().filter(|page| page.is_scanned) {
             for new in std::mem::take(&mut page.entries) {
                 while let Some(gone) = old.take_if(|old| old.position < new.position) {
@@ -191,14 +198,16 @@ impl<'a> Attempt<'a> {
 
     /// Returns a page whose entries are all contents or clears.
     async fn page(&mut self) -> Result<Option<BackupPage>, Error> {
-        let (run, place) = (self.run, (self.partition.n, self.partition.number));
+        let run = self.run;
+        let place = (self.partition.n, self.partition.number);
         let Some(mut page) = run.nodes.next_page(self.feed, place).await? else {
             return Ok(None);
         };
         for entry in &mut page.entries {
             if let BackupChange::Unreadable(reason) = &entry.change {
                 run.warn(format!("a part of key {} is left out: {reason}", entry.key));
-                (entry.change, self.unreadable) = (REMOVED, self.unreadable + 1);
+                entry.change = REMOVED;
+                self.unreadable += 1;
             }
         }
         self.read_strong(&mut page).await?;
@@ -209,7 +218,8 @@ impl<'a> Attempt<'a> {
     /// Replaces the candidates of a page by their contents. Those without a majority have none.
     async fn read_strong(&mut self, page: &mut BackupPage) -> Result<(), Error> {
         // All keys of a partition have the same voters, so one wait is enough.
-        let (run, has_failed) = (self.run, Cell::new(!self.unconfirmed.is_empty()));
+        let run = self.run;
+        let has_failed = Cell::new(!self.unconfirmed.is_empty());
         let read = async |entry: &mut BackupEntry| {
             let contents = match has_failed.get() {
                 true => None,

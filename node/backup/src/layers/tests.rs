@@ -43,8 +43,10 @@ fn equals_model(base: u8, runs: &[Vec<Step>]) -> bool {
         .build()
         .unwrap();
     runtime.block_on(async {
-        let (repository, id) = (Repository::of(InMemory::new()), BackupId(0));
-        let (mut layers, mut model) = (Vec::new(), BTreeMap::new());
+        let repository = Repository::of(InMemory::new());
+        let id = BackupId(0);
+        let mut layers = Vec::new();
+        let mut model = BTreeMap::new();
         for run in [&base].into_iter().chain(runs) {
             let mut overlay = Overlay::default();
             for &(key, part, what) in run {
@@ -57,10 +59,8 @@ fn equals_model(base: u8, runs: &[Vec<Step>]) -> bool {
                 .await
                 .unwrap();
             push(&repository, id, &mut layers, layer).await.unwrap();
-            let (mut merged, mut read) = (
-                Merged::new(&repository, &layers, Removals::Applied),
-                Vec::new(),
-            );
+            let mut merged = Merged::new(&repository, &layers, Removals::Applied);
+            let mut read = Vec::new();
             while let Some(entry) = merged.next().await.unwrap() {
                 read.push(entry);
             }

@@ -53,7 +53,8 @@ impl fmt::Display for Faulty {
 }
 
 fn failure() -> object_store::Error {
-    let (store, source) = ("faulty", "not now".into());
+    let store = "faulty";
+    let source = "not now".into();
     object_store::Error::Generic { store, source }
 }
 
@@ -168,10 +169,8 @@ async fn survives(fault: Fault, at: usize) -> Option<bool> {
         ..Retention::default()
     };
     prune(&Repository::of(faulty), retention, false).await.ok();
-    let (left, inventory) = (
-        verify(&sound, None, true).await.unwrap(),
-        sound.inventory().await.unwrap(),
-    );
+    let left = verify(&sound, None, true).await.unwrap();
+    let inventory = sound.inventory().await.unwrap();
     let is_whole = left.damage.is_empty()
         && left.backups.ends_with(&[BackupId(3), BackupId(4)])
         && run.chunks().all(|it| inventory.check(it).is_ok());
@@ -212,7 +211,8 @@ fn the_newest_and_the_last_of_each_day_stay() {
 
 #[tokio::test]
 async fn a_name_from_the_future_ages_like_any_other() {
-    let (repository, future) = (Repository::of(InMemory::new()), 400 * DAY_MS);
+    let repository = Repository::of(InMemory::new());
+    let future = 400 * DAY_MS;
     add(&repository, Folder::Backups, future, None).await;
     for day in 1..4 {
         add(&repository, Folder::Backups, day * DAY_MS, None).await;

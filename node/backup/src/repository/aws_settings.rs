@@ -159,7 +159,8 @@ fn read_sections(file: &Path) -> Result<BTreeMap<String, Section>, Error> {
         ));
     }
     let text = String::from_utf8_lossy(&bytes);
-    let (mut all, mut heading) = (BTreeMap::<_, Section>::new(), "default".to_owned());
+    let mut all = BTreeMap::<_, Section>::new();
+    let mut heading = "default".to_owned();
     // The setting whose nested ones follow, and how far it is indented.
     let mut parent: Option<(String, usize)> = None;
     for line in text
@@ -176,7 +177,8 @@ fn read_sections(file: &Path) -> Result<BTreeMap<String, Section>, Error> {
                 .trim()
                 .trim_start_matches("profile ")
                 .split_whitespace();
-            (heading, parent) = (Vec::from_iter(words).join(" "), None);
+            heading = Vec::from_iter(words).join(" ");
+            parent = None;
             all.entry(heading.clone()).or_default();
         } else if let Some((name, value)) = line.split_once('=') {
             let mut name = plain(name.trim().trim_start_matches("export "));
@@ -231,7 +233,8 @@ mod tests {
 
     fn read(variables: &[(&str, &str)], file: Option<&str>) -> Result<AwsSettings, Error> {
         let home = tempfile::tempdir().unwrap();
-        let (folder, own) = (home.path().join(".aws"), home.path().join("own"));
+        let folder = home.path().join(".aws");
+        let own = home.path().join("own");
         fs::create_dir(&folder).unwrap();
         fs::write(folder.join("config"), CONFIG).unwrap();
         fs::write(folder.join("credentials"), KEYS).unwrap();
@@ -291,7 +294,8 @@ mod tests {
         assert!(is(&[], None, keys("a", "b", None)));
         assert!(is(&other, None, keys("c", "d", Some("e"))));
         assert!(is(&other, Some(KEYS), keys("a", "b", None)));
-        let (token_file, role) = ("/token", "arn");
+        let token_file = "/token";
+        let role = "arn";
         assert!(is(
             &[("AWS_PROFILE", "pod")],
             None,

@@ -212,8 +212,11 @@ impl FromStr for BackupId {
 
     fn from_str(text: &str) -> Result<Self, Error> {
         let parse = || {
-            let (year, month, rest) = (text.get(..4)?, text.get(4..6)?, text.get(6..11)?);
-            let (minute, second) = (text.get(11..13)?, text.get(13..)?);
+            let year = text.get(..4)?;
+            let month = text.get(4..6)?;
+            let rest = text.get(6..11)?;
+            let minute = text.get(11..13)?;
+            let second = text.get(13..)?;
             let time =
                 humantime::parse_rfc3339(&format!("{year}-{month}-{rest}:{minute}:{second}"));
             let id = Self(crate::clock::millis(

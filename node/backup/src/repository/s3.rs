@@ -81,7 +81,8 @@ pub(super) async fn open(
 
 /// Uses the prefix as it is, unless only its escaped form has backups: version 0.1.0 wrote there.
 async fn choose_prefix(prefix: &str, below: impl Fn(Path) -> Storage) -> Result<Storage, Error> {
-    let (plain, escaped) = (Path::parse(prefix).ok(), Path::from(prefix));
+    let plain = Path::parse(prefix).ok();
+    let escaped = Path::from(prefix);
     let has_backups = async |prefix: &Path| {
         let backups = below(prefix.clone()).list("backups").await?;
         Ok::<_, Error>(!backups.is_empty())

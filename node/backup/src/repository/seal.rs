@@ -134,7 +134,8 @@ pub(crate) fn decompress(body: &[u8]) -> Option<Vec<u8>> {
 
 fn decrypt(name: &str, salted: &[u8], key: &EncryptionKey) -> Option<Vec<u8>> {
     let (salt, body) = salted.split_at_checked(SALT)?;
-    let ((key, nonce), mut body) = (key.of_object(salt)?, body.to_vec());
+    let (key, nonce) = key.of_object(salt)?;
+    let mut body = body.to_vec();
     let length = key
         .open_in_place(nonce, Aad::from(name), &mut body)
         .ok()?

@@ -42,7 +42,8 @@ impl Storage {
     /// It lists them twice: a listing may leave one out without an error, such as a file whose
     /// `stat` has failed.
     pub(super) async fn list(&self, folder: &str) -> Result<BTreeMap<String, ObjectMeta>, Error> {
-        let (folder, mut all) = (Path::from(folder), BTreeMap::new());
+        let folder = Path::from(folder);
+        let mut all = BTreeMap::new();
         for _ in 0..2 {
             let list = || self.objects.list(Some(&folder)).try_collect::<Vec<_>>();
             let listed = self.call(list).await?.into_iter().flatten();
@@ -68,7 +69,8 @@ impl Storage {
     }
 
     pub(super) async fn put(&self, name: &str, object: Vec<u8>) -> Result<(), Error> {
-        let (path, object) = (Path::from(name), PutPayload::from(object));
+        let path = Path::from(name);
+        let object = PutPayload::from(object);
         let put = self
             .call(|| self.objects.put(&path, object.clone()))
             .await?;

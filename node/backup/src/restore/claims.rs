@@ -37,7 +37,8 @@ pub(super) async fn acquire(
 ) -> Result<Vec<Claim>, Error> {
     let mut abandoned = Others::new();
     loop {
-        let (holder, began) = (u128::from(random()?), clock::now());
+        let holder = u128::from(random()?);
+        let began = clock::now();
         let own = [Note::Claim(holder, 0)];
         each(buckets, async |bucket| {
             let stale = abandoned.iter().filter(|(of, _)| *of == bucket);
@@ -72,7 +73,8 @@ async fn await_end<'a>(
     loop {
         // Two that have withdrawn must not meet again.
         sleep(Duration::from_millis(50 + random()? % 400)).await;
-        let (asked_at, others) = (clock::now(), read(notes, buckets).await?);
+        let asked_at = clock::now();
+        let others = read(notes, buckets).await?;
         let mut new = others.difference(&seen).peekable();
         if new.peek().is_some() {
             since = clock::now();

@@ -50,12 +50,12 @@ impl Job<'_> {
     }
 
     async fn drive(&mut self) -> Result<Outcome, Error> {
-        let (restore, mut seen) = (self.restore, Seen::default());
-        let (target, hash) = (
-            restore.target(self.index),
-            restore.hash(self.index, &self.key),
-        );
-        let (begun, is_strong) = ([Note::Begun(hash)], target.saved.is_strong);
+        let restore = self.restore;
+        let mut seen = Seen::default();
+        let target = restore.target(self.index);
+        let hash = restore.hash(self.index, &self.key);
+        let begun = [Note::Begun(hash)];
+        let is_strong = target.saved.is_strong;
         let mut is_begun = target.notes.contains(&begun[0]) && !restore.options.is_dry_run;
         loop {
             match self.machine.next_step() {
@@ -90,10 +90,8 @@ impl Job<'_> {
     }
 
     async fn read(&mut self, step: &RestoreStep, seen: &mut Seen) -> Result<(), Error> {
-        let (restore, is_strong) = (
-            self.restore,
-            self.restore.target(self.index).saved.is_strong,
-        );
+        let restore = self.restore;
+        let is_strong = self.restore.target(self.index).saved.is_strong;
         match step {
             RestoreStep::ReadContext => seen.context = self.read_context().await?,
             RestoreStep::Survey => {
@@ -118,7 +116,8 @@ impl Job<'_> {
     async fn read_contents(&self) -> Result<Vec<Content>, Error> {
         persist(async |_| {
             let pages = self.bucket().contents(&self.key, self.kind());
-            let (mut pages, mut all) = (pages.r(self.majority()), Vec::new());
+            let mut pages = pages.r(self.majority());
+            let mut all = Vec::new();
             while let Some(page) = pages.next_page().await? {
                 all.extend(page);
             }
@@ -174,7 +173,8 @@ impl Job<'_> {
         (self.restore.observer)(Event::Writing);
         if let Some(edit) = step.edits.first_mut().filter(|_| step.continues_list) {
             *edit = persist(async |_| {
-                let (mut moved, r) = (edit.clone(), Some(self.majority()));
+                let mut moved = edit.clone();
+                let r = Some(self.majority());
                 self.bucket().move_to_end(&self.key, &mut moved, r).await?;
                 Ok::<_, Error>(moved)
             })
@@ -187,9 +187,8 @@ impl Job<'_> {
             context: context.unwrap_or_default(),
             only_if_current: step.only_if_missing,
         };
-        let first = (&self.key, item);
         self.restore
-            .load(self.index, first, Vec::new(), step.expires_ms)
+            .load(self.index, &self.key, item, Vec::new(), step.expires_ms)
             .await
     }
 
@@ -207,7 +206,8 @@ impl Job<'_> {
     }
 
     async fn write_strong(&self, step: &RestoreWrite, version: Option<u64>) -> Result<(), Error> {
-        let (bucket, key) = (self.restore.client.strong(self.name()), &self.key);
+        let bucket = self.restore.client.strong(self.name());
+        let key = &self.key;
         let operation = self.restore.client.next_operation();
         self.restore.renew_claim(self.index).await?;
         persist(|age| {

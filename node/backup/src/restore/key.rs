@@ -158,7 +158,8 @@ impl KeyRestore {
 
     /// Handles the end of a survey.
     pub fn handle_survey(&mut self, has_remains: bool) {
-        (self.has_context, self.has_remains) = (Some(true), Some(has_remains));
+        self.has_context = Some(true);
+        self.has_remains = Some(has_remains);
     }
 
     /// Handles a read that has failed because its answer would not fit into a message.
@@ -173,12 +174,14 @@ impl KeyRestore {
     /// Handles a survey that cannot be made.
     pub fn handle_no_survey(&mut self) {
         let may_be_sold_out = self.bucket.kind == Kind::BoundedCounter;
-        (self.has_context, self.has_remains) = (Some(false), Some(may_be_sold_out));
+        self.has_context = Some(false);
+        self.has_remains = Some(may_be_sold_out);
     }
 
     /// Handles the refusal of a write because the key exists. It begins again with a read.
     pub fn handle_existing(&mut self) {
-        (self.rules.is_new, self.has_remains) = (false, None);
+        self.rules.is_new = false;
+        self.has_remains = None;
         self.steps.clear();
     }
 
@@ -243,7 +246,8 @@ impl KeyRestore {
     }
 
     fn plan(&mut self, live: &Fields) {
-        let (mut outcome, rules) = (self.decide(live), self.rules);
+        let mut outcome = self.decide(live);
+        let rules = self.rules;
         if outcome.writes() {
             let has_context = self.has_context == Some(true) || self.bucket.is_strong;
             let plan = Plan::new(self.bucket.kind, &self.saved, live, has_context);

@@ -39,7 +39,8 @@ impl<'a> Loads<'a> {
 
     /// Adds a key. Returns a load that is to be sent.
     pub(super) fn add(&mut self, partition: u32, job: Job<'a>, step: Step) -> Option<Load<'a>> {
-        let (place, key) = ((job.index, partition), &job.key);
+        let place = (job.index, partition);
+        let key = &job.key;
         let bytes =
             step.bytes + key.partition.len() + key.sort.len() + step.pieces * size_of::<Edit>();
         let load = self.open.entry(place).or_default();
@@ -84,7 +85,7 @@ impl Load<'_> {
         let others = keys.map(|(job, edits)| (job.key.clone(), edits)).collect();
         let _turn = restore.load_turns.acquire().await;
         (restore.observer)(Event::Writing);
-        match restore.load(*index, (key, item), others, None).await {
+        match restore.load(*index, key, item, others, None).await {
             // A program has written one of the keys.
             Err(error) if error.is(ErrorKind::NotCurrent) => {
                 let jobs = stream::iter(self.jobs).map(Job::run);
@@ -104,7 +105,8 @@ impl Restore<'_> {
     pub(super) async fn load(
         &self,
         index: TargetIndex,
-        (key, item): (&Key, WriteItem),
+        key: &Key,
+        item: WriteItem,
         others: Vec<(Key, Vec<Edit>)>,
         expires_ms: Option<u64>,
     ) -> Result<(), Error> {

@@ -126,9 +126,10 @@ impl Restore<'_> {
     }
 
     async fn read_notes(&mut self, is_wanted: impl Fn(&Target) -> bool) -> Result<(), Error> {
-        let (filling, cluster) = (self.filling(), (self.client, &self.notes));
+        let filling = self.filling();
         let targets = self.targets.iter_mut().filter(|it| is_wanted(it));
-        let reads = stream::iter(targets).map(|it| it.read_notes(cluster, filling));
+        let reads =
+            stream::iter(targets).map(|it| it.read_notes(self.client, &self.notes, filling));
         reads.buffered(BUCKETS_AT_ONCE).try_collect().await
     }
 

@@ -47,10 +47,8 @@ impl Note {
 
     fn decode(bytes: &[u8]) -> Option<Self> {
         let (&[letter, id @ ..], count) = bytes.split_first_chunk::<17>()?;
-        let (id, count) = (
-            u128::from_be_bytes(id),
-            u32::from_be_bytes(count.try_into().ok()?),
-        );
+        let id = u128::from_be_bytes(id);
+        let count = u32::from_be_bytes(count.try_into().ok()?);
         match letter {
             b'c' => Some(Self::Claim(id, count)),
             b'f' => Some(Self::Filling(id)),

@@ -52,7 +52,8 @@ impl Plan {
             return plan;
         }
         for field in saved.0.keys().chain(live.0.keys()).collect::<BTreeSet<_>>() {
-            let (saved, live) = (saved.pieces(field), live.pieces(field));
+            let saved = saved.pieces(field);
+            let live = live.pieces(field);
             if !are_equal(field.1, saved, live) {
                 plan.change_field(field, saved, live);
             }

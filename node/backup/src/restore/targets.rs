@@ -141,7 +141,8 @@ impl Target {
     /// an interrupted restore.
     pub(super) async fn read_notes(
         &mut self,
-        (client, notes): (&Client, &Notes<'_>),
+        client: &Client,
+        notes: &Notes<'_>,
         filling: Option<Note>,
     ) -> Result<(), Error> {
         self.notes = notes.read(&self.name).await?.unwrap_or_default();
@@ -178,7 +179,8 @@ impl Target {
     }
 
     pub(super) async fn prepare(&self, client: &Client, term: u32) -> Result<(), Error> {
-        let (saved, name) = (&self.saved, &self.name);
+        let saved = &self.saved;
+        let name = &self.name;
         if self.live.is_none() {
             persist(|_| {
                 let new = client.create_bucket(name).kind(saved.kind).n(saved.n);

@@ -223,7 +223,8 @@ impl Restore<'_> {
             contents,
             other,
         } = saved;
-        let (target, options) = (self.target(index), self.options);
+        let target = self.target(index);
+        let options = self.options;
         // Most restores find no such note, and need not compute the hash.
         let has_begun = matches!(target.notes.last(), Some(Note::Begun(_)));
         let is_begun = || {
@@ -259,7 +260,8 @@ impl Restore<'_> {
     /// backup has not been sold there.
     fn follows_elsewhere(&self, index: TargetIndex) -> bool {
         matches!(self.options.mode, Mode::Since(_)) && {
-            let (map, target) = (self.client.topology(), self.target(index));
+            let map = self.client.topology();
+            let target = self.target(index);
             let formings = self.backup.forming.zip(map.forming());
             target.name != target.saved.name
                 || self.backup.cluster != map.cluster()

@@ -62,7 +62,8 @@ impl ClusterAudit {
             uptime_ms: u64::MAX,
             ..AccessAudit::default()
         };
-        let (mut missing, mut silent) = (BTreeMap::new(), Vec::new());
+        let mut missing = BTreeMap::new();
+        let mut silent = Vec::new();
         for (name, answer) in answers {
             let Ok(audit) = answer else {
                 silent.push(name);
@@ -134,7 +135,8 @@ impl ClusterAudit {
             }
         }
         let commands = rights.into_iter().map(|((name, bucket), rights)| {
-            let (rights, bucket) = (Right::names(&rights), bucket.unwrap_or_default());
+            let rights = Right::names(&rights);
+            let bucket = bucket.unwrap_or_default();
             let command = format!("starling access grant {name} {rights} {bucket}");
             command.trim_end().to_owned()
         });

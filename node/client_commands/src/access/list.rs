@@ -97,7 +97,8 @@ fn to_json(list: &AccessList) -> Value {
         })
     };
     let key = |key: &RevokedKey| {
-        let (id, role) = (key.id.to_string(), key.holder.to_string());
+        let id = key.id.to_string();
+        let role = key.holder.to_string();
         json!({ "key": id, "role": role, "wall_ms": key.wall_ms })
     };
     json!({

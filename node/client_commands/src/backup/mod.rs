@@ -119,7 +119,9 @@ async fn list(
     max_age: Option<Duration>,
     output: Output,
 ) -> anyhow::Result<Exit> {
-    let (mut rows, mut objects, mut exit) = (Vec::new(), Vec::new(), Exit::Done);
+    let mut rows = Vec::new();
+    let mut objects = Vec::new();
+    let mut exit = Exit::Done;
     for id in repository.backups().await? {
         let manifest = match repository.backup(id).await {
             Err(error) if error.is_damage() => {

@@ -33,7 +33,8 @@ impl Distribution {
 )]
 fn zipf(keys: u64, uniform: f64) -> u64 {
     const POWER: f64 = 1.0 - 0.99;
-    let (low, high) = (0.5_f64.powf(POWER), (keys as f64 + 0.5).powf(POWER));
+    let low = 0.5_f64.powf(POWER);
+    let high = (keys as f64 + 0.5).powf(POWER);
     let rank = (low + uniform * (high - low)).powf(1.0 / POWER).round();
     (rank as u64).clamp(1, keys) - 1
 }

@@ -166,7 +166,8 @@ impl BenchOptions {
 
 /// Parses the size of a value that nodes accept.
 fn value_size(text: &str) -> Result<ByteSize, String> {
-    let (size, most) = (text.parse()?, ByteSize(MAX_VALUE as u64));
+    let size = text.parse()?;
+    let most = ByteSize(MAX_VALUE as u64);
     if size > most {
         return Err(format!(
             "a value can be at most {most}: choose a smaller size"
@@ -257,10 +258,12 @@ async fn measure(
     options: &BenchOptions,
     contexts: &Arc<[Option<Context>]>,
 ) -> anyhow::Result<()> {
-    let (bar, workers) = (draw_progress(options.count), options.concurrency());
+    let bar = draw_progress(options.count);
+    let workers = options.concurrency();
     let mut running = JoinSet::new();
     for number in 0..workers {
-        let (benchmark, client) = (Arc::clone(benchmark), client.clone());
+        let benchmark = Arc::clone(benchmark);
+        let client = client.clone();
         let contexts = Arc::clone(contexts);
         running.spawn(async move {
             benchmark

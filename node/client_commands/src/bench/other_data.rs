@@ -38,7 +38,8 @@ pub(super) async fn check(
     let mut reads = JoinSet::new();
     loop {
         for key in keys.by_ref().take(CONCURRENCY - reads.len()) {
-            let (bucket, r) = (client.bucket(bucket), options.r);
+            let bucket = client.bucket(bucket);
+            let r = options.r;
             reads.spawn(async move { (has_other_data(&bucket, &key, workload, r).await, key) });
         }
         let Some(read) = reads.join_next().await else {

@@ -65,7 +65,8 @@ async fn write_all(
             && let Some(number) = numbers.next()
         {
             limit.record_size(benchmark.value.len());
-            let (client, benchmark) = (client.clone(), Arc::clone(benchmark));
+            let client = client.clone();
+            let benchmark = Arc::clone(benchmark);
             in_flight.spawn(async move { (number, write(&client, &benchmark, number).await) });
         }
         let finished = tokio::select! {

@@ -61,12 +61,14 @@ impl OperationRunner<'_> {
     }
 
     async fn scan_records(&mut self, number: u64) -> Result<OperationResult, Error> {
-        let (first, length) = (self.benchmark.record(number), self.random.u32(1..=100));
+        let first = self.benchmark.record(number);
+        let length = self.random.u32(1..=100);
         let scan = self
             .bucket
             .scan_registers(&first.partition)
             .range(first.sort.to_vec()..);
-        let (mut scan, mut elements) = (self.scan_with_r(scan.page_size(length)), 0);
+        let mut scan = self.scan_with_r(scan.page_size(length));
+        let mut elements = 0;
         while elements < length.into() && scan.try_next().await?.is_some() {
             elements += 1;
         }

@@ -303,7 +303,8 @@ fn note_weaknesses(client: &Client, bucket: &BucketProperties, output: Output) {
             "each key has only {owners} of its {n} replicas until more nodes join the ring"
         ));
     }
-    let (r, w) = (usize::from(BucketView::of(bucket).r), usize::from(bucket.w));
+    let r = usize::from(BucketView::of(bucket).r);
+    let w = usize::from(bucket.w);
     if r.max(w) > owners {
         output.note(format_args!(
             "warning: until then, requests that need {} replicas fail",

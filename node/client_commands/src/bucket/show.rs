@@ -55,7 +55,8 @@ pub(super) fn describe(size: &BucketSize) -> String {
         return "too small for the sample, but it may have keys".to_owned();
     }
     let about = if size.is_exact { "" } else { "about " };
-    let (keys, bytes) = (group_digits(size.keys), ByteSize(size.bytes));
+    let keys = group_digits(size.keys);
+    let bytes = ByteSize(size.bytes);
     let noun = if size.keys == 1 { "key" } else { "keys" };
     format!("{about}{keys} {noun}, {bytes} at each replica before compression")
 }

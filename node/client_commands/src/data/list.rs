@@ -168,7 +168,8 @@ async fn first(env: &CommandEnv, scan: Scan<ListItem>) -> anyhow::Result<Option<
 /// Finds the gap before the item with an index. The length of the list as index means its end.
 async fn gap_at(env: &CommandEnv, list: &List, index: u64) -> anyhow::Result<Gap> {
     let mut scan = with_timeout(env, list.scan());
-    let (mut before, mut left) = (None, index);
+    let mut before = None;
+    let mut left = index;
     while let Some(item) = scan.try_next().await? {
         if left == 0 {
             return Ok(Gap::between(before.as_ref(), Some(&item.position)));
@@ -191,7 +192,8 @@ async fn look_up(
     indices.sort_unstable();
     indices.dedup();
     let mut scan = with_timeout(env, list.scan());
-    let (mut next, mut found) = (0, Vec::new());
+    let mut next = 0;
+    let mut found = Vec::new();
     for index in indices {
         loop {
             let Some(item) = scan.try_next().await? else {

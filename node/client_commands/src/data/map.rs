@@ -77,7 +77,8 @@ impl MapCommand {
             Self::Len { target, options } => {
                 target.kind(env, &[Kind::Map]).await?;
                 let map = target.handle(env).map();
-                let (length, estimate) = (map.len(), map.approximate_len());
+                let length = map.len();
+                let estimate = map.approximate_len();
                 options.run(env, length, estimate, target.json()).await
             }
             Self::Update {

@@ -106,7 +106,8 @@ mod tests {
         let token = |of: u32| format!("{of}").repeat(5_000);
         thread::scope(|scope| {
             for of in 1..5 {
-                let (path, token) = (&path, token(of));
+                let path = &path;
+                let token = token(of);
                 scope.spawn(move || (0..50).for_each(|_| write(path, &token).unwrap()));
             }
         });

@@ -32,7 +32,8 @@ pub(super) async fn get(
     )
     .await?;
     let (value, version) = found.map(|it| (it.value, it.version)).unzip();
-    let (state, output) = (FieldState::Value(value.into_iter().collect()), env.output);
+    let state = FieldState::Value(value.into_iter().collect());
+    let output = env.output;
     if output.is_json() {
         let mut answer = target.json();
         answer["kind"] = json!("strong");
@@ -71,7 +72,8 @@ pub(super) async fn write(
         ErrorKind::NotCurrent => anyhow::Error::new(error).context(ConditionFailed),
         _ => error.into(),
     });
-    let (written, output) = (written?, env.output);
+    let written = written?;
+    let output = env.output;
     let version = Some(written.version()).filter(|&version| version != 0);
     if output.is_json() {
         let mut answer = target.json();

@@ -57,7 +57,8 @@ impl KeyArgs {
 
 impl TargetArgs {
     pub(super) fn handle(&self, env: &CommandEnv) -> TargetHandle {
-        let (bucket, key) = (env.bucket(&self.key.bucket), self.key.key());
+        let bucket = env.bucket(&self.key.bucket);
+        let key = self.key.key();
         let Some((maps, name)) = self.field.as_ref().map(FieldPath::split) else {
             return TargetHandle::Key(bucket, key);
         };

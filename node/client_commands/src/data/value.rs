@@ -83,11 +83,9 @@ impl ValueCommand {
                 if_absent,
                 options,
             } if if_version.is_some() || if_absent || strong::is_meant(env, &target).await => {
-                let (bucket, key, value) = (
-                    env.client.strong(&target.key.bucket),
-                    target.key.key(),
-                    read_value(&value)?,
-                );
+                let bucket = env.client.strong(&target.key.bucket);
+                let key = target.key.key();
+                let value = read_value(&value)?;
                 let put = if if_absent {
                     bucket.create(key, value)
                 } else {

@@ -61,7 +61,8 @@ fn print(
 
 /// Says how many owners and stand-ins have accepted a write.
 fn stand_in_note(written: &Written) -> String {
-    let (stand_ins, owners) = (written.stand_ins(), written.owners());
+    let stand_ins = written.stand_ins();
+    let owners = written.owners();
     let reached = written.acks() - stand_ins;
     let word = if stand_ins == 1 {
         "stand-in"

@@ -278,7 +278,8 @@ mod tests {
     const FIRST: &str = "key,sort,kind,value,expires\n=1,,counter,1,\n";
 
     fn lines(text: &str) -> Lines {
-        let (bytes, formulas) = (text.into(), text.contains('=').into());
+        let bytes = text.into();
+        let formulas = text.contains('=').into();
         Lines { bytes, formulas }
     }
 

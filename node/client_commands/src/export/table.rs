@@ -91,7 +91,8 @@ pub(super) fn record_rows(record: &ExportRecord, format: TableFormat) -> anyhow:
             Mutation::Delete | Mutation::Remove(_) => {}
         }
     }
-    let (key, sort) = (text(&record.key.partition)?, text(&record.key.sort)?);
+    let key = text(&record.key.partition)?;
+    let sort = text(&record.key.sort)?;
     let expires = record.expires_ms.map(format_time).unwrap_or_default();
     let kind = record.kind.name().to_owned();
     let row = |value| {

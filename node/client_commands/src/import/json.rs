@@ -119,7 +119,9 @@ impl JsonReader {
     /// Reads the rest of an object, after its opening brace.
     fn read_object(&mut self, line: u64) -> anyhow::Result<String> {
         let mut bytes = vec![b'{'];
-        let (mut depth, mut is_string, mut is_escaped) = (1, false, false);
+        let mut depth = 1;
+        let mut is_string = false;
+        let mut is_escaped = false;
         while depth > 0 {
             let Some((byte, _)) = self.text.next_byte()? else {
                 bail!(self.invalid(line, "the object that starts here never ends"));

@@ -132,7 +132,8 @@ pub async fn run(client: &Client, options: ImportOptions, output: Output) -> any
             )
         }
     };
-    let (bucket, max_errors) = (options.bucket.clone(), options.max_errors);
+    let bucket = options.bucket.clone();
+    let max_errors = options.max_errors;
     let mut import = options.into_import(source, kind)?;
     import.plan.has_default_ttl = existing.is_some() && has_default_ttl(client, &bucket).await?;
     let progress_file = import.progress.clone();
@@ -192,7 +193,8 @@ impl ImportOptions {
     }
 
     fn into_import(self, source: SourceFile, kind: BucketKind) -> anyhow::Result<Import> {
-        let (is_strong, kind) = (kind == BucketKind::Strong, kind.of_keys());
+        let is_strong = kind == BucketKind::Strong;
+        let kind = kind.of_keys();
         if is_strong && (self.w.is_some() || self.durability.is_some() || self.ttl.is_some()) {
             let why =
                 "-w, --durability and --ttl do not apply to strong keys; nothing was imported";

@@ -114,7 +114,8 @@ impl<'de> Deserialize<'de> for JsonFields {
             }
 
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<JsonFields, A::Error> {
-                let (mut fields, mut nulls) = (BTreeMap::new(), Vec::new());
+                let mut fields = BTreeMap::new();
+                let mut nulls = Vec::new();
                 while let Some((name, value)) = map.next_entry::<String, &RawValue>()? {
                     let text = to_text(value.get()).map_err(Error::custom)?;
                     if fields.contains_key(&name) {

@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 
 use super::plan::ImportPlan;
 use super::precheck;
-use super::progress::{self, Progress, RecordStatus};
+use super::progress::{self, Progress, RecordEnding, RecordStatus};
 use super::source::{RecordReader, SourceFile};
 use super::write::{RecordWrite, WriteOutcome};
 use crate::concurrency::ConcurrencyLimit;
@@ -193,7 +193,8 @@ impl ImportRun<'_> {
     async fn read_all(&mut self, records: &mut RecordReader) -> anyhow::Result<()> {
         let mut is_skipping = false;
         while let Some(entry) = records.next()? {
-            let (number, line) = (entry.number, entry.line);
+            let number = entry.number;
+            let line = entry.line;
             let status = self.progress.start(number, clock::wall());
             self.bar.set_position(number);
             if status == RecordStatus::Done {
@@ -277,12 +278,13 @@ impl ImportRun<'_> {
             return Ok(());
         };
         let finished = finished.context("a write task failed")?;
-        let (number, line) = (finished.number, finished.line);
+        let number = finished.number;
+        let line = finished.line;
         let is_ordered = self.keys.remove(&finished.key);
         let error = match finished.result {
             Ok(outcome) => {
                 self.count(outcome);
-                self.progress.finish(number, true);
+                self.progress.finish(number, RecordEnding::Written);
                 return Ok(());
             }
             Err(error) => error,
@@ -321,9 +323,10 @@ impl ImportRun<'_> {
     }
 
     fn record_error(&mut self, number: u64, line: u64, why: &str) -> anyhow::Result<()> {
-        self.progress.finish(number, false);
+        self.progress.finish(number, RecordEnding::Failed);
         self.summary.errors += 1;
-        let (file, output) = (self.import.source.file.display(), self.output);
+        let file = self.import.source.file.display();
+        let output = self.output;
         if self.summary.errors <= MAX_SHOWN_ERRORS {
             self.bar
                 .suspend(|| output.note(format_args!("{file}:{line}: {why}")));

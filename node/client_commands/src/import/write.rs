@@ -83,7 +83,8 @@ impl RecordWrite {
             && let [edit] = &record.edits[..]
             && let Mutation::Put(value) = &edit.mutation
         {
-            let (strong, key) = (&self.strong, &record.key);
+            let strong = &self.strong;
+            let key = &record.key;
             let write = if plan.replaces {
                 strong.put(key, value)
             } else {

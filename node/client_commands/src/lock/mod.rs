@@ -52,7 +52,8 @@ pub async fn run(
     options: LockOptions,
     output: Output,
 ) -> anyhow::Result<ExitCode> {
-    let (bucket, name) = (client.strong(&options.bucket), &options.name);
+    let bucket = client.strong(&options.bucket);
+    let name = &options.name;
     let mut signals = Signals::of_termination()?;
     let request = bucket.lease(name).ttl(options.ttl).note(&options.note);
     let lease = tokio::select! {
@@ -127,7 +128,8 @@ async fn supervise(
 ) -> anyhow::Result<Option<ExitStatus>> {
     let mut children = signal(SignalKind::child())?;
     // These would stop this process, and leave its job running.
-    let (mut stops, mut requests) = (Signals::of(&[SIGTSTP])?, Signals::of(&[SIGTTIN, SIGTTOU])?);
+    let mut stops = Signals::of(&[SIGTSTP])?;
+    let mut requests = Signals::of(&[SIGTTIN, SIGTTOU])?;
     let mut job = Job::start(command, lease.fencing_token())?;
     let mut is_terminated = false;
     let status = loop {

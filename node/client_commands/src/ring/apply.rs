@@ -117,7 +117,8 @@ impl<'a> Change<'a> {
                 self.view.name(NodeId(node))
             ));
         }
-        let (from, to) = (self.view.ring.oldest(), self.view.target(false)?);
+        let from = self.view.ring.oldest();
+        let to = self.view.target(false)?;
         for warning in risk::of_strong_keys(from, &to, self.view.buckets) {
             output.note(warning);
         }

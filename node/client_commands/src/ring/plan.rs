@@ -187,7 +187,8 @@ impl Plan<'_> {
 
     /// Says which regions come and go.
     fn region_changes(&self) -> Vec<String> {
-        let (before, after) = (&**self.view.ring.oldest(), &self.target);
+        let before = &**self.view.ring.oldest();
+        let after = &self.target;
         let only_in = |layout: &Layout, other: &Layout| -> Vec<String> {
             let only = layout
                 .regions()
@@ -204,7 +205,8 @@ impl Plan<'_> {
 
     /// Returns the copies in each zone, before and after.
     fn zones(&self) -> BTreeMap<String, (usize, usize)> {
-        let (old, new) = (self.view.ring.oldest().roles(), self.view.pending_roles());
+        let old = self.view.ring.oldest().roles();
+        let new = self.view.pending_roles();
         let mut zones: BTreeMap<String, (usize, usize)> = BTreeMap::new();
         for (node, share) in self.moves.shares() {
             let zone = |roles: &Roles| roles.role(node).map(|role| role.zone.full_name());
@@ -281,7 +283,9 @@ impl Plan<'_> {
 /// Describes each role that differs from the one before.
 fn changes(view: &RingView<'_>, roles: &Roles) -> Vec<String> {
     let describe = |(node, role): (NodeId, &NodeRole)| {
-        let (name, zone, weight) = (view.name(node), role.zone.full_name(), role.weight);
+        let name = view.name(node);
+        let zone = role.zone.full_name();
+        let weight = role.weight;
         match role.state {
             NodeState::Joining | NodeState::Normal => {
                 format!("{name} has weight {weight} in zone {zone}")

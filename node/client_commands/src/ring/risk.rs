@@ -39,10 +39,8 @@ pub(super) fn describe(
 pub(super) fn of_strong_keys(from: &Layout, to: &Layout, buckets: &[BucketGroup]) -> Vec<String> {
     let warning = |group: &BucketGroup| {
         let spare_votes = to.q_bits().partitions().filter_map(|partition| {
-            let (old, new) = (
-                from.owners(group.n, partition)?,
-                to.owners(group.n, partition)?,
-            );
+            let old = from.owners(group.n, partition)?;
+            let new = to.owners(group.n, partition)?;
             let kept = new.iter().filter(|&node| old.contains(node)).count();
             (kept < new.len()).then(|| kept.checked_sub(majority(new.len())))
         });

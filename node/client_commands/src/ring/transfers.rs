@@ -41,7 +41,8 @@ pub(super) async fn show(
 pub(super) fn print(view: &RingView<'_>, output: Output) -> anyhow::Result<()> {
     let moves: Moves = view.moves_to(&view.target(false)?);
     let waiting = waiting(view)?;
-    let (is_paused, limit) = (view.report.is_paused, view.report.bytes_per_second);
+    let is_paused = view.report.is_paused;
+    let limit = view.report.bytes_per_second;
     if output.is_json() {
         let node = |(id, share): (NodeId, Share)| {
             json!({

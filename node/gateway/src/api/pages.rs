@@ -173,7 +173,8 @@ pub(super) async fn get_entries(
         .encoding
         .unwrap_or_default()
         .key(&path.key, options.sort.as_deref())?;
-    let (bucket, mut contents) = (gateway.client.bucket(&path.bucket), Contents::default());
+    let bucket = gateway.client.bucket(&path.bucket);
+    let mut contents = Contents::default();
     let elements = match gateway.bucket(&path.bucket).await?.kind {
         Kind::Set => bucket.set(key).scan(),
         Kind::GrowSet => bucket.grow_set(key).scan(),
@@ -249,7 +250,8 @@ impl ScanOptions {
             scan = scan.scope(scope.into());
         }
         scan = self.cursor.iter().fold(scan, |scan, it| scan.resume(it));
-        let (mut page, mut bytes) = (Vec::new(), 0);
+        let mut page = Vec::new();
+        let mut bytes = 0;
         while page.len() < limit
             && bytes < PAGE_BYTES
             && let Some(next) = scan.try_next().await?

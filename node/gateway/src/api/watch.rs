@@ -190,10 +190,8 @@ impl WatchOptions {
         name: &str,
         last_id: Option<&str>,
     ) -> Result<Watch, Problem> {
-        let (bucket, encoding) = (
-            gateway.client.bucket(name),
-            self.encoding.unwrap_or_default(),
-        );
+        let bucket = gateway.client.bucket(name);
+        let encoding = self.encoding.unwrap_or_default();
         let decode =
             |text: &Option<String>| text.as_deref().map(|it| encoding.decode(it)).transpose();
         let watch = match (
@@ -260,7 +258,8 @@ async fn saved(gateway: &Gateway, watched: &str, checkpoint: &str) -> Result<Vec
 }
 
 fn events(changes: Changes, is_caught_up: bool, has_ids: bool) -> Vec<sse::Event> {
-    let (partition, cursor) = (changes.partition(), changes.cursor());
+    let partition = changes.partition();
+    let cursor = changes.cursor();
     let position =
         json!({ "cursor": cursor, "must_save": changes.must_save(), "caught_up": is_caught_up });
     let position = event("position", &position);
@@ -303,10 +302,8 @@ fn convert(partition: u32, change: Event) -> sse::Event {
         }
         _ => return event("reset", &data),
     };
-    (data.key, data.sort) = (
-        Some(JsonBytes::of(&key.partition)),
-        Some(JsonBytes::of(&key.sort)),
-    );
+    data.key = Some(JsonBytes::of(&key.partition));
+    data.sort = Some(JsonBytes::of(&key.sort));
     data.contents = state.map(Contents::from);
     data.part = part.map(|part| {
         let mut json = json!({

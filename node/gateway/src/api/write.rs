@@ -12,8 +12,7 @@ use super::changes::Changes;
 use super::conditions::{self, Conditions, Tags, etag};
 use super::read::RawValue;
 use super::{CONTEXT, KeyPath, header};
-use crate::forms::Encoding;
-use crate::forms::Scope;
+use crate::forms::{Encoding, Scope};
 use crate::problem::Problem;
 use crate::state::{Gateway, Shared};
 use starling::wire::{Edit, Mutation};
@@ -136,7 +135,8 @@ pub(super) async fn change_key(
     Json(body): Json<Changes>,
 ) -> Result<Response, Problem> {
     let writing = Writing::new(&gateway, &path, &options, &headers).await?;
-    let (bucket, mut edits) = (gateway.client.bucket(&path.bucket), Vec::new());
+    let bucket = gateway.client.bucket(&path.bucket);
+    let mut edits = Vec::new();
     for change in body.changes {
         let (mut edit, appends) = change.into_edit(writing.bucket.kind)?;
         if appends {
@@ -271,7 +271,8 @@ impl<'a> Writing<'a> {
                 ));
             }
         };
-        let (bucket, key) = (self.gateway.client.strong(&self.bucket.name), &self.key);
+        let bucket = self.gateway.client.strong(&self.bucket.name);
+        let key = &self.key;
         let name = header(self.headers, IDEMPOTENCY_KEY)?;
         let required = self
             .required(conditions, value.is_some(), name.is_some())

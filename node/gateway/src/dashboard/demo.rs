@@ -23,14 +23,12 @@ pub(super) struct Pressed {
 }
 
 pub(super) fn node_button(member: &MemberSummary) -> Markup {
-    let (name, verb) = (
-        &member.status.name,
-        if member.status.reachable {
-            "Kill"
-        } else {
-            "Start"
-        },
-    );
+    let name = &member.status.name;
+    let verb = if member.status.reachable {
+        "Kill"
+    } else {
+        "Start"
+    };
     html! {
         form method="post" action="/demo" {
             button id={ "control-" (name) } name=(verb.to_lowercase()) value=(name)

@@ -71,10 +71,8 @@ pub(super) async fn show(
 fn contents(it: &Contents) -> Markup {
     let items = it.items.iter().flatten().map(|it| &it.item);
     let entries: Vec<_> = it.elements.iter().flatten().chain(items).collect();
-    let (values, fields) = (
-        it.values.as_deref().unwrap_or_default(),
-        it.fields.as_deref().unwrap_or_default(),
-    );
+    let values = it.values.as_deref().unwrap_or_default();
+    let fields = it.fields.as_deref().unwrap_or_default();
     let number = it
         .number
         .clone()

@@ -34,9 +34,11 @@ impl Choice {
         };
         if let Some(key) = key {
             let text = |bytes| str::from_utf8(bytes).ok().map(str::to_owned);
-            (choice.key, choice.sort) = (text(&key.partition), text(&key.sort));
+            choice.key = text(&key.partition);
+            choice.sort = text(&key.sort);
             if choice.key.is_none() || choice.sort.is_none() {
-                (choice.key, choice.sort) = (Some(hex(&key.partition)), Some(hex(&key.sort)));
+                choice.key = Some(hex(&key.partition));
+                choice.sort = Some(hex(&key.sort));
                 choice.encoding = Some(Encoding::Hex);
             }
         }
@@ -68,10 +70,8 @@ pub(super) async fn page(State(gateway): Shared, Query(choice): Query<Choice>) -
         // Without an answer, the buckets that are known will do.
         gateway.client.refresh().await.ok();
     }
-    let (map, is_text) = (
-        gateway.client.topology(),
-        choice.encoding != Some(Encoding::Hex),
-    );
+    let map = gateway.client.topology();
+    let is_text = choice.encoding != Some(Encoding::Hex);
     let shown = match (&choice.bucket, choice.key()) {
         (None, _) => buckets(&map),
         (Some(_), Err(problem)) => failure(&problem),

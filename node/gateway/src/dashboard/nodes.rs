@@ -30,7 +30,8 @@ pub(super) async fn page(State(gateway): Shared) -> Response {
 }
 
 fn card(view: &View, member: &MemberSummary) -> Markup {
-    let (status, threshold) = (&member.status, DetectorConfig::default().phi_suspect);
+    let status = &member.status;
+    let threshold = DetectorConfig::default().phi_suspect;
     let phi = member.phi.map_or_else(
         || "–".to_owned(),
         |it| format!("{:.1}", f64::from(it) / 100.0),

@@ -89,7 +89,8 @@ fn regions(summary: &Summary) -> Markup {
 
 fn sentence(summary: &Summary) -> String {
     let present = summary.members.iter().filter(|it| it.state != "removed");
-    let (all, partitions) = (present.clone().count(), summary.health.partitions);
+    let all = present.clone().count();
+    let partitions = summary.health.partitions;
     let troubled = present.filter(|it| it.style != Style::Good);
     let troubled: Vec<_> = troubled
         .map(|it| format!("{} is {}", it.status.name, it.state))

@@ -66,7 +66,9 @@ fn span(view: &View) -> f64 {
 }
 
 fn line(view: &View, top: f64, of: Reading<'_>) -> String {
-    let (span, mut path, mut is_down) = (span(view), String::new(), false);
+    let span = span(view);
+    let mut path = String::new();
+    let mut is_down = false;
     for sample in &view.samples {
         let x = 600.0 * (1.0 - sample.age.elapsed().as_secs_f64() / span);
         let value = of(sample).filter(|_| x >= 0.0);

@@ -27,7 +27,8 @@ struct Picture<'a> {
 }
 
 pub(super) async fn page(State(gateway): Shared, Query(choice): Query<Choice>) -> Response {
-    let (view, map) = (gateway.monitor.view(), gateway.client.topology());
+    let view = gateway.monitor.view();
+    let map = gateway.client.topology();
     let bucket = choice.bucket.as_deref().and_then(|it| map.bucket(it));
     let marked = bucket
         .zip(choice.key().ok().flatten())
@@ -109,7 +110,8 @@ impl Picture<'_> {
     }
 
     fn wheel(&self) -> Markup {
-        let (members, all) = (&self.summary.members, self.summary.health.states.len());
+        let members = &self.summary.members;
+        let all = self.summary.health.states.len();
         let mut paths: BTreeMap<String, String> = BTreeMap::new();
         for (partition, state) in self.cells() {
             let turn = |radius| {
@@ -266,7 +268,8 @@ fn arc(radius: f64, begin: f64, length: f64) -> String {
             -radius * (turn * TAU).cos()
         )
     };
-    let (from, to) = (point(begin + gap), point(begin + length - gap));
+    let from = point(begin + gap);
+    let to = point(begin + length - gap);
     format!(
         "M{from}A{radius} {radius} 0 {} 1 {to}",
         u8::from(length > 0.5)

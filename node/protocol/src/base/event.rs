@@ -312,7 +312,8 @@ mod tests {
     fn the_bytes_of_what_is_taken_back_stay() {
         let mut event = event();
         let dot = Dot::new(Actor { node: 1, nonce: 9 }, 5);
-        let (first, last) = (4, 5);
+        let first = 4;
+        let last = 5;
         if let Some(operation) = &mut event.operation {
             operation.effect = Effect::TakenBack(Application { dot, first, last });
         }

@@ -46,7 +46,8 @@ pub(crate) fn answer(
     } else {
         // A join keeps the first of two versions under one dot. So the replies with all values come
         // first.
-        let (mut joined, mut others) = (Joined::default(), Vec::new());
+        let mut joined = Joined::default();
+        let mut others = Vec::new();
         for reply in replies {
             if reply.left_out.is_empty() {
                 joined.add(reply);

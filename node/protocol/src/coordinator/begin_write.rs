@@ -25,7 +25,8 @@ impl Coordinator {
             let write = self.write(now, ticket, operation, &reachable, owners);
             return InFlight::Write(Box::new(write));
         }
-        let (usual, out) = (self.config.ask_next_after, &mut self.outbox);
+        let usual = self.config.ask_next_after;
+        let out = &mut self.outbox;
         let patience = match owners.spans_regions() {
             true => usual + out.crossing(),
             false => usual.min(out.pace.hedge_delay()),

@@ -59,7 +59,8 @@ impl Hearing {
     /// Returns whether a write that `here` coordinates has to hear owners first.
     pub(super) fn is_needed(operation: &WriteOperation, owners: &LiveOwners, here: NodeId) -> bool {
         mutant!(RemovalIgnoresOwners => return false);
-        let (command, required) = (&operation.command, required(operation));
+        let command = &operation.command;
+        let required = required(operation);
         mutant!(DeleteCoversOnlyRowsHere => if !command.removes_blindly() { return false });
         let mut ranges = command.targets_of_ranges().peekable();
         if ranges.peek().is_none() && !command.removes_blindly() {
@@ -201,7 +202,8 @@ impl Hearing {
             out.ignore_replies(self.ticket);
             self.outstanding = NodeSet::default();
         }
-        (self.ask_all_at, self.sought_until) = (None, None);
+        self.ask_all_at = None;
+        self.sought_until = None;
         let command = &self.operation.command;
         let mut pulls = Vec::new();
         if command.grows() || command.targets_of_ranges().next().is_some() {
@@ -316,7 +318,8 @@ impl Hearing {
     }
 
     fn too_few_answers(&self, timed_out: bool) -> OperationError {
-        let (quorum, replies) = (Quorum::Read(self.required), &self.replies);
+        let quorum = Quorum::Read(self.required);
+        let replies = &self.replies;
         let has_counted = |node| replies.get(&node).is_some_and(|it| !it.catching_up);
         OperationError::TooFewAnswers {
             answered: self.owners.count(quorum, has_counted),

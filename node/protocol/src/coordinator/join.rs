@@ -34,7 +34,8 @@ impl Joined {
     /// Joins the answer of one more replica. Its rows are in the order of their keys.
     pub(crate) fn add(&mut self, reply: RowsRead) {
         let clock = Context::of(reply.clock.dots().bases());
-        let (seen, none) = (&self.seen, Row::default());
+        let seen = &self.seen;
+        let none = Row::default();
         let mut mine = self.rows.iter_mut().peekable();
         let mut new = reply.rows;
         new.retain_mut(|theirs| {

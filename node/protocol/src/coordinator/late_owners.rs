@@ -57,7 +57,8 @@ mod tests {
     #[test]
     fn a_late_owner_is_asked_again_a_limited_number_of_times() {
         let mut late = LateOwners::default();
-        let (mut now, mut rounds) = (at(0), 0);
+        let mut now = at(0);
+        let mut rounds = 0;
         while late.add(now, NodeId(4)) {
             assert_eq!(late.take_due(now), None, "not at once");
             now = late.poll_timeout().expect("it is asked later");

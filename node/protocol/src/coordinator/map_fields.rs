@@ -125,7 +125,8 @@ mod tests {
 
     #[test]
     fn a_name_is_gone_when_an_owner_that_has_seen_it_does_not_show_it() {
-        let (stale, gone) = (owner(1, &[(b"a", 1)]), owner(2, &[]));
+        let stale = owner(1, &[(b"a", 1)]);
+        let gone = owner(2, &[]);
         for owners in [
             &[stale.clone(), gone.clone()][..],
             &[gone.clone(), stale.clone()],

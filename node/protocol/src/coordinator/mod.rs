@@ -239,7 +239,8 @@ impl Coordinator {
     }
 
     fn owners_for(&self, ring: &Ring, operation: &ClientOperation) -> Option<LiveOwners> {
-        let (vnode, here) = (operation.vnode(), self.node);
+        let vnode = operation.vnode();
+        let here = self.node;
         let Some(scope) = operation.scope() else {
             return LiveOwners::of(ring, vnode);
         };
@@ -264,7 +265,9 @@ impl Coordinator {
 
     fn begin(&mut self, now: Moment, ticket: u64, operation: ClientOperation, owners: LiveOwners) {
         self.last_begun = self.last_begun.max(ticket);
-        let (here, vnode, out) = (self.node, operation.vnode(), &mut self.outbox);
+        let here = self.node;
+        let vnode = operation.vnode();
+        let out = &mut self.outbox;
         let rank = |node| out.rank(now.time, node);
         let asked: Vec<NodeId> = match &operation {
             ClientOperation::Write(_) | ClientOperation::Strong(_) => owners.all(),
@@ -283,7 +286,8 @@ impl Coordinator {
             }
             ClientOperation::Read(operation) if operation.asks_clocks_first() => {
                 let read = Box::new(self.read(now.time, operation.clone(), reachable, owners));
-                let (until, out) = (now.time.after(self.config.ask_next_after), &mut self.outbox);
+                let until = now.time.after(self.config.ask_next_after);
+                let out = &mut self.outbox;
                 let first = ClocksFirst::begin(now.time, ticket, operation, read, until, out);
                 InFlight::ClocksFirst(Box::new(first))
             }
@@ -352,7 +356,9 @@ impl Coordinator {
         owners: LiveOwners,
     ) -> Read {
         self.outbox.pace.handle_started();
-        let (here, vnode, out) = (self.node, operation.vnode, &self.outbox);
+        let here = self.node;
+        let vnode = operation.vnode;
+        let out = &self.outbox;
         let mut timeouts = ReadTimeouts {
             hedge_after: out.pace.hedge_delay(),
             ask_next_after: self.config.ask_next_after,

@@ -212,7 +212,8 @@ impl Confirmation {
             self.peers.retain(|&other| other != peer);
             self.peers.push_back(peer);
         }
-        let (vnode, dots) = (self.operation.vnode, self.seen.clone());
+        let vnode = self.operation.vnode;
+        let dots = self.seen.clone();
         if is_here {
             let again = Again {
                 vnode,

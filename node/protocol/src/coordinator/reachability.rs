@@ -84,7 +84,8 @@ impl Reachability {
                 .is_some_and(|of| of.contains(&vnode))
         };
         reachable.sort_by_cached_key(|&node| {
-            let ((is_distant, rank), health) = (rank(node), self.health_of(node));
+            let (is_distant, rank) = rank(node);
+            let health = self.health_of(node);
             let is_slow = rank.is_stalled();
             let distance = node.0.wrapping_sub(here.0);
             (
@@ -172,7 +173,8 @@ mod tests {
 
     #[test]
     fn each_of_equal_owners_is_asked_first_by_one_other() {
-        let (mut peers, owners) = (Reachability::default(), [7, 2, 5].map(NodeId));
+        let mut peers = Reachability::default();
+        let owners = [7, 2, 5].map(NodeId);
         owners
             .iter()
             .for_each(|&peer| peers.set_connected(peer, true));

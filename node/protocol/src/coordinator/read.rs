@@ -393,10 +393,8 @@ impl Read {
     /// Sorts the owners that were not asked: first those of a region where too few are left to
     /// answer, then those of a region that has not answered yet.
     fn move_most_useful_first(&mut self) {
-        let (mut left, r) = (
-            self.owners.split_off(self.asked),
-            Quorum::Read(self.operation.r),
-        );
+        let mut left = self.owners.split_off(self.asked);
+        let r = Quorum::Read(self.operation.r);
         let may_count = |node| self.has_counted(node) || self.outstanding.contains(node);
         left.sort_by_key(|&node| {
             let is_expected = self.live.lacking_beside(node, r, may_count) == 0;

@@ -225,7 +225,8 @@ impl Write {
     }
 
     fn send(&mut self, sending: Sending, out: &mut Outbox) {
-        let (vnode, durability) = (self.operation.vnode, self.operation.durability);
+        let vnode = self.operation.vnode;
+        let durability = self.operation.durability;
         match sending {
             Sending::Changes(changes) => {
                 let replicate = Replicate {
@@ -282,7 +283,8 @@ impl Write {
     }
 
     fn send_to_owners(&mut self, request: PeerRequest, out: &mut Outbox) {
-        let (ticket, deadline) = (self.ticket, self.operation.deadline);
+        let ticket = self.ticket;
+        let deadline = self.operation.deadline;
         if let Some(relays) = &mut self.relays {
             let mut direct = self.other_owners.clone();
             direct.retain(|owner| !out.distant.contains(owner));
@@ -360,7 +362,8 @@ impl Write {
             return self.timed_out.then_some(Err(OperationError::Unknown));
         };
         let WriteOperation { w, pw, .. } = self.operation;
-        let (owners, stand_ins) = (self.tally.acks(), self.stand_ins.acks());
+        let owners = self.tally.acks();
+        let stand_ins = self.stand_ins.acks();
         let acks = self.tally.acks_towards(w) + stand_ins;
         if owners < pw || acks < w {
             let possible = self.tally.possible_towards(w) + self.stand_ins.possible();

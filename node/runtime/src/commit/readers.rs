@@ -88,7 +88,9 @@ impl Readers {
         };
         // One more, so that a thread is left for clients while another one reads ahead.
         for _ in 0..=shard.part_of(READERS) {
-            let (parts, pool, finish) = (parts.clone(), Arc::clone(&readers.pool), finish.clone());
+            let parts = parts.clone();
+            let pool = Arc::clone(&readers.pool);
+            let finish = finish.clone();
             let thread = thread::Builder::new().name("reader".to_owned());
             readers
                 .threads
@@ -161,7 +163,8 @@ impl Pool {
             } else if let Some(read) = jobs.reads.pop_front() {
                 drop(jobs);
                 let begun = parts.clock.time();
-                let (rows, queued) = (parts.read(&read), read.queued);
+                let rows = parts.read(&read);
+                let queued = read.queued;
                 let has_waited = parts.clock.time().since(begun) > FROM_DISK;
                 finish(FinishedRead { queued, rows });
                 jobs = self.lock();
@@ -260,7 +263,8 @@ mod tests {
             for _ in 0..10 {
                 readers.read_ahead(input.range_to_read(QBits::DEMO).unwrap());
             }
-            let (queued, range) = (Queued::small(input), None);
+            let queued = Queued::small(input);
+            let range = None;
             assert!(readers.submit(PendingRead { queued, range }).is_none());
             readers.wake();
             assert!(finished.recv_timeout(Duration::from_secs(60)).is_ok());

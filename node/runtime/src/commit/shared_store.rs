@@ -186,7 +186,8 @@ mod tests {
         let full = Arc::clone(&is_full);
         let open = move || {
             if full.load(Ordering::Relaxed) {
-                let (database, detail) = ("/db".into(), String::new());
+                let database = "/db".into();
+                let detail = String::new();
                 return Err(StoreError::DiskFull { database, detail });
             }
             Ok(Arc::new(MemoryEngine::new()) as Arc<dyn Engine>)

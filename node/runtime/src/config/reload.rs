@@ -11,14 +11,16 @@ impl Config {
         config.node.seeds.clone_from(&new.node.seeds);
         config.cluster = new.cluster.clone();
         config.limits.drain = new.limits.drain;
-        (config.log.level, config.log.slow_request) = (new.log.level, new.log.slow_request);
+        config.log.level = new.log.level;
+        config.log.slow_request = new.log.slow_request;
         config
     }
 
     /// Returns the keys that have another value in `other`.
     #[must_use]
     pub fn differences(&self, other: &Self) -> Vec<String> {
-        let (mut ours, theirs) = (self.values(), other.values());
+        let mut ours = self.values();
+        let theirs = other.values();
         ours.retain(|key, value| theirs.get(key) != Some(value));
         ours.into_keys().collect()
     }

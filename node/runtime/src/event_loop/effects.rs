@@ -28,14 +28,16 @@ impl EventLoop {
                 call,
                 request,
             } => {
-                let (request, caller) = (NodeRequest::Cluster(request), Caller::Control(call));
+                let request = NodeRequest::Cluster(request);
+                let caller = Caller::Control(call);
                 let calls = peers.into_iter().map(|peer| (peer, caller));
                 self.handler.peers.call(&request, calls);
             }
             Effect::Survey { peers, number } => {
                 let calls = peers.into_iter().map(|peer| (peer, Caller::Survey(number)));
                 self.handler.peers.call(&NodeRequest::Report, calls);
-                let (now, own) = (self.clock.now(), Some(self.report()));
+                let now = self.clock.now();
+                let own = Some(self.report());
                 self.control.handle_report(now, number, self.node, own);
             }
             Effect::Gossip(transmit) => self.send_gossip(transmit),
@@ -69,7 +71,9 @@ impl EventLoop {
     }
 
     fn send_gossip(&self, transmit: GossipTransmit) {
-        let (to, size, peers) = (transmit.to, transmit.bytes.len(), &self.handler.peers);
+        let to = transmit.to;
+        let size = transmit.bytes.len();
+        let peers = &self.handler.peers;
         if peers.send_gossip(to, transmit.bytes, transmit.delivery) {
             self.metrics.count_gossip_sent(size);
         }

@@ -89,7 +89,8 @@ impl EventLoop {
         mut gossip: mpsc::Receiver<GossipMessage>,
         closing: &watch::Sender<Closing>,
     ) -> Self {
-        let (mut events, mut messages) = (Vec::new(), Vec::new());
+        let mut events = Vec::new();
+        let mut messages = Vec::new();
         loop {
             self.drain();
             if self.handler.has_failed() || self.others.is_any_gone() {
@@ -256,7 +257,8 @@ impl EventLoop {
                     }
                     _ => Sender::Peer,
                 };
-                let (now, ticket) = (self.clock.now(), self.tickets.issue(reply, sender));
+                let now = self.clock.now();
+                let ticket = self.tickets.issue(reply, sender);
                 self.control.handle_request(now, ticket, from, request);
             }
             Ok(NodeRequest::Introduce) => {
@@ -283,7 +285,8 @@ impl EventLoop {
 
     /// Handles a peer's reply to a call of the control machine. `None` if there is none.
     fn handle_reply(&mut self, caller: Caller, from: NodeId, frame: Option<Bytes>) {
-        let (now, reply) = (self.clock.now(), self.handler.decode_reply(from, frame));
+        let now = self.clock.now();
+        let reply = self.handler.decode_reply(from, frame);
         match caller {
             Caller::Control(call) => {
                 let reply = reply.and_then(NodeReply::into_cluster);

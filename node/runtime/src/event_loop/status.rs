@@ -21,7 +21,8 @@ impl EventLoop {
             Subject::Node => self.node_status(),
             Subject::Vnodes => self.vnodes(),
             Subject::Refusals => {
-                let (policy, audit) = (self.handler.api.policy(), &self.handler.accounting.audit);
+                let policy = self.handler.api.policy();
+                let audit = &self.handler.accounting.audit;
                 let missing = policy.map(|policy| audit.missing_rights(policy));
                 Response::AccessAudit(missing.unwrap_or_default())
             }
@@ -223,7 +224,8 @@ mod tests {
         let at = |seconds| Time::at(Duration::from_secs(seconds));
         let mut shown = Statistics::default();
         assert_eq!(unagreed_ms(&shown, at(3)), 3_000);
-        (shown.vnodes, shown.shown_at) = (16, at(3));
+        shown.vnodes = 16;
+        shown.shown_at = at(3);
         assert_eq!(unagreed_ms(&shown, at(4)), 0, "all vnodes agree");
         shown.unagreed_ms = 500;
         assert_eq!(unagreed_ms(&shown, at(4)), 1_500);

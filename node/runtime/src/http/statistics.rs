@@ -262,7 +262,8 @@ fn unreadable_message(id: VnodeId, unreadable: &Unreadable<Vnode>) -> String {
 /// Returns a message for each part of the hints that is damaged or cannot be read.
 fn damaged_hints(hints: &Hints) -> BTreeSet<String> {
     let what = |id: VnodeId| {
-        let (partition, n) = (id.partition.0, id.n);
+        let partition = id.partition.0;
+        let n = id.n;
         format!("the hints for the owners of partition {partition} (n = {n})")
     };
     let damaged = hints.damaged().map(|(id, reason)| {

@@ -100,7 +100,9 @@ fn serve_client(connection: &Connection, inbox: &EventSink, metrics: &Arc<Metric
         requester,
         address: connection.peer_address(),
     });
-    let (inbox, metrics, clock) = (inbox.clone(), Arc::clone(metrics), clock.clone());
+    let inbox = inbox.clone();
+    let metrics = Arc::clone(metrics);
+    let clock = clock.clone();
     connection.serve(move |incoming| {
         if !incoming.reply.is_expected() {
             metrics.malformed_frames.inc();
@@ -125,7 +127,8 @@ fn serve_peer(
     // The process that has sent the hello. The hello must be the first message, so datagrams that
     // overtake it are dropped.
     let greeted: Arc<OnceLock<u64>> = Arc::default();
-    let (datagrams, known) = (gossip.clone(), Arc::clone(&greeted));
+    let datagrams = gossip.clone();
+    let known = Arc::clone(&greeted);
     connection.receive_datagrams(move |bytes| {
         if let Some(&instance) = known.get() {
             datagrams.send(GossipMessage {
@@ -135,8 +138,11 @@ fn serve_peer(
             });
         }
     });
-    let (inbox, gossip, link) = (inbox.clone(), gossip.clone(), connection.clone());
-    let (clock, address) = (clock.clone(), connection.peer_address());
+    let inbox = inbox.clone();
+    let gossip = gossip.clone();
+    let link = connection.clone();
+    let clock = clock.clone();
+    let address = connection.peer_address();
     connection.serve(move |incoming| {
         let Incoming { mut body, reply } = incoming;
         let parent = Envelope::open(&mut body).parent.map(Box::new);

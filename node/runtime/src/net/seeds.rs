@@ -49,10 +49,12 @@ async fn seek(
     mut config: watch::Receiver<Arc<Config>>,
     mut isolated: watch::Receiver<bool>,
 ) {
-    let (mut pause, mut has_answered) = (SHORTEST_PAUSE, false);
+    let mut pause = SHORTEST_PAUSE;
+    let mut has_answered = false;
     loop {
         if !*isolated.borrow_and_update() {
-            (pause, has_answered) = (SHORTEST_PAUSE, false);
+            pause = SHORTEST_PAUSE;
+            has_answered = false;
         }
         if isolated.wait_for(|isolated| *isolated).await.is_err() {
             return;

@@ -67,7 +67,8 @@ impl ShardParts {
     /// # Errors
     /// When the system starts no thread.
     pub(crate) fn start(self) -> io::Result<ShardThread> {
-        let (inbox, ring) = (self.inbox.0.clone(), Arc::new(AtomicU64::new(0)));
+        let inbox = self.inbox.0.clone();
+        let ring = Arc::new(AtomicU64::new(0));
         let current_ring = Arc::clone(&ring);
         let (ended, end) = oneshot::channel();
         let runtime = Builder::new_current_thread().enable_all().build()?;
@@ -88,11 +89,10 @@ impl ShardParts {
 
     async fn run(self, current_ring: Arc<AtomicU64>) {
         let (sender, inbox) = self.inbox;
-        let (metrics, clock) = (
-            Arc::clone(&self.handler.metrics),
-            self.handler.clock.clone(),
-        );
-        let (acceptor, sender) = (self.endpoint.add_acceptor(), EventSink::new(sender));
+        let metrics = Arc::clone(&self.handler.metrics);
+        let clock = self.handler.clock.clone();
+        let acceptor = self.endpoint.add_acceptor();
+        let sender = EventSink::new(sender);
         let closed = self.closed.clone();
         let accepting = accept_all(acceptor, sender, self.gossip, metrics, clock, closed);
         let accepting = tokio::spawn(accepting);

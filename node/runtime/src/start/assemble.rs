@@ -97,7 +97,8 @@ pub(super) async fn assemble(opened: Opened) -> Result<(Assembled, Started), Sta
     };
     let settings = opened.endpoint.clone();
     let (event_loop, directory) = build(opened, &started, &connector, metrics, &accepting)?;
-    let (health, metrics) = (&event_loop.health, &event_loop.metrics);
+    let health = &event_loop.health;
+    let metrics = &event_loop.metrics;
     let serving = http::serve(listener, Arc::clone(health), Arc::clone(metrics));
     tokio::spawn(serving);
     let acceptor = accepting.endpoint.acceptor();
@@ -110,9 +111,10 @@ pub(super) async fn assemble(opened: Opened) -> Result<(Assembled, Started), Sta
         clock: event_loop.clock.clone(),
     };
     tokio::spawn(certificates.run(Arc::clone(&started.reload)));
-    let (metrics, clock) = (Arc::clone(metrics), event_loop.clock.clone());
-    let (inbox, Accepting { gossip, closed, .. }) =
-        (EventSink::new(started.inbox.clone()), accepting);
+    let metrics = Arc::clone(metrics);
+    let clock = event_loop.clock.clone();
+    let inbox = EventSink::new(started.inbox.clone());
+    let Accepting { gossip, closed, .. } = accepting;
     let accepting = accept_all(acceptor, inbox, gossip, metrics, clock, closed);
     let assembled = Assembled {
         connector,
@@ -205,7 +207,8 @@ fn start_state_writer(
 }
 
 fn control_setup(opened: &Opened, started: &Started) -> ControlSetup {
-    let (node, mut addresses) = (&opened.config.node, opened.config.listen.advertise.clone());
+    let node = &opened.config.node;
+    let mut addresses = opened.config.listen.advertise.clone();
     if addresses.is_empty() {
         addresses.extend(particular(started.quic));
     }
@@ -274,7 +277,8 @@ impl Common {
         metrics: Arc<Metrics>,
         outlets: &Outlets,
     ) -> Result<Self, StartError> {
-        let (config, limits) = (&opened.config, limits(&opened.config));
+        let config = &opened.config;
+        let limits = limits(&opened.config);
         let views: Arc<Views> = Arc::default();
         let shards = config.node.shards.get();
         let statistics = SharedStatistics::new(shards);
@@ -285,7 +289,8 @@ impl Common {
             limits: limits.clone(),
             clock: clock.clone(),
         };
-        let (mut committers, mut readers) = (Vec::new(), Vec::new());
+        let mut committers = Vec::new();
+        let mut readers = Vec::new();
         for (shard, inbox) in Shard::all(shards).zip(outlets.0.clone()) {
             // If the event loop has ended, nothing waits for the read.
             let finish = move |read| drop(inbox.send(LoopEvent::Read(read)));
@@ -309,7 +314,8 @@ impl Common {
                 metrics: Arc::clone(&metrics),
                 statistics: statistics.clone(),
             };
-            let (outlets, number) = (outlets.clone(), shard.index());
+            let outlets = outlets.clone();
+            let number = shard.index();
             let finish = move |outputs| outlets.send(number, outputs);
             let committer = Committer::start(parts, finish).map_err(StartError::system)?;
             committers.push(committer);

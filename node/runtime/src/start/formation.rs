@@ -29,7 +29,8 @@ pub(super) async fn form(
 ) {
     // If the event loop has ended, nobody asks any more.
     let show = |obstacle| drop(inbox.send(LoopEvent::Obstacle(obstacle)));
-    let (mut shown, mut agreeing) = (None, 0);
+    let mut shown = None;
+    let mut agreeing = 0;
     while own.borrow().is_empty {
         let config = Arc::clone(&config.borrow());
         let mut obstacle = None;

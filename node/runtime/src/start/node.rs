@@ -139,7 +139,8 @@ impl Node {
     /// Returns a function for a signal handler. It makes this node read its certificates at once,
     /// and apply what it can of a new configuration. The node logs the results.
     pub fn reloader(&self) -> impl Fn(Option<&Config>) + Send + use<> {
-        let (reload, running) = (Arc::clone(&self.reload), self.config.clone());
+        let reload = Arc::clone(&self.reload);
+        let running = self.config.clone();
         move |new| {
             reload.notify_one();
             let Some(new) = new else { return };
@@ -166,7 +167,8 @@ impl Node {
     /// before the node.
     #[must_use]
     pub fn pause(&self) -> Paused {
-        let ((paused, is_paused), (resume, resumed)) = (threads::channel(), threads::channel());
+        let (paused, is_paused) = threads::channel();
+        let (resume, resumed) = threads::channel();
         // Neither fails unless the node has ended, and then it is silent too.
         self.stopper
             .inbox

@@ -131,7 +131,8 @@ fn open_rocksdb(
 
     let database = directory.database();
     let storage = config.storage.within(memory_limit());
-    let (cache_bytes, write_buffer_bytes) = (storage.cache.bytes(), storage.write_buffer.bytes());
+    let cache_bytes = storage.cache.bytes();
+    let write_buffer_bytes = storage.write_buffer.bytes();
     let reserve_bytes = u64::try_from(storage.reserve.bytes()).unwrap_or(u64::MAX);
     let open = move |recovery| -> Result<Arc<dyn Engine>, StoreError> {
         let rocks = RocksConfig {

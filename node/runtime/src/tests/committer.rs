@@ -199,7 +199,8 @@ fn small_writes_are_committed_inline_and_failures_are_left_to_the_thread() {
     let tickets = Cell::new(1);
     let write = |wanted| {
         tickets.update(|ticket| ticket + 1);
-        let (mut queued, mut is_inline) = (put(tickets.get()), false);
+        let mut queued = put(tickets.get());
+        let mut is_inline = false;
         if let Input::Write {
             durability,
             command,

@@ -38,7 +38,8 @@ struct Case {
 impl Case {
     fn new() -> Self {
         let engine = Arc::new(MemoryEngine::new());
-        let (free, openings) = (Arc::new(AtomicU64::new(ROOMY)), Arc::default());
+        let free = Arc::new(AtomicU64::new(ROOMY));
+        let openings = Arc::default();
         let measured = Arc::clone(&free);
         let probe: Probe = Box::new(move || match measured.load(Ordering::Relaxed) {
             NOT_KNOWN => Err(std::io::ErrorKind::Other.into()),
@@ -155,10 +156,12 @@ impl Case {
 
 /// A store that meets a full disk the first time that it is opened again.
 fn store(engine: &Arc<MemoryEngine>, openings: &Arc<AtomicUsize>) -> SharedStore {
-    let (same, count) = (Arc::clone(engine), Arc::clone(openings));
+    let same = Arc::clone(engine);
+    let count = Arc::clone(openings);
     let open = move || -> Result<Arc<dyn Engine>, StoreError> {
         if count.fetch_add(1, Ordering::Relaxed) == 0 {
-            let (database, detail) = ("/db".into(), String::new());
+            let database = "/db".into();
+            let detail = String::new();
             return Err(StoreError::DiskFull { database, detail });
         }
         same.heal();

@@ -77,7 +77,8 @@ fn pairs_of_row_and_clock_are_never_torn() {
 
 /// Reads until told to stop; gives the last dot's counter.
 fn read_until(stop: &AtomicBool, read: &ReadRows, views: &Views, engine: &MemoryEngine) -> u64 {
-    let (mut seen, limits) = (0, Limits::default());
+    let mut seen = 0;
+    let limits = Limits::default();
     let mut of_key = read.clone();
     if let Selection::Row(key) = &read.selection {
         of_key.selection = Selection::Key(key.prefix());

@@ -197,7 +197,8 @@ fn print_issued(
     files: &CertificateFiles,
     output: Output,
 ) -> anyhow::Result<()> {
-    let (certificate, key) = (files.certificate.display(), files.private_key.display());
+    let certificate = files.certificate.display();
+    let key = files.private_key.display();
     if output.is_json() {
         let mut value = principal_json(principal);
         value["certificate"] = json!(certificate.to_string());

@@ -107,7 +107,8 @@ impl ConfigCommand {
 /// Says why no cluster can form, if the seeds cannot be `cluster.expect` nodes.
 pub(crate) fn seeds_mismatch(config: &Config) -> Option<String> {
     let seeds: BTreeSet<&str> = config.node.seeds.iter().map(Address::as_str).collect();
-    let (count, expect) = (seeds.len(), usize::from(config.cluster.expect));
+    let count = seeds.len();
+    let expect = usize::from(config.cluster.expect);
     // A name may stand for several nodes, and a node that joins names only some of the others.
     let has_names = seeds.iter().any(|seed| seed.parse::<SocketAddr>().is_err());
     let mut advertised = config.listen.advertise.iter();

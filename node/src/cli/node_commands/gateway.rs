@@ -47,7 +47,8 @@ pub(crate) struct GatewayOptions {
 
 /// Serves until a signal arrives.
 pub(crate) async fn run(options: GatewayOptions, global: &GlobalOptions) -> anyhow::Result<Exit> {
-    let (output, builder) = (global.output(), global.builder()?);
+    let output = global.output();
+    let builder = global.builder()?;
     let is_admin =
         |part: &ChainPart| matches!(part, ChainPart::Leaf(Role::Admin(_) | Role::Node(_)));
     if !options.allow_admin
@@ -69,10 +70,8 @@ pub(crate) async fn run(options: GatewayOptions, global: &GlobalOptions) -> anyh
         None if is_terminal => new_secret()?,
         None => bail!(UsageError(NO_TOKEN.to_owned())),
     };
-    let (mut interrupt, mut terminate) = (
-        signal(SignalKind::interrupt())?,
-        client_commands::sigterm::listen()?,
-    );
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = client_commands::sigterm::listen()?;
     let client = builder.observer(Propagation).connect().await?;
     let settings = Settings {
         is_read_only: options.read_only,

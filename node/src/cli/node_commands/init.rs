@@ -90,8 +90,12 @@ impl FromStr for MemberOption {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let wrong = |what: String| UsageError(format!("--member {text}: {what}"));
-        let (mut name, mut node, mut addresses) = (None, None, Vec::new());
-        let (mut zone, mut region, mut weight) = (None, Region::default(), 100);
+        let mut name = None;
+        let mut node = None;
+        let mut addresses = Vec::new();
+        let mut zone = None;
+        let mut region = Region::default();
+        let mut weight = 100;
         for part in text.split(',') {
             let (field, value) = part
                 .split_once('=')

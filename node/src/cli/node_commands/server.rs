@@ -77,7 +77,8 @@ fn serve(options: &ServerOptions, mut log: LogQueue) -> anyhow::Result<Exit> {
         user_1,
         user_2,
     };
-    let (stopper, reloader) = (node.stopper(), node.reloader());
+    let stopper = node.stopper();
+    let reloader = node.reloader();
     let file = options.file.clone();
     let reload = move || {
         tracing::info!("SIGHUP: reloading the certificates and the configuration");

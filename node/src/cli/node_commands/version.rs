@@ -16,7 +16,8 @@ pub(crate) fn run(output: Output) -> anyhow::Result<()> {
             "engines": ENGINES,
         }))?;
     } else {
-        let (protocols, engines) = (protocols.join(" "), ENGINES.join(" "));
+        let protocols = protocols.join(" ");
+        let engines = ENGINES.join(" ");
         output.line(format_args!(
             "starling {VERSION}   {protocols}   engines {engines}"
         ))?;

@@ -91,7 +91,8 @@ fn a_file_system_that_was_mounted_again_counts_as_a_machine_crash() {
         LastShutdown::ProcessCrash
     );
     assert_eq!(open(parent.path(), "other/8").1, LastShutdown::MachineCrash);
-    let (one, other) = (BootId::of(parent.path()), BootId::of(Path::new("/proc")));
+    let one = BootId::of(parent.path());
+    let other = BootId::of(Path::new("/proc"));
     assert_ne!(format!("{one:?}"), format!("{other:?}"), "two mounts");
 }
 

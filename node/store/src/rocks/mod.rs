@@ -11,11 +11,10 @@
 //! RocksDB flushes one family ahead of the others, it syncs the log. So a table never holds a part
 //! of a batch whose other part is lost.
 
-use std::fs;
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::{fs, io};
 
 use rocksdb::properties::{
     ACTUAL_DELAYED_WRITE_RATE, BACKGROUND_ERRORS, ESTIMATE_NUM_KEYS,
@@ -364,7 +363,8 @@ fn unreadable(database: &Path, error: &io::Error) -> StoreError {
 
 /// The size of all files, and that of the logs. A file that disappears meanwhile counts as 0.
 fn bytes_of_files(database: &Path) -> (u64, u64) {
-    let (mut all, mut logs) = (0, 0);
+    let mut all = 0;
+    let mut logs = 0;
     for entry in fs::read_dir(database).into_iter().flatten().flatten() {
         let length = entry.metadata().map_or(0, |metadata| metadata.len());
         all += length;

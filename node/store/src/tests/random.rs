@@ -5,8 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Durability, Engine, Entry, KeyRange, Source, Subject, Table};
-use super::{entries, get, reversed};
+use super::{Durability, Engine, Entry, KeyRange, Source, Subject, Table, entries, get, reversed};
 use protocol::storage::Stage;
 
 pub(super) fn random_histories_agree_with_the_model<S: Subject>() {
@@ -132,7 +131,8 @@ impl Model {
 /// A random range, in both directions, and a random key.
 fn check_scan(source: &dyn Source, state: &State, random: &mut fastrand::Rng, at: &str) {
     let table = Table::ALL[random.usize(..Table::COUNT)];
-    let (from, to) = (random_key(random), random_key(random));
+    let from = random_key(random);
+    let to = random_key(random);
     let range = KeyRange {
         from: &from,
         to: &to,

@@ -19,7 +19,8 @@ async fn open(cluster: &TestCluster) -> impl Fn(Method, &str) -> RequestBuilder 
 #[tokio::test]
 async fn nothing_is_oversold_and_a_cart_is_seen_at_another_instance_with_a_node_down() {
     let mut cluster = TestCluster::start(3).await.unwrap();
-    let (first, second) = (open(&cluster).await, open(&cluster).await);
+    let first = open(&cluster).await;
+    let second = open(&cluster).await;
     let post = async |path| first(Method::POST, path).send().await.unwrap();
     assert_eq!(post("/stock/tea/3").await.status(), StatusCode::OK);
     let reserved = post("/carts/ada/tea/2").await;

@@ -41,7 +41,8 @@ pub(super) async fn ask_for_ring(
     client: &Client,
     reports: &MemberReports,
 ) -> anyhow::Result<KnownRing> {
-    let (mut plan, mut failed) = (None, None);
+    let mut plan = None;
+    let mut failed = None;
     for report in best_connected(reports) {
         let request = client.change_ring(RingRequest::Show);
         match request.on_node(NodeId(report.status.node)).await {

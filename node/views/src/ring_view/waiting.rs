@@ -88,7 +88,8 @@ pub fn explain(view: &RingView<'_>, waiting: &Waiting) -> String {
         Waiting::Nothing => "nothing is moving: every node has its share".to_owned(),
         Waiting::Resume => "paused: run `starling ring resume` to continue".to_owned(),
         Waiting::Down(node) => {
-            let (name, argument) = (view.name(*node), view.argument(*node));
+            let name = view.name(*node);
+            let argument = view.argument(*node);
             format!(
                 "waiting for {name}, which cannot be reached: start it, or if it is permanently \
                  lost, run `starling ring remove {argument} --apply`"
@@ -100,7 +101,8 @@ pub fn explain(view: &RingView<'_>, waiting: &Waiting) -> String {
                 code, what, next, ..
             },
         ) => {
-            let (name, argument) = (view.name(*node), view.argument(*node));
+            let name = view.name(*node);
+            let argument = view.argument(*node);
             let other_way = if code == codes::DAMAGED {
                 format!("stop it and run `starling ring remove {argument} --apply`")
             } else {

@@ -112,7 +112,8 @@ impl Summary {
         };
         let mut members: Vec<_> = cluster.members().iter().map(member).collect();
         members.sort_by_cached_key(|it| (it.status.name.len(), it.status.name.clone()));
-        let (layout, change) = (Arc::clone(cluster.ring.oldest()), under_way(&cluster));
+        let layout = Arc::clone(cluster.ring.oldest());
+        let change = under_way(&cluster);
         let view = RingView::of(&cluster).ok();
         let destination = view.as_ref().and_then(|view| view.target(true).ok());
         let has_plan =

@@ -84,7 +84,8 @@ pub fn seeds() -> Vec<Vec<u8>> {
     }
     let third = encoded(&state);
 
-    let (requests, replies) = (requests(&state), replies(&state));
+    let requests = requests(&state);
+    let replies = replies(&state);
     let messages = requests.iter().map(encode);
     let messages = messages.chain(replies.iter().map(encode));
     let mut seeds: Vec<Vec<u8>> = messages
@@ -154,7 +155,8 @@ fn replies(state: &ClusterState) -> [ClusterReply; 8] {
 /// Returns a proposal for the first decision, with all buckets of a state.
 fn motion(state: &ClusterState) -> Box<Motion> {
     let ring = state.ring.as_ref().expect("the cluster has a ring");
-    let (owners, heard) = (ring.participants(), [(HERE, DiskId(1))].into());
+    let owners = ring.participants();
+    let heard = [(HERE, DiskId(1))].into();
     let proposal = Proposal {
         decisions: state.decisions.next(&state.electorate(), &owners, &heard),
         records: state.buckets.clone(),
@@ -228,7 +230,8 @@ fn check_joins(state: &ClusterState) {
     assert_eq!(&same, state);
 
     let other = first_state(SOME_BITS);
-    let (mut here, mut there) = (other.clone(), state.clone());
+    let mut here = other.clone();
+    let mut there = state.clone();
     match (here.join(state), there.join(&other)) {
         (Ok(_), Ok(_)) => assert_eq!(here, there),
         (Err(_), Err(_)) => assert_eq!((&here, &there), (&other, state)),
@@ -251,7 +254,8 @@ fn run_node(
         last_stamp: Hlc::at(1),
         seed: 1,
     };
-    let (mut node, mut answer) = (Control::new(at(0), setup).ok()?, None);
+    let mut node = Control::new(at(0), setup).ok()?;
+    let mut answer = None;
     act(&mut node);
     let weight = RoleChange::Weight {
         node: 2,

@@ -62,7 +62,8 @@ pub fn seeds() -> Vec<Vec<u8>> {
 fn used_cluster() -> (StepCluster, NodeId) {
     let mut config = ReplicaConfig::default();
     let limits = &mut config.limits;
-    (limits.actors_per_archive, limits.events_per_summary) = (2, 1);
+    limits.actors_per_archive = 2;
+    limits.events_per_summary = 1;
     limits.is_gate_open = true;
     let ring = StepCluster::new(3, 3, config.clone()).ring().clone();
     let mut cluster = StepCluster::with_strong_keys(3, ring, config);

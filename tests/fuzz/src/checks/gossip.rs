@@ -16,8 +16,10 @@ use ring::{
 
 /// A refused message changes no record. Whatever the node accepts, it can store and send on.
 pub fn check(input: &[u8]) {
-    let (mut node, mut peer) = (start(1), start(2));
-    let (mut now, mut decoder) = (Duration::ZERO, Decoder::new(input));
+    let mut node = start(1);
+    let mut peer = start(2);
+    let mut now = Duration::ZERO;
+    let mut decoder = Decoder::new(input);
     while now < MAX_TIME
         && let (Ok(from), Ok(tenths)) = (decoder.u8("sender"), decoder.u8("wait"))
         && let Ok(message) = decoder.bytes("message")
@@ -67,7 +69,8 @@ pub fn seeds() -> Vec<Vec<u8>> {
                 let mut seed = Encoder::default();
                 seed.raw(&[from.0 as u8, 5]);
                 seed.bytes(&sent.bytes);
-                let (seed, known) = (seed.finish(), longest.entry(sent.bytes[KIND_AT]));
+                let seed = seed.finish();
+                let known = longest.entry(sent.bytes[KIND_AT]);
                 let known = known.or_default();
                 if seed.len() > known.len() {
                     *known = seed;

@@ -23,7 +23,8 @@ pub fn seeds() -> Vec<Vec<u8>> {
         let json = body
             .starts_with('{')
             .then_some("Content-Type: application/json\r\n");
-        let (json, more) = (json.unwrap_or_default(), more.replace('\n', "\r\n"));
+        let json = json.unwrap_or_default();
+        let more = more.replace('\n', "\r\n");
         format!("{line} HTTP/1.1\r\n{json}{more}\r\n{body}").into_bytes()
     };
     REQUESTS.iter().map(request).collect()
@@ -70,8 +71,10 @@ impl Gateway {
     fn send(&self, request: &[u8]) -> String {
         let end = request.windows(4).position(|it| it == b"\r\n\r\n");
         let (head, rest) = request.split_at(end.unwrap_or(request.len()));
-        let (body, address) = (rest.get(4..).unwrap_or_default(), &self.address);
-        let (cookie, length) = (&self.cookie, body.len());
+        let body = rest.get(4..).unwrap_or_default();
+        let address = &self.address;
+        let cookie = &self.cookie;
+        let length = body.len();
         let added = format!(
             "\r\nHost: {address}\r\nOrigin: http://{address}\r\nAuthorization: Bearer {TOKEN}\r\n\
              Cookie: {cookie}\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n"

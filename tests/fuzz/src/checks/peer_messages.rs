@@ -9,9 +9,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crdt::dots::DotSet;
-use crdt::kinds::Leaf;
-use crdt::kinds::hll;
 use crdt::kinds::rules::Update;
+use crdt::kinds::{Leaf, hll};
 use crdt::{Clock, Context, OpId};
 use protocol::messages::codec::{decode, decode_reply, encode};
 use protocol::messages::{
@@ -136,7 +135,8 @@ fn strong_put() -> StrongAction {
 
 /// Returns a call of each sort. There is a vote on each row that a voter stores.
 fn strong_calls(voters: &StepCluster) -> Vec<StrongCall> {
-    let (vnode, engine) = (voters.vnode(), voters.engine(owners(voters)[0]));
+    let vnode = voters.vnode();
+    let engine = voters.engine(owners(voters)[0]);
     let command = StrongCommand {
         vnode,
         prefix: voters.strong_prefix(STRONG_KEY),
@@ -253,7 +253,9 @@ fn owners(cluster: &StepCluster) -> Vec<NodeId> {
 }
 
 fn repair_requests(cluster: &StepCluster, from: NodeId) -> Vec<PeerRequest> {
-    let (vnode, prefix, have) = (cluster.vnode(), cluster.prefix("bounded"), Clock::default());
+    let vnode = cluster.vnode();
+    let prefix = cluster.prefix("bounded");
+    let have = Clock::default();
     let sender = cluster.replica(from).vnode(vnode);
     let incarnation = sender.expect("the node is an owner").actor().nonce;
     let all = cluster.clock(owners(cluster)[0]);

@@ -119,7 +119,8 @@ fn use_row(row: &Row) {
 }
 
 fn use_clock(clock: &Clock) {
-    let (dots, bases) = (clock.dots(), clock.dots().bases());
+    let dots = clock.dots();
+    let bases = clock.dots().bases();
     let mut joined = dots.difference(&bases);
     assert_eq!(joined.len(), clock.size().beyond_bases);
     joined.join(&bases);

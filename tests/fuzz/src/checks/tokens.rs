@@ -121,7 +121,8 @@ impl Fixture {
 
     /// The length of the cursor chooses one kind and one direction, which is quicker than all.
     fn check_cursor(&mut self, cursor: &[u8]) {
-        let (kind, reverse) = (PAGED[cursor.len() % PAGED.len()], cursor.len() % 2 == 1);
+        let kind = PAGED[cursor.len() % PAGED.len()];
+        let reverse = cursor.len() % 2 == 1;
         let cursor = || Some(cursor.to_vec().into());
         let page = || Page {
             cursor: cursor(),

@@ -31,7 +31,8 @@ impl CounterRun {
 
     fn check_balance(&self, expected: i128) -> Result<(), String> {
         for node in &self.nodes {
-            let (balance, ledger) = (node.balance(), node.ledger());
+            let balance = node.balance();
+            let ledger = node.ledger();
             if balance != expected {
                 return Err(format!(
                     "at the end {:?} shows {balance}, expected {expected}",
@@ -52,10 +53,12 @@ impl CounterRun {
     /// spread.
     fn check_idle(&mut self) -> Result<(), String> {
         let written = |run: &Self| run.nodes.iter().map(|node| node.written).sum::<usize>();
-        let (before, granted) = (written(self), self.coverage.granted);
+        let before = written(self);
+        let granted = self.coverage.granted;
         self.settle(ROUNDS);
         if (written(self), self.coverage.granted) != (before, granted) {
-            let (after, granted) = (written(self), self.coverage.granted - granted);
+            let after = written(self);
+            let granted = self.coverage.granted - granted;
             return Err(format!(
                 "the idle counter wrote {} keys and granted rights {granted} times",
                 after - before

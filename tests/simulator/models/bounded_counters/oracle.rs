@@ -68,7 +68,8 @@ impl CounterOracle {
     /// Checks that no more was spent than added, in all operations that are acknowledged or on a
     /// disk. Returns the difference.
     pub(crate) fn check(&self, nodes: &[ReplicaOnDisk]) -> Result<i128, String> {
-        let (mut added, mut spent) = (0, 0);
+        let mut added = 0;
+        let mut spent = 0;
         for operation in &self.operations {
             if !operation.acknowledged && !is_there(operation, nodes) {
                 continue;

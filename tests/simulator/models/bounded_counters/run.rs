@@ -191,7 +191,8 @@ impl CounterRun {
     /// Replicates an applied operation, as a coordinator does. One acknowledgement of another owner
     /// is enough.
     fn replicate(&mut self, node: usize, operation: usize, written: Written) {
-        let (vnode, durability) = (id(), Durability::Wal);
+        let vnode = id();
+        let durability = Durability::Wal;
         let request = match written.sending {
             Sending::Changes(changes) => {
                 let [change] = &changes[..] else {

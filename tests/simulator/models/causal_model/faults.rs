@@ -33,7 +33,8 @@ impl CausalRun {
         let Some((_, snapshot)) = self.older(node).filter(|_| self.replicas.len() < 6) else {
             return;
         };
-        let (node, nonce) = (self.next_id(), self.next_id());
+        let node = self.next_id();
+        let nonce = self.next_id();
         self.coverage.clones += 1;
         self.replicas
             .insert(node, TrackedVnode::begin(node, nonce, Some(&snapshot)));
@@ -43,7 +44,8 @@ impl CausalRun {
     /// Replaces a node whose disk is lost by a new, empty one.
     pub(crate) fn replace(&mut self, node: u64) {
         self.replicas.remove(&node);
-        let (node, nonce) = (self.next_id(), self.next_id());
+        let node = self.next_id();
+        let nonce = self.next_id();
         self.coverage.replacements += 1;
         self.replicas
             .insert(node, TrackedVnode::begin(node, nonce, None));

@@ -97,7 +97,8 @@ impl CausalRun {
 
     /// Writes with the context of a new read, with an older one, or without one.
     fn write(&mut self, node: u64) {
-        let (key, client) = (self.rng.u8(..KEYS), self.rng.usize(..3));
+        let key = self.rng.u8(..KEYS);
+        let client = self.rng.usize(..3);
         let is_put = self.rng.u32(..100) >= 35;
         let (context, mut past) = match self.rng.u32(..100) {
             0..45 => {
@@ -331,7 +332,8 @@ impl CausalRun {
     ) -> Result<(), String> {
         let replica = &self.replicas[&node];
         let own = self.oracle.alive(&replica.received_of(key));
-        let (shown, expected) = (replica.shown(key), expected.unwrap_or(&own));
+        let shown = replica.shown(key);
+        let expected = expected.unwrap_or(&own);
         if shown == *expected {
             return Ok(());
         }

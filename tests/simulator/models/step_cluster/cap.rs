@@ -27,10 +27,8 @@ fn log_and_records_stay_small_and_the_owner_that_returns_gets_writes_and_deletes
     cluster.write(a, 1, Action::Clear(Some(Leaf::Value)));
     fill(&mut cluster, &[a, b], 30);
     for node in [a, b] {
-        let (usage, stored) = (
-            cluster.replica(node).log_usage(),
-            cluster.engine(node).statistics(),
-        );
+        let usage = cluster.replica(node).log_usage();
+        let stored = cluster.engine(node).statistics();
         assert!(usage.bytes <= CAP && usage.cut_vnodes == 1, "{usage:?}");
         assert!(stored.rows_of(Table::Dotlog) + stored.rows_of(Table::Records) < 300);
     }

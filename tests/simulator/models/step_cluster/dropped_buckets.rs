@@ -230,8 +230,10 @@ fn random_write(random: &mut fastrand::Rng, sequence: u64) -> Command {
 #[test]
 fn owners_converge_whenever_they_hear_of_a_drop_among_cuts_restarts_and_retries() {
     for seed in 0..number("STARLING_SEEDS").unwrap_or(20) {
-        let (mut cluster, mut random) = (three(), fastrand::Rng::with_seed(seed));
-        let (owners, mut informed) = (cluster.nodes::<3>(), Vec::new());
+        let mut cluster = three();
+        let mut random = fastrand::Rng::with_seed(seed);
+        let owners = cluster.nodes::<3>();
+        let mut informed = Vec::new();
         cluster.advance(5);
         for step in 1..80 {
             let node = owners[random.usize(..3)];

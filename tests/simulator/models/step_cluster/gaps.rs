@@ -61,7 +61,8 @@ fn rows(cluster: &StepCluster, owner: NodeId) -> Vec<Row> {
 
 /// Fills a set beyond what one operation can remove one by one, and deletes it.
 fn fill_and_delete(cluster: &mut StepCluster, at: NodeId, round: u64) {
-    let (key, sequence) = (format!("set-{round}"), 100 * round);
+    let key = format!("set-{round}");
+    let sequence = 100 * round;
     let writes = [
         on_key(sequence, &key, add(&["a", "b", "c"]), cluster),
         on_key(sequence + 1, &key, add(&["d", "e", "f"]), cluster),

@@ -108,7 +108,8 @@ impl Run {
         let counts: Vec<ReplicaCount> = self.buckets.iter().map(|group| group.n).collect();
         let next = self.ring.next_layout(&counts, self.random.usize(1..=8));
         self.ring.add(next.expect("a layout"));
-        let (oldest, newest) = (self.ring.oldest().id(), self.ring.newest().id());
+        let oldest = self.ring.oldest().id();
+        let newest = self.ring.newest().id();
         self.cluster.set_ring(self.ring.ring(CLUSTER, oldest));
         let stage = self.random.u8(..3);
         self.events.push(format!("{node} {state:?}, stage {stage}"));

@@ -98,7 +98,8 @@ fn two_hundred_nodes_converge_and_come_to_rest() {
         assert_eq!(events.collect::<Vec<_>>(), [(1, 0); 3], "{id:?}");
     }
     let sizes = replicas.iter().map(|replica| replica.owned());
-    let (least, most) = (sizes.clone().min().unwrap(), sizes.max().unwrap());
+    let least = sizes.clone().min().unwrap();
+    let most = sizes.max().unwrap();
     let now = cluster.now().time;
     let peers = replicas.iter().map(|it| it.lags(now).len()).max().unwrap();
     println!("{least} to {most} vnodes, up to {peers} peers, {idle} bytes a second for each node");
@@ -133,7 +134,8 @@ fn three_at_rest() -> (StepCluster, [NodeId; 3]) {
 
 /// Writes a key at the first owner of a partition. The others have to pull it.
 fn write(cluster: &mut StepCluster, partition: u32) -> VnodeId {
-    let (n, partition) = (ReplicaCount::DEFAULT, PartitionId(partition));
+    let n = ReplicaCount::DEFAULT;
+    let partition = PartitionId(partition);
     let (token, _) = partition.range(cluster.ring().layout().q_bits());
     let owner = cluster.ring().owners(n, partition).unwrap().first();
     let key = KeyPrefix::new(n.into(), token, BucketId(1), b"k", b"");

@@ -52,13 +52,11 @@ fn put(
     key: u64,
     scope: Scope,
 ) -> Result<(), OperationError> {
-    let (value, id) = (
-        Bytes::from(vec![7; VALUE]),
-        OpId {
-            client: 1,
-            sequence: key,
-        },
-    );
+    let value = Bytes::from(vec![7; VALUE]);
+    let id = OpId {
+        client: 1,
+        sequence: key,
+    };
     let prefix = cluster.prefix(&key.to_string());
     let write = WriteOperation {
         vnode: cluster.vnode(),

@@ -31,7 +31,8 @@ fn cases() -> Vec<Case> {
     let switch = |leaf, on| Action::one(leaf, Update::Switch(on));
     let clear = |leaf| Action::Clear(Some(leaf));
     let insert = || each(Leaf::Item, Update::Insert("item".into()));
-    let (set, remove_set) = (Leaf::Element, Leaf::RemoveWinsElement);
+    let set = Leaf::Element;
+    let remove_set = Leaf::RemoveWinsElement;
     let pairs = [
         (Action::Put("v".into()), clear(Leaf::Value)),
         (each(set, Update::Add), each(set, Update::Remove)),
@@ -52,7 +53,8 @@ fn cases() -> Vec<Case> {
     ];
     let mut cases = Vec::new();
     for (write, removal) in pairs {
-        let (write, removal) = (command(1, write), command(2, removal));
+        let write = command(1, write);
+        let removal = command(2, removal);
         let in_map = [
             in_field(removal.clone()),
             in_field(command(2, Action::Clear(None))),

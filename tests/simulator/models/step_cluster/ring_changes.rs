@@ -118,7 +118,8 @@ fn a_vnode_that_lags_all_the_time_does_not_keep_the_next_one_from_being_filled()
     let ring = cluster.ring().clone();
     let mut given = ring.vnodes_of(new, &[ReplicaCount::DEFAULT]);
     given.retain(|id| ring.is_changing(id.n, id.partition));
-    let (busy, quiet) = (*given.first().unwrap(), *given.last().unwrap());
+    let busy = *given.first().unwrap();
+    let quiet = *given.last().unwrap();
     assert_ne!(busy, quiet);
     let write = |cluster: &mut StepCluster, vnode: VnodeId, sequence: u64| {
         let (token, _) = vnode.partition.range(ring.layout().q_bits());

@@ -106,16 +106,15 @@ impl Watcher {
 /// Returns nodes whose pages have two keys.
 fn config() -> ReplicaConfig {
     let mut config = ReplicaConfig::default();
-    (
-        config.limits.rows_per_page,
-        config.limits.rows_cleared_singly,
-    ) = (1, 2);
+    config.limits.rows_per_page = 1;
+    config.limits.rows_cleared_singly = 2;
     config
 }
 
 /// Returns three owners, and a watcher that has caught up at the first one.
 fn watched(watcher: Watcher) -> (StepCluster, [NodeId; 3], Watcher) {
-    let (mut cluster, mut watcher) = (StepCluster::new(3, 3, config()), watcher);
+    let mut cluster = StepCluster::new(3, 3, config());
+    let mut watcher = watcher;
     cluster.advance(3);
     let nodes = cluster.nodes();
     assert_eq!(watcher.follow(&mut cluster, nodes[0]), Ok(0));
@@ -233,7 +232,8 @@ fn a_refilled_owner_continues_a_cursor_with_the_journals_of_the_others() {
 #[test]
 fn the_only_owner_hands_its_journal_over_before_it_leaves() {
     assert_catches(Mutant::JournalNotCopied, || {
-        let (mut cluster, mut watcher) = (StepCluster::new(2, 1, config()), alone());
+        let mut cluster = StepCluster::new(2, 1, config());
+        let mut watcher = alone();
         let [old, new] = cluster.nodes();
         cluster.advance(3);
         watcher.follow(&mut cluster, old).unwrap();
@@ -270,7 +270,8 @@ fn a_cursor_lasts_as_long_as_was_asked_and_then_meets_a_gap() {
             start: other.start.clone(),
             ..brief()
         };
-        let (mut in_time, mut late) = (paused(), paused());
+        let mut in_time = paused();
+        let mut late = paused();
         fill(&mut cluster, a, 0..5);
         cluster.advance(16);
         assert_eq!(in_time.follow(&mut cluster, a), Ok(5));
@@ -442,18 +443,18 @@ fn a_journal_leaves_nothing_behind_when_its_watchers_have_gone_or_its_bucket() {
 #[test]
 fn a_journal_is_cut_at_the_cap_and_its_watcher_is_told() {
     let mut config = config();
-    (config.limits.event_log_bytes, config.limits.is_gate_open) = (20_000, true);
-    let (mut cluster, mut watcher) = (StepCluster::new(3, 3, config), Watcher::new());
+    config.limits.event_log_bytes = 20_000;
+    config.limits.is_gate_open = true;
+    let mut cluster = StepCluster::new(3, 3, config);
+    let mut watcher = Watcher::new();
     let [a, ..] = cluster.nodes::<3>();
     cluster.advance(3);
     watcher.follow(&mut cluster, a).unwrap();
     for round in 0..50 {
         fill(&mut cluster, a, 10 * round..10 * (round + 1));
         cluster.advance(1);
-        let (logs, journals) = (
-            cluster.replica(a).log_usage(),
-            cluster.replica(a).watch_counts(),
-        );
+        let logs = cluster.replica(a).log_usage();
+        let journals = cluster.replica(a).watch_counts();
         assert!(journals.journal_bytes <= logs.limit - logs.bytes && logs.cut_vnodes == 0);
     }
     assert!(cluster.replica(a).watch_counts().journal_cuts > 0);

@@ -185,10 +185,8 @@ impl Player {
     }
 
     fn send(&mut self, attempt: Attempt, at: &str) -> Attempt {
-        let (sent, action) = (
-            self.cluster.now().time.since_start(),
-            attempt.action.clone(),
-        );
+        let sent = self.cluster.now().time.since_start();
+        let action = attempt.action.clone();
         let ticket = self
             .cluster
             .send_strong(node(at), KEY, attempt.sequence, action);

@@ -181,7 +181,8 @@ impl Wire for Connections {
     }
 
     fn advance(&mut self, until: u64) -> Vec<WireEvent> {
-        let (until, transports) = (self.instant(until), &mut self.transports);
+        let until = self.instant(until);
+        let transports = &mut self.transports;
         let (now, event) = self.runtime.block_on(async {
             let event = tokio::select! {
                 biased;

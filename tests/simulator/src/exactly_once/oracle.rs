@@ -129,7 +129,8 @@ impl RetryOracle {
             let times = digit * i128::from(amount.signum());
             let expected = self.expected(operation.id(), key, path, owner.vnode.clock());
             if !expected.contains(&times) {
-                let (node, id) = (owner.node, operation.id());
+                let node = owner.node;
+                let id = operation.id();
                 return Err(format!(
                     "at owner {node}, {id} ({amount}) counts {times} times, expected {expected:?}"
                 ));

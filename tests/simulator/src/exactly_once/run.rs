@@ -233,7 +233,8 @@ impl RetryRun {
         let Some(operation) = self.random.choice(&self.operations) else {
             return Ok(());
         };
-        let (mut command, id) = (operation.command.clone(), operation.id());
+        let mut command = operation.command.clone();
+        let id = operation.id();
         let owner = &mut self.owners[at];
         let clock = owner.vnode.clock();
         if !self.oracle.dots_of(id).any(|dot| clock.contains(dot)) {

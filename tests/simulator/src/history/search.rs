@@ -28,7 +28,8 @@ pub(super) fn linearize(operations: &[&Operation]) -> Result<(), String> {
         (0..operations.len()).collect::<Vec<_>>(),
         Register::default(),
     )];
-    let (mut seen, mut farthest) = (BTreeSet::new(), (0, 0));
+    let mut seen = BTreeSet::new();
+    let mut farthest = (0, 0);
     while let Some((left, register)) = open.pop() {
         let answers = left
             .iter()

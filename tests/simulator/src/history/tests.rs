@@ -4,7 +4,8 @@ use super::History;
 use wire::{Precondition, StrongAction, StrongResponse};
 
 fn put(history: &mut History, value: u8) -> usize {
-    let (value, condition) = (Some(vec![value].into()), Precondition::None);
+    let value = Some(vec![value].into());
+    let condition = Precondition::None;
     history.call(0, StrongAction::Write { value, condition })
 }
 
@@ -18,7 +19,8 @@ fn written(history: &mut History, put: usize, version: u64) {
 }
 
 fn read(history: &mut History, value: u8, version: u64) {
-    let (get, value) = (history.call(0, StrongAction::Get), Some(vec![value].into()));
+    let get = history.call(0, StrongAction::Get);
+    let value = Some(vec![value].into());
     assert_eq!(
         history.answer(get, StrongResponse::Entry { value, version }),
         Ok(())
@@ -52,7 +54,8 @@ fn a_write_that_was_reported_as_not_applied_explains_no_read() {
 fn concurrent_writes_take_effect_in_the_order_of_their_versions() {
     for (last, is_linearizable) in [((1, 6), true), ((2, 5), false)] {
         let mut history = History::default();
-        let (one, other) = (put(&mut history, 1), put(&mut history, 2));
+        let one = put(&mut history, 1);
+        let other = put(&mut history, 2);
         written(&mut history, one, 6);
         written(&mut history, other, 5);
         read(&mut history, last.0, last.1);

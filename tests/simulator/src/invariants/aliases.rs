@@ -48,8 +48,10 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
             let mut shown = shown.into_iter();
             let shown = shown.find(|event| !covers_alone(event, &missing));
             if let (Some(shown), Some(missing)) = (shown, missing.first()) {
-                let (node, id) = (resting.node, ledger.operations[*operation].id);
-                let (shown, missing) = (shown.dot, missing.dot);
+                let node = resting.node;
+                let id = ledger.operations[*operation].id;
+                let shown = shown.dot;
+                let missing = missing.dot;
                 return Err(format!(
                     "node {node} shows {shown} of {id} in {key}, but not its alias {missing}"
                 ));

@@ -8,8 +8,10 @@ pub(super) fn check(observation: &Observation<'_>, _ledger: &Ledger) -> Result<(
     let Observation::Committed(committed) = observation else {
         return Ok(());
     };
-    let (clock, actor) = (committed.vnode.clock(), committed.vnode.actor());
-    let (base, last) = (clock.base(actor), clock.dots().last(actor));
+    let clock = committed.vnode.clock();
+    let actor = committed.vnode.actor();
+    let base = clock.base(actor);
+    let last = clock.dots().last(actor);
     if base == last {
         return Ok(());
     }

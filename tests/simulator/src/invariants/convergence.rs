@@ -46,7 +46,8 @@ pub(crate) fn is_converged(nodes: &[RestingNode<'_>], ledger: &Ledger) -> Result
                 first.insert(id, resting);
                 continue;
             };
-            let (a, b) = (other.node, resting.node);
+            let a = other.node;
+            let b = resting.node;
             let theirs = other.replica.vnode(id).map(|vnode| vnode.clock().clone());
             if theirs.as_ref() != Some(vnode.clock()) {
                 return Err(format!("the clocks of {id:?} at nodes {a} and {b} differ"));
@@ -56,7 +57,8 @@ pub(crate) fn is_converged(nodes: &[RestingNode<'_>], ledger: &Ledger) -> Result
             let theirs = rows(other, id, &vnodes, ledger)?;
             for key in mine.keys().chain(theirs.keys()) {
                 if mine.get(key) != theirs.get(key) {
-                    let (here, there) = (mine.get(key), theirs.get(key));
+                    let here = mine.get(key);
+                    let there = theirs.get(key);
                     let key = key.escape_ascii();
                     return Err(format!(
                         "the rows of {key} at nodes {a} and {b} differ: {there:?}, {here:?}"
@@ -130,7 +132,8 @@ pub(crate) fn no_expired_versions(resting: &RestingNode<'_>, id: VnodeId) -> Res
             .values()
             .any(|version| version.expires_ms.is_some())
         {
-            let (node, key) = (resting.node, key.escape_ascii());
+            let node = resting.node;
+            let key = key.escape_ascii();
             return Err(format!(
                 "node {node} still stores an expired version in {key}"
             ));
@@ -180,7 +183,8 @@ pub(crate) fn is_settled(
     for (key, stored) in entries(resting, Table::Data, &data_range(id, bits()))? {
         let row = decode_row(&key, &stored).map_err(|error| error.to_string())?;
         if !row.context().is_empty() {
-            let (key, context) = (key.escape_ascii(), row.context());
+            let key = key.escape_ascii();
+            let context = row.context();
             return Err(format!("node {node} still stores {context:?} in {key}"));
         }
         let of = RowKey::decode(&key).map_err(|error| error.to_string())?;

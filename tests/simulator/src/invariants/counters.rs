@@ -34,7 +34,8 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
         return Ok(());
     };
     for (subject, path) in counters(ledger) {
-        let (at, path) = (&ledger.subjects[subject], &path);
+        let at = &ledger.subjects[subject];
+        let path = &path;
         let counter = Counter { subject, path };
         for resting in nodes.iter().filter(|_| !at.is_dropped) {
             let Some(vnode) = resting.replica.vnode(at.vnode) else {
@@ -43,7 +44,8 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
             let value = value(&at.prefix, path, resting.source)?;
             let checked = counter.check(value, vnode.clock(), ledger);
             checked.map_err(|what| {
-                let (node, prefix) = (resting.node, &at.prefix);
+                let node = resting.node;
+                let prefix = &at.prefix;
                 format!("node {node}, {prefix:?} {path:?}, value {value}: {what}")
             })?;
         }

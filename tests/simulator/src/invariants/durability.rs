@@ -25,7 +25,8 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
                 };
                 let subject = ledger.subject_of(&entry.event.row.prefix());
                 let holds = subject.is_none_or(|subject| {
-                    let (vnode, mut hints) = (replica.vnode(subject.vnode), replica.hints());
+                    let vnode = replica.vnode(subject.vnode);
+                    let mut hints = replica.hints();
                     vnode.is_some_and(|vnode| vnode.clock().contains(dot))
                         || hints.any(|hints| hints.holds(subject.vnode, iter::once(dot)))
                 });
@@ -44,7 +45,8 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
                 .iter()
                 .filter(|e| ledger.holders(e.event.dot) > 0)
             {
-                let (dot, row) = (entry.event.dot, &entry.event.row);
+                let dot = entry.event.dot;
+                let row = &entry.event.row;
                 let Some(subject) = ledger.subject_of(&row.prefix()) else {
                     continue;
                 };

@@ -18,7 +18,8 @@ pub(super) fn check(observation: &Observation<'_>, _ledger: &Ledger) -> Result<(
     for resting in *resting {
         let differ = differing(resting.source).map_err(|error| error.to_string())?;
         if let Some(entry) = differ.first() {
-            let (node, entry) = (resting.node, entry.escape_ascii());
+            let node = resting.node;
+            let entry = entry.escape_ascii();
             return Err(format!(
                 "node {node}: the index entry {entry} has no row, or is missing although its row \
                  exists"
@@ -30,7 +31,8 @@ pub(super) fn check(observation: &Observation<'_>, _ledger: &Ledger) -> Result<(
 
 /// Returns the index entries that are stored without a row, and those that are missing.
 fn differing(source: &dyn Source) -> Result<Vec<Vec<u8>>, SourceError> {
-    let (mut wanted, mut entries) = (BTreeSet::new(), BTreeSet::new());
+    let mut wanted = BTreeSet::new();
+    let mut entries = BTreeSet::new();
     let mut failed = None;
     source.scan(Table::Data, &[0], &[u8::MAX], &mut |key, stored| {
         match (RowKey::decode(key), decode_row(key, stored)) {
@@ -51,7 +53,8 @@ fn differing(source: &dyn Source) -> Result<Vec<Vec<u8>>, SourceError> {
         ("names", "namet"),
         ("shares", "sharet"),
     ] {
-        let (from, to) = (from.as_bytes(), to.as_bytes());
+        let from = from.as_bytes();
+        let to = to.as_bytes();
         source.scan(Table::Meta, from, to, &mut |entry, _| {
             entries.insert(entry.to_vec());
             ControlFlow::Continue(())

@@ -38,7 +38,8 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
             };
             for &dot in acked.dots.iter().filter(of_key) {
                 is_seen(dot, answered.done, ledger).map_err(|what| {
-                    let (w, r) = (acked.w, answered.quorum.r);
+                    let w = acked.w;
+                    let r = answered.quorum.r;
                     format!("a read with r = {r} missed a write with w = {w}: {what}")
                 })?;
             }

@@ -18,7 +18,8 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
     let is_in_scope = |region: &usize| acked.region.is_none_or(|it| it == *region);
     for region in (0..ledger.plan.regions).filter(is_in_scope) {
         for &dot in &acked.dots {
-            let (holders, w) = (ledger.holders_in(dot, region), acked.w);
+            let holders = ledger.holders_in(dot, region);
+            let w = acked.w;
             if holders < usize::from(w) {
                 return Err(format!(
                     "{dot} has {holders} of {w} copies in region {region}"

@@ -19,7 +19,8 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
     for event in committed.events {
         let mut span = (event.first..=event.last).map(|n| Dot::new(event.dot.actor, n));
         if let Some(missing) = span.find(|&mate| !clock.contains(mate)) {
-            let (node, dot) = (committed.node, event.dot);
+            let node = committed.node;
+            let dot = event.dot;
             return Err(format!(
                 "node {node} has {dot}, but not {missing} of the same batch"
             ));

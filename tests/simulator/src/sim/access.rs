@@ -48,7 +48,8 @@ impl Simulation {
 
     /// An operator grants the guest some rights, or revokes them all.
     pub(crate) fn change_rule(&mut self, node: usize) {
-        let (asked, revokes) = (self.queue.now(), self.chance(0.4));
+        let asked = self.queue.now();
+        let revokes = self.chance(0.4);
         let one = bucket_of(self.plan.buckets[0].0);
         let pattern = if revokes || self.chance(0.7) {
             "*"

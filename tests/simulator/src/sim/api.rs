@@ -34,7 +34,8 @@ impl Simulation {
         let return_value = self.chance(0.6);
         let asked = &self.ledger.operations[operation];
         let subject = &self.ledger.subjects[asked.subject];
-        let (bucket, quorum) = (bucket_of(subject.kind), Some(asked.quorum));
+        let bucket = bucket_of(subject.kind);
+        let quorum = Some(asked.quorum);
         let timeout_ms = milliseconds(timeout);
         let work = if asked.changes.is_empty() {
             SessionWork::Read(ReadRequest {

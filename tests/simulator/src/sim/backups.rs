@@ -129,7 +129,8 @@ impl Simulation {
     /// Handles the reply to a backup, or the end of the wait for it.
     pub(crate) fn end_backup_request(&mut self, asked: Option<Asked>, reply: Option<Reply>) {
         let (response, shown) = reply.map(|it| (it.response, it.shown)).unzip();
-        let (now, Backups { run, silent, .. }) = (self.client_time(), &mut self.backups);
+        let now = self.client_time();
+        let Backups { run, silent, .. } = &mut self.backups;
         let Some(run) = run else { return };
         match (asked, response, &mut run.feed) {
             (Some((number, node, vnode)), response, Some(feed))
@@ -169,8 +170,10 @@ impl Simulation {
                 .retain(|it| !self.ledger.dropped.contains(&BucketId(it.bucket)));
             if let Some(entry) = run.candidates.last() {
                 let request = Request::Strong(self.strong_read(entry.key.clone()));
-                let (node, patience) = (self.random.usize(..self.nodes.len()), 2 * SECOND);
-                (self.backups.run, self.backups.wake_at) = (Some(run), None);
+                let node = self.random.usize(..self.nodes.len());
+                let patience = 2 * SECOND;
+                self.backups.run = Some(run);
+                self.backups.wake_at = None;
                 return self.request(Caller::Backup(None), node, &request, patience);
             }
             let Some(step) = self.poll_feed(&mut run) else {
@@ -200,7 +203,8 @@ impl Simulation {
     fn poll_feed(&mut self, run: &mut Run) -> Option<FeedStep> {
         if run.feed.is_none() {
             run.left.pop_if(|vnode| run.complete == Some(*vnode));
-            let (vnode, cursor) = (*run.left.last()?, run.partition().cursor.clone());
+            let vnode = *run.left.last()?;
+            let cursor = run.partition().cursor.clone();
             if cursor.is_none() {
                 *run.partition() = Partition::default();
             }
@@ -264,7 +268,8 @@ impl Simulation {
             let is_whole = !entries.any(|it| matches!(it.change, BackupChange::Unreadable(_)));
             drop(entries);
             run.partition().cursor = is_whole.then_some(page.cursor);
-            (run.feed, run.complete) = (None, Some(vnode));
+            run.feed = None;
+            run.complete = Some(vnode);
         }
     }
 
@@ -290,7 +295,8 @@ impl Simulation {
         if let Some(generation) = generation.filter(|_| run.is_last) {
             let partitions = self.backups.saved.partitions.values();
             let copy = partitions.filter_map(|it| it.strong.get(&generation));
-            let (copy, expected) = (&copy.flat_map(Clone::clone).collect(), &self.strong.values);
+            let copy = &copy.flat_map(Clone::clone).collect();
+            let expected = &self.strong.values;
             self.ledger
                 .check(&Observation::StrongKeysBackedUp { copy, expected });
         }

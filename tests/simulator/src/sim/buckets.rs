@@ -28,7 +28,8 @@ impl Simulation {
                 self.add_subjects(record);
             }
         }
-        let (dropped, ledger) = (state.buckets.dropped(), &mut self.ledger);
+        let dropped = state.buckets.dropped();
+        let ledger = &mut self.ledger;
         let known = ledger.generations.values().flatten();
         ledger
             .dropped
@@ -40,7 +41,9 @@ impl Simulation {
 
     /// Adds the keys of a generation to the ledger. They are spread over the partitions.
     fn add_subjects(&mut self, record: &BucketRecord) {
-        let (kind, n, generation) = (record.kind, record.n, record.storage_id());
+        let kind = record.kind;
+        let n = record.n;
+        let generation = record.storage_id();
         let keys = (record.name == bucket_of(kind)).then(|| keys_of(&self.plan, kind));
         for (index, key) in keys.into_iter().flatten().enumerate() {
             let vnode = vnode_of(&record.name, n, &key);
@@ -87,10 +90,8 @@ impl Simulation {
         if !self.is_exposed_to(Feature::Drops) && !self.is_exposed_to(Feature::SelfForming) {
             return;
         }
-        let (node, pause) = (
-            self.random.usize(..self.nodes.len()),
-            self.up_to(3 * SECOND),
-        );
+        let node = self.random.usize(..self.nodes.len());
+        let pause = self.up_to(3 * SECOND);
         self.queue.after(pause, SimEvent::ProgramStarts);
         for (name, properties) in program_buckets(&self.plan) {
             self.command(node, &creation(name, properties), |_| Command::Unchecked);
@@ -135,7 +136,8 @@ impl Simulation {
             let Some((state, process)) = self.state_of(node).zip(here.process.as_ref()) else {
                 continue;
             };
-            let (dropped, mut rows) = (state.buckets.dropped(), 0);
+            let dropped = state.buckets.dropped();
+            let mut rows = 0;
             for vnode in process.replica.vnodes().filter(|_| !dropped.is_empty()) {
                 let (from, to) = data_range(vnode.id(), bits());
                 let scanned = here.engine.scan(Table::Data, &from, &to, &mut |key, _| {

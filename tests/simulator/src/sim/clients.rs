@@ -153,7 +153,8 @@ impl Simulation {
             return;
         };
         current.tries += 1;
-        let (node, operation) = (current.node, current.operation);
+        let node = current.node;
+        let operation = current.operation;
         // Some deadlines are so short that the delay of a slow disk exceeds them.
         let timeout = match self.chance(0.125) {
             true => 2 * self.plan.slow_disk,

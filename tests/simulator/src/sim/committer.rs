@@ -163,7 +163,8 @@ impl Simulation {
             return;
         };
         process.replica.handle_committed(moment.time, batch.barrier);
-        let (rows, events) = (batch.rows.len(), batch.events.len());
+        let rows = batch.rows.len();
+        let events = batch.events.len();
         self.trace.note(
             now,
             format_args!("n{node} wrote {rows} vnodes, {events} with events"),

@@ -196,15 +196,19 @@ impl Simulation {
                 for peer in peers {
                     self.call_control(node, peer, Purpose::Survey(number), Body::ReportRequest);
                 }
-                let (here, now) = (&self.nodes[node], self.queue.now());
-                let (id, now, own) = (here.id, here.moment(now), self.report(node));
+                let here = &self.nodes[node];
+                let now = self.queue.now();
+                let id = here.id;
+                let now = here.moment(now);
+                let own = self.report(node);
                 if let Some(stack) = self.stack_mut(node) {
                     stack.control.handle_report(now, number, id, own);
                 }
             }
             Effect::Gossip(message) => {
                 if let Some((to, stack)) = self.connection(node, message.to) {
-                    let (instance, bytes) = (stack.instance, message.bytes);
+                    let instance = stack.instance;
+                    let bytes = message.bytes;
                     let body = Body::Gossip { instance, bytes };
                     self.send_control(node, to, body, message.delivery);
                 }
@@ -272,7 +276,8 @@ impl Simulation {
 
     /// Returns the number of a peer and the stack of a node, if that has a connection to the peer.
     fn connection(&self, node: usize, peer: NodeId) -> Option<(usize, &Stack)> {
-        let (to, stack) = (self.index_of(peer), self.stack(node)?);
+        let to = self.index_of(peer);
+        let stack = self.stack(node)?;
         (stack.connected.contains(&to) && !stack.removed.contains(&peer)).then_some((to, stack))
     }
 
@@ -283,7 +288,8 @@ impl Simulation {
         purpose: Purpose,
         body: impl FnOnce(u64) -> Body,
     ) {
-        let (call, to) = (self.next_number(), self.index_of(peer));
+        let call = self.next_number();
+        let to = self.index_of(peer);
         if let Some(stack) = self.stack_mut(node) {
             stack.calls.insert(call, (to, purpose));
         }

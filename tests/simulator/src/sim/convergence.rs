@@ -28,7 +28,8 @@ impl Simulation {
         let ahead = self.time_to_skip();
         for node in &mut self.nodes {
             node.engine.heal();
-            (node.wall_ahead, node.is_held_down) = (ahead, false);
+            node.wall_ahead = ahead;
+            node.is_held_down = false;
         }
     }
 
@@ -45,7 +46,8 @@ impl Simulation {
     pub(crate) fn wait_for_convergence(&mut self) -> Result<(), Violation> {
         let healed_at = self.queue.now();
         let mut last = String::new();
-        let (mut state, mut unchanged) = (0, 0);
+        let mut state = 0;
+        let mut unchanged = 0;
         let has = |feature| self.plan.has(feature);
         let mut timeout = if has(Feature::Expiry) || has(Feature::ShortRetryWindow) {
             TIMEOUT + LAST_EXPIRY
@@ -58,7 +60,8 @@ impl Simulation {
         if has_small_pages && has(Feature::Regions) && has(Feature::RingChanges) {
             timeout += 4 * TIMEOUT;
         }
-        let (mut to_lose, mut lost) = (has(Feature::Scrubs), 0);
+        let mut to_lose = has(Feature::Scrubs);
+        let mut lost = 0;
         while self.queue.now() < healed_at + timeout {
             let next = self.queue.now() + SECOND;
             self.run_until(next)?;

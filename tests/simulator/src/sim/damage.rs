@@ -42,7 +42,8 @@ impl Simulation {
         if self.nodes[node].engine.write(&batch).is_ok() {
             self.coverage.count("a row was damaged");
             self.nodes[node].flipped = Some(id);
-            let (now, key) = (self.queue.now(), key.escape_ascii());
+            let now = self.queue.now();
+            let key = key.escape_ascii();
             self.trace
                 .note(now, format_args!("n{node}: flipped a bit of {key}"));
         }
@@ -136,7 +137,8 @@ impl Simulation {
             return 0;
         }
         self.coverage.count("a row was lost silently");
-        let (now, key) = (self.queue.now(), key.escape_ascii());
+        let now = self.queue.now();
+        let key = key.escape_ascii();
         self.trace
             .note(now, format_args!("n{node}: lost {key} silently"));
         *count
@@ -145,7 +147,8 @@ impl Simulation {
     fn does_log(&self, node: usize, id: VnodeId) -> bool {
         let mut found = false;
         let disk = &self.nodes[node].engine;
-        let (from, to) = (vnode_prefix(id), vnode_end(id));
+        let from = vnode_prefix(id);
+        let to = vnode_end(id);
         let scanned = disk.scan(Table::Dotlog, &from, &to, &mut |_, _| {
             found = true;
             ControlFlow::Break(())

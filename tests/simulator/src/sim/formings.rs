@@ -89,9 +89,11 @@ impl Simulation {
             return;
         }
         self.replace_disk(node, None);
-        let (here, secret) = (&mut self.nodes[node], self.random.u128(..).to_le_bytes());
+        let here = &mut self.nodes[node];
+        let secret = self.random.u128(..).to_le_bytes();
         let plan = init_plan(&self.plan, vec![member(&self.plan, here.id)], secret);
-        (here.state_file, here.is_foreign) = (Some(first_state(&plan)), true);
+        here.state_file = Some(first_state(&plan));
+        here.is_foreign = true;
         let delay = 2 * SECOND + self.up_to(8 * SECOND);
         self.queue.after(delay, SimEvent::ForeignNodeIsWiped);
     }
@@ -101,7 +103,8 @@ impl Simulation {
         let Some(node) = self.nodes.iter().position(|it| it.is_foreign) else {
             return;
         };
-        let (id, now) = (self.nodes[node].id, self.queue.now());
+        let id = self.nodes[node].id;
+        let now = self.queue.now();
         let is_met = (0..self.nodes.len()).any(|other| {
             let time = self.nodes[other].moment(now).time;
             self.stack(other)

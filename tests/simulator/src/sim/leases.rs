@@ -58,7 +58,8 @@ impl Simulation {
                 )),
             };
         }
-        let (now, timeout) = (self.slow_time(), self.plan.call_timeout);
+        let now = self.slow_time();
+        let timeout = self.plan.call_timeout;
         let (action, timeout) = match &mut self.contenders[client].state {
             ContenderState::Waiting(waiter) => {
                 let acquire = waiter.request(now);
@@ -117,10 +118,12 @@ impl Simulation {
 
     /// Records until when a holder relies on its lease. It renews it, releases it or falls silent.
     fn hold(&mut self, client: usize, tenure: LeaseTenure) -> (ContenderState, Instant) {
-        let (now, acquisition) = (self.slow_time(), self.contenders[client].acquisition);
+        let now = self.slow_time();
+        let acquisition = self.contenders[client].acquisition;
         let releases = self.chance(0.25);
         let left = tenure.time_left(now).filter(|_| !releases);
-        let (from, left) = (self.client_time(), left.map_or(0, true_time));
+        let from = self.client_time();
+        let left = left.map_or(0, true_time);
         let time = from..from + Duration::from_micros(left);
         let token = tenure.fencing_token();
         self.ledger.history.hold(acquisition, token, time);

@@ -100,7 +100,8 @@ impl Simulation {
     ) {
         let versions = done.rows.values().flat_map(|row| row.versions().keys());
         let versions: BTreeSet<Dot> = versions.copied().collect();
-        let (mut gone, region) = (BTreeSet::new(), self.region_of_attempt(attempt));
+        let mut gone = BTreeSet::new();
+        let region = self.region_of_attempt(attempt);
         for earlier in monotonic_reads::earlier_reads(&self.ledger, subject, region, attempt.began)
         {
             self.coverage.count("a monotonic read was checked");

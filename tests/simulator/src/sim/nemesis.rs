@@ -88,10 +88,8 @@ impl Simulation {
     }
 
     pub(super) fn cut_for_long(&mut self, one: usize) {
-        let (other, duration) = (
-            self.another_node(one),
-            10 * SECOND + self.up_to(50 * SECOND),
-        );
+        let other = self.another_node(one);
+        let duration = 10 * SECOND + self.up_to(50 * SECOND);
         if self.chance(0.4) {
             return self.isolate(&[one], duration);
         }
@@ -278,7 +276,8 @@ impl Simulation {
             // A backup from before a loss may have a proposal that no purge has heard of.
             self.nodes[node].copies.clear();
         }
-        (self.ledger.has_loss, self.ledger.has_lost_state) = (true, true);
+        self.ledger.has_loss = true;
+        self.ledger.has_lost_state = true;
         self.ledger.new_disks.insert(node);
         self.ledger.has_unknown_loss |= !has_lost_data;
         self.lose_promises(node, Crash::Disk);
@@ -287,7 +286,8 @@ impl Simulation {
         if let Some(stored) = &mut self.nodes[node].state_file {
             stored.forget_votes().expect("the state was stored before");
         }
-        (self.nodes[node].engine, self.nodes[node].is_foreign) = (engine, false);
+        self.nodes[node].engine = engine;
+        self.nodes[node].is_foreign = false;
         self.nodes[node].past = copy.map_or_else(Past::default, |copy| copy.past);
         self.nodes[node].disk_since = self.queue.now();
         self.schedule_start(node, has_lost_data);
@@ -329,7 +329,8 @@ impl Simulation {
     /// Starts a process. Data in the page cache is synced first, as a real node does.
     pub(crate) fn start(&mut self, node: usize, has_lost_data: bool) {
         let now = self.queue.now();
-        let (replica, coordinator) = (self.config(), self.coordinator_config());
+        let replica = self.config();
+        let coordinator = self.coordinator_config();
         let seed = self.random.u64(..);
         let engine = &self.nodes[node].engine;
         let is_marked = !has_lost_data || mark_incomplete(engine).is_some();

@@ -102,7 +102,8 @@ impl Simulation {
         // its own answer counts for nothing.
         let is_removed = self.is_removed(attempt.node);
         let is_alone = is_removed && operation.quorum == 1;
-        let (subject, r) = (operation.subject, operation.quorum - u8::from(is_alone));
+        let subject = operation.subject;
+        let r = operation.quorum - u8::from(is_alone);
         let is_monotonic = operation.is_monotonic && !is_removed;
         let answered = AnsweredRead {
             subject,

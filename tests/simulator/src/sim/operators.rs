@@ -64,7 +64,8 @@ impl Simulation {
             "extra{}",
             self.queue.now() / (4 * SECOND) + self.random.u64(..3)
         );
-        let (choice, other) = (self.random.u32(..10), self.another_node(node));
+        let choice = self.random.u32(..10);
+        let other = self.another_node(node);
         let nodes = [node, other];
         for &node in &nodes[..1 + usize::from(self.chance(0.7))] {
             match choice {
@@ -83,7 +84,8 @@ impl Simulation {
         let is_safe = |n: &ReplicaCount| u8::from(*n) > 1 || !self.plan.has_votes();
         let n = n.filter(is_safe);
         let n = n.filter(|_| self.chance(0.1)).unwrap_or(self.plan.n);
-        let (properties, asked_at) = (BucketProperties::new(kind, n), self.queue.now());
+        let properties = BucketProperties::new(kind, n);
+        let asked_at = self.queue.now();
         self.command(node, &creation(name.clone(), properties), |state| {
             let is_decided = state.buckets.of_name(&name).is_some_and(|it| it.is_decided);
             let owners = state.ring.iter().flat_map(RingState::participants);
@@ -146,7 +148,8 @@ impl Simulation {
             .iter()
             .filter(|(id, role)| role.may_own() && !is_leaving(*id));
         let owners: Vec<usize> = owners.map(|(id, _)| self.index_of(id)).collect();
-        let (chosen, choice) = (self.random.usize(..self.nodes.len()), self.random.u32(..10));
+        let chosen = self.random.usize(..self.nodes.len());
+        let choice = self.random.u32(..10);
         if let Some(changes) = self.change_region(chosen, &roles) {
             return self.stage(by, changes, AcceptedHarm::default());
         }
@@ -158,7 +161,8 @@ impl Simulation {
         if self.removing == Some(chosen) || (may_own && !has_spare && choice < 8) {
             return;
         }
-        let (node, zone) = (id.0, None);
+        let node = id.0;
+        let zone = None;
         let change = match choice {
             0..6 if may_own => RoleChange::Leave { node },
             6 | 7 if may_own && self.removing.is_none() => return self.decide_removal(chosen),
@@ -252,7 +256,8 @@ impl Simulation {
         request: &Request,
         command: impl FnOnce(&ClusterState) -> Command,
     ) {
-        let (now, ticket) = (self.queue.now(), self.next_number());
+        let now = self.queue.now();
+        let ticket = self.next_number();
         if self.nodes[node].paused_until > now || self.nodes[node].is_foreign {
             return;
         }
@@ -286,7 +291,8 @@ impl Simulation {
             return self.end_probe(index, response);
         }
         if let Some(Response::Failed(failure)) = response {
-            let (now, message) = (self.queue.now(), &failure.message);
+            let now = self.queue.now();
+            let message = &failure.message;
             self.trace.say(now, format_args!("n{node}: {message}"));
             return self.coverage.count("the command of an operator failed");
         }

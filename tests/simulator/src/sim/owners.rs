@@ -32,7 +32,9 @@ impl Simulation {
     /// Records that a node works by a ring from now on.
     pub(crate) fn observe_ring(&mut self, node: usize, ring: &Ring) {
         let before = std::mem::replace(&mut self.rings[node].ring, ring.clone());
-        let (now, reads, newest) = (self.queue.now(), ring.layout().id(), ring.newest().id());
+        let now = self.queue.now();
+        let reads = ring.layout().id();
+        let newest = ring.newest().id();
         let oldest = ring.oldest();
         let what = format_args!("n{node} has {oldest} to {newest}, reads by {reads}");
         self.trace.note(now, what);
@@ -46,8 +48,10 @@ impl Simulation {
             }
             self.note_removed(removed);
         }
-        let (id, counts) = (self.nodes[node].id, self.plan.counts());
-        let (had, has) = (before.vnodes_of(id, &counts), ring.vnodes_of(id, &counts));
+        let id = self.nodes[node].id;
+        let counts = self.plan.counts();
+        let had = before.vnodes_of(id, &counts);
+        let has = ring.vnodes_of(id, &counts);
         for vnode in had.difference(&has) {
             self.trace.say(now, format_args!("n{node} leaves {vnode}"));
             self.coverage.count("a vnode was left");
@@ -69,7 +73,8 @@ impl Simulation {
     pub(crate) fn note_removed(&mut self, node: usize) {
         if !std::mem::replace(&mut self.rings[node].is_removed, true) {
             self.coverage.count("a node was removed");
-            (self.ledger.has_loss, self.ledger.has_lost_state) = (true, true);
+            self.ledger.has_loss = true;
+            self.ledger.has_lost_state = true;
             self.ledger.new_disks.insert(node);
             self.ledger.remove_node(node);
         }
@@ -77,7 +82,8 @@ impl Simulation {
 
     /// Notes what a node has acknowledged of the vnodes that it is about to leave.
     pub(crate) fn note_leaving(&mut self, node: usize) {
-        let (id, counts) = (self.nodes[node].id, self.plan.counts());
+        let id = self.nodes[node].id;
+        let counts = self.plan.counts();
         let ring = self.rings[node].ring.clone();
         let kept: BTreeSet<VnodeId> = ring.newest().vnodes_of(id, &counts).collect();
         let left = ring.vnodes_of(id, &counts).into_iter();

@@ -228,8 +228,10 @@ fn draw_nodes(seed: u64, features: Features, widest: usize) -> (usize, usize, us
 
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (seed, nodes, initial_nodes, regions) =
-            (self.seed, self.nodes, self.initial_nodes, self.regions);
+        let seed = self.seed;
+        let nodes = self.nodes;
+        let initial_nodes = self.initial_nodes;
+        let regions = self.regions;
         write!(
             f,
             "seed {seed}: {nodes} nodes ({initial_nodes} at first) in {regions} regions,"

@@ -70,7 +70,8 @@ impl Probe {
     }
 
     fn request(&self, sequence: u64) -> Request {
-        let (bucket, timeout_ms) = (self.bucket.to_owned(), milliseconds(TIMEOUT));
+        let bucket = self.bucket.to_owned();
+        let timeout_ms = milliseconds(TIMEOUT);
         let operation = OperationId {
             client: (5, 0),
             sequence,
@@ -193,7 +194,8 @@ impl Simulation {
         let sequence = self.next_number();
         let probe = &mut self.probes[index];
         probe.tries_left -= 1;
-        let (node, request) = (probe.node, probe.request(sequence));
+        let node = probe.node;
+        let request = probe.request(sequence);
         if probe.wish == Wish::Create {
             self.command(node, &request, |_| Command::Probe(index));
         } else {

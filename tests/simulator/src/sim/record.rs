@@ -57,7 +57,8 @@ impl Simulation {
         }
         self.record_cuts(node);
         self.record_trimmed_ranges(node, changes);
-        let (mut events, mut rows) = (LoggedEvents::new(), ChangedRows::new());
+        let mut events = LoggedEvents::new();
+        let mut rows = ChangedRows::new();
         for (table, key, value) in changes.iter() {
             match (table, value) {
                 (Table::Dotlog, Some(value)) => {
@@ -100,7 +101,8 @@ impl Simulation {
         let row = rows.find_map(|(_, _, stored)| decode_row(key, stored?).ok());
         let visible = row.iter().flat_map(|row| row.versions().keys().copied());
         let gone = vnode.clock().dots().difference(&visible.collect());
-        let (event, delta) = (event.clone(), Row::delete(Context::of(gone)));
+        let event = event.clone();
+        let delta = Row::delete(Context::of(gone));
         self.record_internal_event(&Change { event, delta });
     }
 
@@ -165,7 +167,8 @@ impl Simulation {
         let version = delta.versions().get(&event.dot);
         let body = version.map(|version| version.body.clone());
         let expires_ms = version.and_then(|version| version.expires_ms);
-        let (event, operation) = (event.clone(), Some(operation));
+        let event = event.clone();
+        let operation = Some(operation);
         self.trace.say(
             self.queue.now(),
             format_args!("created {}", EventSummary(&event)),
@@ -184,7 +187,9 @@ impl Simulation {
     /// decides, whatever the vnode computed; otherwise it is what the vnode saw.
     fn removable_by(&self, operation: usize, change: &Change) -> Context {
         let Change { event, delta } = change;
-        let (prefix, path, leaf) = (event.row.prefix(), event.row.path(), event.row.leaf());
+        let prefix = event.row.prefix();
+        let path = event.row.path();
+        let leaf = event.row.leaf();
         let changes = self.ledger.operations[operation].changes.iter();
         let mut of_key = changes.filter(|w| self.ledger.subjects[w.subject].prefix == prefix);
         let mut by_vnode = delta.context().clone();

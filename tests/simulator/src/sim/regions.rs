@@ -76,7 +76,8 @@ impl Simulation {
         let leaves: Vec<_> = owners.map(|id| RoleChange::Leave { node: id.0 }).collect();
         if leaves.is_empty() {
             self.coverage.count("a region was told to join");
-            let (weight, zone) = (Some(100), None::<String>);
+            let weight = Some(100);
+            let zone = None::<String>;
             let join = |id: &NodeId| RoleChange::Join {
                 node: id.0,
                 weight,

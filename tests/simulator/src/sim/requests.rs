@@ -68,7 +68,8 @@ impl Simulation {
         request: &Request,
         patience: Instant,
     ) {
-        let (now, ticket) = (self.queue.now(), self.next_number());
+        let now = self.queue.now();
+        let ticket = self.next_number();
         self.trace
             .note(now, format_args!("{caller:?} sends {ticket} to n{node}"));
         self.trace.say(now, format_args!("    {request:?}"));
@@ -111,12 +112,14 @@ impl Simulation {
             ticket,
             ..
         } = sent;
-        let (here, now) = (&self.nodes[node], self.queue.now());
+        let here = &self.nodes[node];
+        let now = self.queue.now();
         if here.paused_until > now {
             let until = here.paused_until;
             return self.queue.at(until, SimEvent::RequestArrives(sent));
         }
-        let (moment, requester) = (here.moment(now), self.requester_of(caller));
+        let moment = here.moment(now);
+        let requester = self.requester_of(caller);
         let Some(stack) = self.stack(node).filter(|_| self.is_served(&sent)) else {
             return;
         };
@@ -187,7 +190,8 @@ impl Simulation {
         let response = stack.api.respond(&pending.format, result.clone());
         self.trace
             .note(self.queue.now(), format_args!("n{node} finishes {ticket}"));
-        let (mut shown, mut needs_majority) = (None, true);
+        let mut shown = None;
+        let mut needs_majority = true;
         match pending.caller {
             Caller::Client(_) => needs_majority = self.finish_attempt(ticket, &result),
             Caller::Watcher(watcher) => {
@@ -234,7 +238,8 @@ impl Simulation {
         let Some(caller) = self.waiting.remove(&ticket) else {
             return;
         };
-        let (now, response) = (self.queue.now(), reply.as_ref().map(|it| &it.response));
+        let now = self.queue.now();
+        let response = reply.as_ref().map(|it| &it.response);
         self.trace
             .note(now, format_args!("{caller:?} ends {ticket}"));
         self.trace.say(now, format_args!("    {response:?}"));

@@ -78,7 +78,8 @@ impl Job {
             })),
             RestoreStep::Write(write) if write.continues_list => {
                 let mut read = whole_read(&bucket, &self.subject);
-                (read.path, read.kind) = (write.edits[0].path.clone(), Kind::List);
+                read.path = write.edits[0].path.clone();
+                read.kind = Kind::List;
                 Request::Read(read)
             }
             RestoreStep::Write(write) => Request::Load(LoadRequest {
@@ -99,7 +100,8 @@ impl Job {
     }
 
     fn write(&self, write: &RestoreWrite, now: Instant, timeout: Instant) -> WriteRequest {
-        let (key, (_, began)) = (&self.subject.key, self.began);
+        let key = &self.subject.key;
+        let (_, began) = self.began;
         let context = write.has_context.then(|| self.survey.context.clone());
         let ttl_ms = write
             .expires_ms
@@ -166,7 +168,8 @@ impl Job {
 impl Simulation {
     /// Restores the keys of the generations that are not dropped.
     pub(crate) fn restore(&mut self, backup: &Backup, is_checked: bool) {
-        let (was_idle, now) = (self.restores.is_idle(), self.queue.now());
+        let was_idle = self.restores.is_idle();
+        let now = self.queue.now();
         for subject in self.ledger.subjects.clone() {
             let is_wanted = !subject.is_dropped && self.has_bucket(&copy_of(subject.kind));
             let Some(saved) = backup.contents_of(&subject).filter(|_| is_wanted) else {
@@ -226,7 +229,8 @@ impl Simulation {
 
     /// Handles the response to the current step, or the end of the wait for it.
     pub(crate) fn end_restore_request(&mut self, response: Option<Response>) {
-        let (now, sequence) = (self.queue.now(), self.next_number());
+        let now = self.queue.now();
+        let sequence = self.next_number();
         let Some(mut job) = self.restores.0.pop_front() else {
             return;
         };
@@ -247,7 +251,8 @@ impl Simulation {
                 return self.give_up_restore(&job, &failure.message);
             }
             None | Some(Response::Failed(_)) => {
-                (job.read, pause) = ((Vec::new(), None), 100 * MS);
+                job.read = (Vec::new(), None);
+                pause = 100 * MS;
                 false
             }
             Some(response) => job.handle_response(response, now),
@@ -256,7 +261,8 @@ impl Simulation {
             self.check_restored(&job);
         } else {
             if is_step_done {
-                (job.step, job.began) = (job.machine.next_step(), (sequence, now));
+                job.step = job.machine.next_step();
+                job.began = (sequence, now);
             }
             self.restores.0.push_front(job);
         }

@@ -8,11 +8,10 @@
 //! | [`SeedRunner::replayed_seed`] | the seed to repeat, which prints a log if it fails |
 
 use std::num::NonZero;
-use std::panic;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::thread;
 use std::time::Instant;
+use std::{panic, thread};
 
 use super::{Coverage, Report, RunResult};
 use crate::environment::number;
@@ -80,7 +79,8 @@ impl SeedRunner {
             .coverage
             .into_inner()
             .unwrap_or_else(PoisonError::into_inner);
-        let (runs, took) = (coverage.of("a run ended"), began.elapsed().as_secs_f64());
+        let runs = coverage.of("a run ended");
+        let took = began.elapsed().as_secs_f64();
         println!("{runs} seeds passed in {took:.0} s:\n{coverage}");
         println!(
             "the runs in which two features met:{}",

@@ -249,7 +249,8 @@ impl Simulation {
             }),
             Err((invariant, what)) => {
                 self.log_nodes();
-                let (plan, lines) = (self.plan, self.trace.into_lines());
+                let plan = self.plan;
+                let lines = self.trace.into_lines();
                 Err(Box::new(RunFailure {
                     plan,
                     invariant,
@@ -269,10 +270,8 @@ impl Simulation {
             let Some(process) = &here.process else {
                 continue;
             };
-            let (peers, waiting) = (
-                &process.stack.confirmed,
-                process.stack.control.waiting_for(),
-            );
+            let peers = &process.stack.confirmed;
+            let waiting = process.stack.control.waiting_for();
             let what = format_args!("n{node} reaches {peers:?}, and waits for {waiting:?}");
             self.trace.say(now, what);
             for vnode in process.replica.vnodes() {
@@ -423,9 +422,11 @@ impl Simulation {
             far_behind: 4,
             ..ReplicaConfig::default()
         };
-        let (limits, has) = (&mut config.limits, |feature| self.plan.has(feature));
+        let limits = &mut config.limits;
+        let has = |feature| self.plan.has(feature);
         if has(Feature::SmallMessages) {
-            (limits.events_per_range, limits.message_bytes) = (1, 600);
+            limits.events_per_range = 1;
+            limits.message_bytes = 600;
         }
         if has(Feature::Clears) {
             limits.rows_cleared_singly = 1;
@@ -434,7 +435,8 @@ impl Simulation {
             limits.rows_per_page = 1;
         }
         if has(Feature::ShortLogs) {
-            (limits.event_log_bytes, limits.events_per_summary) = (2_000, 4);
+            limits.event_log_bytes = 2_000;
+            limits.events_per_summary = 4;
         }
         if has(Feature::Archives) {
             limits.actors_per_archive = 2;

@@ -98,7 +98,8 @@ impl Simulation {
         clock: &DotSet,
         request: &Request,
     ) -> Option<Response> {
-        let (here, api) = (&self.nodes[node], &self.stack(node)?.api);
+        let here = &self.nodes[node];
+        let api = &self.stack(node)?.api;
         let vnode = here.process.as_ref()?.replica.vnode(subject.vnode);
         let is_known =
             self.generation_at(node, &bucket_of(subject.kind)) == Some(subject.generation);

@@ -95,11 +95,13 @@ impl Simulation {
 
     /// Returns whether the manual promises that a probe succeeds.
     fn is_promised(&self, probe: &Probe) -> bool {
-        let (node, vnode) = (probe.node, probe.vnode);
+        let node = probe.node;
+        let vnode = probe.vnode;
         let (Some(state), false) = (self.state_of(node), self.is_removed(node)) else {
             return false;
         };
-        let (ring, record) = (&self.rings[node].ring, state.buckets.of_name(probe.bucket));
+        let ring = &self.rings[node].ring;
+        let record = state.buckets.of_name(probe.bucket);
         if self
             .stack(node)
             .is_none_or(|it| !it.control.condition().coordinates)
@@ -189,11 +191,10 @@ impl Simulation {
 
     /// Returns what a node reports to `status`.
     fn status_of(&self, node: usize) -> Option<MemberReport> {
-        let (here, control) = (&self.nodes[node], &self.stack(node)?.control);
-        let (condition, time) = (
-            self.report(node)?.condition?,
-            here.moment(self.queue.now()).time,
-        );
+        let here = &self.nodes[node];
+        let control = &self.stack(node)?.control;
+        let condition = self.report(node)?.condition?;
+        let time = here.moment(self.queue.now()).time;
         let member = |id: NodeId| MemberStatus {
             node: id.0,
             reachable: id == here.id || control.is_reachable(id),

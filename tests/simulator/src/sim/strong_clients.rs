@@ -100,7 +100,8 @@ impl Simulation {
     fn next_strong_task(&mut self, node: usize) -> Option<Task> {
         let generation = self.generation_at(node, BUCKET);
         let generation = generation.filter(|it| !self.ledger.dropped.contains(it))?;
-        let (sequence, newest) = (self.next_number(), self.newest_strong_key());
+        let sequence = self.next_number();
+        let newest = self.newest_strong_key();
         let (key, action) = if !self.has_faults() {
             (self.strong.unread.pop()?, StrongAction::Get)
         } else if self.chance(0.1) {

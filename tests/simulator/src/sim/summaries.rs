@@ -48,7 +48,8 @@ impl fmt::Display for RequestSummary<'_> {
             PeerRequest::Repair { vnode, .. } => write!(f, "repair of {:?}", vnode.partition),
             PeerRequest::Compare(prints) => write!(f, "compare {} clocks", prints.len()),
             PeerRequest::Pull(pull) => {
-                let (partition, incarnation) = (pull.vnode.partition, pull.incarnation);
+                let partition = pull.vnode.partition;
+                let incarnation = pull.incarnation;
                 write!(f, "pull of {partition:?} for {incarnation:016x}:")?;
                 ranges(&pull.want, f)
             }
@@ -129,7 +130,8 @@ impl fmt::Display for EventSummary<'_> {
         match operation {
             Some(operation) => {
                 let id = operation.id;
-                let (client, sequence) = (id.client, id.sequence);
+                let client = id.client;
+                let sequence = id.sequence;
                 write!(f, "{dot} c{client}#{sequence} {:?} {key}", operation.effect)
             }
             None => write!(f, "{dot} internal {key}"),

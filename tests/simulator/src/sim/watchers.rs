@@ -127,7 +127,8 @@ impl Simulation {
 
     /// Reads the next strong key of a watcher's page, or begins its next round of polls.
     pub(crate) fn wake_watcher(&mut self, watcher: usize) {
-        let (it, caller) = (&self.watchers[watcher], Caller::Watcher(watcher));
+        let it = &self.watchers[watcher];
+        let caller = Caller::Watcher(watcher);
         // Renewed subscriptions would keep the cluster from coming to rest.
         if it.is_done || !self.is_reading_changes() {
             return self.wake_after(caller, SECOND);
@@ -276,7 +277,8 @@ impl Simulation {
         if it.is_done && it.bucket == strong_clients::BUCKET {
             let mut expected = self.strong.values.clone();
             expected.retain(|key, _| vnode_of(&it.bucket, it.vnode.n, key) == it.vnode);
-            let (copy, expected) = (&it.strong_copy, &expected);
+            let copy = &it.strong_copy;
+            let expected = &expected;
             self.ledger
                 .check(&Observation::StrongKeysWatched { copy, expected });
         }
@@ -290,7 +292,8 @@ impl Simulation {
         let polled = self.watchers[watcher].polled;
         let is_alone = (0..self.nodes.len()).all(|it| it == polled || !self.can_talk(polled, it));
         let hides = self.chance(if is_alone && has_changes { 0.7 } else { 0.03 });
-        let (it, random) = (&mut self.watchers[watcher], &mut self.random);
+        let it = &mut self.watchers[watcher];
+        let random = &mut self.random;
         let mut longest = 2 * self.plan.think;
         match random.u32(..100) {
             _ if !has_faults => longest = MS,

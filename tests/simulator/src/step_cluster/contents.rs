@@ -22,7 +22,8 @@ impl StepCluster {
         if rows == 0 {
             return;
         }
-        let (mut batch, mut clock) = (WriteBatch::default(), Clock::default());
+        let mut batch = WriteBatch::default();
+        let mut clock = Clock::default();
         let actor = Actor { node: 9, nonce: 9 };
         for number in 1..=rows {
             let dot = Dot::new(actor, number);

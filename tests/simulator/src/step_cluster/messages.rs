@@ -40,12 +40,15 @@ impl StepCluster {
                     }
                     Output::Call { to, .. } if self.unresponsive.contains(&to) => {}
                     Output::Call { to, tag, .. } => {
-                        let (from, reply) = (to, None);
+                        let from = to;
+                        let reply = None;
                         waiting.push_back((at, Input::Reply { from, tag, reply }));
                     }
                     Output::Answer { to, call, reply } if call != TEST_CALL => {
                         self.count_bytes(at, to, &reply);
-                        let (from, tag, reply) = (at, call >> 8, Some(reply));
+                        let from = at;
+                        let tag = call >> 8;
+                        let reply = Some(reply);
                         waiting.push_back((to, Input::Reply { from, tag, reply }));
                     }
                     Output::Archives { .. } => {

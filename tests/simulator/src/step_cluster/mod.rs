@@ -206,7 +206,9 @@ impl StepCluster {
     /// have not done within ten seconds what the phase asks.
     pub fn run_phase(&mut self, phase: Phase) -> Option<Duration> {
         let all: Vec<NodeId> = self.nodes.keys().copied().collect();
-        let (began, mut done, mut input) = (self.ms, 0, Input::Phase(phase));
+        let began = self.ms;
+        let mut done = 0;
+        let mut input = Input::Phase(phase);
         loop {
             for &node in &all {
                 let outputs = self.handle(node, input.clone()).into_iter();

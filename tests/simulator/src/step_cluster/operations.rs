@@ -100,7 +100,8 @@ impl StepCluster {
             bodies_up_to: None,
             archive: None,
         };
-        let (ticket, until) = (0, Time::NEVER);
+        let ticket = 0;
+        let until = Time::NEVER;
         let read = Input::Read {
             ticket,
             read,
@@ -117,7 +118,8 @@ impl StepCluster {
     /// Hands a poll to the replica of a node. Returns its ticket.
     pub fn poll(&mut self, node: NodeId, poll: Poll) -> u64 {
         self.sequence += 1;
-        let (ticket, poll) = (self.sequence, Box::new(poll));
+        let ticket = self.sequence;
+        let poll = Box::new(poll);
         self.handle(node, Input::Poll { ticket, poll });
         ticket
     }
@@ -204,7 +206,8 @@ impl StepCluster {
         at: NodeId,
         operations: Vec<(u64, ClientOperation)>,
     ) -> BTreeMap<u64, OperationResult> {
-        let (now, count) = (self.now(), operations.len());
+        let now = self.now();
+        let count = operations.len();
         for (ticket, operation) in operations {
             let coordinator = &mut self.node_mut(at).coordinator;
             coordinator.handle_operation(now, ticket, operation);

@@ -88,10 +88,8 @@ impl StepCluster {
             digest: 0,
             age_ms: 0,
         });
-        let (ticket, until) = (
-            self.sequence,
-            self.local_time(node).time.after(Duration::from_secs(1)),
-        );
+        let ticket = self.sequence;
+        let until = self.local_time(node).time.after(Duration::from_secs(1));
         self.handle(
             node,
             Input::Strong {
@@ -119,7 +117,8 @@ impl StepCluster {
 
     /// Lets a node pull the row of a key from another one.
     pub fn pull_strong(&mut self, node: NodeId, from: NodeId, key: &str) {
-        let (vnode, prefix) = (self.vnode(), self.strong_prefix(key));
+        let vnode = self.vnode();
+        let prefix = self.strong_prefix(key);
         self.handle(
             node,
             Input::Repair {

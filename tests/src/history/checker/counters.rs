@@ -10,7 +10,8 @@ pub(super) fn check(
     events: &KeyHistory<'_>,
     replicas: &[(String, Observed)],
 ) -> Vec<Violation> {
-    let (mut low, mut high) = (0_i64, 0_i64);
+    let mut low = 0_i64;
+    let mut high = 0_i64;
     for event in events.values() {
         let Action::Increment(amount) = event.action else {
             continue;

@@ -74,7 +74,9 @@ impl KeyCheck<'_> {
             let is_written = writer.is_some_and(|(_, writer)| {
                 writer.may_be_applied() && end.is_none_or(|end| writer.invoked <= end)
             });
-            let (subject, item, seen) = (self.subject.clone(), item.clone(), seen.to_owned());
+            let subject = self.subject.clone();
+            let item = item.clone();
+            let seen = seen.to_owned();
             if !is_written {
                 found.push(Violation::Phantom {
                     subject,

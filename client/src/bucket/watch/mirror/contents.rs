@@ -102,7 +102,8 @@ impl Partition {
     /// Applies the events that were held back. Returns how many bytes have gone, and have come.
     fn catch_up(&mut self) -> (usize, usize) {
         self.behind_since = None;
-        let (mut removed, mut changed) = (0, BTreeSet::new());
+        let mut removed = 0;
+        let mut changed = BTreeSet::new();
         for event in std::mem::take(&mut self.pending) {
             let Some(key) = key_of(&event).cloned() else {
                 removed += self.entries.values().map(|it| it.bytes).sum::<usize>();

@@ -130,7 +130,8 @@ impl<T: 'static, M: 'static> IntoFuture for MirrorRequest<T, M> {
 /// Loads the first snapshot. Fails if a partition does so for longer than an operation may take.
 async fn load(watch: &mut Watch<Raw>, limit: usize) -> Result<Contents, Error> {
     let client = Arc::clone(&watch.options.target.client);
-    let (mut copy, timeout) = (Contents::new(limit), client.profile().default_timeout());
+    let mut copy = Contents::new(limit);
+    let timeout = client.profile().default_timeout();
     while !watch.is_caught_up() {
         if let Ok(next) = tokio::time::timeout(timeout / 4, watch.try_next()).await {
             let Some(changes) = next? else { break };

@@ -64,7 +64,8 @@ fn fields_that_a_newer_sender_has_added_are_ignored_in_responses_only() {
         Quorums,
     );
 
-    let (wal, siblings) = (Durability::Wal, Siblings::default());
+    let wal = Durability::Wal;
+    let siblings = Siblings::default();
     let bucket = NewerBucket(
         "carts",
         Kind::Map,

@@ -74,8 +74,8 @@ impl WatchOptions {
 pub async fn run(client: &Client, options: WatchOptions, output: Output) -> anyhow::Result<Exit> {
     let mut cursors = CursorFile::open(options.cursor.clone())?;
     let mut watch = options.watch(client, &cursors);
-    let (mut interrupt, mut terminate) =
-        (signal(SignalKind::interrupt())?, crate::sigterm::listen()?);
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = crate::sigterm::listen()?;
     let result = tokio::select! {
         result = follow(&mut watch, &mut cursors, options.once, output) => result,
         _ = interrupt.recv() => Ok(()),
@@ -98,7 +98,8 @@ async fn follow(
     is_once: bool,
     output: Output,
 ) -> anyhow::Result<()> {
-    let (mut has_caught_up, mut is_waiting) = (false, false);
+    let mut has_caught_up = false;
+    let mut is_waiting = false;
     let mut ticks = tokio::time::interval(Duration::from_secs(1));
     while !(is_once && has_caught_up) {
         let changes = tokio::select! {

@@ -101,10 +101,12 @@ impl Line<'_> {
     fn json(&self, partition: u32) -> Value {
         let mut all = json!({ "v": 1, "event": self.name, "partition": partition });
         if let Some(key) = self.key {
-            (all["key"], all["sort"]) = (bytes_json(&key.partition), bytes_json(&key.sort));
+            all["key"] = bytes_json(&key.partition);
+            all["sort"] = bytes_json(&key.sort);
         }
         if let Some(part) = self.part {
-            (all["field"], all["kind"]) = (json!(field_of(part)), json!(part.kind.name()));
+            all["field"] = json!(field_of(part));
+            all["kind"] = json!(part.kind.name());
             match &part.element {
                 Some(position) if part.kind == Kind::List => all["position"] = json!(hex(position)),
                 Some(element) => all["element"] = bytes_json(element),

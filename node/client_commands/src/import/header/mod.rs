@@ -156,7 +156,8 @@ fn layout(
         row,
         has_title,
     } = found;
-    let (mut notes, line) = (Vec::new(), row.line);
+    let mut notes = Vec::new();
+    let line = row.line;
     if *has_title {
         notes.push(format!(
             "the header is on line {line}; the lines above it are ignored"

@@ -82,6 +82,13 @@ pub(super) enum RecordStatus {
     MaybeSent(Duration),
 }
 
+/// What has become of a record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum RecordEnding {
+    Written,
+    Failed,
+}
+
 impl Progress {
     /// Creates the progress of an import that has not started.
     pub(super) fn new(id: (u64, u64)) -> anyhow::Result<Self> {
@@ -202,10 +209,10 @@ impl Progress {
     }
 
     /// Records that the write of a record has finished, or that it could not be imported.
-    pub(super) fn finish(&mut self, record: u64, is_written: bool) {
+    pub(super) fn finish(&mut self, record: u64, ending: RecordEnding) {
         self.in_flight.remove(&record);
         self.retried.remove(&record);
-        if is_written {
+        if ending == RecordEnding::Written {
             self.failed.remove(&record);
         } else {
             self.failed.insert(record);

@@ -1,6 +1,6 @@
 //! What the next run learns from a progress file.
 
-use super::{BTreeSet, Duration, Path, Progress, RecordStatus};
+use super::{BTreeSet, Duration, Path, Progress, RecordEnding, RecordStatus};
 
 const NOW: Duration = Duration::from_secs(100);
 
@@ -21,18 +21,18 @@ fn saved(progress: &mut Progress, ahead: u64) -> Progress {
 fn records_that_finish_out_of_order_are_remembered() {
     let mut progress = Progress::new((1, 2)).unwrap();
     assert_eq!(start_all(&mut progress, 4), [1, 2, 3, 4]);
-    progress.finish(2, true);
-    progress.finish(4, true);
+    progress.finish(2, RecordEnding::Written);
+    progress.finish(4, RecordEnding::Written);
     assert_eq!(
         (progress.through, &progress.beyond),
         (0, &BTreeSet::from([2, 4]))
     );
-    progress.finish(1, true);
+    progress.finish(1, RecordEnding::Written);
     assert_eq!(
         (progress.through, &progress.beyond),
         (2, &BTreeSet::from([4]))
     );
-    progress.finish(3, true);
+    progress.finish(3, RecordEnding::Written);
     assert_eq!((progress.through, &progress.beyond), (4, &BTreeSet::new()));
     assert_eq!(progress.start(3, NOW), RecordStatus::Done);
     assert_eq!(progress.start(5, NOW), RecordStatus::New);
@@ -43,7 +43,12 @@ fn the_next_run_writes_the_rest_and_knows_what_may_have_been_sent() {
     let mut progress = Progress::new((1, 2)).unwrap();
     start_all(&mut progress, 5);
     for (record, is_written) in [(1, true), (2, false), (4, true)] {
-        progress.finish(record, is_written);
+        let ending = if is_written {
+            RecordEnding::Written
+        } else {
+            RecordEnding::Failed
+        };
+        progress.finish(record, ending);
     }
     let mut next = saved(&mut progress, 1);
     let later = Duration::from_secs(130);
@@ -76,8 +81,8 @@ fn records_are_saved_as_possibly_sent_before_they_are() {
 fn a_retried_record_is_not_done_before_it_has_finished() {
     let mut progress = Progress::new((1, 2)).unwrap();
     start_all(&mut progress, 2);
-    progress.finish(1, false);
-    progress.finish(2, true);
+    progress.finish(1, RecordEnding::Failed);
+    progress.finish(2, RecordEnding::Written);
     assert_eq!(progress.start(1, NOW), RecordStatus::New);
     let mut next = saved(&mut progress, 0);
     assert_eq!(start_all(&mut next, 2), [1]);
@@ -90,13 +95,13 @@ fn progress_without_writes_is_ignored_and_that_of_another_import_refused() {
     let load = |path: &Path, id| Progress::load(path, id);
     let mut progress = Progress::new((1, 2)).unwrap();
     start_all(&mut progress, 2);
-    progress.finish(1, false);
-    progress.finish(2, false);
+    progress.finish(1, RecordEnding::Failed);
+    progress.finish(2, RecordEnding::Failed);
     progress.save(&path, NOW, 0).unwrap();
     let fresh = load(&path, (1, 3)).unwrap();
     assert_eq!((fresh.id, fresh.through), ((1, 3), 0));
     progress.start(1, NOW);
-    progress.finish(1, true);
+    progress.finish(1, RecordEnding::Written);
     progress.save(&path, NOW, 0).unwrap();
     let error = load(&path, (1, 3)).unwrap_err().to_string();
     assert!(error.contains("another file"), "{error}");
@@ -120,7 +125,7 @@ fn operation_ids_belong_to_one_run_and_its_resumptions() {
     // The second run writes nothing itself, but the first one may have.
     second.ignore_age();
     assert_eq!(second.start(1, NOW), RecordStatus::New);
-    second.finish(1, false);
+    second.finish(1, RecordEnding::Failed);
     assert_eq!(saved(&mut second, 0).operation_client(), ids);
 }
 
@@ -140,11 +145,11 @@ fn a_file_of_version_2_keeps_its_operation_ids() {
 fn a_failed_record_that_was_sent_again_keeps_its_age() {
     let mut first = Progress::new((1, 2)).unwrap();
     start_all(&mut first, 2);
-    first.finish(2, false);
+    first.finish(2, RecordEnding::Failed);
     let mut second = saved(&mut first, 0);
     start_all(&mut second, 2);
     assert!(second.announce(2));
-    second.finish(1, true);
+    second.finish(1, RecordEnding::Written);
     let mut third = saved(&mut second, 0);
     let status = saved(&mut third, 0).start(2, NOW * 2);
     assert_eq!(status, RecordStatus::MaybeSent(NOW));

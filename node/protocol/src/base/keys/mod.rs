@@ -332,7 +332,8 @@ impl RowKey {
         if self.leaf() != Leaf::Cleared {
             return None;
         }
-        let (prefix, path) = (self.prefix(), self.path());
+        let prefix = self.prefix();
+        let path = self.path();
         match ClearScope::of(self.part())? {
             ClearScope::Leaf(leaf) => Some(prefix.leaf_range(&path, leaf)),
             ClearScope::Below => Some(prefix.field_range(&path)),

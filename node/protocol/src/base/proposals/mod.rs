@@ -200,7 +200,8 @@ impl Proposal {
     }
 
     pub(crate) fn decode(body: &Bytes) -> Result<Self, DecodeError> {
-        let (field, mut decoder) = ("proposal", Decoder::new(body));
+        let field = "proposal";
+        let mut decoder = Decoder::new(body);
         decoder.format(FORMAT, field)?;
         let content = decoder.u8(field)?;
         let proposal = Self {

@@ -60,13 +60,12 @@ fn a_lineage_has_the_ballots_up_to_the_last_one_of_each_term_until_they_are_old(
 
 #[test]
 fn terms_grow_after_each_accepted_loss_even_from_the_same_backup() {
-    let (claim, never, now_ms) = (
-        Claim { term: 7 },
-        AcceptedLoss::default(),
-        1_700_000_000_000,
-    );
+    let claim = Claim { term: 7 };
+    let never = AcceptedLoss::default();
+    let now_ms = 1_700_000_000_000;
     assert_eq!(claim.next(never.least_term()).term, 8);
-    let (first, second) = (never.renewed(now_ms), never.renewed(now_ms + 60_000));
+    let first = never.renewed(now_ms);
+    let second = never.renewed(now_ms + 60_000);
     let after = claim.next(first.least_term());
     assert_eq!(Claim::decode(&after.encode()), Ok(after));
     assert!(

@@ -24,7 +24,8 @@ impl ReadAhead {
     /// # Errors
     /// When the store cannot be read. The replica will find that, too.
     pub fn run(&self, source: &dyn Source) -> Result<(), SourceError> {
-        let (Keys { start, end }, mut budget) = (&self.keys, Budget::step(self.entries));
+        let Keys { start, end } = &self.keys;
+        let mut budget = Budget::step(self.entries);
         let mut read = |_: &[u8], _: &[u8]| Ok(ControlFlow::Continue(()));
         source
             .pass(self.table, start, end, &mut budget, &mut read)

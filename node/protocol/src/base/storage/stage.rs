@@ -126,12 +126,14 @@ impl<'a> Stage<'a> {
         to: &[u8],
         limit: usize,
     ) -> Result<Step, SourceError> {
-        let (mut entries, mut budget) = (Vec::new(), Budget::batch(limit));
+        let mut entries = Vec::new();
+        let mut budget = Budget::batch(limit);
         let last = self.pass(table, from, to, &mut budget, &mut |key, value| {
             entries.push((key.to_vec(), value.to_vec()));
             Ok(ControlFlow::Continue(()))
         })?;
-        let (entries, next) = (entries.into(), last.as_deref().map(successor));
+        let entries = entries.into();
+        let next = last.as_deref().map(successor);
         Ok(Step { entries, next })
     }
 

@@ -91,7 +91,8 @@ mod tests {
     proptest! {
         #[test]
         fn few_changes_behave_like_a_tree(steps in vec((0_u8..4, 0_u8..3), 0..8)) {
-            let (mut changes, mut tree) = (TableChanges::default(), BTreeMap::new());
+            let mut changes = TableChanges::default();
+            let mut tree = BTreeMap::new();
             for (key, value) in steps {
                 if value == 0 {
                     changes.retain(|other| other != [key]);

@@ -29,7 +29,8 @@ fn key() -> RowKey {
 
 /// Begins a read of two of three owners, which has asked the first two.
 fn begun() -> Read {
-    let (selection, deadline) = (Selection::Row(key()), moment(1_000).time);
+    let selection = Selection::Row(key());
+    let deadline = moment(1_000).time;
     let operation = ReadOperation::new(vnode(), selection, 2, deadline);
     let timeouts = ReadTimeouts {
         hedge_after: Duration::from_millis(50),
@@ -59,7 +60,8 @@ fn asked(read: &mut Read) -> Vec<(NodeId, Option<u32>)> {
 /// Returns the reply of an owner that has the old value, or the new one, which has overwritten it.
 fn whole(body: &'static str) -> RowsRead {
     let dot = |counter| Dot::new(Actor { node: 1, nonce: 1 }, counter);
-    let (counter, mut seen) = (if body == OLD { 1 } else { 2 }, Context::default());
+    let counter = if body == OLD { 1 } else { 2 };
+    let mut seen = Context::default();
     if body != OLD {
         seen.insert(dot(1));
     }

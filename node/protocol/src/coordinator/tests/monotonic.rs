@@ -161,7 +161,8 @@ fn a_node_that_refuses_reads_gives_up_as_soon_as_it_cannot_pull() {
     let output = Output::Held { ticket, held };
     harness.coordinator.handle_output(moment(2), output);
     harness.drain(2);
-    let (holding, required) = (1, 2);
+    let holding = 1;
+    let required = 2;
     assert_eq!(
         harness.failed,
         [OperationError::Unconfirmed { holding, required }]
@@ -203,7 +204,8 @@ fn silent_owners_are_asked_again_until_the_deadline_when_the_read_fails() {
     assert!(harness.pulls.len() > 2 * first, "{}", harness.pulls.len());
     assert_eq!((harness.answered, harness.failed.len()), (0, 0));
     harness.pass(5_000);
-    let (holding, required) = (1, 2);
+    let holding = 1;
+    let required = 2;
     assert_eq!(
         harness.failed,
         [OperationError::Unconfirmed { holding, required }]

@@ -52,7 +52,8 @@ impl Input {
         let (keys, entries) = if let PeerRequest::Sync(sync) = request {
             (next_rows(sync, bits)?, ROWS_OF_PAGE)
         } else if let PeerRequest::Examine(examine) = request {
-            let (first, last) = (examine.bounds.first()?, examine.bounds.last()?);
+            let first = examine.bounds.first()?;
+            let last = examine.bounds.last()?;
             (first.to_vec()..last.to_vec(), usize::MAX)
         } else {
             return None;

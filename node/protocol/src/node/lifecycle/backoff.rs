@@ -100,7 +100,8 @@ mod tests {
 
     /// The milliseconds at which an attempt is made, if it is made as soon as it is due.
     fn attempts(next: impl Fn(&Backoff) -> Time) -> Vec<u64> {
-        let (mut backoff, mut attempts) = (Backoff::default(), Vec::new());
+        let mut backoff = Backoff::default();
+        let mut attempts = Vec::new();
         for ms in (0..300_000).step_by(500) {
             if at(ms) >= next(&backoff) {
                 backoff.count(at(ms));

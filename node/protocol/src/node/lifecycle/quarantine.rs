@@ -96,7 +96,8 @@ impl Quarantine {
         let nothing = Clock::default();
         let answers = self.durable.iter();
         let answers = answers.filter(|(node, clock)| others.contains(node) && **clock != nothing);
-        let (mut count, mut joined) = (0, Clock::default());
+        let mut count = 0;
+        let mut joined = Clock::default();
         for (_, clock) in answers {
             joined.join(clock.dots());
             count += 1;

@@ -35,7 +35,8 @@ impl Vnodes {
     /// Lets a vnode sleep if it is quiet.
     pub(crate) fn sleep_if_quiet(&mut self, id: VnodeId, limits: &Limits) {
         if let Some(vnode) = self.get(&id).filter(|vnode| vnode.is_quiet()) {
-            let (watched, records) = (vnode.next_sweep_ms(), vnode.next_record_sweep(limits));
+            let watched = vnode.next_sweep_ms();
+            let records = vnode.next_record_sweep(limits);
             self.alarms.extend(watched.map(|at_ms| (at_ms, id)));
             self.record_alarms.extend(records.map(|at| (at, id)));
             self.slots.sleep(id);

@@ -63,7 +63,8 @@ impl Replica {
             return false;
         }
         let being_cut: u64 = self.vnodes.awake().map(Vnode::bytes_to_cut).sum();
-        let (mut excess, mut has_begun) = ((bytes - limit).saturating_sub(being_cut), false);
+        let mut excess = (bytes - limit).saturating_sub(being_cut);
+        let mut has_begun = false;
         let uncut = self
             .vnodes
             .awake()

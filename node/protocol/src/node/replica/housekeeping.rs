@@ -161,7 +161,8 @@ impl Replica {
         let is_responsive = |peer: &NodeId| self.rights_queue.is_responsive(*peer, &self.peers);
         let reachable: BTreeSet<NodeId> = self.peers.reachable().filter(is_responsive).collect();
         let mut made = Vec::new();
-        let (mut entries, mut last) = (0, None);
+        let mut entries = 0;
+        let mut last = None;
         // The more requests a batch has, the more events follow, and the longer it takes anyway.
         let most = STEP_ENTRIES.max(2 * self.pending.len());
         let left = self.housekeeping.begin_step();
@@ -175,7 +176,7 @@ impl Replica {
             let cleaned =
                 self.vnodes
                     .change(id, &self.config.limits, batch, |vnode, _, stage| {
-                        let mut cleaned = clean(vnode, hlc, (now, passed_ms), limits, stage)?;
+                        let mut cleaned = clean(vnode, hlc, now, passed_ms, limits, stage)?;
                         if may_even_out {
                             cleaned.add(
                                 vnode
@@ -298,7 +299,8 @@ impl Cleaned {
 fn clean(
     vnode: &mut Vnode,
     hlc: Hlc,
-    (now, passed_ms): (Time, u64),
+    now: Time,
+    passed_ms: u64,
     limits: &Limits,
     stage: &mut Stage<'_>,
 ) -> Result<Cleaned, SourceError> {
@@ -326,7 +328,8 @@ fn clean(
             .journal_writer()
             .expire_journals(hlc, passed_ms, stage)?,
     );
-    let (mut expired, mut swept) = (0, 0);
+    let mut expired = 0;
+    let mut swept = 0;
     vnode.age_records(now, limits);
     if vnode.next_record_sweep(limits).is_some_and(|at| at <= now) {
         expired = vnode.sweep_records(now, limits, stage)?;

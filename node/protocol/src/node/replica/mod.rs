@@ -292,7 +292,8 @@ impl Replica {
     fn handle_setting(&mut self, input: Input, batch: &mut Batch<'_>) {
         match input {
             Input::Phase(phase) => {
-                let (vnodes, peers) = (&mut self.vnodes, &mut self.peers);
+                let vnodes = &mut self.vnodes;
+                let peers = &mut self.peers;
                 self.ring_work.begin(phase, vnodes, peers, batch);
             }
             Input::TransferLimit(bytes_per_second) => self.pace.set(bytes_per_second),
@@ -364,7 +365,8 @@ impl Replica {
         self.vnodes.topology.set_ring(ring);
         self.vnodes.drop_unowned(batch);
         self.vnodes.start_new(&owned, new_counts, batch);
-        let (mut peers, distant) = (BTreeSet::new(), self.vnodes.topology.distant().clone());
+        let mut peers = BTreeSet::new();
+        let distant = self.vnodes.topology.distant().clone();
         for id in owned {
             let others = self.vnodes.other_owners(id);
             peers.extend(&others);

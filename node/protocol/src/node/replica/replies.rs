@@ -39,11 +39,11 @@ impl Replica {
             return Ok(());
         } else if let Purpose::Confirm(id) = call.purpose {
             self.watches()
-                .handle_confirmation((id, from), reply.as_ref(), batch);
+                .handle_confirmation(id, from, reply.as_ref(), batch);
             return Ok(());
         } else if let Purpose::Journal(asked) = call.purpose {
             self.watches()
-                .handle_copy((from, &asked), reply.as_ref(), batch);
+                .handle_copy(from, &asked, reply.as_ref(), batch);
             return Ok(());
         }
         self.handle_reply_of_vnode(from, &call, reply, batch)

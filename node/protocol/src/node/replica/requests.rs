@@ -49,7 +49,7 @@ impl Replica {
                     .handle_request(from, call, id, *request, batch);
             }
             PeerRequest::Relay(relay) => {
-                return self.replication().relay((from, call), *relay, batch);
+                return self.replication().relay(from, call, *relay, batch);
             }
             PeerRequest::Replicate(replicate) => {
                 self.replication().replicate(from, &replicate, batch)?

@@ -120,9 +120,9 @@ impl Replica {
                 );
             } else if let Purpose::Confirm(id) = call.purpose {
                 self.watches()
-                    .handle_confirmation((id, call.peer), None, batch);
+                    .handle_confirmation(id, call.peer, None, batch);
             } else if let Purpose::Journal(asked) = call.purpose {
-                self.watches().handle_copy((call.peer, &asked), None, batch);
+                self.watches().handle_copy(call.peer, &asked, None, batch);
             }
         }
         self.anti_entropy().compare(batch);

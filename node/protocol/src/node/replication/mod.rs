@@ -258,7 +258,8 @@ impl Replication<'_> {
         for mut to in self.vnodes.topology.distant_owners(id) {
             let reachable = to.iter().position(|it| self.peers.is_reachable(*it));
             let relay = to.remove(reachable.unwrap_or(0));
-            let (replicate, needed) = (replicate(), 0);
+            let replicate = replicate();
+            let needed = 0;
             let request = PeerRequest::Relay(Box::new(Relay {
                 replicate,
                 to,

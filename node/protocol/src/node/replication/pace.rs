@@ -157,7 +157,8 @@ mod tests {
 
     #[test]
     fn a_node_that_clients_use_receives_little_at_a_time() {
-        let (mut pace, config) = (Pace::default(), ReplicaConfig::default());
+        let mut pace = Pace::default();
+        let config = ReplicaConfig::default();
         assert_eq!(pace.at_a_time(at(0), &config), 8);
         pace.handle_client(at(0));
         assert_eq!(pace.at_a_time(at(999), &config), 2);
@@ -168,7 +169,8 @@ mod tests {
 
     #[test]
     fn no_more_parts_are_under_way_than_the_limit_allows_in_a_second() {
-        let (mut pace, config) = (Pace::default(), ReplicaConfig::default());
+        let mut pace = Pace::default();
+        let config = ReplicaConfig::default();
         for (limit, parts) in [(100_000, 1), (20_000_000, 4), (u64::MAX, 8)] {
             pace.set(limit);
             assert_eq!(pace.at_a_time(at(0), &config), parts);

@@ -191,7 +191,8 @@ impl Peers {
         request: PeerRequest,
         batch: &mut Batch<'_>,
     ) -> u64 {
-        let (tag, until) = (self.next_tag, batch.now.time.after(self.call_timeout));
+        let tag = self.next_tag;
+        let until = batch.now.time.after(self.call_timeout);
         self.next_tag += 1;
         batch.outputs.push(Output::Call {
             to,

@@ -82,7 +82,8 @@ impl Replication<'_> {
     /// Stores and forwards a write. Returns the answer, unless that waits for other owners.
     pub(crate) fn relay(
         &mut self,
-        (from, call): (NodeId, u64),
+        from: NodeId,
+        call: u64,
         relay: Relay,
         batch: &mut Batch<'_>,
     ) -> Result<Option<PeerReply>, SourceError> {

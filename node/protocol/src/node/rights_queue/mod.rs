@@ -213,7 +213,8 @@ impl RightsHandler<'_> {
         let mut exhausted: BTreeMap<Counter, Time> = BTreeMap::new();
         let mut waiting = std::mem::take(&mut self.queue.waiting).into_iter();
         while let Some(mut next) = waiting.next() {
-            let (now, changes) = (batch.now.time, self.rights_changes(next.request.vnode));
+            let now = batch.now.time;
+            let changes = self.rights_changes(next.request.vnode);
             let is_overdue = next.request.deadline <= now;
             let has_changed = next.changes != changes || next.shortage.retry_at <= now;
             let retry_at = exhausted.get(&next.shortage.counter).copied();
@@ -255,7 +256,8 @@ impl RightsHandler<'_> {
         request: RightsRequest,
         batch: &mut Batch<'_>,
     ) -> Result<Option<Waiting>, SourceError> {
-        let (id, deadline) = (request.vnode, request.deadline);
+        let id = request.vnode;
+        let deadline = request.deadline;
         let shortage = match &request.work {
             // After a pause of the process, stock would go to a client that has given up.
             Work::Spend(spend) if spend.until <= batch.now.time => {
@@ -272,7 +274,8 @@ impl RightsHandler<'_> {
                 let retry_at = self.release_for_owner(grant, batch)?;
                 let retry_at = retry_at.filter(|_| self.queue.may_wait(deadline, batch.now.time));
                 if retry_at.is_none() {
-                    let (to, call) = (*from, *call);
+                    let to = *from;
+                    let call = *call;
                     let reply = self.grant(to, grant, batch)?;
                     batch.outputs.push(Output::Answer { to, call, reply });
                 }

@@ -55,7 +55,8 @@ impl Dispatcher {
             } => {
                 let parts = self.divide(prints);
                 if parts.len() > 1 {
-                    let (missing, answer) = (parts.len(), None);
+                    let missing = parts.len();
+                    let answer = None;
                     self.comparisons
                         .insert(call, Comparison { missing, answer });
                 }

@@ -119,7 +119,8 @@ fn the_reply_to_a_call_returns_to_the_shard_that_has_made_it() {
         let Some(Output::Call { tag, .. }) = dispatcher.collect(shard, call) else {
             panic!("a call is passed on");
         };
-        let (from, reply) = (PEER, None);
+        let from = PEER;
+        let reply = None;
         let parts = dispatch(&mut dispatcher, Input::Reply { from, tag, reply });
         assert!(matches!(parts[..], [(to, Input::Reply { tag: 5, .. })] if to == shard));
     }

@@ -47,7 +47,8 @@ impl Owner<'_, '_> {
     /// Applies a command to the top proposal of its key. The next command builds on the result at
     /// once, whether that has its votes or not.
     pub(super) fn decide(&mut self, job: &mut Job, term: Term) -> Result<Attempt, Halt> {
-        let (row, number) = (job.command.row(), term.claim.term);
+        let row = job.command.row();
+        let number = term.claim.term;
         if self.vnodes.dropped().has_key(row.as_bytes()) {
             return Ok(Attempt::Refused(StrongError::Refused(Refusal::Dropped)));
         }
@@ -88,7 +89,8 @@ impl Owner<'_, '_> {
         if matches!(job.command.action, StrongAction::Lease(_)) {
             self.note_lease(job, &row, &draft.proposal.content);
         }
-        let (id, digest) = (job.command.operation, job.command.digest);
+        let id = job.command.operation;
+        let digest = job.command.digest;
         let operation = draft.decision.map(|it| Operation {
             id,
             digest,
@@ -152,7 +154,8 @@ impl Owner<'_, '_> {
         action: &LeaseAction,
         draft: &mut Draft,
     ) -> Result<StrongResponse, StrongError> {
-        let (row, now) = (command.row(), self.now());
+        let row = command.row();
+        let now = self.now();
         let leases = &mut self.state.leases;
         mutant!(ForeignReadingsKept => if draft.is_new {
             leases.observe(&row, &Content::None, now);
@@ -220,7 +223,8 @@ impl Draft {
         };
         mutant!(RefusalUnrecorded => if !is_applied { return decision });
         // A refusal is recorded too. Otherwise a late attempt could succeed after it was reported.
-        (self.is_new, self.decision) = (true, Some(decision));
+        self.is_new = true;
+        self.decision = Some(decision);
         decision
     }
 

@@ -181,7 +181,8 @@ impl Owner<'_, '_> {
 
     /// Continues a job that waits for something. It is queued again if that will not come.
     fn continue_job(&mut self, number: u64, job: &mut Job, term: Option<Term>, next: &mut Next) {
-        let (now, view) = (self.now(), self.state.view.digest);
+        let now = self.now();
+        let view = self.state.view.digest;
         job.step = match std::mem::take(&mut job.step) {
             Step::Voting(mut round, answer)
                 if term.is_some_and(|term| term.claim.term == round.vote.term)
@@ -206,8 +207,8 @@ impl Owner<'_, '_> {
             } if term.is_none() && self.other_proposer().is_none_or(|node| node == call.0) => {
                 // The call stays open: a proposer that is only slow still answers it.
                 if overdue_at <= now {
-                    (self.state.suspect, overdue_at) =
-                        (Some(call.0), now.after(self.state.view.patience));
+                    self.state.suspect = Some(call.0);
+                    overdue_at = now.after(self.state.view.patience);
                 }
                 next.wake(overdue_at);
                 Step::Forwarded { call, overdue_at }
@@ -244,7 +245,8 @@ impl Owner<'_, '_> {
         if job.may_be_applied && !job.command.action.wait().is_zero() {
             job.command.action = StrongAction::Lease(LeaseAction::Renew);
         }
-        let (now, is_ready) = (self.now(), self.is_ready());
+        let now = self.now();
+        let is_ready = self.is_ready();
         let (is_forwarded, proposer) = match job.origin {
             Origin::Peer(peer, _) => (true, self.proposer_for(peer)),
             Origin::Client(_) | Origin::Maintenance => (false, self.other_proposer()),
@@ -279,7 +281,8 @@ impl Owner<'_, '_> {
                     .patience
                     .saturating_add(job.command.action.wait()),
             );
-            (job.step, job.may_be_applied) = (Step::Forwarded { call, overdue_at }, true);
+            job.step = Step::Forwarded { call, overdue_at };
+            job.may_be_applied = true;
             next.wake(overdue_at);
         } else if is_forwarded && !matches!(self.state.role, Role::Claiming(_)) {
             job.step = Step::Done(Err(StrongError::NotProposer));

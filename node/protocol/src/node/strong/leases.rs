@@ -174,7 +174,8 @@ impl Owner<'_, '_> {
             let row = row.clone();
             self.observe_lease(&row)?;
             let is_proposer = self.term()?.is_some();
-            let (leases, view) = (&mut self.state.leases, &self.state.view);
+            let leases = &mut self.state.leases;
+            let view = &self.state.view;
             // The others step in one after the other, all before a second time to live is over.
             let turn = |it: &Sighting| match is_proposer {
                 true => it.expires_at(),

@@ -94,7 +94,8 @@ impl Owner<'_, '_> {
     }
 
     fn look_for_work(&mut self) -> Result<(), Halt> {
-        let (now, vnode) = (self.now(), self.vnode()?);
+        let now = self.now();
+        let vnode = self.vnode()?;
         let has_room = self.config.limits.room.takes_writes();
         if !vnode.is_voter() {
             // Until then the transfer does the work, at the pace that the operator has set.
@@ -151,7 +152,8 @@ impl Owner<'_, '_> {
         let Some(Survey { mut calls, until }) = survey.filter(|survey| now < survey.until) else {
             return Ok(());
         };
-        let (view, is_voter) = (self.state.view.digest, self.vnode()?.is_voter());
+        let view = self.state.view.digest;
+        let is_voter = self.vnode()?.is_voter();
         calls.ask(now, |peer| {
             self.call(peer, StrongPurpose::Maintenance, StrongCall::Survey(view))
         });
@@ -192,7 +194,8 @@ impl Owner<'_, '_> {
     fn end_recovery(&mut self, calls: &SurveyCall) -> Result<(), Halt> {
         mutant!(RecoveredFromSome => return self.set_voting(Some(Voting::Voter)));
         let promised = self.read(|vnode, stage| vnode.strong_rows().promised(|_| true, stage))?;
-        let (own, oldest) = (self.vnode()?.voting(), &calls.view.oldest);
+        let own = self.vnode()?.voting();
+        let oldest = &calls.view.oldest;
         let all = || calls.answers().map(|(_, it)| it.voting).chain([own]);
         let is_new =
             promised.term == 0 && all().all(|it| matches!(it, Voting::Unknown | Voting::Founder));

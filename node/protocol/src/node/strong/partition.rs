@@ -119,8 +119,10 @@ impl Partition {
 
     /// Forgets all that depends on the vnode. Returns the requests that have waited.
     pub(super) fn take_waiting(&mut self) -> Vec<Pending> {
-        (self.incarnation, self.role) = (None, Role::Follower);
-        (self.maintenance, self.next_pull) = (Maintenance::default(), Time::default());
+        self.incarnation = None;
+        self.role = Role::Follower;
+        self.maintenance = Maintenance::default();
+        self.next_pull = Time::default();
         self.leases.rescan();
         let jobs = std::mem::take(&mut self.jobs).into_values();
         let votes = self.votes.drain(..).map(|vote| vote.waiting());
@@ -165,7 +167,8 @@ impl Owner<'_, '_> {
         if self.state.incarnation.is_some() {
             self.refuse_all(Refusal::Storage);
         }
-        let (id, stage) = (self.id, &self.batch.stage);
+        let id = self.id;
+        let stage = &self.batch.stage;
         let loaded = self
             .vnodes
             .get_mut(&id)
@@ -280,7 +283,8 @@ impl Owner<'_, '_> {
         reply: Option<PeerReply>,
     ) -> Result<(), SourceError> {
         let seen = |owner: &Self| owner.vnode().map_or(0, |vnode| vnode.clock().dots().len());
-        let (id, before) = (self.id, seen(self));
+        let id = self.id;
+        let before = seen(self);
         if let Some(PeerReply::Pulled(pulled)) = reply {
             // A vnode that refuses has restarted, which the next step notices.
             let absorbed = self.replicate(|it, batch| {

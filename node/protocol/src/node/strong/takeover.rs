@@ -128,7 +128,8 @@ impl Owner<'_, '_> {
     /// Continues a takeover, or begins one if commands wait for it. Returns whether this node has
     /// just become the proposer.
     pub(super) fn take_over(&mut self, has_commands: bool, next: &mut Next) -> Result<bool, Halt> {
-        let (now, view) = (self.now(), self.state.view.digest);
+        let now = self.now();
+        let view = self.state.view.digest;
         let may_propose = self.is_ready() && self.state.view.serves();
         let is_needed = has_commands && self.other_proposer().is_none();
         let returns = has_commands && self.state.view.is_first() && self.state.returns_at <= now;
@@ -176,7 +177,8 @@ impl Owner<'_, '_> {
     }
 
     fn survey(&mut self, mut survey: Survey, next: &mut Next) -> Result<Role, Halt> {
-        let (calls, view) = (&mut survey.calls, self.state.view.digest);
+        let calls = &mut survey.calls;
+        let view = self.state.view.digest;
         next.wake(survey.until);
         if !calls.has_quorum() {
             calls.ask(self.now(), |peer| {
@@ -217,7 +219,8 @@ impl Owner<'_, '_> {
                 .state_mut()
                 .overwrite(hlc, &row, Some(claim.encode()), None, stage)
         })?;
-        (self.state.heard, self.state.suspect) = (None, None);
+        self.state.heard = None;
+        self.state.suspect = None;
         // If the claim loses, the winner gets time to end the leases.
         self.state.leases.forget_overdue();
         let round = self.new_round(claim.term, row, None, Some(change));

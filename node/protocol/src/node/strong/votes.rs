@@ -44,7 +44,8 @@ impl Owner<'_, '_> {
         if !self.state.view.is(view) {
             return Ok(StrongReply::Abstained);
         }
-        let (is_ready, now) = (self.is_ready(), self.now());
+        let is_ready = self.is_ready();
+        let now = self.now();
         let busy_with = if is_ready && matches!(self.state.role, Role::Proposer(_)) {
             Some(self.state.view.here)
         } else {
@@ -155,7 +156,8 @@ impl Owner<'_, '_> {
             .extract_if(.., |vote| is_durable(vote) || !can_sync)
         {
             self.pending.push(vote.waiting());
-            let (to, call) = (vote.to, vote.call);
+            let to = vote.to;
+            let call = vote.call;
             let reply = if is_durable(&vote) {
                 StrongReply::Voted(vote.clock)
             } else {

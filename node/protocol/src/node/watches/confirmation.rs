@@ -85,7 +85,8 @@ impl Round {
     }
 
     fn ask(&mut self, vnode: &Vnode, peers: &mut Peers, batch: &mut Batch<'_>) {
-        let (id, clock) = (vnode.id(), vnode.clock().dots());
+        let id = vnode.id();
+        let clock = vnode.clock().dots();
         for (node, view) in neighbours(vnode) {
             let owner = self.owners.entry(node).or_default();
             let dots = clock.difference(view.durable().dots());
@@ -119,7 +120,8 @@ impl WatchHandler<'_> {
             batch.barrier = batch.barrier.max(Durability::Wal);
         }
         let unconfirmed = &mut self.watches.unconfirmed;
-        let (r, until) = (poll.r, batch.now.time.after(poll.patience));
+        let r = poll.r;
+        let until = batch.now.time.after(poll.patience);
         unconfirmed.bytes += page.bytes;
         let round = unconfirmed.by_vnode.entry(poll.vnode).or_default();
         round.pages.push(Held {
@@ -137,7 +139,8 @@ impl WatchHandler<'_> {
     /// Handles the end of a call that asked an owner to confirm.
     pub(crate) fn handle_confirmation(
         &mut self,
-        (id, from): (VnodeId, NodeId),
+        id: VnodeId,
+        from: NodeId,
         reply: Option<&PeerReply>,
         batch: &mut Batch<'_>,
     ) {
@@ -183,7 +186,8 @@ impl WatchHandler<'_> {
             return;
         };
         for held in std::mem::take(&mut round.pages) {
-            let (ticket, bytes) = (held.ticket, held.page.bytes);
+            let ticket = held.ticket;
+            let bytes = held.page.bytes;
             let vnodes = &self.replication.vnodes;
             let result = match vnodes.get(&id).map(|vnode| round.count(&held, vnode)) {
                 None => Err(vnodes.refusal(id)),

@@ -52,7 +52,8 @@ impl WatchHandler<'_> {
     /// Handles the end of a call for entries. After a failure, housekeeping asks again.
     pub(crate) fn handle_copy(
         &mut self,
-        (from, asked): (NodeId, &CopyJournal),
+        from: NodeId,
+        asked: &CopyJournal,
         reply: Option<&PeerReply>,
         batch: &mut Batch<'_>,
     ) {
@@ -62,7 +63,7 @@ impl WatchHandler<'_> {
         {
             vnode
                 .journal_writer()
-                .handle_copy((from, asked), copy, &mut batch.stage);
+                .handle_copy(from, asked, copy, &mut batch.stage);
             self.watches.copy_soon(asked.vnode);
         }
     }

@@ -109,8 +109,8 @@ impl WatchHandler<'_> {
 
     /// Makes the waiting polls ready that the batch concerns, or whose wait is over.
     fn wake(&mut self, batch: &Batch<'_>) {
-        let (Watches { ready, waiting, .. }, vnodes) =
-            (&mut *self.watches, &mut *self.replication.vnodes);
+        let Watches { ready, waiting, .. } = &mut *self.watches;
+        let vnodes = &mut *self.replication.vnodes;
         for id in &batch.touched {
             let news = vnodes.get_mut(id).map(|vnode| (vnode.take_news(), &*vnode));
             // Nothing is recorded of a bucket without a journal, as on a full disk.
@@ -195,7 +195,8 @@ impl WatchHandler<'_> {
             vnodes,
             ..
         } = &mut self.replication;
-        let (id, bucket) = (poll.vnode, poll.scope.bucket);
+        let id = poll.vnode;
+        let bucket = poll.scope.bucket;
         let needed = Subscription::needed(batch.now.wall_ms, poll.keep_ms);
         let is_needed = vnodes.get(&id).is_some_and(|vnode| {
             let journal = vnode.journals().get(bucket);

@@ -128,7 +128,8 @@ impl Journal {
     /// Takes in what an owner knows of the events that were `asked` for.
     pub(crate) fn handle_copy(
         &mut self,
-        (owner, asked): (NodeId, &DotSet),
+        owner: NodeId,
+        asked: &DotSet,
         copy: &ChangedRows,
         stage: &mut Stage<'_>,
     ) {
@@ -172,7 +173,8 @@ impl Journal {
     /// Deletes the entries that have been kept long enough. `passed_ms` has passed by every clock.
     pub(crate) fn expire(
         &mut self,
-        (now_ms, passed_ms): (u64, u64),
+        now_ms: u64,
+        passed_ms: u64,
         clock: &Clock,
         stage: &mut Stage<'_>,
     ) {

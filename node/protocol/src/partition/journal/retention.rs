@@ -133,7 +133,9 @@ mod tests {
 
     #[test]
     fn a_busy_journal_has_few_segments_and_keeps_little_more_than_asked() {
-        let (mut segments, keep_ms, mut deleted) = (Segments::default(), 1_000, 0);
+        let mut segments = Segments::default();
+        let keep_ms = 1_000;
+        let mut deleted = 0;
         for now_ms in 1..10_000 {
             let mut known = DotSet::default();
             known.insert_range(Actor { node: 1, nonce: 1 }, deleted + 1, now_ms);

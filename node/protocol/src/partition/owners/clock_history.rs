@@ -43,7 +43,8 @@ impl ClockHistory {
             .iter()
             .map(|clock| self.first_lacked(clock))
             .collect();
-        let (mut place, mut last_kept) = (0, None);
+        let mut place = 0;
+        let mut last_kept = None;
         self.recorded.retain(|(at, _)| {
             let is_apart = last_kept.is_some_and(|last| at.since(last) >= now.since(*at) / 4);
             let is_kept = place + 1 >= old || firsts.contains(&place) || is_apart;

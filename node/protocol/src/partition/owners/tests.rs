@@ -52,7 +52,8 @@ fn difference(seen: &[u64], durable: &[u64]) -> Difference {
 
 #[test]
 fn an_incarnation_that_has_overtaken_its_predecessor_does_not_stay_ended() {
-    let (mut owners, here) = (owners(false), clock(&[1]));
+    let mut owners = owners(false);
+    let here = clock(&[1]);
     owners.observe_incarnation(PEER, 7);
     owners.begin_comparison(PEER);
     owners.observe_incarnation(PEER, 6);
@@ -65,7 +66,8 @@ fn an_incarnation_that_has_overtaken_its_predecessor_does_not_stay_ended() {
 
 #[test]
 fn events_are_pulled_once_they_have_been_missing_for_a_while() {
-    let (mut owners, here) = (owners(false), clock(&[1]));
+    let mut owners = owners(false);
+    let here = clock(&[1]);
     owners.handle_difference(at(0), PEER, difference(&[1, 2], &[]), &here);
     assert_eq!(owners.due_from(PEER, at(100), DELAY, &here), None);
     // A newer event that is missing does not make the older one wait longer.
@@ -78,7 +80,8 @@ fn events_are_pulled_once_they_have_been_missing_for_a_while() {
 
 #[test]
 fn an_event_is_durable_everywhere_when_every_owner_has_said_so() {
-    let (mut owners, here) = (owners(false), clock(&[1, 2]));
+    let mut owners = owners(false);
+    let here = clock(&[1, 2]);
     owners.handle_difference(at(0), PEER, difference(&[1, 2], &[1, 2]), &here);
     assert!(owners.durable_everywhere().is_empty());
     owners.handle_difference(at(0), NodeId(3), difference(&[1, 2], &[1]), &here);
@@ -89,7 +92,8 @@ fn an_event_is_durable_everywhere_when_every_owner_has_said_so() {
 
 #[test]
 fn a_vnode_has_caught_up_when_it_has_seen_what_each_other_owner_had() {
-    let (mut owners, here) = (owners(true), clock(&[1]));
+    let mut owners = owners(true);
+    let here = clock(&[1]);
     owners.handle_difference(at(0), PEER, difference(&[1, 2], &[]), &here);
     owners.handle_equal(NodeId(3), &here);
     assert!(owners.catch_up().is_under_way());

@@ -60,11 +60,11 @@ mod tests {
 
     #[test]
     fn a_dot_is_old_after_its_life_and_soon_after() {
-        let (life, at) = (Duration::from_secs(80), |it| {
-            Time::at(Duration::from_secs(it))
-        });
+        let life = Duration::from_secs(80);
+        let at = |it| Time::at(Duration::from_secs(it));
         let dot = |counter| Dot::new(Actor { node: 1, nonce: 1 }, counter);
-        let (mut ages, mut dots) = (Ages::default(), DotSet::default());
+        let mut ages = Ages::default();
+        let mut dots = DotSet::default();
         for now in 1..500 {
             dots.insert(dot(now));
             ages.note(&dots, at(now), life);

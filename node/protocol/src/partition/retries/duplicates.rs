@@ -153,7 +153,8 @@ mod tests {
     #[test]
     fn an_operation_whose_record_is_gone_leaves_no_dots() {
         let mut duplicates = Duplicates::default();
-        let (first, second) = (applied(1), applied(2));
+        let first = applied(1);
+        let second = applied(2);
         duplicates.insert(id(1), &first);
         duplicates.insert(id(2), &second);
         duplicates.remove(&[(id(1), first.clone())]);

@@ -120,7 +120,8 @@ impl DuplicateIncrement {
     /// Joins the versions of a share that hold no total and say only what is cancelled, and returns
     /// which they are: the next one of this sort is written over them.
     fn cancelled_in(&self, row: &Row) -> Result<(Share, Context), SourceError> {
-        let (mut cancelled, mut over) = (Share::default(), Context::default());
+        let mut cancelled = Share::default();
+        let mut over = Context::default();
         for (&dot, version) in row.versions() {
             let share = Share::decode(&version.body).map_err(|error| self.damaged(error))?;
             if share.has_no_total() {

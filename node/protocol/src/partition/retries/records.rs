@@ -98,11 +98,13 @@ impl Records {
         };
         if let Some(about) = about {
             // With a count of 0 there would be no pass that corrects it.
-            (records.count, records.newest) = (about.max(1), Newest::unknown());
+            records.count = about.max(1);
+            records.newest = Newest::unknown();
             records.recover_duplicates(source)?;
             return Ok(records);
         }
-        let (from, to) = (vnode_prefix(vnode), vnode_end(vnode));
+        let from = vnode_prefix(vnode);
+        let to = vnode_end(vnode);
         source.try_scan(Table::Records, &from, &to, &mut |key, value| {
             let (id, record) = decode(key, value)?;
             records.count += 1;
@@ -335,14 +337,16 @@ impl Records {
         stage: &Stage<'_>,
     ) -> Result<Vec<Recorded>, SourceError> {
         if self.sweep_from.is_empty() {
-            (self.next_newest, self.passed) = (Newest::default(), 0);
+            self.next_newest = Newest::default();
+            self.passed = 0;
             self.finding = Findings {
                 strays: DotSet::default(),
                 least_term: u32::MAX,
             };
         }
         let first = vnode_prefix(self.vnode).to_vec();
-        let (from, to) = (first.max(self.sweep_from.clone()), vnode_end(self.vnode));
+        let from = first.max(self.sweep_from.clone());
+        let to = vnode_end(self.vnode);
         let step = stage.step(Table::Records, &from, &to, RECORDS_PER_SWEEP)?;
         let mut expired = Vec::new();
         for (key, value) in step.entries.iter() {

@@ -204,7 +204,8 @@ mod tests {
     fn lost_causes_get_a_no_op_when_every_owner_has_told_its_clock() {
         let mut stage = Stage::new(&EmptyStore);
         let mut causes = MissingCauses::recover(ID, &EmptyStore).unwrap();
-        let (here, owners) = (Clock::default(), alone());
+        let here = Clock::default();
+        let owners = alone();
         causes.add(clock(dot(2)).dots(), &here, &mut stage);
         assert!(!causes.resolve(dot(1), &here, &owners, false, &mut stage));
         assert!(causes.resolve(dot(1), &here, &owners, true, &mut stage));

@@ -82,10 +82,7 @@ impl Absorber<'_> {
             .iter()
             .filter(|row| self.state.rows.owns(&row.key));
         for KeyedRow { key, row } in own.filter(|row| selects(row)) {
-            rows.insert(
-                key.clone(),
-                self.joined(key, row, (bundle, trimmed), stage)?,
-            );
+            rows.insert(key.clone(), self.joined(key, row, bundle, trimmed, stage)?);
         }
         for event in &bundle.events {
             // A version that came and is not in the joined row was removed. The context of the row
@@ -176,7 +173,8 @@ impl Absorber<'_> {
         &self,
         key: &RowKey,
         theirs: &Row,
-        (bundle, trimmed): (&Bundle, &Context),
+        bundle: &Bundle,
+        trimmed: &Context,
         stage: &Stage<'_>,
     ) -> Result<Row, SourceError> {
         mutant!(RepairOverwrites => return Ok(theirs.clone()));

@@ -95,7 +95,8 @@ impl Vnode {
         let Some(difference) = difference.expanded(&**self.archives()) else {
             return;
         };
-        let (incarnation, clock) = (difference.incarnation, difference.clock.clone());
+        let incarnation = difference.incarnation;
+        let clock = difference.clock.clone();
         let owners = &mut self.state.owners;
         if owners.handle_difference(now, peer, difference, &self.state.clock) {
             self.hear(peer, incarnation, Some(&clock));
@@ -160,7 +161,8 @@ impl Vnode {
         let Some(view) = self.state.owners.peer(peer) else {
             return true;
         };
-        let (counters, only) = (&self.state.counters, || std::iter::once(peer));
+        let counters = &self.state.counters;
+        let only = || std::iter::once(peer);
         let has_heard = |since: &Filling| since.awaited(only(), &self.state.clock).is_none();
         view.rests_at(&self.state.clock)
             && !self.is_catching_up()

@@ -260,7 +260,8 @@ impl EventLog {
         accepts: impl Fn(&Event) -> bool,
     ) -> Result<Vec<Event>, SourceError> {
         let mut events = Vec::new();
-        let (from, to) = (vnode_prefix(self.vnode), vnode_end(self.vnode));
+        let from = vnode_prefix(self.vnode);
+        let to = vnode_end(self.vnode);
         stage.try_scan(Table::Dotlog, &from, &to, &mut |key, stored| {
             let LogEntry { event, .. } = LogEntry::decode(key, stored)?;
             events.extend(Some(event).filter(&accepts));

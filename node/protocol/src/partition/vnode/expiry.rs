@@ -104,7 +104,8 @@ impl ExpirySweep {
     ) -> Result<usize, SourceError> {
         let from = self.next.clone().max(start);
         let step = stage.step(Table::Data, &from, &end, rows)?;
-        (self.next, self.rows_read) = (Vec::new(), step.entries.len());
+        self.next = Vec::new();
+        self.rows_read = step.entries.len();
         let before_ms = now_ms.saturating_sub(GRACE_MS);
         let mut changed = 0;
         for (key, stored) in step.entries.iter() {
@@ -179,8 +180,10 @@ impl Vnode {
         limits: &Limits,
         stage: &mut Stage<'_>,
     ) -> Result<usize, SourceError> {
-        let (range, rows) = (self.state.rows.range(), limits.rows_at_once);
-        let (expiry, clears) = (&mut self.state.rows.expiry, &self.state.rows.clears);
+        let range = self.state.rows.range();
+        let rows = limits.rows_at_once;
+        let expiry = &mut self.state.rows.expiry;
+        let clears = &self.state.rows.clears;
         expiry.step(
             range,
             (&self.state.clock, clears, &self.state.journals),
@@ -210,10 +213,8 @@ impl JournalWriter<'_> {
             .is_some_and(|at_ms| at_ms <= now_ms)
             && let Some((_, key)) = self.state.rows.expiry.watched.pop_first()
         {
-            let (before, mut expired) = (
-                self.state.rows.get(&key, &self.state.clock, stage)?,
-                Context::default(),
-            );
+            let before = self.state.rows.get(&key, &self.state.clock, stage)?;
+            let mut expired = Context::default();
             let versions = before.versions().iter();
             versions
                 .filter(|(_, it)| it.is_expired(now_ms))

@@ -88,7 +88,8 @@ impl Vnode {
             // The rows that have come may still show some of them.
             return false;
         }
-        let (next, have_all_told) = (self.state.next_dot(), self.awaited().is_none());
+        let next = self.state.next_dot();
+        let have_all_told = self.awaited().is_none();
         let causes = &mut self.missing_causes;
         let is_needed = causes.resolve(
             next,
@@ -213,7 +214,8 @@ impl Absorber<'_> {
             context,
         } = unexplained;
         let (start, end) = self.state.rows.range();
-        let (from, to) = (from.max(start), to.unwrap_or(end));
+        let from = from.max(start);
+        let to = to.unwrap_or(end);
         let step = stage.step(Table::Data, &from, &to, limits.rows_at_once / 4)?;
         let mut shown = DotSet::default();
         let mut rows = Vec::with_capacity(step.entries.len());
@@ -315,7 +317,7 @@ impl Absorber<'_> {
         for (key, stored) in step.entries.iter() {
             let KeyedRow { key, row: here } = decode_keyed(key, stored)?;
             if !sent.contains(&key) {
-                let mut joined = self.joined(&key, &absent, (&page.bundle, trimmed), stage)?;
+                let mut joined = self.joined(&key, &absent, &page.bundle, trimmed, stage)?;
                 joined.strip(&self.state.clock);
                 if !joined.context().is_empty() {
                     self.full_sync.note_context();

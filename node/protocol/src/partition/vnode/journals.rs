@@ -32,7 +32,9 @@ impl Vnode {
         let ask = |journal: &Journal| {
             let mut owners = self.peers().map(|(owner, _)| owner);
             let owner = owners.find(|&it| journal.may_copy_from(it) && is_reachable(it))?;
-            let (vnode, bucket, want) = (self.state.id, journal.bucket(), journal.wanted().clone());
+            let vnode = self.state.id;
+            let bucket = journal.bucket();
+            let want = journal.wanted().clone();
             Some((
                 owner,
                 CopyJournal {
@@ -110,7 +112,7 @@ impl JournalWriter<'_> {
             {
                 ended.push(journal.bucket());
             } else {
-                journal.expire((hlc.milliseconds(), passed_ms), &self.state.clock, stage);
+                journal.expire(hlc.milliseconds(), passed_ms, &self.state.clock, stage);
                 journal.end_copy(self.state.owners.peers().map(|(owner, _)| owner), stage);
             }
         }
@@ -148,12 +150,13 @@ impl JournalWriter<'_> {
     /// Takes in the answer of an owner to such a request.
     pub(crate) fn handle_copy(
         &mut self,
-        (owner, asked): (NodeId, &CopyJournal),
+        owner: NodeId,
+        asked: &CopyJournal,
         copy: &ChangedRows,
         stage: &mut Stage<'_>,
     ) {
         if let Some(journal) = self.state.journals.get_mut(asked.bucket) {
-            journal.handle_copy((owner, &asked.want), copy, stage);
+            journal.handle_copy(owner, &asked.want, copy, stage);
             journal.end_copy(self.state.owners.peers().map(|(owner, _)| owner), stage);
         }
     }

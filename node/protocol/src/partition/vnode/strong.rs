@@ -88,7 +88,8 @@ impl StrongRows<'_> {
 /// # Errors
 /// If the store cannot be read.
 pub fn forget_votes(source: &dyn Source) -> Result<WriteBatch, SourceError> {
-    let (mut stage, (from, to)) = (Stage::new(source), voter_range());
+    let mut stage = Stage::new(source);
+    let (from, to) = voter_range();
     mutant!(RestoredDiskVotes => return Ok(stage.into_changes()));
     for (marker, _) in stage.range(Table::Meta, &from, &to, usize::MAX)? {
         stage.put(Table::Meta, marker, vec![Voting::Restored as u8]);

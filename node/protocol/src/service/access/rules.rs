@@ -218,7 +218,8 @@ impl AccessRules {
     }
 
     fn revoke(&mut self, grant: &Grant, here: NodeId, wall_ms: u64) -> Result<bool, RuleError> {
-        let (client, pairs) = (&grant.client, pairs(grant)?);
+        let client = &grant.client;
+        let pairs = pairs(grant)?;
         let has_room = self.len() + pairs.len() <= MAX_RULES;
         let mut is_new = false;
         for (right, pattern) in &pairs {

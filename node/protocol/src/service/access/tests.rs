@@ -99,7 +99,8 @@ proptest! {
         let mut nodes = run(&steps).0.into_iter().map(|(rules, _)| rules);
         let [a, b, c] = settings.map(|(enforces, rate)| {
             let mut rules = nodes.next().unwrap();
-            let (client, quota) = ("shop".to_owned(), rate.map(|it| quota(it.into(), 0)));
+            let client = "shop".to_owned();
+            let quota = rate.map(|it| quota(it.into(), 0));
             rules.apply(&AccessChange::Enforce(enforces), NodeId(1), 0).unwrap();
             rules.apply(&AccessChange::Limit { client, quota }, NodeId(1), 0).unwrap();
             rules
@@ -116,7 +117,8 @@ proptest! {
             let holds = |grant: &&Event| {
                 let mut concurrent = seen.difference(&grant.past).map(|&at| &events[at]);
                 !concurrent.any(|it| {
-                    let (a, b) = (&it.pattern, &grant.pattern);
+                    let a = &it.pattern;
+                    let b = &grant.pattern;
                     !it.is_grant && (a.includes(b) || b.includes(a))
                 })
             };
@@ -132,7 +134,8 @@ proptest! {
 fn a_revocation_wins_over_a_later_grant_on_the_other_side_of_a_partition() {
     let mut one = AccessRules::default();
     grant(&mut one, &["carts"]).unwrap();
-    let (away, mut other) = (one.clone(), one.clone());
+    let away = one.clone();
+    let mut other = one.clone();
     revoke(&mut one, 1, &["carts"]).unwrap();
     revoke(&mut other, 2, &["carts"]).unwrap();
     grant(&mut other, &["carts", "c*", "users"]).unwrap();
@@ -148,7 +151,8 @@ fn a_revocation_wins_over_a_later_grant_on_the_other_side_of_a_partition() {
 #[test]
 fn a_node_with_a_restored_disk_can_still_revoke() {
     let change = AccessChange::Revoke(of_shop(&[Right::Read], &["carts"]));
-    let (mut current, mut restored) = (AccessRules::default(), AccessRules::default());
+    let mut current = AccessRules::default();
+    let mut restored = AccessRules::default();
     current.apply(&change, NodeId(1), 1_000).unwrap();
     grant(&mut current, &["carts"]).unwrap();
     restored.apply(&change, NodeId(1), 2_000).unwrap();
@@ -227,7 +231,8 @@ fn client(name: &str) -> Role {
 fn a_clients_own_quota_replaces_that_of_every_client() {
     let mut rules = AccessRules::default();
     for (client, quota) in [("*", quota(5, 0)), ("a", quota(0, 9)), ("b", quota(0, 0))] {
-        let (client, quota) = (client.to_owned(), Some(quota));
+        let client = client.to_owned();
+        let quota = Some(quota);
         let change = AccessChange::Limit { client, quota };
         assert_eq!(rules.apply(&change, NodeId(1), 0), Ok(true));
     }
@@ -237,7 +242,8 @@ fn a_clients_own_quota_replaces_that_of_every_client() {
 
 #[test]
 fn no_quota_holds_up_the_renewal_or_release_of_a_lease() {
-    let (mut rules, roles) = (AccessRules::default(), Roles::new());
+    let mut rules = AccessRules::default();
+    let roles = Roles::new();
     let change = AccessChange::Limit {
         client: "*".to_owned(),
         quota: Some(quota(1, 0)),
@@ -270,7 +276,8 @@ fn no_quota_holds_up_the_renewal_or_release_of_a_lease() {
 
 #[test]
 fn a_client_gets_its_rate_and_a_burst_of_one_second() {
-    let (mut quotas, limit) = (Quotas::default(), quota(100, 0));
+    let mut quotas = Quotas::default();
+    let limit = quota(100, 0);
     let mut admit = |ms, name| quotas.admit(at(ms), &client(name), limit, 1_000_000);
     let admitted = (0..30_000).filter(|&ms| admit(ms, "batch").is_ok());
     assert_eq!(admitted.count(), 30 * 100 + 99);
@@ -281,7 +288,9 @@ fn a_client_gets_its_rate_and_a_burst_of_one_second() {
 
 #[test]
 fn a_large_response_passes_and_is_paid_for_until_the_quota_changes() {
-    let (mut quotas, limit, batch) = (Quotas::default(), quota(0, 1_000), client("batch"));
+    let mut quotas = Quotas::default();
+    let limit = quota(0, 1_000);
+    let batch = client("batch");
     assert_eq!(quotas.admit(at(0), &batch, limit, 500), Ok(()));
     quotas.count_response(at(0), &batch, limit, 60_000);
     let wait = quotas.admit(at(20_000), &batch, limit, 1);
@@ -291,7 +300,8 @@ fn a_large_response_passes_and_is_paid_for_until_the_quota_changes() {
 
 #[test]
 fn the_audit_lists_what_is_still_missing_within_its_limit() {
-    let (mut refusals, mut rules) = (Refusals::default(), AccessRules::default());
+    let mut refusals = Refusals::default();
+    let mut rules = AccessRules::default();
     let from = ([127, 0, 0, 1], 1).into();
     let mut record = |who: &str, bucket: &str| {
         let lack = Lack::Rights([Right::Read][..].into(), Some(bucket));
@@ -301,7 +311,8 @@ fn the_audit_lists_what_is_still_missing_within_its_limit() {
     record("other", "b0");
     record("other", "b0");
     grant(&mut rules, &["b*"]).unwrap();
-    let (rules, roles) = (&rules, &Roles::new());
+    let rules = &rules;
+    let roles = &Roles::new();
     let audit = refusals.audit(at(5), Policy { rules, roles });
     let [missing] = &audit.missing[..] else {
         panic!("{audit:?}")

@@ -266,7 +266,8 @@ impl ClusterView {
 /// Returns a bucket as clients see it. By default r and w are a majority of the owners, so that
 /// every read overlaps with every write.
 pub(crate) fn describe_bucket(record: &BucketRecord, layout: &Layout) -> Bucket {
-    let (majority, defaults) = (majority(layout.width(record.n)), record.life.defaults);
+    let majority = majority(layout.width(record.n));
+    let defaults = record.life.defaults;
     Bucket {
         name: record.name.clone(),
         kind: record.kind,

@@ -42,7 +42,8 @@ impl ClientApi {
             return self.accept_strong_contents(now, contents);
         }
         location.check_kind(&[], contents.kind)?;
-        let (from, to) = (location.prefix.as_bytes().to_vec(), location.prefix.end());
+        let from = location.prefix.as_bytes().to_vec();
+        let to = location.prefix.end();
         let cursor = contents.cursor.as_ref().map(|cursor| cursor.to_vec());
         let selection = Selection::Range(Range {
             from: ByteBuf::from(cursor.unwrap_or_default().clamp(from, to.clone())),
@@ -50,7 +51,8 @@ impl ClientApi {
             reverse: false,
             limit: Some(ROWS_PER_PAGE),
         });
-        let (vnode, r) = (location.vnode, location.read_quorum(contents.r)?);
+        let vnode = location.vnode;
+        let r = location.read_quorum(contents.r)?;
         let deadline = deadline(now, contents.timeout_ms)?;
         let operation = ReadOperation {
             scope: Some(contents.scope),

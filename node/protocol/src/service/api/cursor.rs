@@ -21,7 +21,8 @@ impl TokenKey {
     pub fn seal_cursor(&self, bucket: BucketId, position: &[u8]) -> Option<Vec<u8>> {
         let mut text = [position, &[END]].concat();
         text.resize(text.len().next_multiple_of(PADDING), 0);
-        let (key, bucket) = (self.cursor_key()?, Aad::from(bucket.0.to_be_bytes()));
+        let key = self.cursor_key()?;
+        let bucket = Aad::from(bucket.0.to_be_bytes());
         key.seal_in_place_append_tag(nonce(), bucket, &mut text)
             .ok()?;
         Some([&[ENCRYPTED], &text[..]].concat())
@@ -30,7 +31,8 @@ impl TokenKey {
     /// Returns the position in a cursor. `None` if no node of this cluster made it for this bucket.
     pub(super) fn open_cursor(&self, bucket: BucketId, cursor: &[u8]) -> Option<Vec<u8>> {
         let mut text = cursor.strip_prefix(&[ENCRYPTED])?.to_vec();
-        let (key, bucket) = (self.cursor_key()?, Aad::from(bucket.0.to_be_bytes()));
+        let key = self.cursor_key()?;
+        let bucket = Aad::from(bucket.0.to_be_bytes());
         let padded = key.open_in_place(nonce(), bucket, &mut text).ok()?;
         let end = padded.iter().rposition(|&byte| byte == END)?;
         padded.get(..end).map(<[u8]>::to_vec)

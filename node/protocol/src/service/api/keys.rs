@@ -71,7 +71,8 @@ impl ClientApi {
 
     /// Returns the vnode of a bucket in a partition of the ring, if this node owns it.
     pub(super) fn own_vnode(&self, n: ReplicaCount, number: u32) -> Result<VnodeId, Failure> {
-        let (cluster, partition) = (self.cluster()?, PartitionId(number));
+        let cluster = self.cluster()?;
+        let partition = PartitionId(number);
         let owners = cluster.ring.owners(n, partition).ok_or_else(|| {
             failure::bad_request(&format_args!(
                 "the ring has no partition {number}; nothing was read: refresh the ring"

@@ -20,7 +20,8 @@ impl ClientApi {
         load.check().map_err(|error| failure::of_limit(&error))?;
         let LoadRequest { mut first, others } = load;
         first.sloppy = Some(false);
-        let (bucket, id) = (first.bucket.clone(), op_id(first.operation));
+        let bucket = first.bucket.clone();
+        let id = op_id(first.operation);
         let ttl_ms = first.ttl_ms.filter(|&ttl| ttl != wire::NO_TTL);
         let only_if_current = first.items.iter().any(|it| it.only_if_current);
         let mut accepted = self.accept_write(now, first)?;

@@ -43,7 +43,8 @@ impl ClientApi {
             (Part::Page(page) | Part::Count(page), Selection::Range(range))
                 if read.kind == Kind::Map =>
             {
-                let (key, range) = (location.prefix.clone(), range.clone());
+                let key = location.prefix.clone();
+                let range = range.clone();
                 let page = FieldPage::new(key, path, range, page.limit, query);
                 Answer::Fields(Box::new(page))
             }
@@ -58,7 +59,8 @@ impl ClientApi {
                 Answer::Read { query, subject }
             }
         };
-        let (vnode, r) = (location.vnode, quorum(&location, read)?);
+        let vnode = location.vnode;
+        let r = quorum(&location, read)?;
         let operation = ReadOperation {
             local: read.local,
             scope: Some(read.scope),

@@ -68,7 +68,8 @@ impl RequestSummary {
                 ))
             }
             Request::Contents(contents) => {
-                let (bucket, key) = (&contents.bucket, &contents.key);
+                let bucket = &contents.bucket;
+                let key = &contents.key;
                 Some(Self::new("read", bucket, &key.partition, &key.sort))
             }
             // A poll is slow on purpose too.

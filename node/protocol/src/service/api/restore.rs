@@ -34,7 +34,8 @@ impl ClientApi {
         now: Moment,
         request: RestoreRequest,
     ) -> Result<Accepted, Failure> {
-        let (bucket, deadline) = (&request.bucket, deadline(now, request.timeout_ms)?);
+        let bucket = &request.bucket;
+        let deadline = deadline(now, request.timeout_ms)?;
         let notes_key = Key::new(RestoreRequest::NOTES_KEY, "");
         match request.action {
             RestoreAction::Survey(key, survey) => {
@@ -113,7 +114,8 @@ pub(super) fn notes_written(done: Result<WriteDone, OperationError>) -> Result<R
 
 /// Returns the prefix of a bucket's notes, which are the elements of a set in reserved rows.
 fn notes_of(location: &KeyLocation<'_>) -> KeyPrefix {
-    let (n, generation) = (location.bucket.n.into(), location.bucket.storage_id());
+    let n = location.bucket.n.into();
+    let generation = location.bucket.storage_id();
     let generation = generation.0.to_be_bytes();
     KeyPrefix::new(
         n,
@@ -182,7 +184,8 @@ fn write_notes(
         siblings: Siblings::default(),
         edits: edits.map(edit).collect(),
     };
-    let (tokens, generation) = (&location.cluster.tokens, location.bucket.storage_id());
+    let tokens = &location.cluster.tokens;
+    let generation = location.bucket.storage_id();
     let operation = WriteOperation {
         vnode: location.vnode,
         w: location.quorum("w", None)?,

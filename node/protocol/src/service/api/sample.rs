@@ -65,7 +65,8 @@ pub(super) fn sample(
             && key.bucket() == Some(query.bucket)
             && !(key.leaf() == Leaf::Share && is_reset())
     });
-    let (mut keys, mut bytes) = (BTreeSet::new(), 0);
+    let mut keys = BTreeSet::new();
+    let mut bytes = 0;
     for (key, row) in visible_rows(query.now_ms, own) {
         let bodies = row.versions().values().map(|version| version.body.len());
         bytes += key.as_bytes().len() + bodies.sum::<usize>();

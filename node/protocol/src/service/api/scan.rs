@@ -31,7 +31,8 @@ impl ClientApi {
             .check()
             .map_err(|error| failure::of_limit(&error))?;
         let selection = Selection::Range(keys_of_scan(&location, scan));
-        let (vnode, r) = (location.vnode, location.read_quorum(scan.r)?);
+        let vnode = location.vnode;
+        let r = location.read_quorum(scan.r)?;
         let deadline = deadline(now, scan.timeout_ms)?;
         let operation = ReadOperation {
             scope: Some(scan.scope),

@@ -340,7 +340,8 @@ mod tests {
 
     #[test]
     fn each_misuse_has_a_message_of_its_own() {
-        let (ours, ada) = (key(), subject(&key(), "ada"));
+        let ours = key();
+        let ada = subject(&key(), "ada");
         let token = ours.seal(ada, &context()).unwrap();
         assert_eq!(
             ours.open(&token, &[ada]),
@@ -373,7 +374,9 @@ mod tests {
 
     #[test]
     fn an_elements_token_is_not_its_sets_token() {
-        let (key, bucket, set) = (key(), BucketId::of_name("tags"), Key::new("a", ""));
+        let key = key();
+        let bucket = BucketId::of_name("tags");
+        let set = Key::new("a", "");
         let subjects = [None, Some(&b""[..]), Some(b"x")].map(|e| key.scope(bucket, &set, e));
         assert!(
             subjects[0] != subjects[1] && subjects[0] != subjects[2] && subjects[1] != subjects[2]
@@ -382,7 +385,8 @@ mod tests {
 
     #[test]
     fn a_written_token_that_is_too_large_still_covers_the_write() {
-        let (ours, ada) = (key(), subject(&key(), "ada"));
+        let ours = key();
+        let ada = subject(&key(), "ada");
         let mut context = context();
         let far = (1..=40_000).map(|n| Dot::new(Actor { node: 5, nonce: 5 }, n * 1_000));
         far.for_each(|dot| context.insert(dot));
@@ -396,7 +400,8 @@ mod tests {
     proptest! {
         #[test]
         fn any_change_of_a_token_is_detected(at in 0_usize..100, bit in 0_u8..8) {
-            let (ours, ada) = (key(), subject(&key(), "ada"));
+            let ours = key();
+            let ada = subject(&key(), "ada");
             let mut token = ours.seal(ada, &context()).unwrap();
             let at = at % token.len();
             token[at] ^= 1 << bit;
@@ -405,7 +410,8 @@ mod tests {
 
         #[test]
         fn any_bytes_give_a_context_or_an_error(bytes in vec(any::<u8>(), 0..80)) {
-            let (ours, ada) = (key(), subject(&key(), "ada"));
+            let ours = key();
+            let ada = subject(&key(), "ada");
             prop_assert_eq!(ours.open(&bytes, &[ada]).is_ok(), bytes.is_empty());
         }
     }

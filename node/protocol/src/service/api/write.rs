@@ -73,7 +73,8 @@ impl ClientApi {
                 edits: edits(&location, item, operation)?,
             });
         }
-        let (kind, defaults) = (location.bucket.kind, location.bucket.life.defaults);
+        let kind = location.bucket.kind;
+        let defaults = location.bucket.life.defaults;
         let read_back = returns_value.then(|| whole_key(&location));
         let operation = WriteOperation {
             vnode: location.vnode,
@@ -169,7 +170,8 @@ impl ClientApi {
 
 /// Selects all rows of a key.
 fn whole_key(location: &KeyLocation<'_>) -> Result<Selection, Failure> {
-    let (path, kind) = (&Path::root(), location.bucket.kind);
+    let path = &Path::root();
+    let kind = location.bucket.kind;
     Field { path, kind }.selection(&location.prefix, &Part::Whole)
 }
 
@@ -220,7 +222,8 @@ pub(super) fn edits(
         let action = action(edit, operation, index, &location.bucket.name)?;
         let is_clear = |action: &Action| matches!(action, Action::Clear(_));
         let overlaps = |other: &FieldEdit| {
-            let (a, b) = (path.names(), other.path.names());
+            let a = path.names();
+            let b = other.path.names();
             (is_clear(&action) && b.starts_with(a)) || (is_clear(&other.action) && a.starts_with(b))
         };
         if edits.iter().any(overlaps) {

@@ -77,7 +77,8 @@ pub fn founders(
     };
     first(&mut |it| !it.is_empty, Obstacle::NotEmpty)?;
     let shape = answers.get(&here).ok_or(Obstacle::NotASeed)?.shape;
-    let (found, expected) = (answers.len(), shape.nodes);
+    let found = answers.len();
+    let expected = shape.nodes;
     if found != usize::from(expected) {
         return Err(Obstacle::Count { found, expected });
     }

@@ -143,13 +143,16 @@ impl Survey<'_> {
 
     fn loss(&self, group: &BucketGroup, wanted: &Roles, staged: &Roles) -> Option<Harm> {
         let is_given_up = |node| staged.is_removed(node) && !self.answers(node);
-        let (mut lost, mut at_risk, mut absent) = (0, 0, BTreeSet::new());
+        let mut lost = 0;
+        let mut at_risk = 0;
+        let mut absent = BTreeSet::new();
         for (vnode, groups) in self.vnodes(group) {
             let is_intact = |node: &NodeId| {
                 let condition = self.conditions.get(node);
                 condition.is_some_and(|it| it.counts_for(group, vnode))
             };
-            let (mut has_copy, mut is_at_risk) = (false, false);
+            let mut has_copy = false;
+            let mut is_at_risk = false;
             for owners in groups {
                 let present = owners.iter().filter(|node| !wanted.is_removed(*node));
                 let (intact, others): (Vec<NodeId>, Vec<NodeId>) = present.partition(is_intact);
@@ -190,13 +193,15 @@ impl Survey<'_> {
     }
 
     fn small_regions(&self, wanted: &Roles, after: &Roles) -> Vec<Harm> {
-        let (before, usual) = (wanted.regions(), self.layout.width(self.layout.n()));
+        let before = wanted.regions();
+        let usual = self.layout.width(self.layout.n());
         let new = after
             .regions()
             .into_iter()
             .filter(|it| !before.contains(it));
         let small = new.filter_map(|region| {
-            let (nodes, region) = (owners_in(after, region).len(), region.clone());
+            let nodes = owners_in(after, region).len();
+            let region = region.clone();
             (nodes < usual).then_some(Harm::SmallRegion { region, nodes })
         });
         small.collect()
@@ -220,7 +225,8 @@ impl Survey<'_> {
 
     /// Returns each vnode with the groups of owners among which quorums are counted.
     fn vnodes(&self, group: &BucketGroup) -> impl Iterator<Item = (VnodeId, Vec<PreferenceList>)> {
-        let (n, layout) = (group.n, self.layout);
+        let n = group.n;
+        let layout = self.layout;
         layout.q_bits().partitions().map(move |partition| {
             let groups = if group.is_strong {
                 Vec::from_iter(layout.owners(n, partition))
@@ -304,7 +310,8 @@ impl fmt::Display for Harm {
                     f,
                     "It would leave {after} of {before} copies of every key of {buckets}, "
                 )?;
-                let (from, to) = (majority(*before), majority(*after));
+                let from = majority(*before);
+                let to = majority(*after);
                 if from == to || buckets.w.is_some_and(|w| usize::from(w) > from) {
                     f.write_str(
                         "too few for the default r or w, which `starling bucket set` lowers",

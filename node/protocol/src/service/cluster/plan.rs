@@ -79,7 +79,8 @@ impl ClusterState {
     pub fn from_plan(plan: &InitPlan) -> Result<Self, PlanError> {
         let author = plan.members.iter().map(|member| member.node).min();
         let author = author.ok_or(PlanError::NoMembers)?;
-        let (mut members, mut roles) = (MemberMap::new(), Roles::new());
+        let mut members = MemberMap::new();
+        let mut roles = Roles::new();
         for member in &plan.members {
             if members.member(member.node).is_some() {
                 return Err(PlanError::Repeated { node: member.node });

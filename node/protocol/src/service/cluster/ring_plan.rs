@@ -243,7 +243,8 @@ mod tests {
 
     #[test]
     fn a_staged_role_waits_until_it_is_applied_or_taken_back() {
-        let (mut plan, mut roles) = (RingPlan::default(), Roles::new());
+        let mut plan = RingPlan::default();
+        let mut roles = Roles::new();
         plan.stage(&roles, NodeId(1), NodeId(4), role(1));
         let staged = plan.staged(&roles);
         assert_eq!(staged.len(), 1);
@@ -261,7 +262,8 @@ mod tests {
     #[test]
     fn two_operators_lose_no_change() {
         let roles = Roles::new();
-        let (mut one, mut other) = (RingPlan::default(), RingPlan::default());
+        let mut one = RingPlan::default();
+        let mut other = RingPlan::default();
         one.stage(&roles, NodeId(1), NodeId(4), role(1));
         other.stage(&roles, NodeId(2), NodeId(5), role(1));
         other.record_applied(7, NodeId(2), None, &roles);

@@ -249,7 +249,8 @@ impl Staging<'_> {
             ),
             RoleChange::Remove { node } => (NodeId(*node), self.removed(NodeId(*node))?),
             RoleChange::Replace { lost, new } => {
-                let (lost, new) = (NodeId(*lost), NodeId(*new));
+                let lost = NodeId(*lost);
+                let new = NodeId(*new);
                 let place = self.role(lost)?;
                 if self.pending(new).is_some_and(|role| role.may_own()) {
                     return Err(RingError::HasRole { node: new });

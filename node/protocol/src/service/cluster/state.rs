@@ -108,7 +108,8 @@ impl ClusterState {
     /// changed.
     pub fn join(&mut self, other: &Self) -> Result<Changed, StateError> {
         if self.cluster != other.cluster {
-            let (here, there) = (self.cluster, other.cluster);
+            let here = self.cluster;
+            let there = other.cluster;
             return Err(StateError::OtherCluster { here, there });
         }
         if self.secret != other.secret {
@@ -185,8 +186,10 @@ impl ClusterState {
     /// # Errors
     /// When there would be more than [`MAX_STATE`].
     pub fn encode(&self) -> Result<Vec<u8>, StateError> {
-        let (cluster, secret, members, buckets) =
-            (self.cluster, self.secret, &self.members, &self.buckets);
+        let cluster = self.cluster;
+        let secret = self.secret;
+        let members = &self.members;
+        let buckets = &self.buckets;
         let mut bytes = match self.plain_layout() {
             Some(layout) => encode(
                 FORMAT,

@@ -40,7 +40,9 @@ impl StepSize {
     /// Returns how many steps give a node so many partitions, if none of them takes long.
     #[must_use]
     pub fn fewest_steps(partitions: usize) -> u32 {
-        let (mut steps, mut given, mut size) = (0, 0, FEWEST);
+        let mut steps = 0;
+        let mut given = 0;
+        let mut size = FEWEST;
         while given < partitions {
             steps += 1;
             given += size;

@@ -76,7 +76,8 @@ impl Control {
         if self.changeable_gate()?.format >= Gate::SUPPORTED {
             return Ok(false);
         }
-        let (mut older, mut silent) = (Vec::new(), Vec::new());
+        let mut older = Vec::new();
+        let mut silent = Vec::new();
         for node in self.nodes_with_data() {
             match reports.get(&node) {
                 Some(report) if report.supports >= Gate::SUPPORTED => {}
@@ -121,7 +122,8 @@ impl Control {
         if !self.changeable_gate()?.has(Feature::Access) {
             return Err(failure::gate_closed("have no access rules"));
         }
-        let (here, mut applied) = (self.here.node, Ok(false));
+        let here = self.here.node;
+        let mut applied = Ok(false);
         let changed = self.exchange.change_access(now, |_, rules| {
             applied = rules.apply(change, here, now.wall_ms);
         });
@@ -172,7 +174,8 @@ impl Control {
     }
 
     fn check_revocable(&self, requester: &Requester, key: &CertifiedKey) -> Result<(), Failure> {
-        let (here, there) = (self.here.cluster, key.cluster);
+        let here = self.here.cluster;
+        let there = key.cluster;
         if here != there {
             return Err(failure::bad_request(&format_args!(
                 "the certificate belongs to cluster {there}, and this is cluster {here}; nothing \

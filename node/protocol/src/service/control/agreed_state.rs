@@ -20,7 +20,8 @@ impl Control {
         request: ClusterRequest,
     ) {
         if let ClusterRequest::Hello(hello) = &request {
-            let (peer, instance) = (from, hello.instance);
+            let peer = from;
+            let instance = hello.instance;
             self.update(Update::Hello { peer, instance });
         }
         let reply = self.exchange.handle_request(now, from, request);

@@ -222,7 +222,8 @@ impl Control {
         let Some((proposal, outcomes)) = proposed else {
             return self.postpone_upkeep(now.time);
         };
-        let (ballot, electorate) = (promises.ballot(), promises.electorate().clone());
+        let ballot = promises.ballot();
+        let electorate = promises.electorate().clone();
         let motion = Box::new(Motion {
             ballot,
             proposal: proposal.clone(),
@@ -239,7 +240,8 @@ impl Control {
 
     /// Begins a phase. The vote of this node counts when it is on the disk, like any other.
     fn ask(&mut self, now: Moment, attempt: Attempt, request: ClusterRequest, own: Option<Vote>) {
-        let (call, here) = (attempt.call, self.here.node);
+        let call = attempt.call;
+        let here = self.here.node;
         self.ballots.attempt = Some(attempt);
         let peers = self.nodes_to_ask().into_iter();
         self.emit(Effect::Call {

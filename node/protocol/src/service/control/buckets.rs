@@ -150,7 +150,8 @@ impl Control {
                 }
             }
             BucketTask::Create(_) | BucketTask::Change(_) => {
-                let (count, required) = (consulted.count(), consulted.required());
+                let count = consulted.count();
+                let required = consulted.required();
                 self.fail(
                     ticket,
                     failure::no_majority_for_bucket(name, count, required),
@@ -180,7 +181,8 @@ impl Control {
         holders: &Holders,
     ) -> Result<Bucket, Failure> {
         if !holders.is_reached() {
-            let (name, count) = (&record.name, holders.count());
+            let name = &record.name;
+            let count = holders.count();
             let required = holders.required();
             return Err(failure::bucket_below_majority(name, count, required));
         }

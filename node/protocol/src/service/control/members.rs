@@ -134,7 +134,8 @@ impl Control {
         let is_cut_off = !self.gossip.is_observed_nearby(node) && !self.peers.is_connected(node);
         if (is_cut_off || self.is_foreign(now, node)) && status.state < MemberState::Down {
             let lost_at = self.peers.lost_at.get(&node).copied().unwrap_or_default();
-            (status.state, status.since) = (MemberState::Down, lost_at.since_start());
+            status.state = MemberState::Down;
+            status.since = lost_at.since_start();
         }
         Some(status)
     }
@@ -185,7 +186,8 @@ impl Control {
                 self.publish_health(now, peer);
             }
             GossipEvent::Refuted { incarnation } => {
-                let (boot, count) = (incarnation.boot, incarnation.refutations);
+                let boot = incarnation.boot;
+                let count = incarnation.refutations;
                 tracing::info!(boot, count, "this node was suspected, and has refuted it");
                 self.emit(Effect::Notice(Notice::Refuted));
             }

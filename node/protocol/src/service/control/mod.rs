@@ -135,11 +135,13 @@ impl Control {
     /// # Errors
     /// When the stored state or the node's own record exceeds a limit.
     pub fn new(now: Moment, setup: ControlSetup) -> Result<Self, SetupError> {
-        let (here, seed) = (setup.here, setup.seed);
+        let here = setup.here;
+        let seed = setup.seed;
         let known = setup.stored.as_ref().map(|it| it.state.members.clone());
         let known = known.unwrap_or_default();
         let own = members::first_record(now, &setup, known.member(here.node));
-        let (time, config) = (now.time.since_start(), GossipConfig::default());
+        let time = now.time.since_start();
+        let config = GossipConfig::default();
         let voter = setup
             .stored
             .as_ref()

@@ -80,7 +80,8 @@ impl Control {
             return;
         };
         persistence.newest += 1;
-        let (number, follower) = (persistence.newest, &self.ring.follower);
+        let number = persistence.newest;
+        let follower = &self.ring.follower;
         let mut promises = persistence.waiting.iter();
         if follower.is_storing() && !promises.any(|(_, it)| *it == Promise::Progress) {
             persistence.waiting.push_back((number, Promise::Progress));

@@ -122,12 +122,15 @@ impl Control {
         promises: &Tally,
     ) -> Option<(Proposal, Outcomes)> {
         self.refuse_tasks_without_owners(promises);
-        let (ring, state) = (self.ring_of_voters()?, self.exchange.state()?);
-        let (electorate, heard) = (promises.electorate(), promises.granted());
+        let ring = self.ring_of_voters()?;
+        let state = self.exchange.state()?;
+        let electorate = promises.electorate();
+        let heard = promises.granted();
         let unchanged = state
             .decisions
             .next(electorate, &ring.participants(), heard);
-        let (mut buckets, mut decisions) = (state.buckets.clone(), unchanged.clone());
+        let mut buckets = state.buckets.clone();
+        let mut decisions = unchanged.clone();
         let stamp = BucketStamp {
             wall_ms: now.wall_ms,
             node: self.here.node,

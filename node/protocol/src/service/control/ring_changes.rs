@@ -186,7 +186,8 @@ impl Control {
 
     /// Hands a ring to everything that works by it.
     fn use_ring(&mut self, now: Time, ring: Box<Ring>, coordinates: bool) {
-        let (reads, newest) = (ring.layout().id(), ring.newest().id());
+        let reads = ring.layout().id();
+        let newest = ring.newest().id();
         tracing::info!(layout = %newest, %reads, "the ring is known");
         let is_removed = ring.is_removed(self.here.node);
         if is_removed {
@@ -299,7 +300,8 @@ impl Control {
         let Some(ring) = self.exchange.state().and_then(|state| state.ring.as_ref()) else {
             return;
         };
-        let (roles, here) = (ring.roles(), self.here.node);
+        let roles = ring.roles();
+        let here = self.here.node;
         self.serving.own.standing = match roles.role(here) {
             None => Standing::Guest,
             Some(_) if roles.is_removed(here) => Standing::Removed,

@@ -163,7 +163,8 @@ impl Control {
         let is_over = |_: &u64, pending: &mut PendingChange| pending.is_over(now.time);
         let finished: Vec<_> = self.changes.extract_if(.., is_over).collect();
         for (ticket, PendingChange { change, holders }) in finished {
-            let (count, required) = (holders.count(), holders.required());
+            let count = holders.count();
+            let required = holders.required();
             let missing = self.names_of(self.owners_without(&change, &holders));
             let outcome = match change {
                 Change::Intended { name, task } => {

@@ -53,7 +53,8 @@ impl Control {
     /// Returns whether this node is a voter that still has the disk with which it became one. Then
     /// it has forgotten no bucket either.
     pub(super) fn has_kept_its_disk(&self) -> bool {
-        let (here, disk) = (self.here.node, self.exchange.voter().disk());
+        let here = self.here.node;
+        let disk = self.exchange.voter().disk();
         let state = self.state_with_ballots();
         state.is_some_and(|state| state.electorate().remembers(here, disk))
     }
@@ -76,7 +77,8 @@ impl Control {
     /// Returns how long this node leaves a needed ballot to others. `None` if none is needed.
     fn turn_for_upkeep(&self) -> Option<Duration> {
         mutant!(CreatedWithoutBallot => return None);
-        let (state, here) = (self.state_with_ballots()?, self.here.node);
+        let state = self.state_with_ballots()?;
+        let here = self.here.node;
         let owners = self.ring_of_voters()?.participants();
         let voter = self.exchange.voter();
         let is_named = |node: NodeId| {

@@ -160,7 +160,8 @@ impl Quorums {
         vnode: VnodeId,
         group: &BucketGroup,
     ) -> PartitionState {
-        let (mut reads, mut writes) = (PartitionState::Unavailable, PartitionState::BelowQuorum);
+        let mut reads = PartitionState::Unavailable;
+        let mut writes = PartitionState::BelowQuorum;
         for node in self.ring.all_owners(vnode.n, vnode.partition) {
             let is_inside = region.is_none() || region == self.ring.region_of(node);
             let Some(reach) = self.coordinators.get(&node).filter(|_| is_inside) else {

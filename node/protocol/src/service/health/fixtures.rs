@@ -85,7 +85,8 @@ pub(super) fn see(reports: &mut MemberReports, nodes: &[u64], reachable: bool, s
     for report in reports.values_mut() {
         let members = report.status.members.iter_mut();
         for member in members.filter(|member| nodes.contains(&member.node)) {
-            (member.reachable, member.view.state) = (reachable, state);
+            member.reachable = reachable;
+            member.view.state = state;
         }
     }
 }

@@ -129,7 +129,8 @@ impl MemberReport {
     /// Returns whether the node receives vnodes in a change of the ring, and all others are intact.
     #[must_use]
     pub fn only_receives(&self, ring: &RingState) -> bool {
-        let (node, reads) = (NodeId(self.status.node), self.reads(ring));
+        let node = NodeId(self.status.node);
+        let reads = self.reads(ring);
         let is_new = |(vnode, impairment): (&VnodeId, &Impairment)| {
             let owners = reads.owners(vnode.n, vnode.partition);
             *impairment != Impairment::Damaged && owners.is_none_or(|it| !it.contains(node))

@@ -31,7 +31,8 @@ fn report_problem(reports: &mut MemberReports, node: u64, code: &str) {
 }
 
 fn impair(reports: &mut MemberReports, node: u64, partition: u32, why: Impairment) {
-    let (n, partition) = (ReplicaCount::DEFAULT, PartitionId(partition));
+    let n = ReplicaCount::DEFAULT;
+    let partition = PartitionId(partition);
     let impaired = reports.get_mut(&node).unwrap().impaired.as_mut().unwrap();
     impaired.insert(VnodeId { n, partition }, why);
 }
@@ -101,7 +102,8 @@ fn the_buckets_that_exist_decide() {
     let failing = health.buckets.iter().map(|it| it.partitions.unavailable);
     assert!(matches!(failing.collect::<Vec<_>>()[..], [5 | 6, 0]));
     assert_eq!(health.verdict, Verdict::Unavailable);
-    let (five, two_gone) = (ring_of(5), without(&[4, 5], 5));
+    let five = ring_of(5);
+    let two_gone = without(&[4, 5], 5);
     assert_eq!(verdict(&five, &[5], &two_gone), Verdict::Degraded);
     assert_eq!(verdict(&five, &[3, 5], &two_gone), Verdict::Unavailable);
     assert_eq!(verdict(&five, &[], &two_gone), Verdict::Unavailable);
@@ -109,7 +111,8 @@ fn the_buckets_that_exist_decide() {
 
 #[test]
 fn stand_ins_count_for_the_writes_of_a_sloppy_bucket() {
-    let (mut all, mut sloppy) = (reports(&[1, 2, 3, 4, 5], 5), buckets(&[3]));
+    let mut all = reports(&[1, 2, 3, 4, 5], 5);
+    let mut sloppy = buckets(&[3]);
     report_problem(&mut all, 1, FULL);
     report_problem(&mut all, 2, FULL);
     assert_eq!(verdict(&ring_of(5), &[3], &all), Verdict::Unavailable);

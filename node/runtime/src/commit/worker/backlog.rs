@@ -45,7 +45,8 @@ impl Worker {
         }
         watch.checked = Some(now);
         watch.backlog = self.parts.store.borrow().backlog();
-        let (pressure, Backlog { files, bytes, .. }) = (watch.backlog.pressure(), watch.backlog);
+        let pressure = watch.backlog.pressure();
+        let Backlog { files, bytes, .. } = watch.backlog;
         self.shared.pressure.store(pressure, Ordering::Relaxed);
         if !self.parts.replica.shard().is_first() {
             return;

@@ -159,7 +159,8 @@ impl Worker {
         if disk.next_check().is_some_and(|next| now < next) {
             return Vec::new();
         }
-        (disk.checked, disk.written) = (Some(now), 0);
+        disk.checked = Some(now);
+        disk.written = 0;
         let before = disk.gauge.room();
         let mut has_room = false;
         match (disk.probe)() {
@@ -173,7 +174,8 @@ impl Worker {
             // The last measurement stays valid: an unknown size is no reason to refuse writes.
             Err(error) => tracing::warn!(%error, "the free disk space cannot be measured"),
         }
-        let (room, free_bytes) = (disk.gauge.room(), disk.free.unwrap_or_default());
+        let room = disk.gauge.room();
+        let free_bytes = disk.free.unwrap_or_default();
         if room != before {
             if is_first {
                 log_room(room, free_bytes);
@@ -256,7 +258,8 @@ impl Worker {
     /// Opens the store again, unless another shard has done that, and goes on. Returns the answers
     /// to requests that waited in the vnodes.
     fn resume(&mut self) -> Vec<Output> {
-        let (store, views) = (self.parts.store.clone(), Arc::clone(&self.parts.views));
+        let store = self.parts.store.clone();
+        let views = Arc::clone(&self.parts.views);
         loop {
             let opened = store.reopen(self.opening, || views.begin_all());
             match opened.and_then(|()| store.borrow().barrier(Durability::Synced)) {

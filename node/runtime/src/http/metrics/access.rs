@@ -49,8 +49,8 @@ impl Metrics {
             .tracked
             .clients
             .label(role.to_string(), MAX_CLIENT_LABELS);
-        let requests = |result| series(&self.client_requests, ("client", &name), "result", result);
-        let bytes = |way| series(&self.client_bytes, ("client", &name), "direction", way);
+        let requests = |result| series(&self.client_requests, "client", &name, "result", result);
+        let bytes = |way| series(&self.client_bytes, "client", &name, "direction", way);
         ClientSeries {
             allowed: requests("allowed"),
             tolerated: requests("tolerated"),
@@ -67,8 +67,8 @@ impl Metrics {
             .tracked
             .buckets
             .label(name.to_owned(), MAX_BUCKET_LABELS);
-        let requests = |kind| series(&self.bucket_requests, ("bucket", &name), "kind", kind);
-        let bytes = |way| series(&self.bucket_bytes, ("bucket", &name), "direction", way);
+        let requests = |kind| series(&self.bucket_requests, "bucket", &name, "kind", kind);
+        let bytes = |way| series(&self.bucket_bytes, "bucket", &name, "direction", way);
         BucketSeries {
             reads: requests("read"),
             writes: requests("write"),
@@ -95,7 +95,8 @@ impl LabelLimit {
 
 fn series(
     family: &Counters,
-    (subject, name): (&'static str, &str),
+    subject: &'static str,
+    name: &str,
     label: &'static str,
     value: &str,
 ) -> Counter {

@@ -23,7 +23,8 @@ impl CertificateState {
     pub(crate) fn problems(&self) -> Vec<Problem> {
         let now = self.now;
         let own = self.own.iter().filter(|own| own.is_near(now)).map(|own| {
-            let (what, next) = (own.describe(now), own.remedy());
+            let what = own.describe(now);
+            let next = own.remedy();
             if own.has_passed(now) && own.ends_connections() {
                 Problem::CertificateExpired { what, next }
             } else {
@@ -66,7 +67,8 @@ mod tests {
             vnodes: 1,
             catching_up: 0,
         };
-        let (at, certificate) = (100 * DAY, certificate.clone());
+        let at = 100 * DAY;
+        let certificate = certificate.clone();
         readiness.add_certificates(&CertificateState {
             now: day * DAY,
             own: vec![Expiry { at, certificate }],

@@ -105,7 +105,8 @@ impl Readiness {
     /// asked in their place. It also stays ready while its disk is nearly full, because reads and
     /// deletes still succeed.
     fn of(state: OwnState, statistics: &Statistics) -> Self {
-        let (vnodes, catching_up) = (statistics.vnodes, statistics.catching_up);
+        let vnodes = statistics.vnodes;
+        let catching_up = statistics.catching_up;
         let damaged = u64::try_from(statistics.quarantined.len()).unwrap_or(u64::MAX);
         let failure = statistics.failure.clone().map(Problem::StoreFailed);
         let disk = match statistics.room {
@@ -195,7 +196,8 @@ fn of_votes(statistics: &Statistics) -> Option<Problem> {
 
 impl fmt::Display for Readiness {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (vnodes, catching_up) = (self.vnodes, self.catching_up);
+        let vnodes = self.vnodes;
+        let catching_up = self.catching_up;
         let ready = format!("ready: {vnodes} vnodes, {catching_up} of them catching up");
         let problems = self.problems.iter().map(Problem::to_string);
         if self.is_ready {

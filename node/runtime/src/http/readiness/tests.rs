@@ -74,7 +74,8 @@ fn all_problems_are_listed_most_severe_first() {
         Readiness::of(state, &statistics).problems,
         [Problem::Duplicate, failed, Problem::DiskFull, catching_up]
     );
-    (statistics.failure, statistics.room) = (None, Room::Ample);
+    statistics.failure = None;
+    statistics.room = Room::Ample;
     let shown = Readiness::of(SERVING, &statistics).to_string();
     assert!(
         shown.starts_with("ready: 10 vnodes, 1 of them catching up\n"),

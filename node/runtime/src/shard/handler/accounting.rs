@@ -82,7 +82,8 @@ impl Accounting {
         decision: &Decision<'_>,
         api: &ClientApi,
     ) -> Result<(), Failure> {
-        let (who, series) = (&account.client.requester.role, &account.client.series);
+        let who = &account.client.requester.role;
+        let series = &account.client.series;
         let refuse = |result, reason: &dyn std::fmt::Display| {
             let bucket = request.bucket().map(|it| Shortened::new(it.as_bytes()));
             let details = bucket.map_or_else(|| describe_change(request), |it| it.to_string());

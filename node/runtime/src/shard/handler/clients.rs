@@ -89,7 +89,8 @@ impl RequestHandler {
         }
         let kind = self.count(&operation);
         let ticket = self.state.next_number();
-        let (now, client) = (self.clock.now(), connection_of(&account));
+        let now = self.clock.now();
+        let client = connection_of(&account);
         let pending = PendingOperation {
             trace: summary.map(|(summary, envelope)| {
                 RequestTrace::new(summary, envelope, account.since, now.time)

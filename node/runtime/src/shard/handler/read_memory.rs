@@ -234,7 +234,8 @@ mod tests {
 
     #[test]
     fn a_read_that_turns_out_small_makes_room_at_once() {
-        let (mut memory, now) = (full(), Time::default());
+        let mut memory = full();
+        let now = Time::default();
         memory.handle_rows(0, MAX_VALUE, true);
         memory.handle_rows(1, 0, false);
         assert_eq!(begun(&mut memory, now), [0; 0]);
@@ -244,7 +245,8 @@ mod tests {
 
     #[test]
     fn a_response_counts_until_it_is_delivered_and_a_late_one_only_for_its_client() {
-        let (mut memory, now) = (full(), Time::default());
+        let mut memory = full();
+        let now = Time::default();
         let [slow, delivered] = [0, 1].map(|ticket| {
             memory.handle_end(ticket);
             memory.count_response(now, 0, Bytes::from(vec![0; MAX_VALUE]))
@@ -260,7 +262,8 @@ mod tests {
 
     #[test]
     fn reads_wait_in_limited_numbers_and_not_beyond_their_deadline() {
-        let (mut memory, now) = (ReadMemory::new(1), Time::default());
+        let mut memory = ReadMemory::new(1);
+        let now = Time::default();
         let deadline = now.after(SLOW_CLIENT);
         let accepted =
             |&ticket: &u64| memory.try_begin(ticket) || memory.wait(0, ticket, deadline, ());

@@ -120,7 +120,8 @@ impl RequestTrace {
         let RequestSummary {
             operation, bucket, ..
         } = &self.summary;
-        let (here, took) = (name_of(here), ms(self.arrived, now));
+        let here = name_of(here);
+        let took = ms(self.arrived, now);
         let mut text = format!(
             "{operation} of {bucket} {} at {here}: {took}",
             self.summary.key()

@@ -126,7 +126,8 @@ impl RequestHandler {
         if let Some(exporter) = &self.tracer.exporter
             && let Some(span) = self.tracer.serving.remove(&call)
         {
-            let (ended, has_failed) = (self.clock.time(), matches!(reply, PeerReply::Refused(_)));
+            let ended = self.clock.time();
+            let has_failed = matches!(reply, PeerReply::Refused(_));
             exporter.export(Span {
                 ended,
                 has_failed,
@@ -159,7 +160,8 @@ impl RequestHandler {
     }
 
     fn log_if_slow(&mut self, now: Time, trace: &RequestTrace, response: &Response) {
-        let (took, least) = (now.since(trace.arrived), self.tracer.slow_request);
+        let took = now.since(trace.arrived);
+        let least = self.tracer.slow_request;
         if least.is_zero() || took < least || !self.tracer.slow_log.admits(now) {
             return;
         }

@@ -111,8 +111,10 @@ async fn check_all(
     bucket: &'static str,
     keys: &[(&String, Expected)],
 ) -> anyhow::Result<(u64, Vec<String>)> {
-    let (mut keys, mut running) = (keys.iter().cloned(), JoinSet::new());
-    let (mut reads, mut differences) = (0, Vec::new());
+    let mut keys = keys.iter().cloned();
+    let mut running = JoinSet::new();
+    let mut reads = 0;
+    let mut differences = Vec::new();
     loop {
         for (key, expected) in keys.by_ref().take(CONCURRENCY - running.len()) {
             running.spawn(check_key(client.clone(), bucket, key.clone(), expected));
@@ -133,7 +135,8 @@ async fn check_key(
     key: String,
     expected: Expected,
 ) -> Result<(u64, Vec<String>), Error> {
-    let (mut reads, mut differences) = (0, Vec::new());
+    let mut reads = 0;
+    let mut differences = Vec::new();
     for owner in client.owners(bucket, &key) {
         let handle = client.bucket(bucket);
         let found = match &expected {

@@ -95,10 +95,8 @@ impl DemoCluster {
     /// Starts a node and waits until it answers.
     pub(super) async fn start(&mut self, node: usize) -> anyhow::Result<()> {
         let name = self.name(node).to_owned();
-        let (config, log) = (
-            self.directory.config_file(&name),
-            self.directory.log_file(&name),
-        );
+        let config = self.directory.config_file(&name);
+        let log = self.directory.log_file(&name);
         let node = self.node_mut(node)?;
         if node.child.is_some() && !node.has_ended() {
             bail!("{name} is running");

@@ -30,7 +30,8 @@ pub(super) struct Dashboard {
 
 impl Dashboard {
     pub(super) async fn start(client: &Client, cluster: &DemoCluster) -> anyhow::Result<Self> {
-        let (token, file) = (new_secret()?, cluster.directory().join("gateway.token"));
+        let token = new_secret()?;
+        let file = cluster.directory().join("gateway.token");
         let mut options = File::options();
         writeln!(
             options
@@ -41,7 +42,8 @@ impl Dashboard {
                 .open(&file)?,
             "{token}"
         )?;
-        let ((sender, controls), has_load) = (mpsc::channel(1), Arc::<AtomicBool>::default());
+        let (sender, controls) = mpsc::channel(1);
+        let has_load = Arc::<AtomicBool>::default();
         let demo = Some(Demo {
             controls: sender,
             has_load: Arc::clone(&has_load),

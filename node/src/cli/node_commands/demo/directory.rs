@@ -109,7 +109,8 @@ impl DemoDirectory {
             .issue_admin(CLIENT, validity)?
             .save(&certs, CLIENT)?;
         // All ports stay reserved until all nodes have theirs, so that no port is chosen twice.
-        let (mut reserved, mut nodes) = (Vec::new(), Vec::new());
+        let mut reserved = Vec::new();
+        let mut nodes = Vec::new();
         for number in 1..=count {
             let (node, ports) = self.prepare_one(&authority, format!("n{number}"), Vec::new())?;
             reserved.push(ports);

@@ -38,7 +38,8 @@ impl ReservedPorts {
     /// Reserves the ports of a configuration.
     pub(super) fn reserve(listen: &ListenSection) -> anyhow::Result<Self> {
         Self::bind(listen.quic, listen.http).with_context(|| {
-            let (quic, http) = (listen.quic, listen.http);
+            let quic = listen.quic;
+            let http = listen.http;
             format!(
                 "another process uses the node's address {quic} (UDP) or {http} (TCP); the node \
                  was not started: stop that process, or use the demo that already runs in this \

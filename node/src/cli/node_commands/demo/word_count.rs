@@ -87,7 +87,8 @@ async fn start_clients(
     let mut clients = JoinSet::new();
     for first in 0..CLIENTS {
         let client = Client::connect_url(url).await?;
-        let (words, done) = (Arc::clone(words), Arc::clone(done));
+        let words = Arc::clone(words);
+        let done = Arc::clone(done);
         clients.spawn(async move {
             let bucket = client.bucket(WORDS);
             for word in words.iter().skip(first).step_by(CLIENTS) {
@@ -203,7 +204,8 @@ fn read_licences() -> anyhow::Result<Vec<u8>> {
              --job none"
         );
     }
-    let (mut all, mut words) = (Vec::new(), 0);
+    let mut all = Vec::new();
+    let mut words = 0;
     for (count, text) in texts.iter().cycle() {
         all.extend_from_slice(text);
         words += count;

@@ -73,7 +73,8 @@ async fn udp_ports(client: &Client, members: &[MemberSummary]) -> Vec<Finding> {
         .iter()
         .filter(|it| it.status.reachable && it.vitals.is_none())
     {
-        let (name, address) = (&member.status.name, &member.status.address);
+        let name = &member.status.name;
+        let address = &member.status.address;
         if client
             .status()
             .on_node(NodeId(member.status.node))
@@ -94,7 +95,8 @@ async fn udp_ports(client: &Client, members: &[MemberSummary]) -> Vec<Finding> {
 }
 
 fn wrong_clock(member: &MemberSummary) -> Option<Finding> {
-    let (name, ahead) = (&member.status.name, member.status.clock_ahead_ms);
+    let name = &member.status.name;
+    let ahead = member.status.clock_ahead_ms;
     let side = if ahead > 0 { "ahead" } else { "behind" };
     (ahead != 0).then(|| {
         Finding::new(
@@ -105,7 +107,8 @@ fn wrong_clock(member: &MemberSummary) -> Option<Finding> {
 }
 
 fn certificates(member: &MemberSummary) -> impl Iterator<Item = Finding> {
-    let (name, now) = (&member.status.name, clock::wall().as_secs());
+    let name = &member.status.name;
+    let now = clock::wall().as_secs();
     let all = member.vitals.iter().flat_map(|it| &it.certificates);
     all.filter(move |(_, at)| *at < now + 30 * DAY)
         .map(move |(what, at)| {
@@ -123,7 +126,8 @@ fn certificates(member: &MemberSummary) -> impl Iterator<Item = Finding> {
 }
 
 fn space(member: &MemberSummary) -> Option<Finding> {
-    let (name, used) = (&member.status.name, member.status.disk_bytes);
+    let name = &member.status.name;
+    let used = member.status.disk_bytes;
     let free = member
         .vitals
         .as_ref()?
@@ -140,7 +144,8 @@ fn space(member: &MemberSummary) -> Option<Finding> {
 }
 
 async fn versions(client: &Client, members: &[MemberSummary]) -> Option<Finding> {
-    let (mut versions, mut is_unfinished) = (Vec::new(), false);
+    let mut versions = Vec::new();
+    let mut is_unfinished = false;
     for member in members.iter().filter(|it| it.status.reachable) {
         let asked = client.node_status().on_node(NodeId(member.status.node));
         let Ok(status) = asked.await else { continue };
@@ -195,7 +200,8 @@ fn differences(values: Vec<(String, &MemberSummary)>) -> Option<String> {
 
 /// Finds the zones without which some partition has no majority, although it survives one node.
 fn zones(summary: &Summary) -> Vec<Finding> {
-    let (layout, members) = (&summary.layout, &summary.members);
+    let layout = &summary.layout;
+    let members = &summary.members;
     let counts: BTreeSet<ReplicaCount> = summary
         .health
         .buckets
@@ -225,7 +231,8 @@ fn zones(summary: &Summary) -> Vec<Finding> {
     let finding = |(zone, inside): (&str, Vec<&MemberSummary>)| {
         let is_outside = |node: &NodeId| inside.iter().all(|it| it.status.node != node.0);
         let is_at_risk = lists.iter().any(|owners| {
-            let (left, all) = (owners.iter().filter(is_outside).count(), owners.len());
+            let left = owners.iter().filter(is_outside).count();
+            let all = owners.len();
             // No choice of zones helps a bucket that cannot lose even one owner.
             all - left > 1 && PartitionState::with_owners(left, all) <= PartitionState::BelowQuorum
         });

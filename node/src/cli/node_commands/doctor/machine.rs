@@ -31,7 +31,8 @@ pub(super) fn check(file: &ConfigPath, report: &mut Report) -> Option<Config> {
         Err(error) => Some(error.to_string()),
     });
     report.add("configuration", problems.into_iter().map(invalid));
-    let (now, expiries) = (clock::wall(), as_node(&config).certificate_expiries());
+    let now = clock::wall();
+    let expiries = as_node(&config).certificate_expiries();
     let near = expiries
         .iter()
         .filter(|it| it.at.as_secs() < now.as_secs() + 30 * DAY);

@@ -27,7 +27,8 @@ impl<'a> Failure<'a> {
 
     /// Translates an error of opening the database.
     pub(super) fn to_open(self) -> StoreError {
-        let (database, detail) = (self.database.to_path_buf(), self.message.to_owned());
+        let database = self.database.to_path_buf();
+        let detail = self.message.to_owned();
         if self.says("While lock file") || self.says("lock hold by current process") {
             StoreError::InUse { database, detail }
         } else {
@@ -42,13 +43,15 @@ impl<'a> Failure<'a> {
         if self.says("While append") || self.says(SEEN_ERROR) {
             return self.to("write the log of");
         }
-        let (database, detail) = (self.database.to_path_buf(), self.message.to_owned());
+        let database = self.database.to_path_buf();
+        let detail = self.message.to_owned();
         StoreError::SyncFailed { database, detail }
     }
 
     /// Translates any other error; `action` is the verb of what failed.
     pub(super) fn to(self, action: &'static str) -> StoreError {
-        let (database, detail) = (self.database.to_path_buf(), self.message.to_owned());
+        let database = self.database.to_path_buf();
+        let detail = self.message.to_owned();
         if self.is_failed_sync() {
             StoreError::SyncFailed { database, detail }
         } else if self.is_of_newer_version() {

@@ -103,7 +103,8 @@ fn all_threads_learn_why_the_log_failed() {
 #[test]
 fn a_sync_that_overtakes_a_failed_write_waits_for_its_cause() {
     let log = LogFailure::default();
-    let ((failed, has_failed), (synced, has_synced)) = (mpsc::channel(), mpsc::channel());
+    let (failed, has_failed) = mpsc::channel();
+    let (synced, has_synced) = mpsc::channel();
     let write = move || {
         failed.send(()).unwrap();
         has_synced.recv().unwrap();

@@ -63,7 +63,8 @@ impl Garbage {
         writes: &mut rocksdb::WriteBatch,
     ) {
         for table in Table::ALL {
-            let (changes, ranges) = (batch.changes_of(table), batch.removed_from(table));
+            let changes = batch.changes_of(table);
+            let ranges = batch.removed_from(table);
             let changes = changes.map(|(key, value)| self.replaced(table, key, value));
             let bytes = changes.chain(ranges.map(|keys| removed(database, table, keys)));
             self.counted[table.index()].fetch_add(bytes.sum(), Ordering::Relaxed);

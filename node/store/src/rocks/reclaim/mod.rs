@@ -114,7 +114,8 @@ impl Worker {
 
     fn reclaim(&mut self, room: Room) -> Result<(), StoreError> {
         let in_memory = Table::ALL.map(|table| sizes(&self.database, table).memory);
-        let (in_memory, free) = (in_memory.iter().sum(), self.free());
+        let in_memory = in_memory.iter().sum();
+        let free = self.free();
         // A flush that runs out of space would stop the store.
         if room == Room::Spent && free < in_memory {
             return Ok(());
@@ -148,7 +149,8 @@ impl Worker {
         options.set_exclusive_manual_compaction(false);
         options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
         let errors = || db.property_int_value(BACKGROUND_ERRORS).ok();
-        let (family, before) = (self.database.family(table)?, errors());
+        let family = self.database.family(table)?;
+        let before = errors();
         db.compact_range_cf_opt(family, None::<&[u8]>, None::<&[u8]>, &options);
         // The call has no result, and also ends early when the database is being closed.
         if errors() == before && !self.is_stopping.load(Ordering::SeqCst) {
@@ -193,7 +195,8 @@ impl Worker {
     /// Lets compactions copy the rows of the oldest blob files, a share of all. Otherwise they copy
     /// none: the more large rows a store had, the more each write would cost.
     fn set_blob_collection(&self, share: Option<f64>) -> Result<(), StoreError> {
-        let (is_on, share) = (share.is_some(), share.unwrap_or_default());
+        let is_on = share.is_some();
+        let share = share.unwrap_or_default();
         let options = [
             ("enable_blob_garbage_collection", &*is_on.to_string()),
             ("blob_garbage_collection_age_cutoff", &*share.to_string()),

@@ -86,7 +86,8 @@ impl Removals {
         while let Some((start, earlier)) = ranges.range(..removed.end.clone()).next_back()
             && earlier.end > removed.start
         {
-            let (start, end) = (start.clone(), earlier.end.clone());
+            let start = start.clone();
+            let end = earlier.end.clone();
             ranges.remove(&start);
             removed = removed.start.min(start)..removed.end.max(end);
         }

@@ -14,7 +14,8 @@ pub(in crate::report) fn bucket_notes(health: &Assessment) -> impl Iterator<Item
     let buckets = health.buckets.iter();
     let fragile = buckets.filter(move |buckets| is_healthy && !buckets.tolerates_a_stop());
     fragile.map(|buckets| {
-        let (group, copies) = (&buckets.group, copies_text(buckets.copies));
+        let group = &buckets.group;
+        let copies = copies_text(buckets.copies);
         let place = if buckets.is_regional {
             "in the smallest region, "
         } else {

@@ -25,10 +25,8 @@ pub(super) fn advice(cluster: &ClusterReport) -> Vec<String> {
     // A member that answers this command is neither down nor unreachable.
     let is_known =
         |member: &&MemberStatus| member.reachable || !cluster.reports.contains_key(&member.node);
-    let (mut cut_off, home) = (
-        cluster.regions(),
-        members.first().map_or("", |it| &it.region),
-    );
+    let mut cut_off = cluster.regions();
+    let home = members.first().map_or("", |it| &it.region);
     let is_near = |member: &&MemberStatus| cut_off.is_empty() || member.region == home;
     let is_foreign = |member: &MemberStatus| cluster.foreign.contains_key(&member.node);
     let known = members.iter().filter(is_known).filter(is_near);
@@ -208,7 +206,8 @@ fn lag_advice(name: &str, overdue: u64) -> Option<String> {
 
 /// Advice on a wall clock that is wrong.
 fn clock_advice(member: &MemberStatus) -> Option<String> {
-    let (name, ahead) = (&member.name, member.clock_ahead_ms);
+    let name = &member.name;
+    let ahead = member.clock_ahead_ms;
     let by = format_age(ahead.unsigned_abs());
     let side = if ahead > 0 { "ahead of" } else { "behind" };
     (ahead != 0).then(|| {

@@ -30,7 +30,8 @@ fn only_writes_that_are_missing_for_long_cause_advice() {
     let mut reports = reports(&[1, 2, 3], 3);
     for report in reports.values_mut() {
         for member in &mut report.status.members {
-            (member.missing_here, member.missing_there) = (3, 40);
+            member.missing_here = 3;
+            member.missing_there = 40;
         }
     }
     assert_eq!(only_advice(&cluster(reports.clone())), None);
@@ -80,7 +81,8 @@ fn a_member_that_answers_is_not_reported_as_down() {
     let mut reports = reports(&[1, 2, 3], 3);
     for report in reports.values_mut().take(2) {
         let returned = &mut report.status.members[2];
-        (returned.reachable, returned.view.state) = (false, MemberState::Down);
+        returned.reachable = false;
+        returned.view.state = MemberState::Down;
     }
     assert_advice(
         reports,

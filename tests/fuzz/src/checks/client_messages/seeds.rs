@@ -30,7 +30,8 @@ pub fn seeds() -> Vec<Vec<u8>> {
             Part::Estimate,
         ];
         requests.extend(parts.map(|part| Request::Read(read(kind, part))));
-        let (bucket, key) = (kind.name().to_owned(), Key::from(KEY));
+        let bucket = kind.name().to_owned();
+        let key = Key::from(KEY);
         requests.extend([
             Request::Contents(contents(kind)),
             Request::Keys(keys(kind)),
@@ -186,7 +187,8 @@ fn feeds() -> Vec<Request> {
             timeout_ms: TIMEOUT_MS,
         })
     };
-    let (first, from) = (write(Kind::Set, 5), Key::from(KEY));
+    let first = write(Kind::Set, 5);
+    let from = Key::from(KEY);
     let others = vec![(Key::from("other"), first.items[0].edits.clone())];
     vec![
         watch(WatchScope::Partition(0), WatchStart::Snapshot),

@@ -272,7 +272,8 @@ fn make_row_unreadable(cluster: &StepCluster, node: NodeId, key: &str) {
 
 /// Makes all data of the vnode in a table unreadable.
 fn make_table_unreadable(cluster: &StepCluster, node: NodeId, table: Table) {
-    let (from, to) = (vnode_prefix(cluster.vnode()), vnode_end(cluster.vnode()));
+    let from = vnode_prefix(cluster.vnode());
+    let to = vnode_end(cluster.vnode());
     cluster.engine(node).spoil(table, &from, &to);
 }
 

@@ -147,7 +147,8 @@ impl Simulation {
         }
         let stack = self.stack(from).filter(|it| it.confirmed.contains(&to));
         let instance = stack.map(|stack| stack.instance);
-        let (call, to) = (self.next_number(), self.index_of(to));
+        let call = self.next_number();
+        let to = self.index_of(to);
         let incarnation = self.nodes[from].incarnation;
         self.calls.insert(
             call,

@@ -125,7 +125,9 @@ fn replicate() -> Replicate {
 }
 
 fn requests() -> Vec<PeerRequest> {
-    let (vnode, durability, incarnation) = (VNODE, Durability::Synced, 8);
+    let vnode = VNODE;
+    let durability = Durability::Synced;
+    let incarnation = 8;
     let pull_key = PullKey {
         vnode,
         incarnation,
@@ -212,7 +214,8 @@ fn reads() -> Vec<PeerRequest> {
 }
 
 fn replies() -> Vec<PeerReply> {
-    let (vnode, incarnation) = (VNODE, 8);
+    let vnode = VNODE;
+    let incarnation = 8;
     let difference = Difference {
         vnode,
         incarnation,

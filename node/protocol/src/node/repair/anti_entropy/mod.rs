@@ -153,7 +153,8 @@ impl AntiEntropy<'_> {
         if vnode.is_being_filled && !self.pace.allows_more(now) {
             return None;
         }
-        let (id, relay) = (vnode.id, self.relay_of(vnode.id));
+        let id = vnode.id;
+        let relay = self.relay_of(vnode.id);
         let vnode = self.vnodes.get_mut(&id)?;
         if let Some((source, sync)) = vnode.next_page() {
             return Some((source, Purpose::Page(id), PeerRequest::Sync(sync)));
@@ -184,7 +185,8 @@ impl AntiEntropy<'_> {
     /// does.
     fn relay_of(&self, id: VnodeId) -> Option<NodeId> {
         mutant!(EveryOwnerPullsFromAfar => return None);
-        let (topology, here) = (&self.vnodes.topology, self.vnodes.topology.node());
+        let topology = &self.vnodes.topology;
+        let here = self.vnodes.topology.node();
         if topology.distant().is_empty() {
             return None;
         }

@@ -62,7 +62,8 @@ impl StandIn<'_> {
         if let Err(refusal) = self.may_stand_in(vnode) {
             return refused(refusal);
         }
-        let (mut dots, mut stamps) = (DotSet::default(), Vec::new());
+        let mut dots = DotSet::default();
+        let mut stamps = Vec::new();
         let durability = match kept {
             Kept::Changes(it) if self.replication().are_dropped(&it.changes) => {
                 return refused(Refusal::Dropped);

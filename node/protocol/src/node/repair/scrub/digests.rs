@@ -139,7 +139,8 @@ impl<'a> Digests<'a> {
         limit: usize,
         source: &dyn Source,
     ) -> Result<Option<Vec<KeyedRow>>, SourceError> {
-        let (mut rows, mut budget) = (Vec::new(), Budget::whole(MAX_ROWS));
+        let mut rows = Vec::new();
+        let mut budget = Budget::whole(MAX_ROWS);
         let last = source.pass(Table::Data, from, to, &mut budget, &mut |key, stored| {
             rows.extend(self.decode_comparable(key, stored)?);
             Ok(if rows.len() >= limit {
@@ -194,7 +195,8 @@ pub(super) fn split(
     fewest: usize,
     source: &dyn Source,
 ) -> Result<Option<Vec<ByteBuf>>, SourceError> {
-    let (mut keys, mut budget) = (Vec::new(), Budget::whole(MAX_ROWS));
+    let mut keys = Vec::new();
+    let mut budget = Budget::whole(MAX_ROWS);
     source.pass(Table::Data, from, to, &mut budget, &mut |key, _| {
         keys.push(key.to_vec());
         Ok(ControlFlow::Continue(()))

@@ -105,7 +105,8 @@ mod tests {
     #[test]
     fn a_version_that_one_of_three_owners_lacks_is_restored_by_that_owner() {
         let both = [row("a", 1, "x"), row("b", 2, "y")];
-        let (whole, less) = (both.to_vec(), vec![row("a", 1, "x")]);
+        let whole = both.to_vec();
+        let less = vec![row("a", 1, "x")];
         let here = Finding::of(&less, &[whole.clone(), whole.clone()]);
         assert_eq!(here.restored, [(key("b"), row("b", 2, "y").row)]);
         assert_eq!((here.lacking_there, here.alarms), (0, 0));
@@ -118,7 +119,8 @@ mod tests {
 
     #[test]
     fn nothing_is_changed_where_nobody_can_say_which_owner_is_right() {
-        let (whole, none) = (vec![row("a", 1, "x")], Vec::new());
+        let whole = vec![row("a", 1, "x")];
+        let none = Vec::new();
         for (mine, others) in [
             // Two owners.
             (&none, vec![whole.clone()]),

@@ -241,7 +241,8 @@ impl Scrub {
         if comparison.agrees {
             self.agreed.insert(id, comparison.began);
         }
-        let (now, pause) = (batch.now.time, config.scrub_pause);
+        let now = batch.now.time;
+        let pause = config.scrub_pause;
         self.schedule.end(id, comparison.began, now, pause);
         Ok(None)
     }

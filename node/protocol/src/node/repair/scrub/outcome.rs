@@ -53,7 +53,8 @@ impl Outcome {
             let Some(bounds) = SourceError::unless_unreadable(bounds)? else {
                 return Ok(None);
             };
-            let (from, to) = (from.to_vec(), to.to_vec());
+            let from = from.to_vec();
+            let to = to.to_vec();
             outcome.next.push(match bounds {
                 Some(bounds) => Task::Digests(bounds),
                 None => Task::Rows { from, to },

@@ -88,7 +88,8 @@ mod tests {
 
     #[test]
     fn vnodes_are_compared_in_order_and_from_the_first_one_again() {
-        let (mut schedule, vnodes) = (Schedule::default(), vnodes());
+        let mut schedule = Schedule::default();
+        let vnodes = vnodes();
         let order = [0; 4].map(|_| schedule.choose(&vnodes, |_| true));
         let [first, second, third] = vnodes.map(Some);
         assert_eq!(order, [first, second, third, first]);
@@ -99,7 +100,8 @@ mod tests {
 
     #[test]
     fn a_requested_vnode_comes_first_and_without_a_pause() {
-        let (mut schedule, vnodes) = (Schedule::default(), vnodes());
+        let mut schedule = Schedule::default();
+        let vnodes = vnodes();
         schedule.request([vnodes[2]].into_iter(), at(1));
         assert_eq!(schedule.choose(&vnodes, |_| true), Some(vnodes[2]));
         schedule.end(vnodes[2], at(1), at(2), PAUSE);
@@ -110,7 +112,8 @@ mod tests {
 
     #[test]
     fn a_comparison_that_began_before_the_request_does_not_answer_it() {
-        let (mut schedule, vnodes) = (Schedule::default(), vnodes());
+        let mut schedule = Schedule::default();
+        let vnodes = vnodes();
         schedule.request(vnodes.into_iter(), at(2));
         schedule.end(vnodes[0], at(1), at(3), PAUSE);
         assert!(schedule.is_requested(vnodes[0]));

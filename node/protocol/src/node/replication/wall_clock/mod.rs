@@ -153,7 +153,8 @@ impl WallClock {
         all.extend(self.peers.values());
         all.sort_unstable();
         // Of two medians the one that is nearer to this node's clock.
-        let (low, high) = (all[(all.len() - 1) / 2], all[all.len() / 2]);
+        let low = all[(all.len() - 1) / 2];
+        let high = all[all.len() / 2];
         let median = if low.ahead_ms.abs() < high.ahead_ms.abs() {
             low
         } else {

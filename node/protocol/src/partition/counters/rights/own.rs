@@ -89,7 +89,9 @@ impl<'a> OwnRights<'a> {
         amount: i64,
     ) -> Result<Result<Rights, Rejected>, SourceError> {
         let ledger = self.ledger(counter)?;
-        let (node, value, magnitude) = (self.counters.node, ledger.value(), amount.unsigned_abs());
+        let node = self.counters.node;
+        let value = ledger.value();
+        let magnitude = amount.unsigned_abs();
         let changed = if amount >= 0 {
             if value.saturating_add(i128::from(amount)) > i128::from(i64::MAX) {
                 return Ok(Err(Rejected::CounterOverflow));

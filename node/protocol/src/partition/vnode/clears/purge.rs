@@ -85,7 +85,8 @@ impl Purger<'_> {
             });
         };
         self.settle_later(&purged.contexts, stage);
-        let (rows, mut own_changes) = (purged.before.len(), Vec::new());
+        let rows = purged.before.len();
+        let mut own_changes = Vec::new();
         for KeyedRow { key, row: before } in purged.before {
             own_changes.extend(self.state.remove_aliases(hlc, &key, &before, &[], stage)?);
         }

@@ -14,7 +14,8 @@ use crate::partition::vnode::donor::bundle::BundleBuilder;
 /// Is this page much smaller than its source may send, although more rows follow? Then the source
 /// is busy with clients.
 pub(crate) fn is_short(page: &Page, limits: &Limits) -> bool {
-    let (rows, bytes) = (page.bundle.rows.len(), page.bundle.size());
+    let rows = page.bundle.rows.len();
+    let bytes = page.bundle.size();
     matches!(page.next, Some(Cursor::RowsAfter(_)))
         && rows < limits.rows_per_page / 2
         && bytes < rows_budget(limits).bytes() / 2

@@ -129,7 +129,8 @@ impl Planner<'_> {
         let Some(disagreement) = &self.disagreement else {
             return Ok(Unshared::default());
         };
-        let (vnode, limit) = (self.vnode, self.limits.events_per_pull);
+        let vnode = self.vnode;
+        let limit = self.limits.events_per_pull;
         let wanted = &disagreement.lacking_there;
         let found = vnode.log.search(wanted, &vnode.clock, limit, self.stage)?;
         let mut unshared = Unshared {
@@ -218,7 +219,8 @@ impl Planner<'_> {
             }
             None if key.leaf() == Leaf::Share && self.is_lacking_there(&row) => {
                 // It is reset already, but the other owners must acknowledge that too.
-                let (reset, context) = (share_of(&key, &row)?.encode(), versions_of(&row));
+                let reset = share_of(&key, &row)?.encode();
+                let context = versions_of(&row);
                 self.push(key, row, Body::Reset(reset), context);
             }
             None => {}

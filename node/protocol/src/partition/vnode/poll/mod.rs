@@ -58,7 +58,8 @@ impl WatchReader<'_> {
                     Err(answer) => return Ok(answer),
                 };
             let (sent, scan) = page.add_changes(&changed)?;
-            (position.unseen, position.scan) = (position.unseen.difference(&sent), scan);
+            position.unseen = position.unseen.difference(&sent);
+            position.scan = scan;
         }
         mutant!(ShownForgotten => super::wrong::forget_unseen(&mut position));
         let (updates, bytes) = page.finish();
@@ -119,7 +120,8 @@ impl WatchReader<'_> {
         limits: &Limits,
         stage: &Stage<'_>,
     ) -> Result<Result<ChangedRows, PollAnswer>, SourceError> {
-        let (journal, limit) = (self.state.journals.get(bucket), 2 * limits.rows_per_page);
+        let journal = self.state.journals.get(bucket);
+        let limit = 2 * limits.rows_per_page;
         let unknown =
             journal.map_or_else(|| events.clone(), |it| events.intersection(it.unknown()));
         if let Some(journal) = journal.filter(|_| unknown.is_empty()) {

@@ -85,7 +85,8 @@ impl<'a> PageReader<'a> {
     /// Adds the first keys of a range. Returns the rest of it.
     pub(super) fn scan(&mut self, (from, to): Bounds) -> Result<Option<Bounds>, SourceError> {
         // The rows of other buckets lie in between, so a page may find nothing.
-        let (mut budget, source) = (Budget::step(self.limits.rows_at_once), self.source);
+        let mut budget = Budget::step(self.limits.rows_at_once);
+        let source = self.source;
         let mut full_at = None;
         let last = source.pass(Table::Data, &from, &to, &mut budget, &mut |key, stored| {
             if !self.poll.scope.has_bucket_of(key) || self.end_of_sent(key).is_some() {
@@ -177,7 +178,8 @@ impl<'a> PageReader<'a> {
 
     /// Adds all of a key. False if it is to be sent in parts.
     fn add_whole(&mut self, key: KeyPrefix, shape: Shape) -> Result<bool, SourceError> {
-        let (from, to) = (key.as_bytes().to_vec(), key.end());
+        let from = key.as_bytes().to_vec();
+        let to = key.end();
         let rows = match shape {
             Shape::Parts => return Ok(false),
             Shape::Strong => Some(self.count(Vec::new())),

@@ -29,7 +29,8 @@ pub(super) fn read(
     let limit = range.limit.unwrap_or(ROWS_PER_STEP).min(ROWS_PER_STEP);
     let mut budget = Budget::step(limit as usize).within(limits.message_bytes);
     let mut last: Option<(KeyPrefix, u64)> = None;
-    let (from, to) = (&range.from, &range.to);
+    let from = &range.from;
+    let to = &range.to;
     let until = source.pass(Table::Data, from, to, &mut budget, &mut |key, stored| {
         let mut row = decode_keyed(key, stored)?;
         clears.hide(&row.key, &mut row.row);

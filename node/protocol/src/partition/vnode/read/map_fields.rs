@@ -53,7 +53,8 @@ pub(super) fn read(
         let mut all = scan(Order::Names(range), limit);
         all.run()?;
         if all.beyond.is_none() {
-            (found, sampled) = (all, None);
+            found = all;
+            sampled = None;
         }
     }
     let mut rows = found.rows;
@@ -134,7 +135,8 @@ enum Next {
 impl NameScan<'_> {
     fn run(&mut self) -> Result<(), SourceError> {
         let (mut from, to) = self.order.bounds();
-        let (source, table) = (self.source, self.order.table());
+        let source = self.source;
+        let table = self.order.table();
         loop {
             let mut next = Next::Nowhere;
             source.try_scan(table, &from, &to, &mut |entry, stored| {

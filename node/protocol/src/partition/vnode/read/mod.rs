@@ -223,7 +223,8 @@ fn with_clears(
 ) -> Result<Selected, SourceError> {
     let mut selected = Selected::default();
     selected.rows.extend(row);
-    let (from, to) = (key.as_bytes(), successor(key.as_bytes()));
+    let from = key.as_bytes();
+    let to = successor(key.as_bytes());
     add_clears(source, from, &to, clears, &mut selected.rows)?;
     Ok(selected)
 }
@@ -242,7 +243,8 @@ fn read_range(
     // One byte more than fits into a message tells that the rows are too large.
     let mut shown = Budget::whole(limit).within(limits.message_bytes.saturating_add(1));
     let mut hidden = Budget::whole(MAX_HIDDEN_ROWS).within(limits.message_bytes);
-    let (mut last, mut is_cut) = (Vec::new(), false);
+    let mut last = Vec::new();
+    let mut is_cut = false;
     let mut failed = None;
     let mut visit = |key: &[u8], stored: &[u8]| {
         // Only a further row shows that a page is not the last. A read that is not paged has to

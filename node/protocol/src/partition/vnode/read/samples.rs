@@ -19,7 +19,8 @@ pub(super) fn read(
     limits: &Limits,
 ) -> Result<Result<Selected, Refusal>, SourceError> {
     let (from, to) = samples::marks_range(&range.from);
-    let (mut keys, mut bound) = (Vec::new(), samples::MARKED_BELOW);
+    let mut keys = Vec::new();
+    let mut bound = samples::MARKED_BELOW;
     source.scan(Table::Meta, &from, &to, &mut |entry, _| {
         let Some((hash, key)) = samples::row_of_mark(&range.from, entry) else {
             return ControlFlow::Continue(());

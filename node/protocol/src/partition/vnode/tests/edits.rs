@@ -73,10 +73,8 @@ fn a_retried_conditional_write_gets_the_answer_of_its_first_try() {
 #[test]
 fn one_failed_condition_refuses_the_whole_batch() {
     let mut owner = Owner::new(NodeId(1));
-    let (one, two) = (
-        crate::partition::vnode::tests::key_of(b"1"),
-        crate::partition::vnode::tests::key_of(b"2"),
-    );
+    let one = crate::partition::vnode::tests::key_of(b"1");
+    let two = crate::partition::vnode::tests::key_of(b"2");
     let first =
         crate::partition::vnode::tests::batch(1, vec![(two.clone(), vec![edit(&[], put("old"))])]);
     owner.run(&first).unwrap();
@@ -150,7 +148,8 @@ fn all_observations_in_one_command_are_counted() {
     let mut others = (1..).map(|step: u64| first.wrapping_mul(step.wrapping_mul(2) | 1));
     let second = others
         .find(|&hash| {
-            let (a, b) = (hll::observation(hash), hll::observation(first));
+            let a = hll::observation(hash);
+            let b = hll::observation(first);
             a.block == block && a.index != b.index
         })
         .unwrap();
@@ -214,7 +213,8 @@ fn a_restore_lowers_a_maximum_at_an_owner_that_has_not_heard_of_its_delete() {
     let context = read.contexts.remove(0);
     owners[0].write(2, &context, Action::Clear(None)).unwrap();
     let mut lower = command(3, vec![edit(&[], offer(5))]);
-    (lower.targets[0].context, lower.targets[0].follows_removal) = (context, true);
+    lower.targets[0].context = context;
+    lower.targets[0].follows_removal = true;
     owners[1].run(&lower).unwrap();
     pull_all(&mut owners);
     let row = owners[2].row(&key().row(Leaf::Max, b""));
@@ -244,7 +244,8 @@ fn a_removal_covers_a_version_that_its_client_has_seen_and_that_arrives_later() 
         (Leaf::Flag, Update::Switch(true)),
         (Leaf::DisableFlag, Update::Switch(false)),
     ] {
-        let (mut a, mut b) = (Owner::new(NodeId(1)), Owner::new(NodeId(2)));
+        let mut a = Owner::new(NodeId(1));
+        let mut b = Owner::new(NodeId(2));
         let none = Context::default();
         let written = a.write(1, &none, Action::one(leaf, update)).unwrap();
         let removal = Action::Clear(Some(leaf));

@@ -96,7 +96,8 @@ fn a_retry_at_another_coordinator_expires_when_the_first_try_does() {
 /// Expiry | a value that expires over an older one | none of them after the expiry |
 #[test]
 fn a_version_that_an_expired_one_had_overwritten_does_not_come_back() {
-    let (mut a, mut b) = (Owner::new(NodeId(1)), Owner::new(NodeId(2)));
+    let mut a = Owner::new(NodeId(1));
+    let mut b = Owner::new(NodeId(2));
     let old = a.write(2, &Context::default(), put("old")).unwrap();
     let new = over(&old.contexts[0], with_ttl(1, 1_000, put("new")));
     let new = a.run(&new).unwrap();
@@ -112,7 +113,8 @@ fn a_version_that_an_expired_one_had_overwritten_does_not_come_back() {
 
 #[test]
 fn the_dot_of_an_expired_version_stays_in_the_context_until_the_clock_explains_it() {
-    let (mut a, mut b) = (Owner::new(NodeId(1)), Owner::new(NodeId(2)));
+    let mut a = Owner::new(NodeId(1));
+    let mut b = Owner::new(NodeId(2));
     let add = |e: &'static str| Action::each(Leaf::Element, vec![Bytes::from(e)], &Update::Add);
     let beside = a.write(2, &Context::default(), add("e")).unwrap();
     let ending = a.run(&with_ttl(1, 1_000, put("a"))).unwrap();
@@ -234,7 +236,8 @@ fn every_kind_with_a_time_to_live_expires() {
     ] {
         // In the key itself, and in a field of a map.
         for names in [&[][..], &["a", "b"]] {
-            let (mut a, mut b) = (Owner::new(NodeId(1)), Owner::new(NodeId(2)));
+            let mut a = Owner::new(NodeId(1));
+            let mut b = Owner::new(NodeId(2));
             let with_ttl = Command {
                 ttl_ms: Some(1_000),
                 ..command(1, vec![edit(names, action.clone())])

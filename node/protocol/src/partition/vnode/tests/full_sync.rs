@@ -74,7 +74,8 @@ fn a_full_sync_brings_records_so_that_retries_are_recognised() {
     let mut owners = trimmed();
     lose_the_disk(&mut owners[1]);
     let (from, owner) = owners.split_at_mut(1);
-    let (from, owner) = (&mut from[0], &mut owner[0]);
+    let from = &mut from[0];
+    let owner = &mut owner[0];
     sync(owner, from);
     assert_eq!((owner.counter(), owner.values()), (5, from.values()));
     assert_eq!(owner.vnode.records(), 3);
@@ -95,7 +96,8 @@ fn a_full_sync_by_pages_of_one_row_or_record_brings_the_same() {
     let mut owners = trimmed();
     lose_the_disk(&mut owners[1]);
     let (from, owner) = owners.split_at_mut(1);
-    let (from, owner) = (&mut from[0], &mut owner[0]);
+    let from = &mut from[0];
+    let owner = &mut owner[0];
     from.limits.message_bytes = 1;
     // Two rows and three records.
     assert!(sync(owner, from) >= 5);
@@ -126,7 +128,8 @@ fn an_old_disk_with_very_many_rows_is_joined_in_steps() {
     owners[0].write(4, &none, Action::Clear(None)).unwrap();
     owners[0].purge();
     let (from, owner) = owners.split_at_mut(1);
-    let (from, owner) = (&mut from[0], &mut owner[0]);
+    let from = &mut from[0];
+    let owner = &mut owner[0];
     assert_eq!(
         (from.stored(Table::Data), owner.stored(Table::Data)),
         (1, 3_000)
@@ -141,7 +144,8 @@ fn a_version_whose_event_is_trimmed_brings_its_record() {
     let mut owners = trimmed();
     lose_the_disk(&mut owners[1]);
     let (from, owner) = owners.split_at_mut(1);
-    let (from, owner) = (&mut from[0], &mut owner[0]);
+    let from = &mut from[0];
+    let owner = &mut owner[0];
     // The row of the sibling also shows the trimmed version.
     let none = Context::default();
     from.write(4, &none, put("sibling")).unwrap();
@@ -208,7 +212,8 @@ fn an_event_that_the_full_sync_will_bring_is_not_accepted_before_its_end() {
     let deleted = Dot::new(owners[0].vnode.actor(), 2);
     lose_the_disk(&mut owners[1]);
     let (from, owner) = owners.split_at_mut(1);
-    let (from, owner) = (&mut from[0], &mut owner[0]);
+    let from = &mut from[0];
+    let owner = &mut owner[0];
     from.limits.message_bytes = 1;
     assert!(
         !owner.vnode.sync_will_bring(deleted),
@@ -249,7 +254,8 @@ fn a_full_sync_adds_no_event_above_a_gap_that_can_still_be_pulled() {
     lose_the_disk(&mut owners[1]);
     exchange_clocks(&mut owners);
     let (from, owner) = owners.split_at_mut(1);
-    let (from, owner) = (&mut from[0], &mut owner[0]);
+    let from = &mut from[0];
+    let owner = &mut owner[0];
     // The search for lacked events ends before the removal of the second key.
     from.limits.events_per_pull = 1;
     sync(owner, from);

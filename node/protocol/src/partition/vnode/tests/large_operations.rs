@@ -67,7 +67,8 @@ fn plans_keep_at_most_one_of_the_values_that_they_overwrite() {
 #[test]
 fn an_operation_that_would_write_too_many_bytes_again_is_refused() {
     let (mut owner, seen) = with_large_map();
-    let (limit, unseen) = (2 * VALUE, Context::default());
+    let limit = 2 * VALUE;
+    let unseen = Context::default();
     owner.limits.rewritten_bytes = limit;
     for command in [delete(2, &unseen), overwrite(3, &unseen)] {
         let refused = Err(Rejected::RewritesTooMuch { limit });

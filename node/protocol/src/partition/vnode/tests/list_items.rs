@@ -105,7 +105,8 @@ fn a_push_that_was_retried_at_the_same_position_is_one_item() {
 
 #[test]
 fn a_removal_removes_only_the_item_at_its_position() {
-    let (at, elsewhere) = (place(1, None), place(1, Some(&place(2, None))));
+    let at = place(1, None);
+    let elsewhere = place(1, Some(&place(2, None)));
     for removed in [&at, &elsewhere] {
         let mut owners = NODES.map(Owner::new);
         let first = owners[0].run(&push(1, &at, "k")).unwrap();
@@ -127,7 +128,8 @@ fn a_removal_removes_only_the_item_at_its_position() {
 
 #[test]
 fn only_items_that_a_retry_inserted_elsewhere_are_separate() {
-    let (at, elsewhere) = (place(1, None), place(1, Some(&place(2, None))));
+    let at = place(1, None);
+    let elsewhere = place(1, Some(&place(2, None)));
     // One write changes two lists, a value and a counter. The retry inserts elsewhere only into the
     // second list.
     let asked = |second: &Position| Command {
@@ -168,7 +170,8 @@ fn only_items_that_a_retry_inserted_elsewhere_are_separate() {
 
 #[test]
 fn the_position_of_an_item_is_known_after_its_log_entry_is_trimmed() {
-    let (at, elsewhere) = (place(1, None), place(1, Some(&place(2, None))));
+    let at = place(1, None);
+    let elsewhere = place(1, Some(&place(2, None)));
     let mut owners = NODES.map(Owner::new);
     owners[0].run(&push(1, &at, "k")).unwrap();
     owners[0]

@@ -84,7 +84,8 @@ fn an_increment_applied_at_two_coordinators_counts_once() {
 
 #[test]
 fn a_retried_increment_is_recognised_after_a_restart_and_at_another_coordinator() {
-    let (mut a, mut b) = (Owner::new(NodeId(1)), Owner::new(NodeId(2)));
+    let mut a = Owner::new(NodeId(1));
+    let mut b = Owner::new(NodeId(2));
     let written = a
         .write(1, &Context::default(), Action::Increment(5))
         .unwrap();
@@ -237,7 +238,8 @@ fn a_write_that_changes_nothing_leaves_no_record() {
 
 #[test]
 fn a_share_is_entered_if_its_earlier_increments_are_here_whatever_else_is_missing() {
-    let (mut one, mut two) = (Owner::new(NODES[0]), Owner::new(NODES[1]));
+    let mut one = Owner::new(NODES[0]);
+    let mut two = Owner::new(NODES[1]);
     let both = |op| {
         let edits = [["a"], ["b"]].map(|name| edit(&name, Action::Increment(1)));
         command(op, edits.to_vec())

@@ -171,7 +171,8 @@ fn a_retry_overwrites_what_its_client_has_seen() {
         let mut owner = Owner::new(NODES[0]);
         let seen = write(&mut owner, 1, 0, put.clone());
         let mut command = command(2, vec![edit(&[], put)]);
-        (command.age_ms, command.targets[0].context) = (100, seen.contexts[0].clone());
+        command.age_ms = 100;
+        command.targets[0].context = seen.contexts[0].clone();
         owner.run(&command).unwrap();
         assert_eq!(count(&owner, &row), 1, "{row}");
     }
@@ -196,7 +197,8 @@ fn a_retry_that_expires_overwrites_what_is_older() {
     let row = key().row(Leaf::Register, b"");
     write(&mut owner, 1, 0, assign("older"));
     let mut command = command(5_000, vec![edit(&[], assign("newer"))]);
-    (command.age_ms, command.ttl_ms) = (100, Some(60_000));
+    command.age_ms = 100;
+    command.ttl_ms = Some(60_000);
     owner.run(&command).unwrap();
     assert_eq!(count(&owner, &row), 1);
     assert_eq!(value::latest(&owner.row(&row)).unwrap().value, "newer");

@@ -86,7 +86,8 @@ fn rows_over_the_message_limit_end_a_page_and_refuse_a_read_without_pages() {
         assert_eq!(selected.rows.len(), 1);
         assert!(selected.until.is_some());
     }
-    let (from, to) = (key().as_bytes().to_vec(), key().end());
+    let from = key().as_bytes().to_vec();
+    let to = key().end();
     for whole in [
         Selection::Range(range(from, to, None)),
         Selection::Key(key()),
@@ -205,7 +206,8 @@ fn a_deleted_counter_is_not_listed_until_it_is_incremented() {
 fn a_listing_reads_a_limited_number_of_rows_in_each_step() {
     let owner = several();
     for limit in 1..=9 {
-        let (mut found, mut from) = (Vec::new(), None);
+        let mut found = Vec::new();
+        let mut from = None;
         for _ in 0..20 {
             let selected = owner.select(&listing(Some(limit), from.take()));
             found.extend(keys(&selected));

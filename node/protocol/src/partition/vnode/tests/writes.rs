@@ -43,7 +43,8 @@ fn a_removal_with_an_empty_context_removes_nothing_and_one_without_removes_every
 #[test]
 fn two_interleaved_writers_never_see_more_than_two_siblings() {
     let mut owner = Owner::new(NodeId(1));
-    let (mut left, mut right) = (Context::default(), Context::default());
+    let mut left = Context::default();
+    let mut right = Context::default();
     for round in 0..50 {
         left = owner.write(2 * round, &left, put("l")).unwrap().contexts[0].clone();
         right = owner
@@ -180,7 +181,8 @@ fn a_restarted_vnode_makes_events_under_a_new_actor() {
 
 #[test]
 fn the_events_of_one_write_are_pulled_together() {
-    let (mut a, mut b) = (Owner::new(NodeId(1)), Owner::new(NodeId(2)));
+    let mut a = Owner::new(NodeId(1));
+    let mut b = Owner::new(NodeId(2));
     let elements = vec![Bytes::from("x"), Bytes::from("y"), Bytes::from("x")];
     let added = a
         .write(

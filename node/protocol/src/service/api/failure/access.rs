@@ -10,7 +10,8 @@ use wire::{Failure, FailureCode, FailureKind, Outcome, Quota, Right, Role};
 pub(crate) fn denied(who: &Role, lack: &Lack<'_>) -> Failure {
     let advice = match (lack, who) {
         (Lack::Rights(rights, bucket), Role::Client(name)) => {
-            let (rights, bucket) = (Right::names(rights), bucket.unwrap_or_default());
+            let rights = Right::names(rights);
+            let bucket = bucket.unwrap_or_default();
             let command = format!("starling access grant {name} {rights} {bucket}");
             format!("an admin can allow it with `{}`", command.trim_end())
         }

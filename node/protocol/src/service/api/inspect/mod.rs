@@ -109,7 +109,8 @@ impl Findings {
                 .insert((key, dot), version)
                 .is_some_and(|other| other != version);
         }
-        let (mut lacks, mut outdated) = (BTreeMap::new(), BTreeMap::new());
+        let mut lacks = BTreeMap::new();
+        let mut outdated = BTreeMap::new();
         for (node, rows) in &replies {
             let held: BTreeSet<(&RowKey, Dot)> =
                 versions(rows).map(|(key, dot, _)| (key, dot)).collect();
@@ -162,7 +163,8 @@ impl Findings {
             format!("{} lacks {} that others hold", name(node), counted(dots))
         }));
         findings.extend(self.outdated.iter().map(|(node, dots)| {
-            let (name, dots) = (name(node), counted(dots));
+            let name = name(node);
+            let dots = counted(dots);
             format!("{name} shows {dots} that others have seen overwritten or deleted")
         }));
         if self.contradict {

@@ -256,7 +256,8 @@ fn a_node_that_does_not_own_the_key_names_an_owner() {
         });
         accept(&api, &request)
     });
-    let (mut owned, mut not_owned) = (0, 0);
+    let mut owned = 0;
+    let mut not_owned = 0;
     for accepted in asked {
         match accepted {
             Accepted::Operation { .. } => owned += 1,

@@ -103,8 +103,10 @@ fn a_cursor_shows_neither_the_row_at_which_a_listing_stopped_nor_its_length() {
 
 #[test]
 fn a_listing_continues_across_the_gate_but_takes_no_chosen_position_under_enforced_rules() {
-    let (closed, open) = (api_of(&cluster(3)), api_of(&behind_gate(1)));
-    let (plain, encrypted) = (cursor_at(&closed, ROW), cursor_at(&open, ROW));
+    let closed = api_of(&cluster(3));
+    let open = api_of(&behind_gate(1));
+    let plain = cursor_at(&closed, ROW);
+    let encrypted = cursor_at(&open, ROW);
     assert_eq!(
         start_of(&open, &plain),
         plain[..],
@@ -124,7 +126,8 @@ fn a_cursor_grants_no_right() {
 }
 
 fn command(api: &ClientApi, wall_ms: u64, write: WriteRequest) -> Command {
-    let (now, request) = (Moment { wall_ms, ..now() }, Request::Write(write));
+    let now = Moment { wall_ms, ..now() };
+    let request = Request::Write(write);
     match api.accept(now, &Requester::anonymous(), &encoded(&request)) {
         Accepted::Operation { operation, .. } => command_of(operation),
         other => panic!("{other:?}"),
@@ -145,9 +148,11 @@ fn behind_the_gate_one_bucket_cannot_use_up_the_operation_ids_of_another() {
 
 #[test]
 fn both_operation_ids_are_looked_up_only_around_the_opening_of_the_gate() {
-    let (closed, open) = (api_of(&cluster(3)), api_of(&behind_gate(5)));
+    let closed = api_of(&cluster(3));
+    let open = api_of(&behind_gate(5));
     let first = || write("values", put());
-    let (before, after) = (command(&closed, 1, first()), command(&open, 9, first()));
+    let before = command(&closed, 1, first());
+    let after = command(&open, 9, first());
     assert_eq!(after.other_id, Some(before.operation));
     let retry = WriteRequest {
         age_ms: 1,
@@ -189,7 +194,8 @@ fn a_refused_spend_tells_what_is_left_only_to_a_reader() {
             other => panic!("{other:?}"),
         }
     };
-    let (writes, reads) = ((Right::Write, "tickets"), (Right::Read, "tickets"));
+    let writes = (Right::Write, "tickets");
+    let reads = (Right::Read, "tickets");
     let insufficient = FailureKind::Insufficient;
     assert_eq!(failure(&enforcing(&[writes])), (insufficient, false));
     assert_eq!(failure(&enforcing(&[writes, reads])), (insufficient, true));
@@ -206,10 +212,8 @@ fn responses_about_the_cluster_name_no_bucket_or_key_of_another_client() {
             other => panic!("{other:?}"),
         }
     };
-    let (all, own) = (
-        buckets(Role::Node(NodeId(2))),
-        buckets(Requester::anonymous().role),
-    );
+    let all = buckets(Role::Node(NodeId(2)));
+    let own = buckets(Requester::anonymous().role);
     assert_eq!((all.len(), own.len(), &*own[0].name), (4, 1, "sets"));
     let ring = Response::Ring(Box::new(RingReport {
         buckets: Some(all),

@@ -27,16 +27,15 @@ fn old(nonce: u64) -> Dot {
 }
 
 fn reading(seen: &[ByteBuf]) -> Request {
-    let (seen, work) = (
-        seen.to_vec(),
-        SessionWork::Read(read("values", Kind::Value)),
-    );
+    let seen = seen.to_vec();
+    let work = SessionWork::Read(read("values", Kind::Value));
     Request::InSession(Box::new(SessionRequest { seen, work }))
 }
 
 /// Adds an archive of 100 more actors for each of `count`. Returns the clock that shares the last.
 fn archive(api: &mut ClientApi, vnode: VnodeId, count: u64) -> DotSet {
-    let (mut archives, mut clock) = (Archives::default(), Clock::default());
+    let mut archives = Archives::default();
+    let mut clock = Clock::default();
     for number in 0..count {
         (0..100).for_each(|nonce| clock.insert(old(100 * number + nonce)));
         let (key, body) = new_row(vnode, QBits::new(4).unwrap(), clock.dots());

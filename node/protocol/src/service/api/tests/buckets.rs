@@ -18,7 +18,9 @@ const ID: OperationId = OperationId {
 };
 
 fn after(change: &BucketChange) -> ClientApi {
-    let (mut state, wall_ms, node) = (cluster(3), 5, NodeId(1));
+    let mut state = cluster(3);
+    let wall_ms = 5;
+    let node = NodeId(1);
     state.gate.format = Gate::SUPPORTED;
     let stamp = BucketStamp { wall_ms, node };
     state.buckets.change("values", change, stamp).unwrap();

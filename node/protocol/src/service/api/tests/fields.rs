@@ -114,7 +114,8 @@ fn read_pages(
     (page, at_once): (&Page, usize),
     part: fn(Page) -> Part,
 ) -> Result<Vec<State>, Failure> {
-    let (mut states, mut page) = (Vec::new(), page.clone());
+    let mut states = Vec::new();
+    let mut page = page.clone();
     loop {
         match answer(rows, part(page.clone()), at_once) {
             Response::Read(ReadResponse { state, next, .. }) => {

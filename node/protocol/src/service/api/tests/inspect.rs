@@ -15,7 +15,8 @@ use wire::{FailureKind, InspectRequest, Inspection, Key, Mutation, Request, Resp
 type Reply = Result<RowsRead, OperationError>;
 
 fn asked(bucket: &str) -> (VnodeId, KeyPrefix, super::ResponseFormat) {
-    let (bucket, key) = (bucket.to_owned(), Key::from("ada"));
+    let bucket = bucket.to_owned();
+    let key = Key::from("ada");
     let request = Request::Inspect(InspectRequest {
         bucket,
         key,

@@ -259,7 +259,8 @@ fn a_refused_spend_says_what_is_left_and_when_to_retry() {
 
 #[test]
 fn only_a_write_that_may_be_applied_says_so() {
-    let (acks, required) = (1, 2);
+    let acks = 1;
+    let required = 2;
     let below = written(OperationError::BelowQuorum {
         acks,
         required,
@@ -330,7 +331,8 @@ fn a_read_that_fails_has_changed_nothing() {
         let response = api().respond(&format, OperationResult::Read(Err(failed)));
         assert!(matches!(response, Response::Failed(failure) if failure.kind == kind));
     }
-    let (holding, required) = (1, 2);
+    let holding = 1;
+    let required = 2;
     let unconfirmed = OperationError::Unconfirmed { holding, required };
     let response = api().respond(&format, OperationResult::Read(Err(unconfirmed)));
     assert!(matches!(response, Response::Failed(f) if f.message.contains("monotonic")));

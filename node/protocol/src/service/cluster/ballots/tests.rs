@@ -96,7 +96,8 @@ impl Model {
     }
 
     fn step(&mut self) {
-        let (id, other) = (self.any_node(), self.any_node());
+        let id = self.any_node();
+        let other = self.any_node();
         match self.random.u32(..200) {
             0..7 => self.prepare(id),
             7 => self.cut_off = all_nodes().filter(|_| self.random.bool()).collect(),
@@ -183,9 +184,11 @@ impl Model {
     }
 
     fn propose(&mut self, id: NodeId, promises: &Tally) {
-        let (call, least_voters) = (self.next_id(), self.least_voters);
+        let call = self.next_id();
+        let least_voters = self.least_voters;
         let node = self.node(id);
-        let (electorate, heard) = (promises.electorate(), promises.granted());
+        let electorate = promises.electorate();
+        let heard = promises.granted();
         let mut decisions = node.decisions.next(electorate, &node.owners, heard);
         let voters = decisions.electorate(&BTreeSet::new(), |_| false);
         if voters.voters().count() < least_voters {
@@ -230,7 +233,8 @@ impl Model {
 
     /// Gives a node the agreed state of another one, and the removals.
     fn exchange(&mut self, from: NodeId, to: NodeId) {
-        let (decisions, removed) = (self.node(from).decisions.clone(), self.removed.clone());
+        let decisions = self.node(from).decisions.clone();
+        let removed = self.removed.clone();
         self.node(to).learn(decisions);
         self.node(to).removed = removed;
     }
@@ -245,7 +249,8 @@ impl Model {
             self.removed.insert(id);
             return;
         }
-        let (disk, other) = (DiskId(self.next_id()), self.any_node());
+        let disk = DiskId(self.next_id());
+        let other = self.any_node();
         self.node(id).decisions = self.node(other).decisions.clone();
         self.node(id).voter = Voter::new(disk);
         self.restart(id);
@@ -339,7 +344,8 @@ fn the_model_catches_every_deliberate_bug_of_the_ballots() {
 
 #[test]
 fn only_the_latest_requests_are_remembered() {
-    let (mut decisions, n) = (Decisions::default(), ReplicaCount::DEFAULT);
+    let mut decisions = Decisions::default();
+    let n = ReplicaCount::DEFAULT;
     let last = u64::try_from(REMEMBERED_REQUESTS).unwrap();
     (0..=last).for_each(|request| decisions.remember(request, n));
     let known = [0, 1, last].map(|request| decisions.changed_by(request));

@@ -87,10 +87,8 @@ impl Buckets {
     /// Refuses a name whose rows could be taken for those of another, or that has no room.
     fn check_new_name(&self, new: &BucketRecord) -> Result<(), BucketError> {
         let records = &self.records;
-        let (before, after) = (
-            records.range(..new.id).next_back(),
-            records.range(new.id..).next(),
-        );
+        let before = records.range(..new.id).next_back();
+        let after = records.range(new.id..).next();
         let neighbours = [
             before,
             after,
@@ -107,7 +105,8 @@ impl Buckets {
             .find(|(id, _)| is_near(**id));
         let reserved = is_near(RESERVED_BUCKET).then_some("(reserved)");
         if let Some(known) = near.map(|(_, known)| known.name.as_str()).or(reserved) {
-            let (name, known) = (new.name.clone(), known.to_owned());
+            let name = new.name.clone();
+            let known = known.to_owned();
             return Err(BucketError::SameHash { name, known });
         }
         let names = records.values().chain([new]).map(|it| it.name.len());
@@ -158,7 +157,8 @@ impl Buckets {
     /// # Errors
     /// When both together have too many buckets. Nothing is changed.
     pub fn join(&mut self, other: &Self) -> Result<(bool, Vec<BucketRecord>), BucketError> {
-        let (mut joined, mut displaced) = (self.clone(), Vec::new());
+        let mut joined = self.clone();
+        let mut displaced = Vec::new();
         for (id, theirs) in &other.records {
             let record = joined.records.entry(*id).or_insert_with(|| theirs.clone());
             record.join(theirs);

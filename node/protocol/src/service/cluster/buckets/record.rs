@@ -176,7 +176,8 @@ impl BucketRecord {
     /// Takes over the defaults of `properties`.
     pub(super) fn set_defaults(&mut self, properties: BucketProperties) {
         if properties != self.properties() {
-            (self.siblings, self.sloppy) = (properties.siblings, properties.sloppy);
+            self.siblings = properties.siblings;
+            self.sloppy = properties.sloppy;
             self.life.defaults = properties.defaults;
             self.life.revision = self.life.revision.saturating_add(1);
         }

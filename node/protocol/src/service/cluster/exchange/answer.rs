@@ -57,7 +57,8 @@ impl Exchange {
         if self.heard(now, from, hello.instance) {
             return Err(ClusterRefusal::DuplicateNode);
         }
-        let (instance, initialised) = (self.here.instance, self.state.is_some());
+        let instance = self.here.instance;
+        let initialised = self.state.is_some();
         Ok(ClusterReply::Welcome {
             instance,
             initialised,
@@ -227,7 +228,8 @@ impl Exchange {
 
     fn adopt(&mut self, now: Moment, state: ClusterState) -> Result<(), StateError> {
         let members = state.members.iter().map(|member| member.id).collect();
-        let (ring, buckets) = (state.ring.is_some(), state.buckets != Buckets::default());
+        let ring = state.ring.is_some();
+        let buckets = state.buckets != Buckets::default();
         self.state = Some(Known::of(state, self.here)?);
         let changed = Changed {
             members,
@@ -285,7 +287,8 @@ impl Exchange {
 impl Known {
     pub(crate) fn of(state: ClusterState, here: Hello) -> Result<Self, StateError> {
         if state.cluster != here.cluster {
-            let (here, there) = (here.cluster, state.cluster);
+            let here = here.cluster;
+            let there = state.cluster;
             return Err(StateError::OtherCluster { here, there });
         }
         let bytes = state.encode()?;

@@ -94,7 +94,8 @@ impl Net {
 
     fn carry(&mut self, from: NodeId, Transmit { to, request }: Transmit) {
         self.calls += 1;
-        let (now, loss) = (moment(self.now), self.loss);
+        let now = moment(self.now);
+        let loss = self.loss;
         let request: ClusterRequest = codec::decode(&codec::encode(&request).unwrap()).unwrap();
         let mut reply = None;
         if self.random.f64() >= loss {
@@ -154,7 +155,8 @@ fn one_initialised_node_brings_in_all_the_others_at_once() {
 #[test]
 fn a_bucket_is_known_everywhere_within_a_round_trip() {
     let mut net = Net::new(5, 1, 0.0);
-    let (kind, n) = (Kind::Set, ReplicaCount::DEFAULT);
+    let kind = Kind::Set;
+    let n = ReplicaCount::DEFAULT;
     let early = net
         .node(1)
         .create_bucket(moment(0), "tags", BucketProperties::new(kind, n));
@@ -208,7 +210,8 @@ fn members_are_kept_and_sent_along_and_nobody_is_asked_because_of_them() {
     net.settle();
     assert_eq!(net.calls, 0);
     // Another bucket on another node: the state travels, and the members stay whose they are.
-    let (kind, n) = (Kind::Set, ReplicaCount::DEFAULT);
+    let kind = Kind::Set;
+    let n = ReplicaCount::DEFAULT;
     net.node(1)
         .create_bucket(moment(1_000), "tags", BucketProperties::new(kind, n))
         .unwrap();

@@ -39,7 +39,8 @@ fn first() -> RingState {
 
 /// Stages a possible change and this one, which is refused.
 fn refusal(change: RoleChange) -> RingError {
-    let (mut ring, mut plan) = (first(), RingPlan::default());
+    let mut ring = first();
+    let mut plan = RingPlan::default();
     let changes = vec![RoleChange::Weight { node: 2, weight: 7 }, change];
     let error = ask(&mut ring, &mut plan, &RingRequest::Stage(changes)).unwrap_err();
     assert!(plan.is_empty(), "all changes or none");
@@ -48,7 +49,8 @@ fn refusal(change: RoleChange) -> RingError {
 
 #[test]
 fn a_plan_is_staged_and_then_applied_once() {
-    let (mut ring, mut plan) = (first(), RingPlan::default());
+    let mut ring = first();
+    let mut plan = RingPlan::default();
     let changes = vec![
         RoleChange::Leave { node: 3 },
         RoleChange::Weight { node: 2, weight: 7 },
@@ -67,7 +69,8 @@ fn a_plan_is_staged_and_then_applied_once() {
 
 #[test]
 fn a_removed_node_never_returns() {
-    let (mut ring, mut plan) = (first(), RingPlan::default());
+    let mut ring = first();
+    let mut plan = RingPlan::default();
     let remove = RingRequest::Stage(vec![RoleChange::Remove { node: 3 }]);
     ask(&mut ring, &mut plan, &remove).unwrap();
     ask(&mut ring, &mut plan, &RingRequest::Apply).unwrap();
@@ -95,7 +98,8 @@ fn impossible_changes_are_refused() {
     let zone = "A B".to_owned();
     let zone = refusal(RoleChange::Zone { node: 2, zone });
     assert!(matches!(zone, RingError::Zone(_)));
-    let (mut ring, mut plan) = (first(), RingPlan::default());
+    let mut ring = first();
+    let mut plan = RingPlan::default();
     let all = [1, 2, 3].map(|node| RoleChange::Leave { node });
     let refused = ask(&mut ring, &mut plan, &RingRequest::Stage(all.to_vec()));
     assert_eq!(refused, Err(RingError::NoOwner));
@@ -107,7 +111,8 @@ fn a_node_gets_no_role_in_another_region_and_five_regions_are_the_most() {
     let like = members.member(node(1)).unwrap().clone();
     for id in 4..=8 {
         let region = Region::new(format!("region-{id}")).unwrap();
-        let (id, zone) = (node(id), like.zone.clone().in_region(region));
+        let id = node(id);
+        let zone = like.zone.clone().in_region(region);
         members
             .insert(Member {
                 id,

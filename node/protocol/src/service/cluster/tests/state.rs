@@ -227,7 +227,8 @@ fn of_two_buckets_made_at_once_the_earlier_stays_everywhere() {
             .unwrap();
         state
     };
-    let (early, late) = (with(Kind::Set, 5, 1), with(Kind::Counter, 5, 2));
+    let early = with(Kind::Set, 5, 1);
+    let late = with(Kind::Counter, 5, 2);
     let mut state = late.clone();
     let changed = state.join(&early).unwrap();
     assert_eq!(state, early);

@@ -65,7 +65,8 @@ impl TestCluster {
     /// Sends a node an offer in the name of another, and returns the reply.
     fn offer(&mut self, from: u64, to: u64, offer: Offer) -> ClusterReply {
         let instance = self.node(from).control.here.instance;
-        let (now, ticket) = (self.now, self.ticket());
+        let now = self.now;
+        let ticket = self.ticket();
         let request = ClusterRequest::Exchange { instance, offer };
         let control = &mut self.node(to).control;
         control.handle_request(now, ticket, NodeId(from), request);
@@ -143,7 +144,8 @@ fn a_state_from_before_the_gate_is_not_joined_but_its_changes_follow_later() {
     let mut cluster = TestCluster::before_the_gate(3, 0);
     cluster.node(3).is_silent = true;
     cluster.ask(3, create(Kind::Set));
-    let (now, format) = (cluster.now, Gate::SUPPORTED);
+    let now = cluster.now;
+    let format = Gate::SUPPORTED;
     let exchange = &mut cluster.node(1).control.exchange;
     exchange
         .change_access(now, |gate, _| gate.format = format)

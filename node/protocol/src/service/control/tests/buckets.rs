@@ -7,7 +7,8 @@ use crate::service::cluster::Gate;
 use wire::{BucketChange, FailureKind, Kind, OperationId, Outcome};
 
 fn drop_bucket() -> NodeTask {
-    let (client, sequence) = ((1, 2), 3);
+    let client = (1, 2);
+    let sequence = 3;
     NodeTask::ChangeBucket {
         name: BUCKET.to_owned(),
         change: BucketChange::Drop(OperationId { client, sequence }),

@@ -35,7 +35,8 @@ fn the_hello_is_the_first_message_on_a_connection() {
 #[test]
 fn nodes_that_listen_on_all_interfaces_get_an_address_from_the_plan_or_from_their_route() {
     let mut cluster = TestCluster::blank(4);
-    let (now, routed) = (cluster.now, Address::new("10.0.0.1:7401").unwrap());
+    let now = cluster.now;
+    let routed = Address::new("10.0.0.1:7401").unwrap();
     for node in cluster.nodes.values_mut() {
         let mut own = node.control.gossip.own().clone();
         own.addresses.clear();

@@ -102,7 +102,8 @@ impl TestCluster {
 
     /// Starts a process with what the disk of the node holds, and connects it to all others.
     fn start(&mut self, id: u64) {
-        let (node, instance) = (NodeId(id), self.ticket());
+        let node = NodeId(id);
+        let instance = self.ticket();
         let stored = self.nodes.remove(&node).and_then(|node| node.stored);
         let setup = ControlSetup {
             here: Hello {
@@ -164,7 +165,8 @@ impl TestCluster {
 
     /// Hands a node the request of a tool. Returns its ticket.
     fn request(&mut self, id: u64, request: ClusterRequest) -> u64 {
-        let (now, ticket) = (self.now, self.ticket());
+        let now = self.now;
+        let ticket = self.ticket();
         let control = &mut self.node(id).control;
         control.handle_request(now, ticket, NodeId(99), request);
         self.run();
@@ -173,7 +175,8 @@ impl TestCluster {
 
     /// Hands a node a task, without carrying out any effect. Returns its ticket.
     fn begin(&mut self, id: u64, task: NodeTask) -> u64 {
-        let (now, ticket) = (self.now, self.ticket());
+        let now = self.now;
+        let ticket = self.ticket();
         self.node(id)
             .control
             .handle_task(now, ticket, &admin(), task);
@@ -417,7 +420,8 @@ fn stage(change: RoleChange) -> NodeTask {
 }
 
 fn join(node: u64) -> RoleChange {
-    let (weight, zone) = (None, None);
+    let weight = None;
+    let zone = None;
     RoleChange::Join { node, weight, zone }
 }
 

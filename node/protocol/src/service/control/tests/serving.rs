@@ -37,7 +37,8 @@ fn two_nodes_that_are_drained_at_the_same_time_do_not_count_on_each_other() {
 #[test]
 fn a_node_stops_when_it_is_idle_or_its_time_is_up() {
     let mut cluster = with_bucket(1);
-    let (now, within) = (cluster.now, Duration::from_secs(5));
+    let now = cluster.now;
+    let within = Duration::from_secs(5);
     let control = &mut cluster.node(1).control;
     assert!(!control.has_stopped(now.time, true));
     control.handle_stop(now, within);
@@ -48,7 +49,8 @@ fn a_node_stops_when_it_is_idle_or_its_time_is_up() {
 #[test]
 fn ending_a_drain_does_not_make_a_stopping_node_ready() {
     let mut cluster = with_bucket(1);
-    let (now, within) = (cluster.now, Duration::from_secs(5));
+    let now = cluster.now;
+    let within = Duration::from_secs(5);
     cluster.node(1).control.handle_stop(now, within);
     cluster.ask(1, NodeTask::Drain(false));
     assert_eq!(cluster.node(1).serving, ServingState::Draining);

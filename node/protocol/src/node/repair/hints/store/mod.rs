@@ -62,7 +62,8 @@ impl StoreSize {
     /// Returns the size of a stored hint store; `None` if there is no such store.
     pub(super) fn of(id: VnodeId, source: &dyn Source) -> Result<Option<Self>, SourceError> {
         let mut size = None;
-        let (from, to) = (vnode_prefix(id), vnode_end(id));
+        let from = vnode_prefix(id);
+        let to = vnode_end(id);
         source.try_scan(Table::Hints, &from, &to, &mut |key, value| {
             let parsed = parse(key).ok_or_else(|| SourceError::corrupt(key, NOT_A_HINT));
             let (_, table) = parsed?;
@@ -172,7 +173,8 @@ impl HintStore {
 /// Returns the hint stores of this node, and an error if some may be missing. An entry that cannot
 /// be read hides the store that begins with it, and no other one.
 pub(super) fn list(source: &dyn Source) -> (Vec<VnodeId>, Option<SourceError>) {
-    let (mut found, mut failed) = (Vec::new(), None);
+    let mut found = Vec::new();
+    let mut failed = None;
     let mut from = 0;
     while from < END {
         match first_from(source, from) {
@@ -196,7 +198,8 @@ pub(super) fn list(source: &dyn Source) -> (Vec<VnodeId>, Option<SourceError>) {
 /// Returns the first key of the store with this number or a greater one.
 fn first_from(source: &dyn Source, number: u64) -> Result<Option<Vec<u8>>, SourceError> {
     let mut first = None;
-    let (from, to) = (prefix_of(number), prefix_of(END));
+    let from = prefix_of(number);
+    let to = prefix_of(END);
     source.scan(Table::Hints, &from, &to, &mut |key, _| {
         first = Some(key.to_vec());
         ControlFlow::Break(())
@@ -207,7 +210,8 @@ fn first_from(source: &dyn Source, number: u64) -> Result<Option<Vec<u8>>, Sourc
 /// Returns the first number behind an unreadable entry. A scan from any number up to that entry
 /// meets the entry first, so a binary search finds its end.
 fn readable_after(source: &dyn Source, unreadable: u64) -> u64 {
-    let (mut unreadable, mut readable) = (unreadable, END);
+    let mut unreadable = unreadable;
+    let mut readable = END;
     while unreadable + 1 < readable {
         let half = unreadable.midpoint(readable);
         match first_from(source, half) {
@@ -248,7 +252,8 @@ impl Source for OwnTables<'_> {
         visit: &mut Visit<'_>,
     ) -> Result<(), SourceError> {
         let at = |key: &[u8]| key_of(self.id, Some(table), key);
-        let (from, to) = (&at(range.from)[..], &at(range.to)[..]);
+        let from = &at(range.from)[..];
+        let to = &at(range.to)[..];
         let mut inner = |key: &[u8], value: &[u8]| visit(key.get(HEAD..).unwrap_or(&[]), value);
         let range = KeyRange { from, to, ..range };
         self.under.scan_range(Table::Hints, range, &mut inner)
