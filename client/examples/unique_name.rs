@@ -21,7 +21,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         names
             .get("ada")
             .await?
-            .is_some_and(|it| it.value == "account-1")
+            .is_some_and(|found| found.value == "account-1")
     );
     client.close().await;
     Ok(())

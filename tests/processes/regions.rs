@@ -185,7 +185,7 @@ async fn remove_west(cluster: &Cluster, east: &Client) -> anyhow::Result<()> {
     let owner = until("strong keys work again", || async {
         east.strong("jobs").get("owner").await.ok()
     });
-    ensure!(owner.await?.is_some_and(|it| it.value == "ada"));
+    ensure!(owner.await?.is_some_and(|found| found.value == "ada"));
     let lamp = east.bucket("stock").bounded_counter("lamp");
     until("the rights of the lost region can be spent", || async {
         lamp.spend(60).await.ok()
@@ -202,7 +202,13 @@ async fn start_west(cluster: &mut Cluster) -> anyhow::Result<()> {
         until("each node knows all others", || async {
             let client = cluster.client().await.ok()?;
             let status = client.status().on_node(node.id()).await.ok()?;
-            (status.members.iter().filter(|it| it.reachable).count() == 6).then_some(())
+            (status
+                .members
+                .iter()
+                .filter(|member| member.reachable)
+                .count()
+                == 6)
+                .then_some(())
         })
         .await?;
     }
@@ -211,7 +217,7 @@ async fn start_west(cluster: &mut Cluster) -> anyhow::Result<()> {
 
 fn uses_west(client: &Client) -> bool {
     let owners = client.owners("values", "any");
-    owners.iter().all(|it| it.name.starts_with("west"))
+    owners.iter().all(|owner| owner.name.starts_with("west"))
 }
 
 async fn wait_for_move(client: &Client) -> anyhow::Result<()> {

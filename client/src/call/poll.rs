@@ -89,7 +89,7 @@ impl ClientCore {
     /// first owner first.
     pub(crate) fn owners_to_poll(&self, bucket: &str, partition: u32) -> Vec<NodeId> {
         let owners = self.map().owners_of_partition(bucket, partition);
-        let mut owners: Vec<NodeId> = owners.iter().flat_map(|it| it.iter()).collect();
+        let mut owners: Vec<NodeId> = owners.iter().flat_map(|list| list.iter()).collect();
         self.ranking().order(&mut owners);
         owners
     }

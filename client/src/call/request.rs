@@ -36,11 +36,17 @@ pub(super) fn location(request: &Request) -> Option<(&str, Location<'_>)> {
         Request::Keys(keys) | Request::Leases(keys) => {
             return Some((&keys.bucket, Location::RingPartition(keys.ring_partition)));
         }
-        Request::Restore(it) => {
-            return Some((&it.bucket, Location::PartitionKey(it.partition_key())));
+        Request::Restore(restore) => {
+            return Some((
+                &restore.bucket,
+                Location::PartitionKey(restore.partition_key()),
+            ));
         }
-        Request::Sample(it) => {
-            return Some((&it.bucket, Location::RingPartition(it.ring_partition)));
+        Request::Sample(restore) => {
+            return Some((
+                &restore.bucket,
+                Location::RingPartition(restore.ring_partition),
+            ));
         }
         Request::Write(write) | Request::Load(LoadRequest { first: write, .. }) => {
             (&write.bucket, &write.partition)

@@ -241,7 +241,7 @@ impl ClientCore {
                 self.place
                     .zone
                     .as_ref()
-                    .is_some_and(|zone| role(node).is_some_and(|it| it.zone == *zone))
+                    .is_some_and(|zone| role(node).is_some_and(|role| role.zone == *zone))
             };
             near.extend(owners.iter().filter(is_near));
             owners.as_slice().to_vec()
@@ -347,7 +347,8 @@ fn failover_nodes(map: &ClusterMap, ranking: &Ranking, request: &Request) -> Vec
     };
     let is_healthy = |node: &NodeId| !ranking.is_avoided(*node);
     let near = map.owners_of_partition(bucket, partition);
-    let Some(near) = near.filter(|it| it.iter().filter(is_healthy).count() <= it.len() / 2) else {
+    let Some(near) = near.filter(|near| near.iter().filter(is_healthy).count() <= near.len() / 2)
+    else {
         return Vec::new();
     };
     let mut all = map.owners_in_all_regions(bucket, partition);

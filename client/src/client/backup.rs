@@ -17,16 +17,21 @@ impl Client {
     /// Asks a node for all buckets, or for a page of a partition. [`AdminRequest::on_node`] chooses
     /// the node. It needs the right `backup`.
     pub fn read_for_backup(&self, request: BackupRequest) -> AdminRequest<BackupResponse> {
-        AdminRequest::new(self, Request::Backup(request), Route::Any, |it| match it {
-            Response::Backup(response) => Some(response),
-            _ => None,
-        })
+        AdminRequest::new(
+            self,
+            Request::Backup(request),
+            Route::Any,
+            |response| match response {
+                Response::Backup(response) => Some(response),
+                _ => None,
+            },
+        )
     }
 
     /// Asks for the cluster's time, which is the median of the nodes' wall clocks, since the Unix
     /// epoch.
     pub fn cluster_time(&self) -> AdminRequest<Duration> {
-        AdminRequest::new(self, Request::Time, Route::Any, |it| match it {
+        AdminRequest::new(self, Request::Time, Route::Any, |response| match response {
             Response::Time(ms) => Some(Duration::from_millis(ms)),
             _ => None,
         })
@@ -43,7 +48,7 @@ impl Client {
             action,
             timeout_ms: 0,
         });
-        AdminRequest::new(self, request, Route::Owners, |it| match it {
+        AdminRequest::new(self, request, Route::Owners, |response| match response {
             Response::Restore(response) => Some(response),
             _ => None,
         })
@@ -51,10 +56,15 @@ impl Client {
 
     /// Returns the context of a read, in the form that a [load](Self::load) takes.
     pub fn context_for_load(&self, read: ReadRequest) -> AdminRequest<ByteBuf> {
-        AdminRequest::new(self, Request::Read(read), Route::Owners, |it| match it {
-            Response::Read(read) => Some(read.context),
-            _ => None,
-        })
+        AdminRequest::new(
+            self,
+            Request::Read(read),
+            Route::Owners,
+            |response| match response {
+                Response::Read(read) => Some(read.context),
+                _ => None,
+            },
+        )
     }
 
     /// Writes keys that lie in one partition of the ring, as one operation. The timeout of its
@@ -67,7 +77,7 @@ impl Client {
             route: Route::Owners,
             access: Access::Write,
             timeout: Some(Duration::from_millis(load.first.timeout_ms.into()))
-                .filter(|it| !it.is_zero()),
+                .filter(|timeout| !timeout.is_zero()),
             operation: Some(load.first.operation),
         };
         let reply = self.core.call(options, Request::Load(load)).await?;

@@ -121,10 +121,11 @@ impl Client {
                 ring_partition,
                 timeout_ms: 0,
             });
-            let request = AdminRequest::new(self, request, Route::Owners, |it| match it {
-                Response::Sample(sample) => Some(sample),
-                _ => None,
-            });
+            let request =
+                AdminRequest::new(self, request, Route::Owners, |response| match response {
+                    Response::Sample(sample) => Some(sample),
+                    _ => None,
+                });
             request.into_future()
         });
         let requests: Vec<_> = requests.collect();

@@ -252,7 +252,7 @@ pub fn certified_key(pem: &Pem) -> Result<CertifiedKey, IdentityError> {
 }
 
 fn is_authority(certificate: &CertificateDer<'_>) -> bool {
-    X509Certificate::from_der(certificate).is_ok_and(|(_, it)| it.is_ca())
+    X509Certificate::from_der(certificate).is_ok_and(|(_, parsed)| parsed.is_ca())
 }
 
 /// Returns the id of the public key in the first certificate of a chain.

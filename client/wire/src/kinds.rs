@@ -132,7 +132,7 @@ impl Mutation {
         match self {
             Self::Put(value) => value.len(),
             Self::Add(all) | Self::Remove(all) | Self::Insert { items: all, .. } => {
-                all.iter().map(|it| it.len()).sum()
+                all.iter().map(|bytes| bytes.len()).sum()
             }
             Self::Delete | Self::Increment(_) | Self::Offer(_) | Self::Switch(_) => 0,
         }

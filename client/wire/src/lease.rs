@@ -62,7 +62,9 @@ impl LeaseWaiter {
     pub fn request(&mut self, now: Duration) -> LeaseAction {
         self.sent = now;
         let longest = part(self.ttl, 3).min(LONGEST_WAIT);
-        let held_back = self.until.map(|it| it.saturating_sub(now).min(longest));
+        let held_back = self
+            .until
+            .map(|until| until.saturating_sub(now).min(longest));
         LeaseAction::Acquire {
             ttl_ms: milliseconds(self.ttl),
             note: self.note.clone(),

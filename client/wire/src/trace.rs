@@ -35,7 +35,7 @@ impl TraceParent {
     pub fn parse(header: &str) -> Option<Self> {
         let mut fields = header.trim().split('-');
         let mut next = |digits| {
-            let field = fields.next().filter(|it| it.len() == digits)?;
+            let field = fields.next().filter(|field| field.len() == digits)?;
             u128::from_str_radix(field, 16).ok()
         };
         let version = next(2)?;
@@ -70,8 +70,8 @@ impl Envelope {
             return request;
         }
         let mut frame = vec![MARKER, self.explains.into()];
-        frame.put_u128(self.parent.map_or(0, |it| it.trace));
-        frame.put_u64(self.parent.map_or(0, |it| it.span));
+        frame.put_u128(self.parent.map_or(0, |parent| parent.trace));
+        frame.put_u64(self.parent.map_or(0, |parent| parent.span));
         frame.put(request);
         frame.into()
     }

@@ -64,7 +64,10 @@ async fn use_backup(manifest: &[u8], chunk: &[u8]) {
     for partition in &manifest.partitions {
         let mut entries = Merged::new(&repository, &partition.layers, Removals::Applied);
         while let Ok(Some(entry)) = entries.next().await {
-            let bucket = manifest.buckets.iter().find(|it| it.id == entry.bucket);
+            let bucket = manifest
+                .buckets
+                .iter()
+                .find(|bucket| bucket.id == entry.bucket);
             std::hint::black_box(entry.token());
             if let (Some(bucket), BackupChange::Contents(contents)) = (bucket, entry.change) {
                 plan_restore(bucket, contents);

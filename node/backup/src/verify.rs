@@ -66,7 +66,7 @@ pub async fn verify(
         }
     }
     let objects = chunks.len();
-    let bytes = chunks.values().map(|(it, _)| it.bytes).sum();
+    let bytes = chunks.values().map(|(chunk, _)| chunk.bytes).sum();
     let inventory = repository.inventory().await?;
     let checks = chunks.into_values().map(async |(chunk, backups)| {
         let checked = match inventory.check(&chunk) {

@@ -18,7 +18,8 @@ pub(crate) async fn confirmed_by_all(
         }
         // The change is made, so a repetition that fails only leaves the list as it is.
         if let Ok(again) = request().await {
-            done.unconfirmed.retain(|it| again.unconfirmed.contains(it));
+            done.unconfirmed
+                .retain(|node| again.unconfirmed.contains(node));
         }
     }
     Ok(done)

@@ -42,8 +42,8 @@ fn status(cluster: &ClusterReport, output: Output) -> anyhow::Result<()> {
         let node = |member: &&MemberStatus| {
             json!({
                 "name": member.name,
-                "format": formats(member).map(|it| it.in_use),
-                "supports": formats(member).map(|it| it.supported),
+                "format": formats(member).map(|formats| formats.in_use),
+                "supports": formats(member).map(|formats| formats.supported),
             })
         };
         let nodes: Vec<_> = members.iter().map(node).collect();
@@ -52,7 +52,7 @@ fn status(cluster: &ClusterReport, output: Output) -> anyhow::Result<()> {
     }
     let row = |member: &&MemberStatus| {
         let [in_use, supported] = match formats(member) {
-            Some(it) => [it.in_use, it.supported].map(|format| format.to_string()),
+            Some(formats) => [formats.in_use, formats.supported].map(|format| format.to_string()),
             None => ["-", "no answer"].map(str::to_owned),
         };
         Vec::from([member.name.clone(), in_use, supported].map(TableCell::from))
@@ -72,7 +72,7 @@ async fn finish(client: &Client, output: Output) -> anyhow::Result<()> {
     });
     let newest = newest
         .max()
-        .filter(|(it, _)| *it > Formats::UNREPORTED.supported);
+        .filter(|(format, _)| *format > Formats::UNREPORTED.supported);
     let request = || match newest {
         Some((_, node)) => client.finish_upgrade().on_node(NodeId(node)),
         None => client.finish_upgrade(),

@@ -13,7 +13,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 /// Reads the token from a file.
 pub fn read_token(file: &Path) -> anyhow::Result<String> {
     let mut text = String::new();
-    let read = File::open(file).and_then(|it| it.take(4_096).read_to_string(&mut text));
+    let read = File::open(file).and_then(|opened| opened.take(4_096).read_to_string(&mut text));
     read.with_context(|| format!("the token in {} cannot be read", file.display()))?;
     let token = text.trim();
     if token.len() < 16 || !token.bytes().all(|byte| byte.is_ascii_graphic()) {

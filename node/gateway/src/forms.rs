@@ -128,23 +128,27 @@ impl Field {
 
 impl From<&FieldState> for Contents {
     fn from(state: &FieldState) -> Self {
-        let mut it = Self::default();
+        let mut contents = Self::default();
         match state {
             FieldState::Value(values) => {
-                it.values = Some(values.iter().map(JsonBytes::of).collect());
+                contents.values = Some(values.iter().map(JsonBytes::of).collect());
             }
             FieldState::Register(value) => {
-                it.values = Some(value.iter().map(JsonBytes::of).collect());
+                contents.values = Some(value.iter().map(JsonBytes::of).collect());
             }
-            FieldState::Set(all) => it.elements = Some(all.iter().map(JsonBytes::of).collect()),
-            FieldState::List(items) => it.items = Some(items.iter().map(Item::from).collect()),
-            FieldState::Counter(number) => it.number = Some(number.to_string()),
-            FieldState::Number(number) => it.number = number.map(|it| it.to_string()),
-            FieldState::Estimate(number) => it.number = Some(number.to_string()),
-            FieldState::Flag(is_on) => it.enabled = Some(*is_on),
-            FieldState::Map(map) => it.fields = Some(Field::all_of(map)),
+            FieldState::Set(all) => {
+                contents.elements = Some(all.iter().map(JsonBytes::of).collect());
+            }
+            FieldState::List(items) => {
+                contents.items = Some(items.iter().map(Item::from).collect());
+            }
+            FieldState::Counter(number) => contents.number = Some(number.to_string()),
+            FieldState::Number(number) => contents.number = number.map(|number| number.to_string()),
+            FieldState::Estimate(number) => contents.number = Some(number.to_string()),
+            FieldState::Flag(is_on) => contents.enabled = Some(*is_on),
+            FieldState::Map(map) => contents.fields = Some(Field::all_of(map)),
         }
-        it
+        contents
     }
 }
 

@@ -57,8 +57,8 @@ async fn admit(gateway: &Gateway, request: Request) -> Result<Request, Box<Respo
         Some(origin) => origin
             .to_str()
             .ok()
-            .and_then(|it| it.split_once("://"))
-            .is_none_or(|(_, it)| it != addressee),
+            .and_then(|text| text.split_once("://"))
+            .is_none_or(|(_, authority)| authority != addressee),
         None => is_change && !is_api,
     };
     if is_foreign {
@@ -106,7 +106,7 @@ fn is_own_name(header: &str, names: &[String]) -> bool {
         let name = authority.host();
         let mut names = names.iter().map(String::as_str).chain(["localhost"]);
         name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
-            || names.any(|it| it.eq_ignore_ascii_case(name))
+            || names.any(|allowed| allowed.eq_ignore_ascii_case(name))
     })
 }
 
@@ -115,7 +115,7 @@ fn is_public(path: &str) -> bool {
 }
 
 fn has_token(gateway: &Gateway, headers: &HeaderMap) -> bool {
-    let credentials = text(headers, header::AUTHORIZATION).and_then(|it| it.split_once(' '));
+    let credentials = text(headers, header::AUTHORIZATION).and_then(|value| value.split_once(' '));
     credentials.is_some_and(|(scheme, token)| {
         scheme.eq_ignore_ascii_case("bearer") && gateway.secrets.is_token(token.trim())
     })
@@ -126,10 +126,10 @@ fn has_session(gateway: &Gateway, headers: &HeaderMap) -> bool {
     let lines = headers
         .get_all(header::COOKIE)
         .iter()
-        .filter_map(|it| it.to_str().ok());
+        .filter_map(|value| value.to_str().ok());
     let mut cookies = lines
-        .flat_map(|it| it.split(';'))
-        .filter_map(|it| it.trim().split_once('='));
+        .flat_map(|line| line.split(';'))
+        .filter_map(|cookie| cookie.trim().split_once('='));
     cookies.any(|(name, id)| name == gateway.cookie && gateway.secrets.is_session(id))
 }
 

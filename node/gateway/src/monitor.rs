@@ -65,7 +65,7 @@ impl Monitor {
                     // Each refusal is a line in the audit log.
                     if error
                         .downcast_ref::<starling::Error>()
-                        .is_some_and(|it| it.kind() == ErrorKind::Denied)
+                        .is_some_and(|error| error.kind() == ErrorKind::Denied)
                     {
                         pause = Duration::from_secs(3_600);
                     }
@@ -85,7 +85,7 @@ impl Monitor {
             .summary
             .as_ref()
             .map(|before| Sample::between(before, &summary, elapsed));
-        view.samples.retain(|it| it.age.elapsed() < WINDOW);
+        view.samples.retain(|sample| sample.age.elapsed() < WINDOW);
         view.samples.extend(sample.map(Arc::new));
         view.summary = Some(Arc::new(summary));
         view.error = None;
@@ -96,9 +96,16 @@ impl Sample {
     fn between(before: &Summary, after: &Summary, elapsed: Duration) -> Self {
         let mut counts = [0; 3];
         let mut latencies = [0; Vitals::BUCKETS];
-        for new in after.members.iter().filter(|it| it.status.reachable) {
-            let mut old = before.members.iter().filter(|it| it.status.reachable);
-            let Some(old) = old.find(|it| it.status.node == new.status.node) else {
+        for new in after
+            .members
+            .iter()
+            .filter(|member| member.status.reachable)
+        {
+            let mut old = before
+                .members
+                .iter()
+                .filter(|member| member.status.reachable);
+            let Some(old) = old.find(|member| member.status.node == new.status.node) else {
                 continue;
             };
             // The counters of a node that has restarted begin again.
@@ -115,11 +122,11 @@ impl Sample {
             }
         }
         let [reads, writes, failures] =
-            counts.map(|it| it as f64 / elapsed.as_secs_f64().max(0.001));
+            counts.map(|count| count as f64 / elapsed.as_secs_f64().max(0.001));
         let phi = after
             .members
             .iter()
-            .filter_map(|it| Some((it.status.node, f64::from(it.phi?) / 100.0)));
+            .filter_map(|member| Some((member.status.node, f64::from(member.phi?) / 100.0)));
         Self {
             age: Stopwatch::start(),
             reads,

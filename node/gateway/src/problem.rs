@@ -62,7 +62,7 @@ impl Problem {
     pub(crate) async fn of_rejection(response: Response) -> Response {
         let status = response.status();
         let kind = response.headers().get(header::CONTENT_TYPE);
-        let is_plain = kind.is_none_or(|it| it.as_bytes().starts_with(b"text/plain"));
+        let is_plain = kind.is_none_or(|kind| kind.as_bytes().starts_with(b"text/plain"));
         if !status.is_client_error() || !is_plain || response.extensions().get::<Self>().is_some() {
             return response;
         }
@@ -80,7 +80,7 @@ impl Problem {
         let allowed = head.headers.get(header::ALLOW).cloned();
         response
             .headers_mut()
-            .extend(allowed.map(|it| (header::ALLOW, it)));
+            .extend(allowed.map(|allowed| (header::ALLOW, allowed)));
         response
     }
 
@@ -92,7 +92,10 @@ impl Problem {
             HeaderValue::from_static("application/problem+json"),
         );
         headers.remove(header::CONTENT_LENGTH);
-        headers.extend(self.retry_after.map(|it| (header::RETRY_AFTER, it.into())));
+        headers.extend(
+            self.retry_after
+                .map(|retry_after| (header::RETRY_AFTER, retry_after.into())),
+        );
         if self.status == 401 {
             headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }
@@ -133,7 +136,7 @@ impl From<Error> for Problem {
             Outcome::MaybeApplied => Applied::Maybe,
             Outcome::AppliedBelowQuorum { .. } => Applied::BelowQuorum,
         });
-        let asked = error.retry_after().map(|it| it.as_secs() + 1);
+        let asked = error.retry_after().map(|pause| pause.as_secs() + 1);
         problem.retry_after = asked.or(problem.retry_after);
         problem
     }

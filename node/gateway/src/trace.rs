@@ -24,6 +24,6 @@ impl Observer for Propagation {
 
 pub(crate) async fn run_in_trace(request: Request, next: Next) -> Response {
     let header = request.headers().get("traceparent");
-    let parent = header.and_then(|it| TraceParent::parse(it.to_str().ok()?));
+    let parent = header.and_then(|header| TraceParent::parse(header.to_str().ok()?));
     PARENT.scope(parent, next.run(request)).await
 }

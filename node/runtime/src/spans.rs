@@ -175,7 +175,7 @@ async fn send_all(
 fn attributes(pairs: &[(&str, String)]) -> Value {
     pairs
         .iter()
-        .map(|(key, it)| json!({ "key": key, "value": { "stringValue": it } }))
+        .map(|(key, value)| json!({ "key": key, "value": { "stringValue": value } }))
         .collect()
 }
 

@@ -234,7 +234,9 @@ fn execute(cli: Cli, output: Output) -> anyhow::Result<ExitCode> {
     }
     let exit = match command {
         Command::Lock(options) => {
-            return with_client(&global, async |it| lock::run(&it, options, output).await);
+            return with_client(&global, async |client| {
+                lock::run(&client, options, output).await
+            });
         }
         Command::Demo(options) => demo::run(&options, &global),
         Command::Server(options) => server::run(&options),
@@ -249,8 +251,8 @@ fn execute(cli: Cli, output: Output) -> anyhow::Result<ExitCode> {
         Command::Completions(options) => manual::complete(&options, definition(), output),
         Command::Man(options) => manual::run(&options, definition(), output),
         Command::Version => version::run(output).map(|()| Exit::Done),
-        command => with_client(&global, async |it| {
-            run_as_client(command, &it, &global, output).await
+        command => with_client(&global, async |client| {
+            run_as_client(command, &client, &global, output).await
         }),
     };
     exit.map(ExitCode::from)

@@ -126,7 +126,7 @@ impl TestCluster {
         let seeds: Vec<_> = self.addresses().iter().map(ToString::to_string).collect();
         let ca = self.directory.path().join(authority::CA_CERTIFICATE);
         let [ca, cert, key] =
-            [&ca, &self.admin.certificate, &self.admin.private_key].map(|it| it.display());
+            [&ca, &self.admin.certificate, &self.admin.private_key].map(|path| path.display());
         format!(
             "starling://{}/?ca={ca}&cert={cert}&key={key}",
             seeds.join(",")

@@ -26,7 +26,10 @@ async fn an_open_cluster_is_audited_granted_and_enforced() -> anyhow::Result<()>
         .await?
         .expect(1, &["is not an admin"])?;
     let status = until("a healthy cluster", async || {
-        as_admin("status").await.ok().filter(|it| it.code == 0)
+        as_admin("status")
+            .await
+            .ok()
+            .filter(|output| output.code == 0)
     });
     status.await?.expect(0, &["the cluster is open"])?;
     let suggested = "starling access grant shop read,write,manage carts";
@@ -34,7 +37,7 @@ async fn an_open_cluster_is_audited_granted_and_enforced() -> anyhow::Result<()>
         as_admin("access audit")
             .await
             .ok()
-            .filter(|it| it.code == 0)
+            .filter(|output| output.code == 0)
     });
     audit.await?.expect(0, &["would be refused", suggested])?;
 

@@ -57,7 +57,7 @@ fn has_entry(log: &[Value], fields: &[(&str, &str)]) -> bool {
     let has_address = |entry: &Value| {
         entry["from"]
             .as_str()
-            .is_some_and(|it| it.starts_with("127."))
+            .is_some_and(|address| address.starts_with("127."))
     };
     log.iter().filter(has_fields).any(has_address)
 }

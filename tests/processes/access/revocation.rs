@@ -39,7 +39,7 @@ async fn a_key_that_is_revoked_under_load_stops_working_and_no_other_does() -> a
             .run_line(&revoke)
             .await
             .ok()
-            .filter(|it| it.code != 3)
+            .filter(|output| output.code != 3)
     });
     revoked.await?.expect(0, &["the key of client/shop"])?;
     let closed = tokio::time::timeout(PATIENCE, idle.connection.closed()).await?;
@@ -80,7 +80,7 @@ async fn revoke_while_a_node_is_down(
         let refusal = Raw::connect(&cluster, Some(files), Alpn::Client)
             .await
             .err();
-        refusal.filter(|it| matches!(it, TransportError::Revoked { .. }))
+        refusal.filter(|error| matches!(error, TransportError::Revoked { .. }))
     };
     until("n1 refuses the key from its disk", || refuses(leaked)).await?;
     until("n1 refuses the key from its peers", || refuses(renewed)).await?;
@@ -104,7 +104,7 @@ async fn a_node_with_a_revoked_key_is_cut_off_until_it_has_a_new_one() -> anyhow
     let files = &third.config().certificate;
     let pem = Pem::Text(fs::read(&files.certificate)?);
     let refused = admin.revoke_key(&pem).on_node(third.id()).await.err();
-    ensure!(refused.is_some_and(|it| it.to_string().contains("n3 uses this key")));
+    ensure!(refused.is_some_and(|error| error.to_string().contains("n3 uses this key")));
     everywhere(|| admin.revoke_key_accepting_outage(&pem)).await?;
     let refusal = Raw::connect(&cluster, Some(files), Alpn::Peer).await.err();
     ensure!(
@@ -115,8 +115,8 @@ async fn a_node_with_a_revoked_key_is_cut_off_until_it_has_a_new_one() -> anyhow
         let status = admin.node_status().on_node(first.id()).await.ok()?.status;
         let mut members = status.members.into_iter();
         members
-            .find(|it| it.name == "n3")
-            .map(|it| (it.reachable, it.note))
+            .find(|member| member.name == "n3")
+            .map(|member| (member.reachable, member.note))
     };
     until("n1 does not talk to n3", async || {
         note()
@@ -128,7 +128,7 @@ async fn a_node_with_a_revoked_key_is_cut_off_until_it_has_a_new_one() -> anyhow
     fs::remove_file(&files.private_key)?;
     let renew = cluster.run_line("cert node n3 --renew -d certificates");
     renew.await?.expect(0, &[])?;
-    until("n3 is back", async || note().await.filter(|it| it.0)).await?;
+    until("n3 is back", async || note().await.filter(|note| note.0)).await?;
     admin.create_bucket("carts").await?;
     let put = async || admin.bucket("carts").put("ada", "milk").w(3).await.ok();
     until("all three take a write", put).await?;

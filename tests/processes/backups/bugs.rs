@@ -118,52 +118,64 @@ async fn catches(
 
 #[tokio::test]
 async fn a_scan_finds_deletes() -> anyhow::Result<()> {
-    catches(Mutant::DeletesMissed, Kind::Value, async |it| {
-        it.client.bucket("b").put("k", "v").await?;
-        it.create(&drop).await?;
+    catches(Mutant::DeletesMissed, Kind::Value, async |scene| {
+        scene.client.bucket("b").put("k", "v").await?;
+        scene.create(&drop).await?;
         // With its disk, the only owner loses the key and what the cursor stands for.
-        it.cluster.node(0).kill()?;
-        std::fs::remove_dir_all(it.cluster.node(0).data_directory().join("db")).ok();
-        it.cluster.node(0).start()?;
-        it.cluster.wait_ready().await?;
-        it.create(&drop).await?;
-        it.restore("copy", Mode::Empty, &|_| ()).await?;
-        Ok(it.client.bucket("copy").keys().collect().await?.is_empty())
+        scene.cluster.node(0).kill()?;
+        std::fs::remove_dir_all(scene.cluster.node(0).data_directory().join("db")).ok();
+        scene.cluster.node(0).start()?;
+        scene.cluster.wait_ready().await?;
+        scene.create(&drop).await?;
+        scene.restore("copy", Mode::Empty, &|_| ()).await?;
+        Ok(scene
+            .client
+            .bucket("copy")
+            .keys()
+            .collect()
+            .await?
+            .is_empty())
     })
     .await
 }
 
 #[tokio::test]
 async fn changes_during_a_scan_are_backed_up() -> anyhow::Result<()> {
-    catches(Mutant::ChangesInScanIgnored, Kind::Register, async |it| {
-        // Each value fills a page.
-        for sort in ["a", "b", "c"] {
-            it.client
-                .bucket("b")
-                .register(("k", sort))
-                .set(vec![0; 1 << 20])
-                .await?;
-        }
-        let is_first = Cell::new(true);
-        it.create(&|progress| {
-            if matches!(progress, Progress::Read(1..)) && is_first.replace(false) {
-                it.interject("delete b k --sort a");
-                it.interject("delete b k --sort c");
+    catches(
+        Mutant::ChangesInScanIgnored,
+        Kind::Register,
+        async |scene| {
+            // Each value fills a page.
+            for sort in ["a", "b", "c"] {
+                scene
+                    .client
+                    .bucket("b")
+                    .register(("k", sort))
+                    .set(vec![0; 1 << 20])
+                    .await?;
             }
-        })
-        .await?;
-        it.restore("copy", Mode::Empty, &|_| ()).await?;
-        Ok(it.client.bucket("copy").keys().collect().await? == [("k", "b").into()])
-    })
+            let is_first = Cell::new(true);
+            scene
+                .create(&|progress| {
+                    if matches!(progress, Progress::Read(1..)) && is_first.replace(false) {
+                        scene.interject("delete b k --sort a");
+                        scene.interject("delete b k --sort c");
+                    }
+                })
+                .await?;
+            scene.restore("copy", Mode::Empty, &|_| ()).await?;
+            Ok(scene.client.bucket("copy").keys().collect().await? == [("k", "b").into()])
+        },
+    )
     .await
 }
 
 #[tokio::test]
 async fn a_prune_spares_a_run() -> anyhow::Result<()> {
-    catches(Mutant::PruneIgnoresRunning, Kind::Value, async |it| {
-        it.create(&drop).await?;
+    catches(Mutant::PruneIgnoresRunning, Kind::Value, async |scene| {
+        scene.create(&drop).await?;
         for key in 0..20 {
-            it.client.bucket("b").put(key.to_string(), "v").await?;
+            scene.client.bucket("b").put(key.to_string(), "v").await?;
         }
         let stored = Notify::new();
         let report = |progress| {
@@ -171,9 +183,9 @@ async fn a_prune_spares_a_run() -> anyhow::Result<()> {
                 stored.notify_one();
             }
         };
-        let mut run = Box::pin(it.create(&report));
+        let mut run = Box::pin(scene.create(&report));
         tokio::select! { biased; () = stored.notified() => {}, _ = &mut run => unreachable!() }
-        backup::prune(&it.repository, Retention::default(), false).await?;
+        backup::prune(&scene.repository, Retention::default(), false).await?;
         Ok(run.await.is_ok())
     })
     .await
@@ -181,35 +193,43 @@ async fn a_prune_spares_a_run() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn a_concurrent_write_survives_a_restore() -> anyhow::Result<()> {
-    catches(Mutant::RestoreWithoutContext, Kind::Set, async |it| {
-        it.create(&drop).await?;
-        it.client.bucket("b").set("k").add("extra").await?;
+    catches(Mutant::RestoreWithoutContext, Kind::Set, async |scene| {
+        scene.create(&drop).await?;
+        scene.client.bucket("b").set("k").add("extra").await?;
         let observer = |event: Event<'_>| {
             if matches!(event, Event::Writing) {
-                it.interject("sadd b k concurrent");
+                scene.interject("sadd b k concurrent");
             }
         };
-        it.restore(
-            "b",
-            Mode::Replace {
-                deletes_extra: true,
-            },
-            &observer,
-        )
-        .await?;
-        Ok(it.client.bucket("b").set("k").members().await?.elements() == ["concurrent"])
+        scene
+            .restore(
+                "b",
+                Mode::Replace {
+                    deletes_extra: true,
+                },
+                &observer,
+            )
+            .await?;
+        Ok(scene
+            .client
+            .bucket("b")
+            .set("k")
+            .members()
+            .await?
+            .elements()
+            == ["concurrent"])
     })
     .await
 }
 
 #[tokio::test]
 async fn a_counter_gets_its_saved_value() -> anyhow::Result<()> {
-    catches(Mutant::CounterAddedNotSet, Kind::Counter, async |it| {
-        let counter = it.client.bucket("b").counter("k");
+    catches(Mutant::CounterAddedNotSet, Kind::Counter, async |scene| {
+        let counter = scene.client.bucket("b").counter("k");
         counter.add(5).await?;
-        it.create(&drop).await?;
+        scene.create(&drop).await?;
         counter.add(2).await?;
-        it.restore("b", REPLACE, &|_| ()).await?;
+        scene.restore("b", REPLACE, &|_| ()).await?;
         Ok(counter.read().await?.value() == 5)
     })
     .await
@@ -219,59 +239,61 @@ async fn a_counter_gets_its_saved_value() -> anyhow::Result<()> {
 async fn a_resumed_restore_completes_a_half_written_key() -> anyhow::Result<()> {
     // It waits for the claim of the interrupted one, so both scenes share that time.
     let mut scenes = [Scene::new(Kind::Set).await?, Scene::new(Kind::Set).await?];
-    for it in &scenes {
-        let set = it.client.bucket("b").set("k");
+    for scene in &scenes {
+        let set = scene.client.bucket("b").set("k");
         // Each time to live needs a write of its own.
         for hours in 1..4 {
             let ttl = Duration::from_secs(hours * 3_600);
             set.add(hours.to_string()).ttl(ttl).await?;
         }
-        it.create(&drop).await?;
-        it.interrupt_restore("copy", 2).await;
+        scene.create(&drop).await?;
+        scene.interrupt_restore("copy", 2).await;
     }
-    for (it, bug) in scenes.iter_mut().zip([None, Some(Mutant::BegunKeySkipped)]) {
+    for (scene, bug) in scenes.iter_mut().zip([None, Some(Mutant::BegunKeySkipped)]) {
         activate(bug);
-        it.restore("copy", Mode::Empty, &|_| ()).await?;
-        let members = it.client.bucket("copy").set("k").members().await?;
+        scene.restore("copy", Mode::Empty, &|_| ()).await?;
+        let members = scene.client.bucket("copy").set("k").members().await?;
         ensure!((members.len() == 3) == bug.is_none(), "with {bug:?}");
     }
-    scenes.into_iter().try_for_each(|it| it.cluster.finish())
+    scenes
+        .into_iter()
+        .try_for_each(|scene| scene.cluster.finish())
 }
 
 #[tokio::test]
 async fn two_restores_at_once_count_once() -> anyhow::Result<()> {
-    let it = Scene::new(Kind::Counter).await?;
-    let counter = it.client.bucket("b").counter("k");
+    let scene = Scene::new(Kind::Counter).await?;
+    let counter = scene.client.bucket("b").counter("k");
     counter.add(5).await?;
-    it.create(&drop).await?;
+    scene.create(&drop).await?;
     for round in 0..3 {
         let copy = format!("copy-{round}");
         counter.add(2).await?;
         for (into, mode) in [(&*copy, Mode::Empty), ("b", REPLACE)] {
-            let restore = || it.restore(into, mode.clone(), &|_| ());
+            let restore = || scene.restore(into, mode.clone(), &|_| ());
             let (one, other) = tokio::join!(restore(), restore());
             one.or(other)?;
-            ensure!(it.client.bucket(into).counter("k").read().await?.value() == 5);
+            ensure!(scene.client.bucket(into).counter("k").read().await?.value() == 5);
         }
     }
-    it.cluster.finish()
+    scene.cluster.finish()
 }
 
 #[tokio::test]
 async fn a_restore_that_hangs_is_taken_over_and_writes_no_more() -> anyhow::Result<()> {
-    catches(Mutant::ClaimNotRenewed, Kind::Counter, async |it| {
-        let counter = it.client.bucket("b").counter("k");
+    catches(Mutant::ClaimNotRenewed, Kind::Counter, async |scene| {
+        let counter = scene.client.bucket("b").counter("k");
         counter.add(5).await?;
-        it.create(&drop).await?;
+        scene.create(&drop).await?;
         counter.add(2).await?;
-        let path = it.cluster.directory().join("r");
+        let path = scene.cluster.directory().join("r");
         let observer = |event: Event<'_>| {
             if matches!(event, Event::Writing) {
-                it.interject(&format!("restore {} --replace", path.display()));
+                scene.interject(&format!("restore {} --replace", path.display()));
             }
         };
-        it.restore("b", REPLACE, &observer).await.ok();
-        let client = it.cluster.client().await?;
+        scene.restore("b", REPLACE, &observer).await.ok();
+        let client = scene.cluster.client().await?;
         Ok(client.bucket("b").counter("k").read().await?.value() == 5)
     })
     .await
@@ -279,26 +301,27 @@ async fn a_restore_that_hangs_is_taken_over_and_writes_no_more() -> anyhow::Resu
 
 #[tokio::test]
 async fn a_restore_into_a_new_bucket_keeps_what_programs_write_meanwhile() -> anyhow::Result<()> {
-    let it = Scene::new(Kind::Register).await?;
+    let scene = Scene::new(Kind::Register).await?;
     for key in ["a", "b", "c"] {
-        it.client
+        scene
+            .client
             .bucket("b")
             .register(("k", key))
             .set("old")
             .await?;
     }
-    it.create(&drop).await?;
+    scene.create(&drop).await?;
     let is_first = Cell::new(true);
     let kept = Cell::new(0);
     let observer = |event: Event<'_>| match event {
         Event::Writing if is_first.replace(false) => {
-            it.interject("register set copy k new --sort b")
+            scene.interject("register set copy k new --sort b")
         }
-        Event::Key(_, _, Outcome::Kept(_)) => kept.update(|it| it + 1),
+        Event::Key(_, _, Outcome::Kept(_)) => kept.update(|count| count + 1),
         _ => {}
     };
-    it.restore("copy", Mode::Empty, &observer).await?;
-    let all = it
+    scene.restore("copy", Mode::Empty, &observer).await?;
+    let all = scene
         .client
         .bucket("copy")
         .scan_registers("k")
@@ -306,29 +329,29 @@ async fn a_restore_into_a_new_bucket_keeps_what_programs_write_meanwhile() -> an
         .await?;
     let values: Vec<_> = all
         .into_iter()
-        .filter_map(|it| it.read.into_value())
+        .filter_map(|entry| entry.read.into_value())
         .collect();
     ensure!(
         values == ["old", "new", "old"] && kept.get() == 1,
         "{values:?}"
     );
-    it.cluster.finish()
+    scene.cluster.finish()
 }
 
 #[tokio::test]
 async fn an_overtaken_run_begins_again() -> anyhow::Result<()> {
-    let it = Scene::new(Kind::Value).await?;
-    it.client.bucket("b").put("k", "v").await?;
+    let scene = Scene::new(Kind::Value).await?;
+    scene.client.bucket("b").put("k", "v").await?;
     let is_first = Cell::new(true);
-    let path = it.cluster.directory().join("r");
+    let path = scene.cluster.directory().join("r");
     let report = |progress| {
         if matches!(progress, Progress::Finished { done: 2, .. }) && is_first.replace(false) {
-            it.interject(&format!("backup create {} --full", path.display()));
-            it.interject(&format!("backup prune {} --keep-last 1", path.display()));
+            scene.interject(&format!("backup create {} --full", path.display()));
+            scene.interject(&format!("backup prune {} --keep-last 1", path.display()));
         }
     };
-    let manifest = it.create(&report).await?;
-    let verified = backup::verify(&it.repository, None, true).await?;
+    let manifest = scene.create(&report).await?;
+    let verified = backup::verify(&scene.repository, None, true).await?;
     ensure!(verified.damage.is_empty() && verified.backups[1..] == [manifest.id]);
-    it.cluster.finish()
+    scene.cluster.finish()
 }

@@ -19,7 +19,7 @@ fn bytes(number: usize) -> Vec<u8> {
 fn change(kind: Kind, seed: usize, size: usize) -> Mutation {
     let many = (seed..seed + size)
         .rev()
-        .map(|it| bytes(it).into())
+        .map(|number| bytes(number).into())
         .collect();
     match kind {
         Kind::Value | Kind::Register | Kind::Map => Mutation::Put(bytes(seed).into()),
@@ -44,7 +44,7 @@ pub(super) async fn write(
     size: usize,
 ) -> anyhow::Result<()> {
     let key = (name, "sort\0");
-    for (kind, bucket) in Kind::ALL.into_iter().filter(|(it, _)| *it != Kind::Map) {
+    for (kind, bucket) in Kind::ALL.into_iter().filter(|(kind, _)| *kind != Kind::Map) {
         let mut edit = Edit::of_key(kind, change(kind, seed, size));
         client
             .bucket(bucket)
@@ -117,13 +117,19 @@ pub(super) async fn dump(client: &Client) -> anyhow::Result<Dump> {
     let others = [(Kind::Value, "strong"), (Kind::Value, "sessions")];
     for (kind, name) in Kind::ALL.into_iter().chain(others) {
         let details = client.bucket_details(name).await?;
-        let it = &details.properties;
-        let w = (name == "sessions").then_some(it.w);
+        let properties = &details.properties;
+        let w = (name == "sessions").then_some(properties.w);
         dump.insert(
             name.to_owned(),
             vec![format!(
                 "{:?}",
-                (it.kind, it.n, it.is_strong(), w, details.ttl)
+                (
+                    properties.kind,
+                    properties.n,
+                    properties.is_strong(),
+                    w,
+                    details.ttl
+                )
             )],
         );
         for key in client.bucket(name).keys().collect().await? {
@@ -139,7 +145,7 @@ pub(super) async fn dump(client: &Client) -> anyhow::Result<Dump> {
                     let field = format!("{path:?} {kind} {}", content.expires_ms.is_some());
                     match mutation {
                         Mutation::Add(all) | Mutation::Insert { items: all, .. } => {
-                            pieces.extend(all.iter().map(|it| format!("{field} {it:?}")));
+                            pieces.extend(all.iter().map(|piece| format!("{field} {piece:?}")));
                         }
                         other => pieces.push(format!("{field} {other:?}")),
                     }
@@ -157,7 +163,7 @@ pub(super) async fn dump(client: &Client) -> anyhow::Result<Dump> {
 pub(super) async fn expect(client: &Client, expected: &Dump) -> anyhow::Result<()> {
     let found = dump(client).await?;
     for name in found.keys().chain(expected.keys()) {
-        let [found, expected] = [&found, expected].map(|it| it.get(name));
+        let [found, expected] = [&found, expected].map(|contents| contents.get(name));
         ensure!(
             found == expected,
             "{name}: {:.600}",

@@ -83,13 +83,16 @@ async fn back_up_under_faults(repository: &str) -> anyhow::Result<Promised> {
     cluster.node(1).kill()?;
     let least: Vec<_> = rounds
         .iter()
-        .map(|it| it.acknowledged.load(SeqCst))
+        .map(|round| round.acknowledged.load(SeqCst))
         .collect();
     cluster
         .run_line(&format!("backup create {repository}"))
         .await?
         .expect(0, &["n2 did not answer"])?;
-    let most: Vec<_> = rounds.iter().map(|it| it.begun.load(SeqCst)).collect();
+    let most: Vec<_> = rounds
+        .iter()
+        .map(|round| round.begun.load(SeqCst))
+        .collect();
     ensure!(writers.try_join_next().is_none(), "a writer has failed");
     writers.shutdown().await;
     cluster.finish()?;
@@ -190,7 +193,7 @@ async fn a_destroyed_cluster_comes_back_from_s3_and_no_credential_is_shown() -> 
         ensure!(
             ![ACCESS_KEY, SECRET_KEY, "a-wrong"]
                 .iter()
-                .any(|it| output.err.contains(it)),
+                .any(|secret| output.err.contains(secret)),
             "{output:?}"
         );
     }

@@ -161,7 +161,7 @@ async fn the_right_backup_is_enough_and_no_other_is() -> anyhow::Result<()> {
     everywhere(|| admin.grant("archivist", &[Right::Backup], &[])).await?;
     everywhere(|| admin.grant("shop", &[Right::Read, Right::Write, Right::Manage], &["*"])).await?;
     run(&cluster, &["access enforce"]).await?;
-    let [shop, archivist] = ["shop", "archivist"].map(|it| cluster.certificates().client(it));
+    let [shop, archivist] = ["shop", "archivist"].map(|name| cluster.certificates().client(name));
     let shop = &shop?;
     let archivist = &archivist?;
     for (user, line, code, says) in [
@@ -216,8 +216,11 @@ async fn keys_beyond_every_limit_of_one_request_are_undone() -> anyhow::Result<(
     let client = cluster.client().await?;
     let grow = async |bucket: &str, kind, bytes| {
         for batch in 0..11 {
-            let names =
-                (0..1_000).map(|it| format!("{:bytes$}", batch * 1_000 + it).into_bytes().into());
+            let names = (0..1_000).map(|number| {
+                format!("{:bytes$}", batch * 1_000 + number)
+                    .into_bytes()
+                    .into()
+            });
             let edits = match kind {
                 Kind::Set => vec![Edit::of_key(kind, Mutation::Add(names.collect()))],
                 _ => Vec::from_iter(names.map(|name| Edit {

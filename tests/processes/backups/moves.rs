@@ -29,9 +29,9 @@ impl Index {
                         seen.push(key.clone());
                         self.keys.insert(key);
                     }
-                    Event::Removed { key } => self.keys.retain(|it| *it != key),
+                    Event::Removed { key } => self.keys.retain(|known| *known != key),
                     _ => {
-                        self.keys.retain(|it| !seen.contains(it));
+                        self.keys.retain(|key| !seen.contains(key));
                         seen.clear();
                     }
                 }

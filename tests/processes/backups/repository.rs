@@ -12,13 +12,15 @@ use starling_tests::cluster::{Cluster, starling, until};
 
 /// Returns the files in the folders of a directory.
 fn files(directory: &Path) -> Vec<PathBuf> {
-    let entries = |it: &Path| {
-        fs::read_dir(it)
+    let entries = |path: &Path| {
+        fs::read_dir(path)
             .into_iter()
             .flatten()
-            .map(|it| it.unwrap().path())
+            .map(|entry| entry.unwrap().path())
     };
-    entries(directory).flat_map(|it| entries(&it)).collect()
+    entries(directory)
+        .flat_map(|entry| entries(&entry))
+        .collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -77,7 +79,8 @@ async fn a_killed_run_is_continued_and_damage_is_named_and_mended() -> anyhow::R
 async fn finds_damage(cluster: &Cluster, first: &str) -> anyhow::Result<()> {
     let root = cluster.directory().join("r");
     let chunks = files(&root.join("data")).into_iter();
-    let mut chunks = chunks.filter(|it| it.parent().is_some_and(|it| it.ends_with(first)));
+    let mut chunks =
+        chunks.filter(|chunk| chunk.parent().is_some_and(|parent| parent.ends_with(first)));
     let (flipped, lost) = chunks.next().zip(chunks.next()).context("too few chunks")?;
     let name = |path: &Path| path.file_name().unwrap().to_string_lossy().into_owned();
     let mut bytes = fs::read(&flipped)?;
@@ -130,10 +133,10 @@ async fn is_mended(cluster: &Cluster, missing: &str) -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_repository_of_format_1_is_restored() -> anyhow::Result<()> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("processes/backups/format-1");
-    let named = |it: &Path| {
+    let named = |path: &Path| {
         format!(
             "{} --key-file {}",
-            it.display(),
+            path.display(),
             folder.join("secret").display()
         )
     };

@@ -41,7 +41,7 @@ async fn run() -> anyhow::Result<()> {
     ensure!(
         [one, other]
             .iter()
-            .all(|it| revoked.unconfirmed.contains(&it.0)),
+            .all(|node| revoked.unconfirmed.contains(&node.0)),
         "{revoked:?}"
     );
     // The larger side revokes it too, and then grants it again, and more.

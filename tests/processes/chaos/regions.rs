@@ -55,7 +55,8 @@ async fn run() -> anyhow::Result<()> {
     network.set(&Links::default())?;
     until("both regions are up and current", || async {
         let regions = regions(&cluster).await.ok()?;
-        let is_current = |it: &Value| it["state"] == "up" && it["lag_seconds"].as_u64() < Some(3);
+        let is_current =
+            |region: &Value| region["state"] == "up" && region["lag_seconds"].as_u64() < Some(3);
         regions.iter().all(is_current).then_some(())
     })
     .await?;
@@ -128,8 +129,9 @@ async fn check_cut(cluster: &Cluster, clients: [&Client; 2]) -> anyhow::Result<(
         "status shows the cut, and a region that is behind",
         || async {
             let regions = regions(cluster).await.ok()?;
-            let is_behind =
-                |it: &Value| it["state"] == "unreachable" && it["lag_seconds"].as_u64() >= Some(5);
+            let is_behind = |region: &Value| {
+                region["state"] == "unreachable" && region["lag_seconds"].as_u64() >= Some(5)
+            };
             regions.iter().any(is_behind).then_some(())
         },
     )
@@ -168,7 +170,9 @@ async fn check_cut(cluster: &Cluster, clients: [&Client; 2]) -> anyhow::Result<(
 
 async fn regions(cluster: &Cluster) -> anyhow::Result<Vec<Value>> {
     let status: Value = serde_json::from_str(&cluster.run_line("status --json").await?.out)?;
-    let regions = status["regions"].as_array().filter(|it| it.len() == 2);
+    let regions = status["regions"]
+        .as_array()
+        .filter(|regions| regions.len() == 2);
     regions.cloned().context("status lacks the regions")
 }
 

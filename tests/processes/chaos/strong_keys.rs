@@ -107,7 +107,7 @@ async fn compete(client: &Client, holders: &Holders, shared: &Shared) -> anyhow:
             .lock()
             .expect("no task has panicked")
             .1
-            .take_if(|it| it.fencing_token() == token);
+            .take_if(|lease| lease.fencing_token() == token);
     }
     Ok(())
 }

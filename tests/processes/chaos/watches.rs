@@ -97,7 +97,7 @@ impl Watchers {
                     mirror
                         .get(key)
                         .ok()?
-                        .map_or(is_empty, |it| it == state)
+                        .map_or(is_empty, |found| found == state)
                         .then_some(())?;
                 }
                 Some(keys.len())

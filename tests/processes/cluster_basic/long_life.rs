@@ -87,7 +87,7 @@ async fn status_warns_of_a_long_event_log_and_the_owner_copies_what_was_cut() ->
                 .run_line("status")
                 .await
                 .ok()
-                .filter(|it| it.out.contains(warning))
+                .filter(|output| output.out.contains(warning))
         })
         .await?;
     }
@@ -97,7 +97,7 @@ async fn status_warns_of_a_long_event_log_and_the_owner_copies_what_was_cut() ->
             .run_line("status")
             .await
             .ok()
-            .filter(|it| it.code == 0 && !it.out.contains("limit"))
+            .filter(|output| output.code == 0 && !output.out.contains("limit"))
     })
     .await?;
     let returned = cluster.node(2).id();

@@ -115,7 +115,8 @@ async fn a_node_that_was_down_brings_back_neither_a_bucket_nor_its_keys() -> any
     })
     .await?;
     let error = program.bucket("dropped").get("old").await.err();
-    let error = error.filter(|it| it.kind() == ErrorKind::UnknownBucket && it.attempts() <= 2);
+    let error =
+        error.filter(|error| error.kind() == ErrorKind::UnknownBucket && error.attempts() <= 2);
     ensure!(error.is_some() && program.topology().bucket("dropped").is_none());
     let emptied = program.bucket("emptied");
     let old = until("all owners", async || emptied.get("old").r(3).await.ok()).await?;

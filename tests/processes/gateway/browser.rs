@@ -110,7 +110,7 @@ impl Browser {
             .await?;
         let id = found
             .as_object()
-            .and_then(|it| it.values().next()?.as_str())
+            .and_then(|object| object.values().next()?.as_str())
             .context("no element")?;
         self.call(&format!("/element/{id}/value"), json!({ "text": keys }))
             .await

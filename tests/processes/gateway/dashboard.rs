@@ -36,7 +36,7 @@ async fn it_shows_keys_as_text_a_killed_node_and_a_plan_without_console_errors()
     let steps = read("steps")?;
     let url = steps
         .lines()
-        .find_map(|it| it.strip_prefix("  dashboard "))
+        .find_map(|line| line.strip_prefix("  dashboard "))
         .context("no address")?;
 
     browser.open(url).await?;

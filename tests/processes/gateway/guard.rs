@@ -164,8 +164,8 @@ async fn serves_the_manual(cluster: &Cluster, user: &CertificateFiles) -> anyhow
     let blocks: String = page
         .blocks()
         .iter()
-        .filter(|it| it.language == "sh")
-        .map(|it| it.text)
+        .filter(|block| block.language == "sh")
+        .map(|block| block.text)
         .collect();
     let script =
         format!("export CURL_CA_BUNDLE=tls.pem no_proxy='*'\n{blocks}\napi secrets/keys/k");

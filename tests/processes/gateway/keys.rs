@@ -280,7 +280,7 @@ async fn pages_have_each_key_and_item_once() -> anyhow::Result<()> {
         loop {
             let page = api.get(&format!("{path}&limit=2{cursor}")).await.unwrap();
             let entries = page.pointer(list).unwrap().as_array().unwrap().iter();
-            all.extend(entries.map(|it| it[field].as_str().unwrap().parse::<u32>().unwrap()));
+            all.extend(entries.map(|entry| entry[field].as_str().unwrap().parse::<u32>().unwrap()));
             let Some(next) = page["next"].as_str() else {
                 return all;
             };

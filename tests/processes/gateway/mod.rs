@@ -100,9 +100,9 @@ impl Api {
             .header("content-type", "application/json")
             .body(body.to_string());
         expect(
-            headers
-                .iter()
-                .fold(request, |it, (name, value)| it.header(*name, *value)),
+            headers.iter().fold(request, |request, (name, value)| {
+                request.header(*name, *value)
+            }),
             status,
         )
         .await
@@ -122,7 +122,9 @@ impl Api {
 
 impl Answer {
     fn header(&self, name: &str) -> &str {
-        self.headers.get(name).map_or("", |it| it.to_str().unwrap())
+        self.headers
+            .get(name)
+            .map_or("", |value| value.to_str().unwrap())
     }
 }
 

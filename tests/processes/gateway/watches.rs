@@ -35,7 +35,7 @@ impl Events {
                 continue;
             };
             let block: String = self.text.drain(..end + 2).collect();
-            let field = |name| block.lines().find_map(|it| it.strip_prefix(name));
+            let field = |name| block.lines().find_map(|line| line.strip_prefix(name));
             let data: Value = serde_json::from_str(field("data: ").unwrap_or("null"))?;
             field("id: ").inspect(|id| self.last_id = id.to_string());
             match field("event: ") {

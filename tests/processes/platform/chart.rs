@@ -129,7 +129,7 @@ impl Kubernetes {
         let text = output_of(command.current_dir(&self.directory)).await?;
         Ok(serde_json::from_str(
             text.lines()
-                .find(|it| it.starts_with('{'))
+                .find(|line| line.starts_with('{'))
                 .context("no JSON")?,
         )?)
     }
@@ -181,7 +181,7 @@ impl Kubernetes {
             .iter();
         command
             .args(&launcher[1..])
-            .args(words.filter_map(|it| Some(self.mounted(it.as_str()?, ordinal))));
+            .args(words.filter_map(|word| Some(self.mounted(word.as_str()?, ordinal))));
         for variable in container["env"].as_array().context("no environment")? {
             let value = match variable["valueFrom"]["fieldRef"]["fieldPath"].as_str() {
                 Some("metadata.name") => pod.clone(),
@@ -218,7 +218,7 @@ impl Kubernetes {
                 fetch(address, "/readyz")
                     .await
                     .ok()
-                    .filter(|it| it.0 == 200)
+                    .filter(|answer| answer.0 == 200)
             };
             until("the pod is ready", is_ready).await?;
         }

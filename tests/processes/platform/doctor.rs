@@ -40,9 +40,9 @@ async fn it_finds_planted_problems_and_bundles_no_data() -> anyhow::Result<()> {
         Ok(String::from_utf8(output.stdout)?)
     };
     let out = until("the zone has changed", async || {
-        doctor("").await.ok().filter(|it| {
+        doctor("").await.ok().filter(|output| {
             let settled = ["zone zone-n1 does", "n3; 64 at n1, n2", "ok       health"];
-            settled.iter().all(|text| it.contains(text))
+            settled.iter().all(|text| output.contains(text))
         })
     })
     .await?;

@@ -12,7 +12,7 @@ async fn a_cluster_forms_when_all_seeds_answer_and_not_again_after_disks_are_los
     let seeds: Vec<_> = cluster
         .nodes()
         .iter()
-        .map(|it| it.quic().to_string())
+        .map(|node| node.quic().to_string())
         .collect();
     let section =
         |nodes| format!("[cluster]\nexpect = {nodes}\npartition_bits = 4\nenforce_access = true\n");
@@ -77,7 +77,7 @@ async fn seeds_that_have_lost_their_disks_get_the_cluster_from_a_member_that_is_
         .expect(0, &[])?;
     let seeds: Vec<_> = cluster.nodes()[..2]
         .iter()
-        .map(|it| it.quic().to_string())
+        .map(|node| node.quic().to_string())
         .collect();
     for at in 0..2 {
         cluster.node(at).kill()?;

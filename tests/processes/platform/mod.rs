@@ -24,7 +24,7 @@ async fn logs(node: &Node, text: &str) -> anyhow::Result<()> {
 /// Returns what a command prints, if it succeeds.
 async fn output_of(command: &mut Command) -> anyhow::Result<String> {
     let output = command.output().await?;
-    let [out, err] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
+    let [out, err] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
     ensure!(output.status.success(), "{command:?}: {out}{err}");
     Ok(out.into_owned())
 }

@@ -16,8 +16,8 @@ use starling_tests::cluster::{Cluster, Options, PATIENCE, Port, fetch, outside_p
 async fn the_alerts_pass_their_tests_and_name_real_metrics_and_headings() -> anyhow::Result<()> {
     let rules = fs::read_to_string(root().join("deploy/prometheus/alerts.yaml"))?;
     let metrics = fs::read_to_string(root().join("docs/reference/metrics.md"))?;
-    let words = rules.split(|it: char| !it.is_alphanumeric() && it != '_');
-    for name in words.filter(|it| it.starts_with("starling_")) {
+    let words = rules.split(|letter: char| !letter.is_alphanumeric() && letter != '_');
+    for name in words.filter(|word| word.starts_with("starling_")) {
         ensure!(metrics.contains(&format!("| `{name}`")), "{name}");
     }
     for rule in rules.split("- alert:").skip(1) {
@@ -50,7 +50,7 @@ async fn every_panel_has_data_and_a_killed_node_fires_alerts() -> anyhow::Result
         directory.path().join("alerts.yaml"),
         rules.replace("for: 1m", "for: 0s"),
     )?;
-    let targets: Vec<_> = cluster.nodes().iter().map(|it| it.http()).collect();
+    let targets: Vec<_> = cluster.nodes().iter().map(|node| node.http()).collect();
     let config = json!({
         "global": { "scrape_interval": "1s", "evaluation_interval": "1s" },
         "rule_files": ["alerts.yaml"],
@@ -78,7 +78,7 @@ async fn every_panel_has_data_and_a_killed_node_fires_alerts() -> anyhow::Result
     ensure!(users.get("ada").r(3).await.is_err());
     for target in panels
         .iter()
-        .flat_map(|it| it["targets"].as_array())
+        .flat_map(|panel| panel["targets"].as_array())
         .flatten()
     {
         let query = target["expr"].as_str().context("no query")?;
@@ -102,7 +102,7 @@ async fn every_panel_has_data_and_a_killed_node_fires_alerts() -> anyhow::Result
 }
 
 async fn has_data(server: SocketAddr, query: &str) -> Option<()> {
-    let encoded: String = query.bytes().map(|it| format!("%{it:02x}")).collect();
+    let encoded: String = query.bytes().map(|byte| format!("%{byte:02x}")).collect();
     let url = format!("http://{}/api/v1/query?query={encoded}", server);
     let answer = reqwest::Client::builder()
         .no_proxy()

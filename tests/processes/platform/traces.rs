@@ -42,13 +42,15 @@ async fn collector() -> anyhow::Result<(String, Arc<Mutex<Vec<Value>>>)> {
 fn is_complete(spans: &[Value]) -> bool {
     let writers = spans
         .iter()
-        .filter(|it| it["name"].as_str().unwrap().ends_with(" write"));
-    let nodes: BTreeSet<_> = writers.map(|it| it["node"].as_str()).collect();
+        .filter(|span| span["name"].as_str().unwrap().ends_with(" write"));
+    let nodes: BTreeSet<_> = writers.map(|writer| writer["node"].as_str()).collect();
     let has_parent = |span: &Value| {
         span["parentSpanId"] == CALLER
-            || spans.iter().any(|it| it["spanId"] == span["parentSpanId"])
+            || spans
+                .iter()
+                .any(|other| other["spanId"] == span["parentSpanId"])
     };
-    let is_whole = spans.iter().all(has_parent) && spans.iter().any(|it| it["name"] == "store");
+    let is_whole = spans.iter().all(has_parent) && spans.iter().any(|span| span["name"] == "store");
     nodes.len() == 3 && is_whole
 }
 

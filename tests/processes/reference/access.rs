@@ -96,8 +96,11 @@ async fn callers(
     let last = &cluster.nodes()[3];
     until("n1 knows that", async || {
         let status = admin.node_status().on_node(first.id()).await.ok()?.status;
-        let mut members = status.members.iter().filter(|it| it.node == last.id().0);
-        let is_removed = members.all(|it| it.view.state == ring::MemberState::Removed);
+        let mut members = status
+            .members
+            .iter()
+            .filter(|member| member.node == last.id().0);
+        let is_removed = members.all(|member| member.view.state == ring::MemberState::Removed);
         is_removed.then_some(())
     })
     .await?;
@@ -138,7 +141,7 @@ async fn is_allowed(raw: &Raw, request: &Request) -> anyhow::Result<bool> {
         "the cluster has no strong bucket",
     ]
     .iter()
-    .any(|it| failure.message.starts_with(it));
+    .any(|start| failure.message.starts_with(start));
     ensure!(is_expected, "{}: {failure:?}", name(request));
     Ok(failure.kind != FailureKind::Denied)
 }
@@ -150,7 +153,9 @@ fn name(request: &Request) -> &'static str {
         Request::Unreachable => "unreachable nodes",
         Request::Forming => "forming of the cluster",
         Request::Time => "time of the cluster",
-        Request::Restore(it) if it.action == RestoreAction::ReadNotes => "`restore`: its progress",
+        Request::Restore(restore) if restore.action == RestoreAction::ReadNotes => {
+            "`restore`: its progress"
+        }
         Request::Restore(_) => "`restore`: claim a bucket",
         Request::Read(_) => "read",
         Request::Scan(_) => "scan",
@@ -237,7 +242,11 @@ fn requests(admin: &Client, spare: &CertificateFiles) -> anyhow::Result<Vec<Requ
         all.push(Request::Load(LoadRequest { first, others }));
     }
     all.extend(restore_requests(admin));
-    let node = admin.topology().nodes().next().map_or(0, |it| it.node.0);
+    let node = admin
+        .topology()
+        .nodes()
+        .next()
+        .map_or(0, |info| info.node.0);
     let is_paused = None;
     let bytes_per_second = None;
     all.extend(strong_requests(admin));

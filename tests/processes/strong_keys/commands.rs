@@ -92,7 +92,9 @@ async fn keys_and_leases_move_to_a_new_node() -> anyhow::Result<()> {
             .await?;
     }
     let holder = jobs.holder("nightly").await?;
-    ensure!(lease.is_held() && holder.map(|it| it.fencing_token) == Some(lease.fencing_token()));
+    ensure!(
+        lease.is_held() && holder.map(|holder| holder.fencing_token) == Some(lease.fencing_token())
+    );
     cluster.finish()
 }
 

@@ -96,6 +96,6 @@ async fn a_command_and_its_children_end_with_the_lease() -> anyhow::Result<()> {
         .lease("nightly")
         .wait_at_most(Duration::ZERO)
         .await?;
-    ensure!(next.is_some_and(|it| it.fencing_token() > holder.fencing_token));
+    ensure!(next.is_some_and(|lease| lease.fencing_token() > holder.fencing_token));
     cluster.finish()
 }

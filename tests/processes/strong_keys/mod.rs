@@ -44,7 +44,7 @@ async fn conditions_hold_versions_grow_and_a_retry_gets_the_first_outcome() -> a
     let first = jobs.create("7", "new").await?.version();
     let late = client.next_operation();
     let refused = jobs.create("7", "late").operation_id(late).await.err();
-    ensure!(refused.is_some_and(|it| it.kind() == ErrorKind::NotCurrent));
+    ensure!(refused.is_some_and(|error| error.kind() == ErrorKind::NotCurrent));
     let run = || {
         jobs.compare_and_set("7", first, "running")
             .idempotency_key("run")
@@ -57,7 +57,7 @@ async fn conditions_hold_versions_grow_and_a_retry_gets_the_first_outcome() -> a
     ensure!(again.is_repeated() && again.version() == second);
     ensure!(jobs.create("7", "late").operation_id(late).await.is_err());
     let reused = jobs.put("7", "other").operation_id(late).await.err();
-    ensure!(reused.is_some_and(|it| it.kind() == ErrorKind::BadOperation));
+    ensure!(reused.is_some_and(|error| error.kind() == ErrorKind::BadOperation));
     ensure!(jobs.get("7").await?.is_none());
 
     let third = jobs.create("7", "again").await?.version();
@@ -65,7 +65,7 @@ async fn conditions_hold_versions_grow_and_a_retry_gets_the_first_outcome() -> a
     let fourth = jobs.create("7", "anew").await?.version();
     ensure!(first < second && second < third && third < fourth);
     let weak = client.bucket(BUCKET).put("7", "weak").await.err();
-    ensure!(weak.is_some_and(|it| it.kind() == ErrorKind::WrongKind));
+    ensure!(weak.is_some_and(|error| error.kind() == ErrorKind::WrongKind));
     cluster.finish()
 }
 
@@ -80,7 +80,7 @@ async fn thirty_two_writers_of_one_key_all_make_progress() -> anyhow::Result<()>
         anyhow::Ok(())
     });
     try_join_all(writers).await?;
-    ensure!(numbers.get("count").await?.map(|it| it.value) == Some(96));
+    ensure!(numbers.get("count").await?.map(|found| found.value) == Some(96));
     cluster.finish()
 }
 
@@ -176,7 +176,7 @@ async fn after_two_lost_disks_keys_wait_until_an_operator_accepts_the_loss() -> 
         .await?
         .expect(0, &[])?;
 
-    ensure!(registers.read(&client, "k").await?.map(|it| it.value) == Some(1));
+    ensure!(registers.read(&client, "k").await?.map(|found| found.value) == Some(1));
     ensure!(registers.check().is_err());
     ensure!(client.strong(BUCKET).put("k", "later").await?.version() > lost.version);
     cluster.finish()

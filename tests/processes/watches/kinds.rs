@@ -68,14 +68,15 @@ async fn a_large_key_arrives_in_parts_and_a_mirror_has_a_limit() -> anyhow::Resu
     let map = bucket.map("k");
     for name in ["a", "b"] {
         map.set(name)
-            .add_all((0..900).map(|it| it.to_string()))
+            .add_all((0..900).map(|number| number.to_string()))
             .await?;
     }
     let mut watch = bucket.watch_key("k");
     let events = catch_up(&mut watch).await?;
     ensure!(matches!(events[0], Event::Cleared { .. }) && events.len() > 1_800);
     map.counter("visits").add(1).await?;
-    let is_visit = |it| matches!(it, Event::PartChanged { part, .. } if part.kind == Kind::Counter);
+    let is_visit =
+        |event| matches!(event, Event::PartChanged { part, .. } if part.kind == Kind::Counter);
     while !is_visit(next_event(&mut watch).await?) {}
     let late = bucket.mirror().await?;
     map.remove("a").await?;
@@ -84,7 +85,7 @@ async fn a_large_key_arrives_in_parts_and_a_mirror_has_a_limit() -> anyhow::Resu
         is_mirrored(&mirror, &bucket, Kind::Map).await?;
     }
     let small = bucket.mirror().limit(10_000).await;
-    ensure!(small.is_err_and(|it| it.kind() == ErrorKind::TooLarge));
+    ensure!(small.is_err_and(|error| error.kind() == ErrorKind::TooLarge));
     cluster.finish()
 }
 
@@ -116,7 +117,9 @@ async fn a_range_shows_its_keys_their_contexts_and_their_expiry() -> anyhow::Res
         .await?;
     let event = next_event(&mut watch).await?;
     ensure!(matches!(&event, Event::Unreadable { error, .. } if error.kind() == ErrorKind::Codec));
-    ensure!(matches!(next_event(&mut watch).await?, Event::Removed { key: it } if it == key));
+    ensure!(
+        matches!(next_event(&mut watch).await?, Event::Removed { key: removed } if removed == key)
+    );
     cluster.finish()
 }
 

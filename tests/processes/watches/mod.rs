@@ -71,7 +71,7 @@ impl Consumer {
     ) -> anyhow::Result<()> {
         while !watch.is_caught_up()
             || self.copy.len() != keys
-            || self.copy.values().any(|&it| it != number)
+            || self.copy.values().any(|&value| value != number)
         {
             let changes = next(watch).await?;
             let partition = changes.partition();
@@ -85,7 +85,7 @@ impl Consumer {
                     Event::Removed { key } => drop(self.copy.remove(&(partition, key))),
                     Event::Reset => {
                         ensure!(
-                            before.as_ref().is_none_or(|it| it.ends_with(':')),
+                            before.as_ref().is_none_or(|cursor| cursor.ends_with(':')),
                             "{before:?}"
                         );
                         self.resets += usize::from(before.is_some());
@@ -183,7 +183,7 @@ async fn workers_share_a_bucket_and_continue_from_their_checkpoints() -> anyhow:
                 changed += changes
                     .events()
                     .iter()
-                    .filter(|it| matches!(it, Event::Changed { .. }))
+                    .filter(|event| matches!(event, Event::Changed { .. }))
                     .count();
                 last.insert(changes.partition(), changes.cursor().to_owned());
             }
@@ -204,7 +204,7 @@ async fn workers_share_a_bucket_and_continue_from_their_checkpoints() -> anyhow:
     let changed = run(3).await?;
     ensure!((10..20).contains(&changed), "{changed}");
     let own = bucket.watch().checkpoints(&bucket, "job").try_next().await;
-    ensure!(own.is_err_and(|it| it.kind() == ErrorKind::BadRequest));
+    ensure!(own.is_err_and(|error| error.kind() == ErrorKind::BadRequest));
     cluster.finish()
 }
 
@@ -243,7 +243,7 @@ async fn a_watch_ends_when_its_right_is_revoked_or_its_bucket_dropped() -> anyho
     ensure!(
         dropped
             .get("0")
-            .is_err_and(|it| it.kind() == ErrorKind::UnknownBucket)
+            .is_err_and(|error| error.kind() == ErrorKind::UnknownBucket)
     );
     cluster.finish()
 }
@@ -262,7 +262,8 @@ async fn a_live_key_stays_readable_and_ages_without_a_quorum() -> anyhow::Result
     ensure!(live.get()? == Some(vec![1]));
     cluster.node(0).start()?;
     write(&client, 1, 2).await?;
-    let is_current = || live.get().is_ok_and(|it| it == Some(vec![2])) && live.age().is_zero();
+    let is_current =
+        || live.get().is_ok_and(|value| value == Some(vec![2])) && live.age().is_zero();
     until("the copy is current", async || is_current().then_some(())).await?;
     cluster.finish()
 }

@@ -114,7 +114,10 @@ struct Search {
 #[test]
 fn every_mutant_is_caught_by_its_invariant() {
     let only = std::env::var("STARLING_MUTANTS").unwrap_or_default();
-    let is_asked = |it: &&Search| only.split(',').any(|name| format!("{it:?}").contains(name));
+    let is_asked = |search: &&Search| {
+        only.split(',')
+            .any(|name| format!("{search:?}").contains(name))
+    };
     let searches = Mutex::new(SEARCHES.iter().filter(is_asked));
     let escaped = Mutex::new(Vec::new());
     let next = || {
@@ -145,7 +148,10 @@ fn every_mutant_is_caught_by_its_invariant() {
 #[test]
 fn every_invariant_has_a_mutant() {
     for name in invariants::names() {
-        assert!(SEARCHES.iter().any(|it| it.invariant == name), "{name}");
+        assert!(
+            SEARCHES.iter().any(|search| search.invariant == name),
+            "{name}"
+        );
     }
 }
 
@@ -177,8 +183,8 @@ impl Search {
     /// Returns whether the bug is caught.
     fn run(&self) -> bool {
         let plans = (self.first..).map(Plan::of);
-        let plans = plans.filter(|plan| self.with.iter().all(|&it| plan.has(it)));
-        let plans = plans.filter(|plan| !self.without.iter().any(|&it| plan.has(it)));
+        let plans = plans.filter(|plan| self.with.iter().all(|&feature| plan.has(feature)));
+        let plans = plans.filter(|plan| !self.without.iter().any(|&feature| plan.has(feature)));
         let mut runs = plans
             .take(MOST_RUNS)
             .map(|plan| sim::run(plan.focused_on(self.invariant), false))

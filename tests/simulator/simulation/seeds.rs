@@ -49,7 +49,9 @@ fn new_seeds_violate_no_invariant() {
 #[test]
 fn a_seed_always_gives_the_same_trace() {
     for seed in 0..8 {
-        let trace = || (RUNNER.run)(seed, false).map_or_else(|it| it.trace, |it| it.trace);
+        let trace = || {
+            (RUNNER.run)(seed, false).map_or_else(|failure| failure.trace, |report| report.trace)
+        };
         assert_eq!(
             trace(),
             trace(),

@@ -116,12 +116,12 @@ pub fn outside_program(name: &str) -> anyhow::Result<Option<PathBuf>> {
     let cache = env::var_os("XDG_CACHE_HOME").map(PathBuf::from).or(home);
     let path = env::var_os("PATH").unwrap_or_default();
     let folders = cache
-        .map(|it| it.join("starling/programs/bin"))
+        .map(|cache| cache.join("starling/programs/bin"))
         .into_iter()
         .chain(env::split_paths(&path));
     let found = folders
         .map(|folder| folder.join(name))
-        .find(|it| it.is_file());
+        .find(|path| path.is_file());
     if found.is_none() {
         print_notice(&format!(
             "SKIPPED a test with {name}: run `deploy/setup.sh tests`"

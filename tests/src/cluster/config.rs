@@ -86,7 +86,9 @@ impl ConfigFile {
             1 => String::new(),
             more => format!("shards = {more}\n"),
         };
-        let region = region.as_ref().map(|it| format!("region = \"{it}\"\n"));
+        let region = region
+            .as_ref()
+            .map(|region| format!("region = \"{region}\"\n"));
         let region = region.unwrap_or_default();
         let engine = match engine {
             Engine::Rocks => "rocksdb",

@@ -320,7 +320,7 @@ impl Node {
             .config
             .region
             .as_ref()
-            .map(|it| format!(",region={it}"));
+            .map(|region| format!(",region={region}"));
         let region = region.unwrap_or_default();
         format!("name={name},id={id:016x},addr={addresses},zone=zone-{name}{region}")
     }

@@ -49,7 +49,8 @@ fn wait_until_frozen(pid: u32) -> anyhow::Result<()> {
     let begun = Instant::now();
     loop {
         let threads = fs::read_dir(format!("/proc/{pid}/task"))?.flatten();
-        let mut states = threads.filter_map(|it| fs::read_to_string(it.path().join("stat")).ok());
+        let mut states =
+            threads.filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok());
         let has_stopped = |stat: String| {
             let state = stat.rsplit(") ").next();
             state.is_some_and(|state| state.starts_with(['T', 't', 'Z', 'X']))

@@ -41,7 +41,7 @@ impl Registers {
         let bucket = client.typed::<u32>(self.bucket).strong();
         let number = self.call(key, EtcdOperation::Read(EtcdStatus::Invoke, None));
         let found = until("a read", async || bucket.get(key).await.ok()).await?;
-        let value = found.as_ref().map(|it| it.value);
+        let value = found.as_ref().map(|found| found.value);
         self.respond(key, number, EtcdOperation::Read(EtcdStatus::Okay, value));
         Ok(found)
     }

@@ -159,15 +159,17 @@ impl StrongBucket {
         let error = match self.leases().try_next().await {
             Ok(None) => return Ok(()),
             Ok(Some(name)) => Error::local(ErrorKind::BadRequest, format!("lease {name} is held")),
-            Err(error) => {
-                error.with(|it| it.message.insert_str(0, "its leases cannot be listed: "))
-            }
+            Err(error) => error.with(|details| {
+                details
+                    .message
+                    .insert_str(0, "its leases cannot be listed: ");
+            }),
         };
-        Err(error.with(|it| {
-            it.message = format!(
+        Err(error.with(|details| {
+            details.message = format!(
                 "bucket {} was not changed, because {}. Stop the holders, or end their leases \
                  with --end-leases (`end_leases` in a program)",
-                target.bucket, it.message
+                target.bucket, details.message
             );
         }))
     }
@@ -277,9 +279,9 @@ pub(super) async fn update<T>(
     loop {
         let began = clock.now();
         let old = get(target.clone(), |_, value| Ok(value)).await?;
-        let condition = old
-            .as_ref()
-            .map_or(Precondition::Absent, |it| Precondition::Version(it.version));
+        let condition = old.as_ref().map_or(Precondition::Absent, |old| {
+            Precondition::Version(old.version)
+        });
         let (value, bytes) = change(&target, old.map(|old| old.value))?;
         match write(target.clone(), Ok(Some(bytes)))
             .only_if(condition)
@@ -288,7 +290,7 @@ pub(super) async fn update<T>(
             Ok(StrongWritten { version, .. }) => return Ok(Versioned { value, version }),
             Err(error) if error.kind() == ErrorKind::NotCurrent && clock.now() < until => {}
             // The caller has neither the version nor the value that a resent write would need.
-            Err(error) => return Err(error.with(|it| it.operation = None)),
+            Err(error) => return Err(error.with(|details| details.operation = None)),
         }
         // Rivals collide for as long as a round takes, so the pause is measured in rounds.
         spread = WIDEST_SPREAD.min(2 * spread);

@@ -26,7 +26,7 @@ fn all<T: DeserializeOwned, C: Codec>(
     let encoded = match state {
         State::Value(all) | State::Set(all) => all,
         State::Register(value) => value.into_iter().collect(),
-        State::List(items) => items.into_iter().map(|it| it.item).collect(),
+        State::List(items) => items.into_iter().map(|item| item.item).collect(),
         State::Counter(_)
         | State::Number(_)
         | State::Flag(_)
@@ -42,7 +42,7 @@ fn all<T: DeserializeOwned, C: Codec>(
     };
     encoded
         .iter()
-        .map(|it| decode::<T, C>(target, it))
+        .map(|bytes| decode::<T, C>(target, bytes))
         .collect()
 }
 

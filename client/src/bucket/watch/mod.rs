@@ -176,12 +176,14 @@ impl<T> Watch<T> {
         if saved.is_err() {
             return Err(Error::local(ErrorKind::Timeout, UNSAVED));
         }
-        std::iter::from_fn(|| running.batches.try_recv().ok()).try_for_each(|it| it.map(drop))
+        std::iter::from_fn(|| running.batches.try_recv().ok()).try_for_each(|batch| batch.map(drop))
     }
 
     /// Returns whether the last batch of every partition was [caught up](Changes::is_caught_up).
     pub fn is_caught_up(&self) -> bool {
-        self.running.as_ref().is_some_and(|it| it.behind.is_empty())
+        self.running
+            .as_ref()
+            .is_some_and(|running| running.behind.is_empty())
     }
 
     /// Returns the longest present outage of a partition, if there is one.

@@ -34,10 +34,10 @@ pub(super) async fn reset_checkpoints(
         .filter_map(|(sort, text)| Some((sort.parse().ok()?, text)))
         .filter(|(partition, _)| partition % workers == worker)
         .collect();
-    let here = map.forming().map(|it| it.to_string());
+    let here = map.forming().map(|forming| forming.to_string());
     let noted = texts.get(FORMING);
     // Other workers may have yet to find that they have moved.
-    let after_move = here.as_ref().map(|it| format!("{it} moved"));
+    let after_move = here.as_ref().map(|forming| format!("{forming} moved"));
     let is_here = here.is_some() && noted == here.as_ref();
     let has_other_forming =
         here.is_some() && noted.is_some() && !is_here && noted != after_move.as_ref();
@@ -51,7 +51,10 @@ pub(super) async fn reset_checkpoints(
         };
     }
     // Without a checkpoint, `from_now` would skip their snapshots.
-    for partition in own.iter().filter(|it| !saved.contains_key(it)) {
+    for partition in own
+        .iter()
+        .filter(|partition| !saved.contains_key(partition))
+    {
         set(&partition.to_string(), &format!("{partition}:")).await?;
     }
     for &partition in saved.keys() {
@@ -87,7 +90,7 @@ async fn read_all(target: &KeyTarget) -> Result<BTreeMap<String, String>, Error>
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let entries = entries.await?.into_iter();
     Ok(entries
-        .filter_map(|it| Some((text(&it.key.sort), text(it.read.value().as_ref()?))))
+        .filter_map(|entry| Some((text(&entry.key.sort), text(entry.read.value().as_ref()?))))
         .collect())
 }
 

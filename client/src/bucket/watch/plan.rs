@@ -85,7 +85,7 @@ impl Options {
         if self
             .checkpoints
             .as_ref()
-            .is_some_and(|it| it.bucket == bucket.name)
+            .is_some_and(|checkpoints| checkpoints.bucket == bucket.name)
         {
             return Err(Error::local(ErrorKind::BadRequest, OWN_CHECKPOINTS));
         }
@@ -154,13 +154,13 @@ impl Options {
         let own = all
             .clone()
             .filter(|partition| partition % workers == worker);
-        let mut starts: BTreeMap<_, _> = own.map(|it| (it, first.clone())).collect();
+        let mut starts: BTreeMap<_, _> = own.map(|partition| (partition, first.clone())).collect();
         for text in &self.cursors {
             let (partition, start) = self.parse_cursor(text)?;
             if !all.contains(&partition) {
                 return Err(cursor::damaged());
             }
-            starts.entry(partition).and_modify(|it| *it = start);
+            starts.entry(partition).and_modify(|saved| *saved = start);
         }
         Ok(starts)
     }

@@ -36,7 +36,8 @@ impl KeyPart {
                 let state = self.apply_at(rest, None, new)?;
                 return Some(State::Map(vec![Field { name, kind, state }]));
             };
-            let found = fields.binary_search_by(|it| (&it.name, it.kind).cmp(&(name, kind)));
+            let found =
+                fields.binary_search_by(|field| (&field.name, field.kind).cmp(&(name, kind)));
             let old = found.ok().map(|at| fields.remove(at).state);
             if let Some(state) = self.apply_at(rest, old, new) {
                 let name = name.clone();
@@ -51,7 +52,7 @@ impl KeyPart {
                 replace(all, found, new.map(|_| element.clone())).map(State::Set)
             }
             (Some(position), Some(State::List(all)), new) => {
-                let found = all.binary_search_by(|it| it.position.cmp(position));
+                let found = all.binary_search_by(|item| item.position.cmp(position));
                 let item = match new {
                     Some(State::List(mut one)) => one.pop(),
                     _ => None,
@@ -80,7 +81,12 @@ mod tests {
     use super::{ByteBuf, Field, KeyPart, Kind, State};
 
     fn set(elements: &[&str]) -> State {
-        State::Set(elements.iter().map(|it| ByteBuf::from(*it)).collect())
+        State::Set(
+            elements
+                .iter()
+                .map(|element| ByteBuf::from(*element))
+                .collect(),
+        )
     }
 
     fn map(name: &str, kind: Kind, state: State) -> State {

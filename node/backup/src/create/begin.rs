@@ -24,15 +24,19 @@ pub(super) async fn begin(
     report: &dyn Fn(Progress),
 ) -> Result<Earlier, Error> {
     let backups = repository.history(Folder::Backups, |_| true).await?;
-    let is_backup = |id| backups.iter().any(|it| it.id == id);
+    let is_backup = |id| backups.iter().any(|backup| backup.id == id);
     let mut runs = repository
         .history(Folder::Running, |id| !is_backup(id))
         .await?;
-    while is_backup(manifest.id) || runs.iter().any(|it| it.id == manifest.id) {
+    while is_backup(manifest.id) || runs.iter().any(|run| run.id == manifest.id) {
         manifest.id.0 += 1;
     }
-    let last = backups.iter().chain(&runs).map(|it| it.rank).max();
-    let next = last.map(|it| BackupId(it.0.saturating_add(1)));
+    let last = backups
+        .iter()
+        .chain(&runs)
+        .map(|summary| summary.rank)
+        .max();
+    let next = last.map(|last| BackupId(last.0.saturating_add(1)));
     manifest.rank = next.filter(|&next| next > manifest.id);
     if last.is_none() {
         report(Progress::First);
@@ -52,11 +56,11 @@ pub(super) async fn begin(
     let run = newest(repository, Folder::Running, &runs, report).await?;
     let parent = match is_of_cluster(run.as_ref(), manifest, nodes).await? {
         _ if options.is_full => None,
-        true => run.as_ref().map(|it| (Folder::Running, it)),
+        true => run.as_ref().map(|manifest| (Folder::Running, manifest)),
         false => previous
             .as_ref()
             .filter(|_| is_own)
-            .map(|it| (Folder::Backups, it)),
+            .map(|manifest| (Folder::Backups, manifest)),
     };
     match parent {
         Some((folder, parent)) => build_on(repository, manifest, folder, parent, report).await?,
@@ -91,7 +95,7 @@ async fn is_of_cluster(
     own: &Manifest,
     nodes: &Nodes<'_>,
 ) -> Result<bool, Error> {
-    let Some(found) = found.filter(|it| it.has_ring_of(own)) else {
+    let Some(found) = found.filter(|manifest| manifest.has_ring_of(own)) else {
         return Ok(false);
     };
     if let Some((its, ours)) = found.forming.zip(own.forming) {
@@ -99,9 +103,14 @@ async fn is_of_cluster(
     }
     // Version 0.1.0 names no forming, but only the same one can open a cursor.
     let partitions = found.partitions.iter();
-    let mut served = partitions.filter(|it| own.buckets.iter().any(|bucket| bucket.n == it.n));
-    match served.find_map(|it| Some((it, it.cursor.clone()?))) {
-        Some((it, cursor)) => nodes.can_open(cursor, (it.n, it.number)).await,
+    let mut served =
+        partitions.filter(|partition| own.buckets.iter().any(|bucket| bucket.n == partition.n));
+    match served.find_map(|partition| Some((partition, partition.cursor.clone()?))) {
+        Some((partition, cursor)) => {
+            nodes
+                .can_open(cursor, (partition.n, partition.number))
+                .await
+        }
         None => Ok(found.chunks().next().is_none()),
     }
 }
@@ -127,7 +136,9 @@ async fn build_on(
     }
     let inventory = repository.inventory().await?;
     manifest.partitions.retain(|partition| {
-        let checked = partition.chunks().try_for_each(|it| inventory.check(it));
+        let checked = partition
+            .chunks()
+            .try_for_each(|chunk| inventory.check(chunk));
         let warn = |error| {
             report(Progress::Warning(format!(
                 "{error}; its partition is stored again"

@@ -239,7 +239,7 @@ impl Feed {
         let mut regions = map.owners(&self.read);
         let pending = self
             .pending
-            .get_or_insert_with(|| regions.iter().map(|it| it.0.clone()).collect());
+            .get_or_insert_with(|| regions.iter().map(|region| region.0.clone()).collect());
         if pending.is_empty() {
             // The pages come from one region, so that they cross no link if that can be avoided.
             let mut unasked = regions.into_iter().next().unwrap_or_default().1;
@@ -252,11 +252,11 @@ impl Feed {
             return Ok(None);
         }
         regions.retain(|(region, _)| pending.contains(region));
-        let has_left = |region: &&Region| regions.iter().all(|it| it.0 != **region);
+        let has_left = |region: &&Region| regions.iter().all(|known| known.0 != **region);
         if let Some(region) = pending.iter().find(has_left) {
             return Err(FeedError::RegionLeft(region.clone()));
         }
-        let groups: Vec<_> = regions.iter().map(|it| it.1.clone()).collect();
+        let groups: Vec<_> = regions.iter().map(|region| region.1.clone()).collect();
         let read = BackupRead {
             start: WatchStart::Now,
             covers: Vec::new(),

@@ -163,20 +163,20 @@ impl<'a> Run<'a> {
             .borrow()
             .buckets
             .iter()
-            .map(|it| it.n)
+            .map(|bucket| bucket.n)
             .collect();
         self.manifest
             .borrow_mut()
             .partitions
-            .retain(|it| counts.contains(&it.n));
+            .retain(|partition| counts.contains(&partition.n));
         self.read_all(&counts).await?;
         let mut manifest = self.manifest.borrow().clone();
         // A bucket that was emptied meanwhile has another id, so its old keys do not come back.
         manifest.buckets = self.nodes.buckets().await?;
-        manifest.buckets.retain(|it| counts.contains(&it.n));
+        manifest.buckets.retain(|bucket| counts.contains(&bucket.n));
         if manifest
             .forming
-            .is_some_and(|it| Some(it) != self.nodes.client.topology().forming())
+            .is_some_and(|forming| Some(forming) != self.nodes.client.topology().forming())
         {
             return Err(Error::Refused(
                 "the cluster has formed again during the backup; no backup was made".to_owned(),
@@ -184,19 +184,19 @@ impl<'a> Run<'a> {
         }
         let added = manifest
             .chunks()
-            .filter(|it| run_of(&it.name) == Some(self.id));
-        manifest.added_bytes = added.map(|it| it.bytes).sum();
+            .filter(|chunk| run_of(&chunk.name) == Some(self.id));
+        manifest.added_bytes = added.map(|chunk| chunk.bytes).sum();
         manifest.ended_ms = self.time.now_ms().max(self.id.0);
         let Earlier {
             backups, previous, ..
         } = &self.earlier;
         let warning = previous
             .as_ref()
-            .and_then(|it| volume::compare(&mut manifest, it));
+            .and_then(|previous| volume::compare(&mut manifest, previous));
         if !publish::publish(self.repository, &manifest, backups, self.report).await? {
             return Ok(None);
         }
-        warning.into_iter().for_each(|it| self.warn(it));
+        warning.into_iter().for_each(|text| self.warn(text));
         Ok(Some(manifest))
     }
 
@@ -218,7 +218,7 @@ impl<'a> Run<'a> {
             self.manifest.borrow_mut().set_partition(partition);
             // The other partitions go on meanwhile, or their owners would seem silent.
             self.save_if_due().await?;
-            done.update(|it| it + 1);
+            done.update(|count| count + 1);
             (self.report)(Progress::Finished {
                 done: done.get(),
                 all: count,
@@ -232,7 +232,7 @@ impl<'a> Run<'a> {
     /// Writes the manifest so far, from which the next run can continue.
     async fn save_if_due(&self) -> Result<(), Error> {
         let began = clock::now();
-        if self.save_at.get().is_some_and(|it| it <= began) {
+        if self.save_at.get().is_some_and(|due| due <= began) {
             self.save_at.set(None);
             let manifest = self.manifest.borrow().clone();
             self.repository
@@ -257,7 +257,7 @@ impl<'a> Run<'a> {
             .and_then(|rate| (bytes * 1_000_000).checked_div(rate))
         {
             self.paced_until
-                .update(|it| it.max(clock::now()) + Duration::from_micros(micros));
+                .update(|until| until.max(clock::now()) + Duration::from_micros(micros));
             tokio::time::sleep_until(self.paced_until.get()).await;
         }
     }

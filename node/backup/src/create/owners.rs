@@ -46,16 +46,17 @@ impl<'a> Nodes<'a> {
         let is_omitted = |node| {
             map.all_regions()
                 .region_of(node)
-                .is_some_and(|it| self.without.contains(it.as_str()))
+                .is_some_and(|region| self.without.contains(region.as_str()))
         };
-        let nodes = map.nodes().map(|it| it.node);
-        let nodes: Vec<_> = nodes.filter(|it| !is_omitted(*it)).collect();
+        let nodes = map.nodes().map(|node| node.node);
+        let nodes: Vec<_> = nodes.filter(|node| !is_omitted(*node)).collect();
         let ask = |&node| self.ask(0, node, BackupRequest::Buckets);
         let mut pending: FuturesUnordered<_> = nodes.iter().map(ask).collect();
         let mut survey = Survey::new(self.now(), vec![nodes]);
         let mut lists = Vec::new();
         let mut last = None;
-        while let Some(left) = self.with_silent(|it| survey.time_left(self.now(), it)) {
+        while let Some(left) = self.with_silent(|is_silent| survey.time_left(self.now(), is_silent))
+        {
             let Ok(Some(((_, node), result))) = timeout(left, pending.next()).await else {
                 continue;
             };
@@ -90,7 +91,7 @@ impl<'a> Nodes<'a> {
             timeout_ms: 0,
         });
         let map = self.client.topology();
-        let ask = |it: &NodeInfo| self.ask(0, it.node, request.clone());
+        let ask = |node: &NodeInfo| self.ask(0, node.node, request.clone());
         let mut pending = map.nodes().map(ask).collect::<FuturesUnordered<_>>();
         let mut source = None;
         while let Some((_, result)) = pending.next().await {
@@ -127,7 +128,9 @@ impl<'a> Nodes<'a> {
                 Ok(FeedStep::Wait(time)) => {
                     if let Ok(Some((asked, result))) = timeout(time, pending.next()).await {
                         let answer = unless_transient(result, &mut last)?;
-                        self.with_silent(|it| feed.handle_result(self.now(), asked, answer, it));
+                        self.with_silent(|is_silent| {
+                            feed.handle_result(self.now(), asked, answer, is_silent);
+                        });
                     }
                 }
                 // If no node answers, the next round says so.
@@ -213,9 +216,9 @@ pub(super) fn check_omitted(client: &Client, without: &BTreeSet<String>) -> Resu
     let map = client.topology();
     let all = map.all_regions();
     let own = home_region(&map);
-    let others = all.layout().regions().filter(|it| Some(*it) != own);
+    let others = all.layout().regions().filter(|region| Some(*region) != own);
     let others: Vec<&str> = others.map(Region::as_str).collect();
-    let wrong = without.iter().find(|it| !others.contains(&it.as_str()));
+    let wrong = without.iter().find(|name| !others.contains(&name.as_str()));
     wrong.map_or(Ok(()), |name| {
         Err(Error::Refused(format!(
             "region {name} cannot be omitted; nothing was done: the regions beside that of the \

@@ -77,7 +77,7 @@ impl<'a> Attempt<'a> {
             self.changes += page.entries.len() as u64;
             page.entries
                 .into_iter()
-                .for_each(|it| self.add(it, &mut overlay));
+                .for_each(|entry| self.add(entry, &mut overlay));
             if page.is_caught_up {
                 self.carry_over(&mut overlay).await?;
             }
@@ -108,7 +108,7 @@ impl<'a> Attempt<'a> {
         let number = self.partition.number;
         let previous = earlier.previous.as_ref();
         let previous = previous.filter(|_| earlier.is_own && !self.unconfirmed.is_empty());
-        let Some(previous) = previous.and_then(|it| it.partition(n, number)) else {
+        let Some(previous) = previous.and_then(|manifest| manifest.partition(n, number)) else {
             return Ok(());
         };
         let mut entries = Merged::new(self.run.repository, &previous.layers, Removals::Applied);
@@ -131,7 +131,7 @@ impl<'a> Attempt<'a> {
 
     async fn update_volume(&mut self) -> Result<(), Error> {
         let Partition { layers, volume, .. } = &mut self.partition;
-        let is_right = |it| volume::is_about_right(it, &self.run.manifest.borrow().buckets);
+        let is_right = |entry| volume::is_about_right(entry, &self.run.manifest.borrow().buckets);
         if !volume.as_ref().is_some_and(is_right) {
             *volume = Some(volume::count(self.run.repository, layers).await?);
         }
@@ -160,7 +160,7 @@ impl<'a> Attempt<'a> {
                 if before.is_some() {
                     old = stored.next().await?;
                 }
-                if before.map_or(REMOVED, |it| it.change) != new.change {
+                if before.map_or(REMOVED, |entry| entry.change) != new.change {
                     self.changes += 1;
                     writer.add(&new).await?;
                 }
@@ -233,7 +233,7 @@ impl<'a> Attempt<'a> {
         let strong = page
             .entries
             .iter_mut()
-            .filter(|it| it.change == BackupChange::Candidate);
+            .filter(|entry| entry.change == BackupChange::Candidate);
         let reads = stream::iter(strong)
             .map(read)
             .buffer_unordered(STRONG_READS);
@@ -260,7 +260,7 @@ impl<'a> Attempt<'a> {
         let map = self.run.nodes.client.topology();
         let name = |&id| {
             map.node(id)
-                .map_or_else(|| id.to_string(), |it| it.name.clone())
+                .map_or_else(|| id.to_string(), |info| info.name.clone())
         };
         let mut manifest = self.run.manifest.borrow_mut();
         manifest

@@ -15,7 +15,7 @@ pub(super) async fn publish(
     report: &dyn Fn(Progress),
 ) -> Result<bool, Error> {
     let is_overtaken = async || {
-        let is_new = |id| id != manifest.id && known.iter().all(|it| it.id != id);
+        let is_new = |id| id != manifest.id && known.iter().all(|backup| backup.id != id);
         let new = repository.history(Folder::Backups, is_new).await?;
         Ok::<_, Error>(new.last() > Some(&Summary::of(manifest)))
     };
@@ -23,7 +23,9 @@ pub(super) async fn publish(
     if is_overtaken().await? {
         return Ok(false);
     }
-    manifest.chunks().try_for_each(|it| inventory.check(it))?;
+    manifest
+        .chunks()
+        .try_for_each(|chunk| inventory.check(chunk))?;
     // After a failure, perhaps only the answer was lost.
     if let Err(error) = repository.put_manifest(Folder::Backups, manifest).await
         && repository.backup(manifest.id).await.is_err()

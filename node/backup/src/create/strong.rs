@@ -58,9 +58,13 @@ impl StrongReads {
     /// Returns the name of a strong bucket. A majority knows of it before it has any row.
     async fn name_of(&self, nodes: &Nodes<'_>, id: u64) -> Result<Option<String>, Error> {
         if !self.names.borrow().contains_key(&id) {
-            let buckets = nodes.buckets().await?.into_iter().filter(|it| it.is_strong);
+            let buckets = nodes
+                .buckets()
+                .await?
+                .into_iter()
+                .filter(|bucket| bucket.is_strong);
             let mut names = self.names.borrow_mut();
-            names.extend(buckets.map(|it| (it.id, Some(it.name))));
+            names.extend(buckets.map(|bucket| (bucket.id, Some(bucket.name))));
             names.entry(id).or_default();
         }
         Ok(self.names.borrow().get(&id).cloned().flatten())

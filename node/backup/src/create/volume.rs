@@ -11,7 +11,7 @@ use starling::wire::{BackupBucket, BackupChange, BackupEntry};
 
 /// Counts an entry of a scan.
 pub(super) fn add(volume: &mut Volume, entry: &BackupEntry) {
-    if matches!(&entry.change, BackupChange::Contents(it) if !it.is_empty()) {
+    if matches!(&entry.change, BackupChange::Contents(contents) if !contents.is_empty()) {
         let bytes = bytes_of(entry) as u64;
         *volume.bytes.entry(entry.bucket).or_default() += bytes;
         volume.largest = volume.largest.max(bytes);
@@ -75,6 +75,8 @@ fn of_backup(manifest: &Manifest) -> Option<u64> {
 
 /// The layers keep a bucket that was emptied or dropped until the next scan.
 fn of_buckets(volume: &Volume, buckets: &[BackupBucket]) -> u64 {
-    let bytes = buckets.iter().filter_map(|it| volume.bytes.get(&it.id));
+    let bytes = buckets
+        .iter()
+        .filter_map(|bucket| volume.bytes.get(&bucket.id));
     bytes.fold(0, |sum, bytes| sum.saturating_add(*bytes))
 }

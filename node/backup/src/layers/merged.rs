@@ -66,7 +66,8 @@ impl<'a> Merged<'a> {
             } else if entry.change == BackupChange::Cleared {
                 self.cleared = Some((entry.position.clone(), layer));
             }
-            let exists = matches!(&entry.change, BackupChange::Contents(it) if !it.is_empty());
+            let exists =
+                matches!(&entry.change, BackupChange::Contents(contents) if !contents.is_empty());
             if exists || self.removals == Removals::Kept {
                 return Ok(Some(entry));
             }
@@ -76,11 +77,12 @@ impl<'a> Merged<'a> {
     /// Takes the entries with the least position, and returns that of the latest layer.
     fn take_first(&mut self) -> Option<(usize, BackupEntry)> {
         let heads = self.readers.iter().enumerate().rev();
-        let heads = heads.filter_map(|(layer, it)| Some((layer, &it.head.as_ref()?.position)));
+        let heads =
+            heads.filter_map(|(layer, reader)| Some((layer, &reader.head.as_ref()?.position)));
         let (layer, _) = heads.min_by_key(|&(_, position)| position)?;
         let entry = self.readers[layer].head.take()?;
         for reader in &mut self.readers {
-            reader.head.take_if(|it| it.position == entry.position);
+            reader.head.take_if(|head| head.position == entry.position);
         }
         Some((layer, entry))
     }

@@ -33,9 +33,9 @@ impl Overlay {
             let later = self
                 .entries
                 .range(entry.position.clone()..)
-                .map(|(it, _)| it);
+                .map(|(position, _)| position);
             let cleared: Vec<_> = later
-                .take_while(|it| it.starts_with(&entry.position))
+                .take_while(|position| position.starts_with(&entry.position))
                 .cloned()
                 .collect();
             for position in cleared {
@@ -76,7 +76,13 @@ pub(crate) async fn push(
         return Ok(());
     }
     layers.push(layer);
-    let bytes = |layers: &[Layer]| layers.iter().flatten().map(|it| it.bytes).sum::<u64>();
+    let bytes = |layers: &[Layer]| {
+        layers
+            .iter()
+            .flatten()
+            .map(|chunk| chunk.bytes)
+            .sum::<u64>()
+    };
     let (base, others) = layers.split_at(1);
     let first = if bytes(others) > bytes(base) / 2 {
         0
@@ -92,7 +98,7 @@ pub(crate) async fn push(
     }
     let layer = writer.finish().await?;
     layers.truncate(first);
-    layers.extend(Some(layer).filter(|it| !it.is_empty()));
+    layers.extend(Some(layer).filter(|layer| !layer.is_empty()));
     Ok(())
 }
 
@@ -114,7 +120,7 @@ pub(crate) fn bytes_of(entry: &BackupEntry) -> usize {
     2 * entry.position.len()
         + contents
             .iter()
-            .map(|it| it.edit.mutation.bytes())
+            .map(|content| content.edit.mutation.bytes())
             .sum::<usize>()
 }
 

@@ -70,9 +70,12 @@ pub async fn prune(
 ) -> Result<Pruned, Error> {
     let history = repository.history(Folder::Backups, |_| true).await?;
     let newest = *history.last().ok_or_else(|| repository.empty())?;
-    let mut deleted: Vec<_> = history.iter().map(|it| it.id).collect();
+    let mut deleted: Vec<_> = history.iter().map(|backup| backup.id).collect();
     let mut kept = retention.choose(&deleted);
-    let last_complete = history.iter().rfind(|it| it.is_complete).map(|it| it.id);
+    let last_complete = history
+        .iter()
+        .rfind(|backup| backup.is_complete)
+        .map(|backup| backup.id);
     let complete = last_complete.filter(|&id| kept.insert(id));
     let manifest = repository.backup(newest.id).await?;
     let larger = manifest
@@ -143,8 +146,8 @@ async fn ended_runs(repository: &Repository, newest: Summary) -> Result<BTreeSet
     };
     let ended = runs
         .iter()
-        .filter(|it| is_overtaken(it) || is_silent(it.id));
-    Ok(ended.map(|it| it.id).collect())
+        .filter(|run| is_overtaken(run) || is_silent(run.id));
+    Ok(ended.map(|run| run.id).collect())
 }
 
 /// Removes from `unused` what the manifests need that are not known yet. Returns the runs.

@@ -125,7 +125,7 @@ async fn add(
         bytes,
         first_token: 0,
     };
-    let shared = parent.and_then(|it| it.chunks().last().cloned());
+    let shared = parent.and_then(|parent| parent.chunks().last().cloned());
     let mut manifest = Manifest::new(BackupId(id), ring::ClusterId(1), 0);
     manifest.ended_ms = id;
     manifest.partitions = vec![Partition {
@@ -173,7 +173,7 @@ async fn survives(fault: Fault, at: usize) -> Option<bool> {
     let inventory = sound.inventory().await.unwrap();
     let is_whole = left.damage.is_empty()
         && left.backups.ends_with(&[BackupId(3), BackupId(4)])
-        && run.chunks().all(|it| inventory.check(it).is_ok());
+        && run.chunks().all(|chunk| inventory.check(chunk).is_ok());
     (calls.load(Relaxed) > at).then_some(is_whole)
 }
 
@@ -216,8 +216,8 @@ async fn a_name_from_the_future_ages_like_any_other() {
     add(&repository, Folder::Backups, future, None).await;
     for day in 1..4 {
         add(&repository, Folder::Backups, day * DAY_MS, None).await;
-        change(&repository, day * DAY_MS, |it| {
-            it.rank = Some(BackupId(future + day));
+        change(&repository, day * DAY_MS, |manifest| {
+            manifest.rank = Some(BackupId(future + day));
         })
         .await;
     }
@@ -244,7 +244,10 @@ async fn the_newest_complete_backup_stays_and_an_overtaken_run_goes() {
     let repository = Repository::of(Arc::clone(&objects));
     for id in [1, 2, 4, 5] {
         add(&repository, Folder::Backups, id, None).await;
-        change(&repository, id, |it| it.unconfirmed = (id > 2).into()).await;
+        change(&repository, id, |manifest| {
+            manifest.unconfirmed = (id > 2).into();
+        })
+        .await;
     }
     add(&repository, Folder::Running, 3, None).await;
     let pruned = prune(&repository, Retention::default(), false)

@@ -40,7 +40,9 @@ impl AwsSettings {
             .iter()
             .filter(|(name, _)| name.starts_with("AWS_"));
         let own = own.filter(|(_, value)| !value.is_empty());
-        let environment: Section = own.map(|(name, it)| (plain(name), it.clone())).collect();
+        let environment: Section = own
+            .map(|(name, value)| (plain(name), value.clone()))
+            .collect();
         let named = environment
             .get("profile")
             .or_else(|| environment.get("default_profile"));
@@ -50,15 +52,15 @@ impl AwsSettings {
             Some(_) => Ok(BTreeMap::new()),
             None => {
                 let home = variables.get("HOME").map(PathBuf::from);
-                let path = home.map(|it| it.join(".aws").join(usual));
-                path.filter(|it| it.exists())
-                    .map_or(Ok(BTreeMap::new()), |it| read_sections(&it))
+                let path = home.map(|home| home.join(".aws").join(usual));
+                path.filter(|path| path.exists())
+                    .map_or(Ok(BTreeMap::new()), |path| read_sections(&path))
             }
         };
         let mut config = shared("config_file", "config")?;
         let keys = shared("shared_credentials_file", "credentials")?.remove(&profile);
         let found = config.remove(&profile);
-        let first = file.map(|it| read_own(it, &profile)).transpose()?;
+        let first = file.map(|file| read_own(file, &profile)).transpose()?;
         if named.is_some() && keys.is_none() && found.is_none() && first.is_none() {
             return Err(refused(
                 &format!("AWS has no profile {profile}"),
@@ -83,7 +85,7 @@ impl AwsSettings {
 
     pub(super) fn is_on(&self, name: &str) -> bool {
         self.get(&[name])
-            .is_some_and(|it| it.eq_ignore_ascii_case("true"))
+            .is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 
     /// Returns the address of S3 or STS, unless it is Amazon's usual one.
@@ -103,7 +105,7 @@ impl AwsSettings {
             let is_web = has("web_identity_token_file");
             // A pod may have the variable AWS_ROLE_ARN beside its keys.
             let assumes_role = has("role_arn") && !is_web && at == self.sources.len() - 1;
-            let other = OTHER_KINDS.into_iter().find(|it| has(it));
+            let other = OTHER_KINDS.into_iter().find(|kind| has(kind));
             if let Some(kind) = other.or_else(|| assumes_role.then_some("role_arn")) {
                 return Err(refused(
                     &format!(
@@ -165,13 +167,13 @@ fn read_sections(file: &Path) -> Result<BTreeMap<String, Section>, Error> {
     let mut parent: Option<(String, usize)> = None;
     for line in text
         .lines()
-        .filter(|it| !it.trim_start().starts_with(['#', ';']))
+        .filter(|line| !line.trim_start().starts_with(['#', ';']))
     {
         let indent = line.len() - line.trim_start().len();
         if let Some((name, _)) = line
             .trim()
             .strip_prefix('[')
-            .and_then(|it| it.split_once(']'))
+            .and_then(|rest| rest.split_once(']'))
         {
             let words = name
                 .trim()

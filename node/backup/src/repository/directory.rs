@@ -10,13 +10,16 @@ use super::BackupId;
 /// Creates a directory for its owner alone, so that it survives a power failure.
 pub(super) fn create(path: &Path) -> io::Result<()> {
     let path = absolute(path)?;
-    let new = path.ancestors().take_while(|it| !it.exists()).count();
+    let new = path
+        .ancestors()
+        .take_while(|ancestor| !ancestor.exists())
+        .count();
     DirBuilder::new()
         .recursive(true)
         .mode(0o700)
         .create(&path)?;
     let mut parents = path.ancestors().skip(1).take(new);
-    parents.try_for_each(|it| File::open(it)?.sync_all())
+    parents.try_for_each(|parent| File::open(parent)?.sync_all())
 }
 
 /// Removes the half-written files and the empty directories of the runs that are over. Listings
@@ -24,7 +27,7 @@ pub(super) fn create(path: &Path) -> io::Result<()> {
 pub(super) fn tidy(root: &Path, is_over: impl Fn(BackupId) -> bool) {
     let entries = |folder: &Path| {
         let entries = fs::read_dir(folder).into_iter().flatten().flatten();
-        entries.filter_map(|it| Some((it.file_name().into_string().ok()?, it.path())))
+        entries.filter_map(|entry| Some((entry.file_name().into_string().ok()?, entry.path())))
     };
     let is_over = |run: &str| run.parse().is_ok_and(&is_over);
     for (name, path) in entries(&root.join("backups")).chain(entries(&root.join("running"))) {

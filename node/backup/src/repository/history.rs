@@ -36,7 +36,7 @@ impl Repository {
     /// If the repository cannot be read, or needs another key.
     pub async fn backups(&self) -> Result<Vec<BackupId>, Error> {
         let all = self.history(Folder::Backups, |_| true).await?;
-        Ok(all.into_iter().map(|it| it.id).collect())
+        Ok(all.into_iter().map(|backup| backup.id).collect())
     }
 
     /// Returns how many milliseconds before this time the latest backup began. A name from the
@@ -73,13 +73,13 @@ impl Repository {
         let all = self.history(Folder::Backups, |_| true).await?;
         let oldest = all
             .iter()
-            .map(|it| it.id)
+            .map(|backup| backup.id)
             .min()
             .ok_or_else(|| self.empty())?;
         let ended = all
             .iter()
-            .filter(|it| it.ended_ms.unwrap_or(it.id.0) <= time_ms);
-        match ended.map(|it| it.id).max() {
+            .filter(|backup| backup.ended_ms.unwrap_or(backup.id.0) <= time_ms);
+        match ended.map(|backup| backup.id).max() {
             Some(id) => self.backup(id).await,
             None => Err(Error::Refused(format!(
                 "no backup had ended by that time; nothing was done: the oldest one is {oldest}"

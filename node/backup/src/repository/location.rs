@@ -55,7 +55,7 @@ impl FromStr for Location {
             !name.is_empty()
                 && name
                     .bytes()
-                    .all(|it| it.is_ascii_alphanumeric() || b".-_".contains(&it))
+                    .all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte))
         };
         let location = match text.split_once("://").unwrap_or(("file", text)) {
             // One slash too few must not fill a local directory.

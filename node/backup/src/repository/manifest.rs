@@ -136,7 +136,7 @@ impl Manifest {
     #[must_use]
     pub fn gaps(&self) -> Vec<String> {
         let regions = self.omitted_regions.iter();
-        let regions = regions.map(|it| format!("the latest writes in region {it}"));
+        let regions = regions.map(|region| format!("the latest writes in region {region}"));
         let counts = [
             (self.unreadable, "parts of keys"),
             (self.unconfirmed, "changes of strong keys"),
@@ -186,7 +186,7 @@ impl Manifest {
 
     fn search(&self, n: u8, number: u32) -> Result<usize, usize> {
         self.partitions
-            .binary_search_by_key(&(n, number), |it| (it.n, it.number))
+            .binary_search_by_key(&(n, number), |partition| (partition.n, partition.number))
     }
 }
 

@@ -146,7 +146,7 @@ impl Repository {
         let name = folder.name_of(id);
         let manifest = rmp_serde::from_slice::<Manifest>(&self.get(&name).await?).ok();
         manifest
-            .filter(|it| it.id == id)
+            .filter(|manifest| manifest.id == id)
             .ok_or(Error::Damaged(name))
     }
 
@@ -166,7 +166,9 @@ impl Repository {
     pub(crate) async fn inventory(&self) -> Result<Inventory, Error> {
         let all = self.storage.list("data").await?.into_iter();
         let all = all.filter(|(name, _)| run_of(name).is_some());
-        Ok(Inventory(all.map(|(name, it)| (name, it.size)).collect()))
+        Ok(Inventory(
+            all.map(|(name, object)| (name, object.size)).collect(),
+        ))
     }
 
     /// Writes a new chunk. Returns its name and its size.

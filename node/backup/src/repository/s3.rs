@@ -48,7 +48,7 @@ pub(super) async fn open(
                 .to_lowercase()
                 .parse()
                 .ok()
-                .filter(|it| !ENDPOINTS.contains(it))
+                .filter(|key| !ENDPOINTS.contains(key))
             {
                 builder = builder.with_config(key, value);
             }
@@ -69,7 +69,7 @@ pub(super) async fn open(
     }
     let objects = builder
         .build()
-        .map_err(|it| Error::Refused(it.to_string()))?;
+        .map_err(|error| Error::Refused(error.to_string()))?;
     let below = |prefix: Path| {
         let objects = PrefixStore::new(objects.clone(), prefix);
         let mut storage = Storage::new(name.to_owned(), objects);
@@ -102,7 +102,7 @@ async fn choose_prefix(prefix: &str, below: impl Fn(Path) -> Storage) -> Result<
 fn client(settings: &AwsSettings) -> Result<AmazonS3Builder, Error> {
     let is_plain = settings
         .endpoint("s3")
-        .is_some_and(|it| it.starts_with("http://"));
+        .is_some_and(|endpoint| endpoint.starts_with("http://"));
     // The storage times its calls itself.
     let mut options = ClientOptions::new()
         .with_timeout_disabled()
@@ -133,7 +133,7 @@ fn client(settings: &AwsSettings) -> Result<AmazonS3Builder, Error> {
         .with_retry(retries)
         .with_disable_bulk_delete(true);
     Ok(match settings.get(&["request_checksum_calculation"]) {
-        Some(it) if it.eq_ignore_ascii_case("when_required") => builder,
+        Some(value) if value.eq_ignore_ascii_case("when_required") => builder,
         _ => builder.with_checksum_algorithm(Checksum::SHA256),
     })
 }
@@ -141,7 +141,7 @@ fn client(settings: &AwsSettings) -> Result<AmazonS3Builder, Error> {
 fn read_authorities(file: &FilePath) -> Result<Vec<Certificate>, Box<dyn std::error::Error>> {
     let all = Certificate::from_pem_bundle(&fs::read(file)?)?;
     Ok(Some(all)
-        .filter(|it| !it.is_empty())
+        .filter(|settings| !settings.is_empty())
         .ok_or("it has no certificate")?)
 }
 
@@ -162,7 +162,7 @@ fn identity(settings: &AwsSettings) -> Result<Config<'_>, Error> {
     };
     Ok(all
         .into_iter()
-        .filter_map(|(key, it)| Some((key, it?)))
+        .filter_map(|(key, value)| Some((key, value?)))
         .collect())
 }
 
@@ -177,7 +177,9 @@ fn address(settings: &AwsSettings) -> Result<Config<'_>, Error> {
             "correct it",
         ));
     }
-    let other = OTHER_ENDPOINTS.into_iter().find(|it| settings.is_on(it));
+    let other = OTHER_ENDPOINTS
+        .into_iter()
+        .find(|name| settings.is_on(name));
     if let Some(name) = other.filter(|_| endpoint.is_none()) {
         let what = format!("Starling does not support {}", name.trim_end_matches("_s3"));
         return Err(refused(&what, "name that endpoint in AWS_ENDPOINT_URL_S3"));
@@ -186,7 +188,7 @@ fn address(settings: &AwsSettings) -> Result<Config<'_>, Error> {
     let all = [(Key::S3Endpoint, endpoint), (Key::Region, region)];
     Ok(all
         .into_iter()
-        .filter_map(|(key, it)| Some((key, it?)))
+        .filter_map(|(key, value)| Some((key, value?)))
         .collect())
 }
 
@@ -218,7 +220,12 @@ mod tests {
                 PrefixStore::new(Arc::clone(&objects), prefix),
             )
         };
-        let chosen = async |prefix| choose_prefix(prefix, below).await.map(|it| it.name).ok();
+        let chosen = async |prefix| {
+            choose_prefix(prefix, below)
+                .await
+                .map(|chosen| chosen.name)
+                .ok()
+        };
         assert_eq!(chosen("a/köln").await.unwrap(), "a/köln");
         assert_eq!(chosen("a//b").await, None);
         for (written, expected) in [

@@ -53,7 +53,7 @@ impl fmt::Debug for EncryptionKey {
 /// Reads the beginning of a file with a key or credentials.
 pub(super) fn read_secret(file: &Path, limit: u64) -> Result<Vec<u8>, Error> {
     let mut bytes = Vec::new();
-    let read = File::open(file).and_then(|it| it.take(limit).read_to_end(&mut bytes));
+    let read = File::open(file).and_then(|opened| opened.take(limit).read_to_end(&mut bytes));
     read.map_err(|error| {
         Error::Storage(format!(
             "{} cannot be read; nothing was done: {error}",
@@ -168,7 +168,10 @@ mod tests {
             let object = seal("data/a", b"the order of ada", key).unwrap();
             assert_eq!(open("data/a", &object, key).unwrap(), b"the order of ada");
             assert!(open("data/b", &object, key).unwrap_err().is_damage());
-            assert_eq!(object.windows(5).any(|it| it == b"order"), key.is_none());
+            assert_eq!(
+                object.windows(5).any(|window| window == b"order"),
+                key.is_none()
+            );
             for at in 0..object.len() {
                 let mut flipped = object.clone();
                 flipped[at] ^= 1;

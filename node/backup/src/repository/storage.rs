@@ -47,7 +47,7 @@ impl Storage {
         for _ in 0..2 {
             let list = || self.objects.list(Some(&folder)).try_collect::<Vec<_>>();
             let listed = self.call(list).await?.into_iter().flatten();
-            all.extend(listed.map(|it| (it.location.to_string(), it)));
+            all.extend(listed.map(|object| (object.location.to_string(), object)));
             mutant!(OneListingTrusted => break);
         }
         Ok(all)
@@ -111,7 +111,7 @@ impl Storage {
 
     /// Returns an error that names the causes of this one, and no secret.
     pub(super) fn failed(&self, error: &(dyn std::error::Error + 'static)) -> Error {
-        let causes = iter::successors(Some(error), |it| it.source());
+        let causes = iter::successors(Some(error), |cause| cause.source());
         let mut text = error.to_string();
         for cause in causes.clone().map(ToString::to_string) {
             if !text.contains(&cause) {
@@ -126,8 +126,8 @@ impl Storage {
         for secret in &self.secrets {
             text = text.replace(secret, "(hidden)");
         }
-        let mut kinds = causes.filter_map(|it| Some(it.downcast_ref::<io::Error>()?.kind()));
-        let is_full = kinds.any(|it| FULL_KINDS.contains(&it))
+        let mut kinds = causes.filter_map(|cause| Some(cause.downcast_ref::<io::Error>()?.kind()));
+        let is_full = kinds.any(|kind| FULL_KINDS.contains(&kind))
             || FULL_CODES.iter().any(|code| text.contains(code));
         if is_full {
             return Error::Full(format!("repository {} is full: {text}", self.name));

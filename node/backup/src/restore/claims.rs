@@ -43,7 +43,7 @@ pub(super) async fn acquire(
         each(buckets, async |bucket| {
             let stale = abandoned.iter().filter(|(of, _)| *of == bucket);
             notes
-                .write(bucket, &own, &Vec::from_iter(stale.map(|it| it.1)))
+                .write(bucket, &own, &Vec::from_iter(stale.map(|claim| claim.1)))
                 .await
         })
         .await?;
@@ -130,7 +130,7 @@ impl Claim {
     /// Ends the claim, and removes some other notes with it.
     pub(super) async fn release(&self, notes: &Notes<'_>, others: &[Note]) -> Result<(), Error> {
         let count = self.renewed.lock().await.0;
-        let own = (count.saturating_sub(1)..=count).map(|it| Note::Claim(self.holder, it));
+        let own = (count.saturating_sub(1)..=count).map(|number| Note::Claim(self.holder, number));
         let all: Vec<_> = own.chain(others.iter().copied()).collect();
         notes.write(&self.bucket, &[], &all).await
     }
@@ -139,8 +139,8 @@ impl Claim {
 async fn read<'a>(notes: &Notes<'_>, buckets: &[&'a str]) -> Result<Others<'a>, Error> {
     let all = each(buckets, async |bucket| {
         let all = notes.read(bucket).await?.into_iter().flatten();
-        let claims = all.filter(|it| matches!(it, Note::Claim(..)));
-        Ok(Vec::from_iter(claims.map(|it| (bucket, it))))
+        let claims = all.filter(|note| matches!(note, Note::Claim(..)));
+        Ok(Vec::from_iter(claims.map(|claim| (bucket, claim))))
     });
     Ok(all.await?.into_iter().flatten().collect())
 }

@@ -37,7 +37,7 @@ impl Fields {
             } = edit;
             // Rows of another kind are what a displaced bucket has left behind.
             let is_foreign = of_key != if path.is_empty() { kind } else { Kind::Map };
-            if is_foreign || expires_ms.is_some_and(|it| it <= now_ms) {
+            if is_foreign || expires_ms.is_some_and(|at_ms| at_ms <= now_ms) {
                 continue;
             }
             let pieces = fields.0.entry((path, kind)).or_default();
@@ -51,7 +51,9 @@ impl Fields {
                 });
             };
             match mutation {
-                Mutation::Add(all) => all.into_iter().for_each(|it| add(Mutation::Add(vec![it]))),
+                Mutation::Add(all) => all
+                    .into_iter()
+                    .for_each(|element| add(Mutation::Add(vec![element]))),
                 Mutation::Insert { items, .. } => {
                     for item in items {
                         add(Mutation::insert(vec![item]));
@@ -118,7 +120,7 @@ impl Piece {
         match &self.mutation {
             Mutation::Put(value) => value,
             Mutation::Add(all) | Mutation::Insert { items: all, .. } => {
-                all.first().map_or(&[], |it| it)
+                all.first().map_or(&[], |bytes| bytes)
             }
             _ => &[],
         }
@@ -141,7 +143,7 @@ pub(super) fn are_equal(kind: Kind, a: &[Piece], b: &[Piece]) -> bool {
     let [a, b] = [a, b].map(|pieces| {
         let mut pieces = Vec::from_iter(pieces);
         if kind == Kind::Value {
-            pieces.sort_by_key(|it| (it.bytes(), it.expires_ms));
+            pieces.sort_by_key(|piece| (piece.bytes(), piece.expires_ms));
         }
         pieces
     });

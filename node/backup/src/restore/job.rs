@@ -211,7 +211,7 @@ impl Job<'_> {
         let operation = self.restore.client.next_operation();
         self.restore.renew_claim(self.index).await?;
         persist(|age| {
-            let write = match (step.edits.first().map(|it| &it.mutation), version) {
+            let write = match (step.edits.first().map(|edit| &edit.mutation), version) {
                 (Some(Mutation::Put(value)), None) => bucket.create(key, &value[..]),
                 (Some(Mutation::Put(value)), Some(version)) => {
                     bucket.put(key, &value[..]).if_version(version)

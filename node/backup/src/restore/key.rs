@@ -205,7 +205,7 @@ impl KeyRestore {
 
     fn may_have_remains(&self) -> bool {
         let mut kinds = self.saved.kinds();
-        kinds.any(|it| matches!(it, Kind::RemoveSet | Kind::BoundedCounter))
+        kinds.any(|kind| matches!(kind, Kind::RemoveSet | Kind::BoundedCounter))
     }
 
     /// Returns what is to become of the key.
@@ -233,7 +233,7 @@ impl KeyRestore {
         // A counter that is sold out may be raised on demand.
         let is_raised = self.bucket.kind == Kind::BoundedCounter && rules.allows_oversell;
         let has_remains = self.has_remains == Some(true) && !is_raised;
-        let is_flag = !rules.is_new && self.saved.kinds().all(|it| it == Kind::Flag);
+        let is_flag = !rules.is_new && self.saved.kinds().all(|kind| kind == Kind::Flag);
         let has_changed = match (rules.overwrites, rules.progress) {
             (Overwrites::Any, _) => false,
             (_, KeyProgress::Finished) => true,
@@ -269,7 +269,7 @@ impl KeyRestore {
             self.steps.push_back(RestoreStep::Begin);
         }
         for (at, step) in steps.into_iter().enumerate() {
-            let inserts = |it: &Edit| matches!(it.mutation, Mutation::Insert { .. });
+            let inserts = |edit: &Edit| matches!(edit.mutation, Mutation::Insert { .. });
             self.steps.push_back(RestoreStep::Write(RestoreWrite {
                 continues_list: at > 0 && step.edits.first().is_some_and(inserts),
                 edits: step.edits,

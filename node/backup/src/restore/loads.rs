@@ -110,7 +110,7 @@ impl Restore<'_> {
         others: Vec<(Key, Vec<Edit>)>,
         expires_ms: Option<u64>,
     ) -> Result<(), Error> {
-        let ttl_ms = expires_ms.map(|it| it.saturating_sub(self.time.now_ms()).max(1));
+        let ttl_ms = expires_ms.map(|at_ms| at_ms.saturating_sub(self.time.now_ms()).max(1));
         let first = WriteRequest {
             bucket: self.target(index).name.clone(),
             partition: key.partition.clone(),

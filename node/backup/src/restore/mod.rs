@@ -79,7 +79,9 @@ pub async fn restore(
     restore.read_notes(Target::exists).await?;
     restore.check_objects().await?;
     for target in &restore.targets {
-        target.describe().inspect(|it| observer(Event::Bucket(it)));
+        target
+            .describe()
+            .inspect(|text| observer(Event::Bucket(text)));
     }
     restore.mention_dropped_buckets();
     if !options.is_dry_run {
@@ -105,7 +107,11 @@ impl Restore<'_> {
         for target in &self.targets {
             target.prepare(self.client, self.backup.term).await?;
         }
-        let names: Vec<_> = self.targets.iter().map(|it| it.name.as_str()).collect();
+        let names: Vec<_> = self
+            .targets
+            .iter()
+            .map(|target| target.name.as_str())
+            .collect();
         self.claims = claims::acquire(&self.notes, &names, self.observer).await?;
         // Another restore may have come and gone since the first look.
         if let Err(error) = self.read_notes(|_| true).await {
@@ -117,7 +123,7 @@ impl Restore<'_> {
         };
         let note_filling = async |target: &Target| {
             // The count of partitions is not true of a bucket that begins now.
-            let is_void = |it: &Note| matches!(it, Note::Finished(..)) && !self.is_continued();
+            let is_void = |note: &Note| matches!(note, Note::Finished(..)) && !self.is_continued();
             let void: Vec<_> = target.notes.iter().copied().filter(is_void).collect();
             self.notes.write(&target.name, &[filling], &void).await
         };
@@ -127,9 +133,9 @@ impl Restore<'_> {
 
     async fn read_notes(&mut self, is_wanted: impl Fn(&Target) -> bool) -> Result<(), Error> {
         let filling = self.filling();
-        let targets = self.targets.iter_mut().filter(|it| is_wanted(it));
-        let reads =
-            stream::iter(targets).map(|it| it.read_notes(self.client, &self.notes, filling));
+        let targets = self.targets.iter_mut().filter(|target| is_wanted(target));
+        let reads = stream::iter(targets)
+            .map(|target| target.read_notes(self.client, &self.notes, filling));
         reads.buffered(BUCKETS_AT_ONCE).try_collect().await
     }
 
@@ -167,13 +173,18 @@ impl Restore<'_> {
 
     /// Returns whether it continues a restore without a mode in all its buckets.
     fn is_continued(&self) -> bool {
-        let has = |note| self.targets.iter().all(|it| it.notes.contains(&note));
+        let has = |note| {
+            self.targets
+                .iter()
+                .all(|target| target.notes.contains(&note))
+        };
         self.filling().is_some_and(has)
     }
 
     fn id(&self) -> u128 {
         let selection = self.options.selection.as_ref();
-        let selection = selection.map(|it| (&it.bucket, &it.key, &it.sort));
+        let selection =
+            selection.map(|selection| (&selection.bucket, &selection.key, &selection.sort));
         hash_of(&(self.backup.id, self.backup.cluster, selection))
     }
 
@@ -181,7 +192,7 @@ impl Restore<'_> {
         let (Mode::Since(earlier), None) = (&self.options.mode, &self.options.selection) else {
             return;
         };
-        for name in earlier.buckets.iter().map(|it| &it.name) {
+        for name in earlier.buckets.iter().map(|bucket| &bucket.name) {
             if self.backup.bucket(name).is_none() {
                 (self.observer)(Event::Notice(&format!(
                     "bucket {name} was dropped between the two backups, and stays here: drop it \

@@ -82,7 +82,7 @@ impl<'a> Notes<'a> {
         };
         Ok(match self.unless_older(persist(read)).await? {
             Some(RestoreResponse::Notes(all)) => {
-                Some(all.iter().filter_map(|it| Note::decode(it)).collect())
+                Some(all.iter().filter_map(|bytes| Note::decode(bytes)).collect())
             }
             _ => None,
         })

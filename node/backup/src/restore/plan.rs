@@ -46,7 +46,7 @@ impl Plan {
             ..Self::default()
         };
         // Counters are reset one by one, and one write takes only so many.
-        let counters = live.kinds().filter(|&it| it == Kind::Counter);
+        let counters = live.kinds().filter(|&kind| kind == Kind::Counter);
         if kind == Kind::Map && saved.is_empty() && counters.count() * SHARES <= MAX_ELEMENTS {
             plan.delete(&(Vec::new(), kind), &[]);
             return plan;
@@ -100,7 +100,7 @@ impl Plan {
     }
 
     fn change_counter(&mut self, field: &Field, saved: &[Piece], live: &[Piece]) {
-        let value = |pieces: &[Piece]| match pieces.first().map(|it| &it.mutation) {
+        let value = |pieces: &[Piece]| match pieces.first().map(|piece| &piece.mutation) {
             Some(&Mutation::Increment(value)) => i128::from(value),
             _ => 0,
         };
@@ -127,11 +127,11 @@ impl Plan {
     }
 
     fn change_set(&mut self, field: &Field, saved: &[Piece], live: &[Piece]) {
-        let mut extra: BTreeMap<_, _> = live.iter().map(|it| (it.bytes(), it)).collect();
+        let mut extra: BTreeMap<_, _> = live.iter().map(|piece| (piece.bytes(), piece)).collect();
         for piece in saved {
             if !extra
                 .remove(piece.bytes())
-                .is_some_and(|it| it.equals(piece))
+                .is_some_and(|live| live.equals(piece))
             {
                 self.add(
                     field,
@@ -186,11 +186,14 @@ impl Plan {
         let takes = |step: &Step| {
             (step.expires_ms, step.is_blind) == (expires_ms, is_blind) && step.has_room_for(&edit)
         };
-        let mut step = self.steps.pop_if(|it| takes(it)).unwrap_or_else(|| Step {
-            expires_ms,
-            is_blind,
-            ..Step::default()
-        });
+        let mut step = self
+            .steps
+            .pop_if(|step| takes(step))
+            .unwrap_or_else(|| Step {
+                expires_ms,
+                is_blind,
+                ..Step::default()
+            });
         step.add(edit);
         self.steps.push(step);
     }
@@ -211,7 +214,8 @@ impl Step {
 
     fn add(&mut self, edit: Edit) {
         self.pieces += 1;
-        self.bytes += edit.mutation.bytes() + edit.path.iter().map(|it| it.len()).sum::<usize>();
+        self.bytes +=
+            edit.mutation.bytes() + edit.path.iter().map(|name| name.len()).sum::<usize>();
         let rest = match self.edits.last_mut() {
             Some(last) => last.append(edit),
             None => Some(edit),

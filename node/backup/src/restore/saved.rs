@@ -42,11 +42,11 @@ impl<'a> SavedKeys<'a> {
                 return layer.clone();
             };
             let first = layer
-                .partition_point(|it| it.first_token < token)
+                .partition_point(|chunk| chunk.first_token < token)
                 .saturating_sub(1);
             layer[first..]
                 .iter()
-                .take_while(|it| it.first_token <= token)
+                .take_while(|chunk| chunk.first_token <= token)
                 .cloned()
                 .collect()
         };
@@ -82,7 +82,7 @@ impl<'a> SavedKeys<'a> {
         let mut all = Vec::new();
         while let Some((_, entry)) = self
             .head
-            .take_if(|(of, it)| *of == target && it.key == *key)
+            .take_if(|(of, entry)| *of == target && entry.key == *key)
         {
             if let BackupChange::Contents(contents) = entry.change {
                 all.extend(contents);
@@ -107,6 +107,13 @@ impl<'a> SavedKeys<'a> {
 
 /// Orders keys as their positions do, but without the id of the bucket, which `empty` changes.
 fn compare(a: &(TargetIndex, BackupEntry), b: &(TargetIndex, BackupEntry)) -> Ordering {
-    let [a, b] = [a, b].map(|(target, it)| (it.token(), *target, it.key.partition.len(), &it.key));
+    let [a, b] = [a, b].map(|(target, entry)| {
+        (
+            entry.token(),
+            *target,
+            entry.key.partition.len(),
+            &entry.key,
+        )
+    });
     a.cmp(&b)
 }

@@ -41,7 +41,7 @@ pub(super) async fn check(
             let names: Vec<_> = backup
                 .buckets
                 .iter()
-                .map(|it| &it.name[..])
+                .map(|bucket| &bucket.name[..])
                 .take(20)
                 .collect();
             refused(
@@ -55,7 +55,10 @@ pub(super) async fn check(
     };
     let mut targets = Vec::new();
     for saved in saved {
-        let into = options.selection.as_ref().and_then(|it| it.into.clone());
+        let into = options
+            .selection
+            .as_ref()
+            .and_then(|selection| selection.into.clone());
         let name = into.unwrap_or_else(|| saved.name.clone());
         validate_bucket_name(&name).map_err(|error| Error::Refused(error.to_string()))?;
         let live = match persist(|_| client.bucket_details(&name)).await {
@@ -85,12 +88,12 @@ impl Target {
             Mode::Since(other) => (other, [other, backup], SINCE_ADVICE),
             _ => return Ok(()),
         };
-        let shape = |it: &BackupBucket| (it.kind, it.is_strong, it.n);
+        let shape = |bucket: &BackupBucket| (bucket.kind, bucket.is_strong, bucket.n);
         let bucket = other.bucket(&self.saved.name);
         if !other.has_ring_of(backup) {
             let what = format!("backup {} is of another cluster", other.id);
             Err(refused(&what, "name two backups of one cluster"))
-        } else if bucket.is_some_and(|it| shape(it) != shape(&self.saved)) {
+        } else if bucket.is_some_and(|bucket| shape(bucket) != shape(&self.saved)) {
             let what = format!(
                 "bucket {} has another kind or n in backup {}",
                 self.name, other.id
@@ -116,20 +119,27 @@ impl Target {
                  with --bucket and --into",
             ));
         }
-        let other = options.mode.other().and_then(|it| it.bucket(&saved.name));
-        let is_whole = options.selection.as_ref().is_none_or(|it| it.key.is_none());
+        let other = options
+            .mode
+            .other()
+            .and_then(|backup| backup.bucket(&saved.name));
+        let is_whole = options
+            .selection
+            .as_ref()
+            .is_none_or(|selection| selection.key.is_none());
         let is_wanted = |at: usize| match &options.mode {
             Mode::Missing => false,
             Mode::Empty | Mode::Replace { .. } => true,
             Mode::Undo(_) | Mode::Since(_) => other
-                .and_then(|it| it.settings.get(at))
-                .is_some_and(|it| has(live, *it)),
+                .and_then(|bucket| bucket.settings.get(at))
+                .is_some_and(|setting| has(live, *setting)),
         };
         let settings = saved.settings.iter().enumerate();
-        let settings = settings.filter(|&(at, it)| is_whole && is_wanted(at) && !has(live, *it));
-        self.settings = settings.map(|(_, it)| *it).collect();
+        let settings =
+            settings.filter(|&(at, setting)| is_whole && is_wanted(at) && !has(live, *setting));
+        self.settings = settings.map(|(_, setting)| *setting).collect();
         let latest = BucketSetting::Siblings(Siblings::Latest);
-        let is_changed = |it: &BucketSetting| matches!(it, BucketSetting::Siblings(_));
+        let is_changed = |setting: &BucketSetting| matches!(setting, BucketSetting::Siblings(_));
         if has(live, latest) && !self.settings.iter().any(is_changed) {
             // Its keys will show one of their saved siblings.
             Arc::make_mut(&mut self.saved).settings.push(latest);
@@ -185,7 +195,10 @@ impl Target {
             persist(|_| {
                 let new = client.create_bucket(name).kind(saved.kind).n(saved.n);
                 let new = if saved.is_strong { new.strong() } else { new };
-                saved.settings.iter().fold(new, |new, it| new.setting(*it))
+                saved
+                    .settings
+                    .iter()
+                    .fold(new, |new, setting| new.setting(*setting))
             })
             .await?;
         } else if !self.settings.is_empty() {
@@ -200,14 +213,14 @@ impl Target {
 
 /// Returns whether a live bucket behaves as a setting says.
 fn has(live: &BucketDetails, setting: BucketSetting) -> bool {
-    let it = &live.properties;
+    let properties = &live.properties;
     match setting {
-        BucketSetting::R(r) => r.unwrap_or(it.n / 2 + 1) == it.r,
-        BucketSetting::W(w) => w.unwrap_or(it.n / 2 + 1) == it.w,
-        BucketSetting::Durability(durability) => durability == it.durability,
+        BucketSetting::R(r) => r.unwrap_or(properties.n / 2 + 1) == properties.r,
+        BucketSetting::W(w) => w.unwrap_or(properties.n / 2 + 1) == properties.w,
+        BucketSetting::Durability(durability) => durability == properties.durability,
         BucketSetting::Ttl(ttl) => ttl == live.ttl,
-        BucketSetting::Sloppy(sloppy) => sloppy == it.sloppy,
-        BucketSetting::Siblings(siblings) => siblings == it.siblings,
+        BucketSetting::Sloppy(sloppy) => sloppy == properties.sloppy,
+        BucketSetting::Siblings(siblings) => siblings == properties.siblings,
     }
 }
 

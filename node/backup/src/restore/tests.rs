@@ -6,7 +6,7 @@ use super::{KeyProgress, KeyRestore, KeyRules, Outcome, Overwrites, Reason, Rest
 use starling::wire::{BackupBucket, Content, Edit, Kind, Mutation};
 
 fn elements(kind: Kind, all: &str) -> Vec<Content> {
-    let add = |it: u8| content(kind, Mutation::Add(vec![vec![it].into()]));
+    let add = |byte: u8| content(kind, Mutation::Add(vec![vec![byte].into()]));
     all.bytes().map(add).collect()
 }
 
@@ -77,7 +77,7 @@ fn stock_comes_back_without_consent_only_if_none_was_sold() {
 #[test]
 fn a_continued_restore_overwrites_nothing_that_a_program_has_written() {
     let decide = |live, progress| {
-        let contents = ["ab", live].map(|it| elements(Kind::Set, it));
+        let contents = ["ab", live].map(|letters| elements(Kind::Set, letters));
         outcome(
             Kind::Set,
             contents,
@@ -101,7 +101,7 @@ fn an_incomplete_backup_deletes_no_key() {
         may_be_lacking: true,
         ..KeyRules::default()
     };
-    let contents = ["", "a"].map(|it| elements(Kind::Set, it));
+    let contents = ["", "a"].map(|letters| elements(Kind::Set, letters));
     assert!(matches!(
         outcome(Kind::Set, contents, false, rules),
         Outcome::Failed(_)

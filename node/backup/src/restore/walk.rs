@@ -58,7 +58,7 @@ impl Restore<'_> {
 
     /// Restores all keys. Now and then it lets the work end, and notes how far it has come.
     pub(super) async fn write_all(&self) -> Result<(), Error> {
-        let notes = self.targets.iter().take(1).flat_map(|it| &it.notes);
+        let notes = self.targets.iter().take(1).flat_map(|target| &target.notes);
         let finished = notes.filter_map(|note| match *note {
             Note::Finished(id, count) if id == self.id() && self.is_continued() => Some(count),
             _ => None,
@@ -293,10 +293,13 @@ impl Restore<'_> {
     }
 
     fn selects(&self, key: &Key) -> bool {
-        let is =
-            |wanted: &Option<Vec<u8>>, found: &[u8]| wanted.as_ref().is_none_or(|it| it == found);
+        let is = |wanted: &Option<Vec<u8>>, found: &[u8]| {
+            wanted.as_ref().is_none_or(|wanted| wanted == found)
+        };
         let selection = self.options.selection.as_ref();
-        selection.is_none_or(|it| is(&it.key, &key.partition) && is(&it.sort, &key.sort))
+        selection.is_none_or(|selection| {
+            is(&selection.key, &key.partition) && is(&selection.sort, &key.sort)
+        })
     }
 }
 
@@ -305,7 +308,9 @@ async fn run<'a>(
     find: impl AsyncFnOnce(mpsc::Sender<Work<'a>>) -> Result<(), Error>,
 ) -> Result<(), Error> {
     let (sender, receiver) = mpsc::channel(KEYS_AT_ONCE);
-    let work = stream::unfold(receiver, async |mut it| Some((Ok(it.recv().await?), it)));
+    let work = stream::unfold(receiver, async |mut receiver| {
+        Some((Ok(receiver.recv().await?), receiver))
+    });
     let writing = work.try_buffer_unordered(KEYS_AT_ONCE).try_collect::<()>();
     try_join(find(sender), writing).await.map(drop)
 }

@@ -44,7 +44,7 @@ pub(super) async fn warn_of_refusals(client: &Client, output: Output) {
         return;
     };
     let missing = audit.all.missing.iter();
-    let clients: BTreeSet<_> = missing.map(|it| it.who.to_string()).collect();
+    let clients: BTreeSet<_> = missing.map(|missing| missing.who.to_string()).collect();
     if !clients.is_empty() {
         output.note(format_args!(
             "warning: requests like earlier ones of {} are refused now: `starling access audit` \
@@ -108,7 +108,7 @@ impl ClusterAudit {
         for grant in grants {
             output.line(format_args!("  {grant}"))?;
         }
-        if missing.iter().any(|it| it.right.is_none()) {
+        if missing.iter().any(|missing| missing.right.is_none()) {
             output.line(
                 "what lacks `admin` needs another certificate: starling cert client NAME --admin",
             )?;
@@ -126,11 +126,12 @@ impl ClusterAudit {
     /// Returns the commands that grant what is missing.
     fn grants(&self) -> Vec<String> {
         let mut rights: BTreeMap<_, Vec<Right>> = BTreeMap::new();
-        for it in &self.all.missing {
-            let bucket = it.bucket.as_deref();
+        for missing in &self.all.missing {
+            let bucket = missing.bucket.as_deref();
             // The commands are meant to be pasted into a shell.
             let is_valid = bucket.is_none_or(|name| validate_bucket_name(name).is_ok());
-            if let (Role::Client(name), Some(right), true) = (&it.who, it.right, is_valid) {
+            if let (Role::Client(name), Some(right), true) = (&missing.who, missing.right, is_valid)
+            {
                 rights.entry((name, bucket)).or_default().push(right);
             }
         }
@@ -144,15 +145,15 @@ impl ClusterAudit {
     }
 
     fn to_json(&self) -> Value {
-        let entry = |it: &MissingRight| {
+        let entry = |missing: &MissingRight| {
             json!({
-                "who": it.who.to_string(),
-                "lacks": it.right.map_or(ADMIN, Right::name),
-                "bucket": it.bucket,
-                "requests": it.requests,
-                "action": it.action,
-                "from": it.from,
-                "age_ms": it.age_ms,
+                "who": missing.who.to_string(),
+                "lacks": missing.right.map_or(ADMIN, Right::name),
+                "bucket": missing.bucket,
+                "requests": missing.requests,
+                "action": missing.action,
+                "from": missing.from,
+                "age_ms": missing.age_ms,
             })
         };
         json!({
@@ -170,19 +171,19 @@ impl ClusterAudit {
 /// Adds up what two nodes have seen, with the details of the later request.
 fn added(one: MissingRight, other: MissingRight) -> MissingRight {
     let requests = one.requests + other.requests;
-    let later = std::cmp::min_by_key(one, other, |it| it.age_ms);
+    let later = std::cmp::min_by_key(one, other, |missing| missing.age_ms);
     MissingRight { requests, ..later }
 }
 
-fn row(it: &MissingRight) -> Vec<TableCell> {
+fn row(missing: &MissingRight) -> Vec<TableCell> {
     vec![
-        it.who.to_string().into(),
-        it.right.map_or(ADMIN, Right::name).into(),
-        it.bucket.as_deref().unwrap_or("-").into(),
-        group_digits(it.requests).into(),
-        it.action.as_str().into(),
-        it.from.as_str().into(),
-        format_age(it.age_ms).into(),
+        missing.who.to_string().into(),
+        missing.right.map_or(ADMIN, Right::name).into(),
+        missing.bucket.as_deref().unwrap_or("-").into(),
+        group_digits(missing.requests).into(),
+        missing.action.as_str().into(),
+        missing.from.as_str().into(),
+        format_age(missing.age_ms).into(),
     ]
 }
 

@@ -180,7 +180,11 @@ impl GrantArgs {
         if matches!(self.rights, Rights::All) {
             output.note(format_args!("note: {ADMINS}"));
         }
-        if client.access_list().await.is_ok_and(|it| !it.is_enforced) {
+        if client
+            .access_list()
+            .await
+            .is_ok_and(|list| !list.is_enforced)
+        {
             output.note(format_args!("warning: {NOT_ENFORCED}"));
         }
         Ok(Exit::Done)
@@ -230,7 +234,9 @@ async fn check(
             "enforced": check.is_enforced,
         }))?;
     } else {
-        let on = bucket.map(|it| format!(" on {it}")).unwrap_or_default();
+        let on = bucket
+            .map(|bucket| format!(" on {bucket}"))
+            .unwrap_or_default();
         output.line(match (&check.granted_by, bucket) {
             (Some(grant), Some(_)) => {
                 format!("yes: {name} has `{right}`{on}, by the grant on {grant}")

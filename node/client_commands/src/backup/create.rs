@@ -51,7 +51,7 @@ pub async fn run(
     output: Output,
 ) -> anyhow::Result<Exit> {
     if options.keep_journal > Duration::from_millis(MAX_KEEP_MS)
-        || options.rate.is_some_and(|it| it < ByteSize::kb(10))
+        || options.rate.is_some_and(|rate| rate < ByteSize::kb(10))
     {
         bail!(UsageError(
             "--keep-journal is 7d at most, and --rate 10kB at least; nothing was done".to_owned()
@@ -82,7 +82,7 @@ pub async fn run(
     };
     let wanted = CreateOptions {
         keep_journal: options.keep_journal,
-        rate: options.rate.map(|it| it.0),
+        rate: options.rate.map(|rate| rate.0),
         is_full: options.full,
         is_new_cluster: options.new_cluster,
         without_regions: options.without_region.iter().cloned().collect(),

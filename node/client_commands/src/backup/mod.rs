@@ -162,7 +162,7 @@ async fn list(
 
 fn row_of(manifest: &Manifest) -> Vec<TableCell> {
     let age = wall().checked_sub(Duration::from_millis(manifest.id.began_ms()));
-    let age_ms = age.map(|it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX));
+    let age_ms = age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
     let cells = [
         manifest.id.to_string(),
         age_ms.map_or_else(|| "future".to_owned(), format_age),
@@ -192,10 +192,10 @@ async fn verify(
 ) -> anyhow::Result<Exit> {
     let verified = backup::verify(repository, only, reads).await?;
     if output.is_json() {
-        let damage = verified
-            .damage
-            .iter()
-            .map(|it| json!({ "problem": it.error.to_string(), "backups": names(&it.backups) }));
+        let damage = verified.damage.iter().map(|damage| {
+            let problem = damage.error.to_string();
+            json!({ "problem": problem, "backups": names(&damage.backups) })
+        });
         output.json(&json!({
             "v": 1,
             "backups": names(&verified.backups),
@@ -291,7 +291,7 @@ fn manifest_json(manifest: &Manifest) -> Value {
         "began_ms": manifest.id.began_ms(),
         "ended_ms": manifest.ended_ms,
         "cluster": manifest.cluster.to_string(),
-        "buckets": Vec::from_iter(manifest.buckets.iter().map(|it| &it.name)),
+        "buckets": Vec::from_iter(manifest.buckets.iter().map(|bucket| &bucket.name)),
         "changes": manifest.changes,
         "added_bytes": manifest.added_bytes,
         "bytes": manifest.bytes(),
@@ -300,13 +300,13 @@ fn manifest_json(manifest: &Manifest) -> Value {
         "unreadable": manifest.unreadable,
         "unconfirmed": manifest.unconfirmed,
         "complete": manifest.is_complete(),
-        "forming": manifest.forming.map(|it| it.to_string()),
+        "forming": manifest.forming.map(|forming| forming.to_string()),
         "larger_backups": names(manifest.larger_backups()),
     })
 }
 
 fn names(ids: impl IntoIterator<Item: ToString>) -> Vec<String> {
-    ids.into_iter().map(|it| it.to_string()).collect()
+    ids.into_iter().map(|id| id.to_string()).collect()
 }
 
 fn size(bytes: u64) -> String {

@@ -23,11 +23,11 @@ fn parse_in(text: &str, zone: &impl TimeZone) -> Result<i64, String> {
     if let Some(end) = text
         .parse()
         .ok()
-        .and_then(|it: NaiveDate| it.and_hms_milli_opt(23, 59, 59, 999))
+        .and_then(|date: NaiveDate| date.and_hms_milli_opt(23, 59, 59, 999))
     {
         let local = zone.from_local_datetime(&end).latest();
         return Ok(local
-            .map_or_else(|| end.and_utc(), |it| it.to_utc())
+            .map_or_else(|| end.and_utc(), |time| time.to_utc())
             .timestamp_millis());
     }
     let bare = |format| NaiveDateTime::parse_from_str(&text, format).ok();

@@ -45,14 +45,18 @@ mod tests {
 
     #[test]
     fn the_popular_keys_get_their_share_by_zipfs_law() {
-        let weight = |ranks: u32| (1..=ranks).map(|it| f64::from(it).powf(-0.99)).sum::<f64>();
+        let weight = |ranks: u32| {
+            (1..=ranks)
+                .map(|rank| f64::from(rank).powf(-0.99))
+                .sum::<f64>()
+        };
         let mut random = fastrand::Rng::with_seed(1);
         for (distribution, top) in [
             (Distribution::Zipf, 0..100),
             (Distribution::Latest, 9_900..10_000),
         ] {
             let drawn = (0..100_000).map(|_| distribution.draw(10_000, &mut random));
-            let share = drawn.filter(|it| top.contains(it)).count() as f64 / 1e5;
+            let share = drawn.filter(|rank| top.contains(rank)).count() as f64 / 1e5;
             assert!(
                 (share - weight(100) / weight(10_000)).abs() < 0.01,
                 "{share}"

@@ -190,7 +190,7 @@ impl Deletion {
         }
         let shown = client.bucket_details(&name).await?;
         let size = client.bucket_size(&name).await;
-        let size = size.map_or_else(|_| "size unknown".to_owned(), |it| show::describe(&it));
+        let size = size.map_or_else(|_| "size unknown".to_owned(), |size| show::describe(&size));
         let warning = format!("this deletes all of bucket {name} for good ({size})");
         if !io::stdin().is_terminal() {
             let advice = format!("it was not {done}: pass --accept-data-loss to confirm");
@@ -272,9 +272,10 @@ async fn note_kept_defaults(client: &Client, name: &str, wanted: &[BucketSetting
 /// Says so if the first strong bucket with its n waits for nodes. Its owners vote only when all
 /// have met: one that has lost its disk must not pass for a new one.
 async fn note_missing_voters(client: &Client, bucket: &BucketProperties, output: Output) {
-    let is_alike =
-        |it: &&BucketProperties| it.is_strong() && it.n == bucket.n && it.name != bucket.name;
-    if !bucket.is_strong() || client.topology().buckets().any(|it| is_alike(&it)) {
+    let is_alike = |other: &&BucketProperties| {
+        other.is_strong() && other.n == bucket.n && other.name != bucket.name
+    };
+    if !bucket.is_strong() || client.topology().buckets().any(|bucket| is_alike(&bucket)) {
         return;
     }
     let Ok(cluster) = ClusterReport::collect(client).await else {
@@ -282,7 +283,7 @@ async fn note_missing_voters(client: &Client, bucket: &BucketProperties, output:
             .note("note: its keys can be used when all their owners have been up together");
     };
     let members = cluster.members().iter();
-    let down = members.filter(|it| !it.reachable && cluster.owns_data(NodeId(it.node)));
+    let down = members.filter(|member| !member.reachable && cluster.owns_data(NodeId(member.node)));
     for member in down {
         output.note(format_args!(
             "warning: the strong keys that {} owns fail until it is back, because their owners \

@@ -31,7 +31,7 @@ pub(super) async fn get(
         env.client.strong(&target.key.bucket).get(target.key.key()),
     )
     .await?;
-    let (value, version) = found.map(|it| (it.value, it.version)).unzip();
+    let (value, version) = found.map(|found| (found.value, found.version)).unzip();
     let state = FieldState::Value(value.into_iter().collect());
     let output = env.output;
     if output.is_json() {
@@ -45,7 +45,7 @@ pub(super) async fn get(
         print_state(&state, output)?;
         output.note(version.map_or_else(
             || "there is no value".to_owned(),
-            |it| format!("version: {it}"),
+            |version| format!("version: {version}"),
         ));
     }
     Ok(exit_of(&state))

@@ -95,7 +95,7 @@ impl RecordWrite {
                     let is_equal = strong
                         .get(key)
                         .await?
-                        .is_some_and(|it| it.value == value[..]);
+                        .is_some_and(|found| found.value == value[..]);
                     is_equal.then_some(WriteOutcome::Repeated).ok_or(error)
                 }
                 written => Ok(WriteOutcome::of(written?.is_repeated())),

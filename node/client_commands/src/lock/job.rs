@@ -138,8 +138,8 @@ impl Job {
     /// takes the terminal from the other commands of a pipeline.
     fn lend_terminal(&mut self) -> bool {
         let terminal = File::open("/dev/tty").ok();
-        let own = terminal.filter(|it| tcgetpgrp(it) == Ok(getpgrp()));
-        self.terminal = own.filter(|it| tcsetpgrp(it, self.group).is_ok());
+        let own = terminal.filter(|terminal| tcgetpgrp(terminal) == Ok(getpgrp()));
+        self.terminal = own.filter(|terminal| tcsetpgrp(terminal, self.group).is_ok());
         self.terminal.is_some()
     }
 
@@ -158,7 +158,7 @@ impl Job {
 fn has_followers(group: Pid) -> bool {
     let group = group.to_string();
     let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let mut others = processes.filter(|it| it.file_name() != *group);
+    let mut others = processes.filter(|process| process.file_name() != *group);
     others.any(|process| {
         let stat = fs::read_to_string(process.path().join("stat")).unwrap_or_default();
         // The state, the parent and the group follow the name, which may hold anything.

@@ -71,10 +71,10 @@ pub async fn run(
             .holder(name)
             .await
             .unwrap_or_default()
-            .filter(|it| !it.note.is_empty());
+            .filter(|holder| !holder.note.is_empty());
         let holder = holder.map_or_else(
             || "another client".to_owned(),
-            |it| escape(it.note.as_bytes()),
+            |holder| escape(holder.note.as_bytes()),
         );
         output.note(format_args!(
             "lease {name} is held by {holder}; the command was not run"
@@ -187,12 +187,12 @@ impl Signals {
     fn of(signals: &[nix::sys::signal::Signal]) -> io::Result<Self> {
         let signals = signals
             .iter()
-            .map(|&it| signal(SignalKind::from_raw(it as i32)));
+            .map(|&number| signal(SignalKind::from_raw(number as i32)));
         signals.collect::<Result<_, _>>().map(Self)
     }
 
     async fn next(&mut self) {
-        select_all(self.0.iter_mut().map(|it| Box::pin(it.recv()))).await;
+        select_all(self.0.iter_mut().map(|signal| Box::pin(signal.recv()))).await;
     }
 }
 

@@ -94,7 +94,7 @@ async fn in_live_layouts(client: &Client, bucket: &str, partition: PartitionId) 
     let map = client.topology();
     let n = map
         .bucket(bucket)
-        .and_then(|it| ReplicaCount::new(it.n).ok());
+        .and_then(|bucket| ReplicaCount::new(bucket.n).ok());
     let n = n.unwrap_or_else(|| map.ring().layout().n());
     let ring = state.map(|state| state.ring(map.cluster(), state.oldest().id()));
     let owners = ring.iter().flat_map(|ring| ring.all_owners(n, partition));

@@ -192,14 +192,15 @@ impl Plan<'_> {
         let only_in = |layout: &Layout, other: &Layout| -> Vec<String> {
             let only = layout
                 .regions()
-                .filter(|it| other.regions().all(|known| known != *it));
+                .filter(|region| other.regions().all(|known| known != *region));
             only.map(ToString::to_string).collect()
         };
         let added = only_in(after, before).into_iter();
-        let added = added.map(|it| format!("region {it} is added, and gets a copy of all data"));
+        let added =
+            added.map(|region| format!("region {region} is added, and gets a copy of all data"));
         let gone = only_in(before, after).into_iter();
         added
-            .chain(gone.map(|it| format!("region {it} keeps no data")))
+            .chain(gone.map(|region| format!("region {region} keeps no data")))
             .collect()
     }
 

@@ -144,9 +144,9 @@ pub(super) async fn create_bucket(
         wanted.w.map(|w| BucketSetting::W(Some(w))),
         wanted
             .durability
-            .map(|it| BucketSetting::Durability(it.into())),
+            .map(|durability| BucketSetting::Durability(durability.into())),
         ttl.map_err(Problem::bad_request)?
-            .map(|it| BucketSetting::Ttl(Some(it))),
+            .map(|ttl| BucketSetting::Ttl(Some(ttl))),
         siblings
             .map_err(Problem::bad_request)?
             .map(BucketSetting::Siblings),

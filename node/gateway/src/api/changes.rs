@@ -131,7 +131,7 @@ impl Change {
         let neighbour = |text: Option<String>, name| {
             let text = text.ok_or_else(|| missing(name))?;
             Some(text)
-                .filter(|it| !it.is_empty())
+                .filter(|text| !text.is_empty())
                 .map(position)
                 .transpose()
         };
@@ -169,7 +169,7 @@ impl Change {
 
 fn all_bytes(all: Vec<JsonBytes>) -> Result<Vec<ByteBuf>, Problem> {
     all.into_iter()
-        .map(|it| decode(&it).map(ByteBuf::from))
+        .map(|bytes| decode(&bytes).map(ByteBuf::from))
         .collect()
 }
 

@@ -24,10 +24,10 @@ impl Conditions {
     pub(super) fn of(headers: &HeaderMap, is_strong: bool) -> Result<Self, Problem> {
         let conditions = Self {
             matches: header(headers, "if-match")?
-                .map(|it| Tags::parse(it, false))
+                .map(|value| Tags::parse(value, false))
                 .transpose()?,
             none_matches: header(headers, "if-none-match")?
-                .map(|it| Tags::parse(it, true))
+                .map(|value| Tags::parse(value, true))
                 .transpose()?,
         };
         if !is_strong && conditions != Self::default() {
@@ -44,14 +44,14 @@ impl Conditions {
         if self
             .matches
             .as_ref()
-            .is_some_and(|it| !it.contains(version))
+            .is_some_and(|tags| !tags.contains(version))
         {
             return Err(failed());
         }
         Ok(!self
             .none_matches
             .as_ref()
-            .is_some_and(|it| it.contains(version)))
+            .is_some_and(|tags| tags.contains(version)))
     }
 }
 
@@ -63,7 +63,9 @@ impl Tags {
         let mut versions = Vec::new();
         for tag in text.split(',').map(str::trim) {
             let strong = tag.strip_prefix("W/").unwrap_or(tag);
-            let inner = strong.strip_prefix('"').and_then(|it| it.strip_suffix('"'));
+            let inner = strong
+                .strip_prefix('"')
+                .and_then(|rest| rest.strip_suffix('"'));
             let inner = inner.ok_or_else(|| {
                 Problem::bad_request("a condition is * or an ETag with its quotes")
             })?;

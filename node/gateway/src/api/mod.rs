@@ -109,7 +109,7 @@ fn header<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a str>, Pro
     let mut all = headers
         .get_all(name)
         .iter()
-        .map(|it| it.to_str().ok().filter(|it| !it.is_empty()));
+        .map(|value| value.to_str().ok().filter(|text| !text.is_empty()));
     match (all.next(), all.next()) {
         (None, _) => Ok(None),
         (Some(Some(text)), None) => Ok(Some(text)),

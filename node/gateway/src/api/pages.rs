@@ -94,7 +94,7 @@ pub(super) async fn get_keys(
     let all = options
         .scope
         .into_iter()
-        .fold(all, |keys, it| keys.scope(it.into()));
+        .fold(all, |keys, scope| keys.scope(scope.into()));
     let (keys, next) = list_keys(all, options.cursor.as_deref(), limit(options.limit)?).await?;
     Ok(Json(KeyPage {
         keys: keys.iter().map(KeyName::from).collect(),
@@ -109,7 +109,9 @@ pub(crate) async fn list_keys(
     cursor: Option<&str>,
     limit: usize,
 ) -> Result<(Vec<Key>, Option<String>), Problem> {
-    let mut listing = cursor.into_iter().fold(all, |keys, it| keys.resume(it));
+    let mut listing = cursor
+        .into_iter()
+        .fold(all, |keys, cursor| keys.resume(cursor));
     let mut keys = Vec::new();
     let fill = async {
         while (keys.len() < limit || !listing.is_between_pages())
@@ -149,9 +151,9 @@ pub(super) async fn scan(
         .bucket(path.bucket)
         .scan_states(partition_key, kind);
     let (entries, next) = options
-        .page(scan, |it| {
-            let context = it.read.context().to_token();
-            Entry::new(&it.key, it.read.into_value(), Some(context))
+        .page(scan, |entry| {
+            let context = entry.read.context().to_token();
+            Entry::new(&entry.key, entry.read.into_value(), Some(context))
         })
         .await?;
     Ok(Json(ScanPage { entries, next }))
@@ -186,14 +188,14 @@ pub(super) async fn get_entries(
                 ..options
             };
             let (items, next) = options
-                .page(bucket.list(key).scan(), |it| Item::from(&it))
+                .page(bucket.list(key).scan(), |item| Item::from(&item))
                 .await?;
             contents.items = Some(items);
             return Ok(Json(EntryPage { contents, next }));
         }
         Kind::Map => {
             let (fields, next) = options
-                .page(bucket.map(key).scan(), |it| Field::all_of(&it.fields))
+                .page(bucket.map(key).scan(), |entry| Field::all_of(&entry.fields))
                 .await?;
             contents.fields = Some(fields.into_iter().flatten().collect());
             return Ok(Json(EntryPage { contents, next }));
@@ -219,7 +221,7 @@ impl ScanOptions {
     ) -> Result<(Vec<U>, Option<String>), Problem> {
         let decode = |text: &Option<String>| {
             text.as_deref()
-                .map(|it| self.encoding.unwrap_or_default().decode(it))
+                .map(|text| self.encoding.unwrap_or_default().decode(text))
                 .transpose()
         };
         scan = match (
@@ -249,7 +251,10 @@ impl ScanOptions {
         if let Some(scope) = self.scope {
             scan = scan.scope(scope.into());
         }
-        scan = self.cursor.iter().fold(scan, |scan, it| scan.resume(it));
+        scan = self
+            .cursor
+            .iter()
+            .fold(scan, |scan, cursor| scan.resume(cursor));
         let mut page = Vec::new();
         let mut bytes = 0;
         while page.len() < limit
@@ -257,7 +262,7 @@ impl ScanOptions {
             && let Some(next) = scan.try_next().await?
         {
             let next = convert(next);
-            bytes += serde_json::to_vec(&next).map_or(0, |it| it.len());
+            bytes += serde_json::to_vec(&next).map_or(0, |json| json.len());
             page.push(next);
         }
         Ok((page, scan.cursor()))
@@ -265,7 +270,7 @@ impl ScanOptions {
 }
 
 fn limit(asked: Option<u16>) -> Result<usize, Problem> {
-    let limit = Some(asked.unwrap_or(100)).filter(|it| (1..=1_000).contains(it));
+    let limit = Some(asked.unwrap_or(100)).filter(|limit| (1..=1_000).contains(limit));
     limit
         .map(usize::from)
         .ok_or_else(|| Problem::bad_request("limit is 1 to 1000"))

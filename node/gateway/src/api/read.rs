@@ -97,7 +97,7 @@ pub(super) async fn get_key(
         &options,
         &headers,
         |key, state, context, version| {
-            let version = version.map(|it| it.to_string());
+            let version = version.map(|version| version.to_string());
             Ok(Json(Entry {
                 version,
                 ..Entry::new(key, state, context)

@@ -124,7 +124,7 @@ pub(super) async fn watch(
         .ok();
     let first = first.transpose()?.flatten();
     let has_ids = options.key.is_some();
-    let first = first.map(|it| events(it, watch.is_caught_up(), has_ids));
+    let first = first.map(|changes| events(changes, watch.is_caught_up(), has_ids));
     let rest = stream::unfold((watch, permit), move |(mut watch, permit)| async move {
         let next = match watch.try_next().await.transpose()? {
             Ok(changes) => events(changes, watch.is_caught_up(), has_ids),
@@ -165,8 +165,11 @@ pub(super) async fn save_checkpoint(
     let numbered = body.cursors.into_iter().map(|cursor| {
         let partition = cursor
             .split_once(':')
-            .and_then(|(it, _)| it.parse::<u32>().ok());
-        Some((partition.filter(|&it| it < partitions)?, cursor))
+            .and_then(|(number, _)| number.parse::<u32>().ok());
+        Some((
+            partition.filter(|&partition| partition < partitions)?,
+            cursor,
+        ))
     });
     let last: Option<std::collections::BTreeMap<_, _>> = numbered.collect();
     let bucket = gateway.client.bucket(path.bucket);
@@ -192,8 +195,11 @@ impl WatchOptions {
     ) -> Result<Watch, Problem> {
         let bucket = gateway.client.bucket(name);
         let encoding = self.encoding.unwrap_or_default();
-        let decode =
-            |text: &Option<String>| text.as_deref().map(|it| encoding.decode(it)).transpose();
+        let decode = |text: &Option<String>| {
+            text.as_deref()
+                .map(|text| encoding.decode(text))
+                .transpose()
+        };
         let watch = match (
             &self.key,
             &self.sort,
@@ -248,7 +254,7 @@ async fn saved(gateway: &Gateway, watched: &str, checkpoint: &str) -> Result<Vec
         .await?;
     let cursors = registers
         .into_iter()
-        .filter_map(|it| match it.read.into_value() {
+        .filter_map(|register| match register.read.into_value() {
             starling::State::Register(Some(cursor)) => {
                 Some(String::from_utf8_lossy(&cursor).into_owned())
             }
@@ -270,7 +276,7 @@ fn events(changes: Changes, is_caught_up: bool, has_ids: bool) -> Vec<sse::Event
     };
     let events = changes.into_events().into_iter();
     events
-        .map(|it| convert(partition, it))
+        .map(|event| convert(partition, event))
         .chain([position])
         .collect()
 }
@@ -287,9 +293,9 @@ fn convert(partition: u32, change: Event) -> sse::Event {
             context,
             expires,
         } => {
-            let since = expires.and_then(|it| it.duration_since(UNIX_EPOCH).ok());
-            data.expires_ms = since.and_then(|it| it.as_millis().try_into().ok());
-            data.context = context.map(|it| it.to_token());
+            let since = expires.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+            data.expires_ms = since.and_then(|since| since.as_millis().try_into().ok());
+            data.context = context.map(|context| context.to_token());
             ("changed", key, None, Some(value))
         }
         Event::Removed { key } => ("removed", key, None, None),

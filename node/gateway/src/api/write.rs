@@ -286,19 +286,19 @@ impl<'a> Writing<'a> {
         let write = required
             .flatten()
             .into_iter()
-            .fold(write, |write, it| write.if_version(it));
+            .fold(write, |write, version| write.if_version(version));
         let written = name
             .into_iter()
-            .fold(write, |write, it| write.idempotency_key(it))
+            .fold(write, |write, key| write.idempotency_key(key))
             .await?;
         let version = value.map(|_| written.version());
         let body = Written {
             repeated: written.is_repeated(),
             context: None,
-            version: version.map(|it| it.to_string()),
+            version: version.map(|version| version.to_string()),
         };
         Ok((
-            AppendHeaders(version.map(|it| ("etag", etag(it)))),
+            AppendHeaders(version.map(|version| ("etag", etag(version)))),
             Json(body),
         )
             .into_response())
@@ -324,7 +324,7 @@ impl<'a> Writing<'a> {
                 ));
             }
             _ => {
-                let version = bucket.get(&self.key).await?.map(|it| it.version);
+                let version = bucket.get(&self.key).await?.map(|found| found.version);
                 conditions
                     .check(version)?
                     .then_some(())

@@ -26,12 +26,12 @@ pub(super) async fn show(
     } = &inspection;
     let state = if bucket.is_strong() {
         let found = gateway.client.strong(&bucket.name).get(key).await;
-        found.map(|it| State::Register(it.map(|it| it.value.to_vec().into())))
+        found.map(|found| State::Register(found.map(|found| found.value.to_vec().into())))
     } else {
         // With the replicas that answer, so that the page also works below the quorum.
         let answering = replicas
             .iter()
-            .filter(|it| it.error.is_empty() && !it.catching_up)
+            .filter(|replica| replica.error.is_empty() && !replica.catching_up)
             .count();
         let r = u8::try_from(answering)
             .unwrap_or(u8::MAX)
@@ -42,7 +42,7 @@ pub(super) async fn show(
             .state(key, bucket.kind)
             .r(r)
             .await
-            .map(|it| it.into_value())
+            .map(|read| read.into_value())
     };
     Ok(html! {
         section.card {
@@ -64,19 +64,19 @@ pub(super) async fn show(
         }
         h2 { "Replicas" }
         p.muted { (prose(&inspection.verdict)) }
-        div.columns { @for it in replicas { (replica(it)) } }
+        div.columns { @for state in replicas { (replica(state)) } }
     })
 }
 
-fn contents(it: &Contents) -> Markup {
-    let items = it.items.iter().flatten().map(|it| &it.item);
-    let entries: Vec<_> = it.elements.iter().flatten().chain(items).collect();
-    let values = it.values.as_deref().unwrap_or_default();
-    let fields = it.fields.as_deref().unwrap_or_default();
-    let number = it
+fn contents(shown: &Contents) -> Markup {
+    let items = shown.items.iter().flatten().map(|item| &item.item);
+    let entries: Vec<_> = shown.elements.iter().flatten().chain(items).collect();
+    let values = shown.values.as_deref().unwrap_or_default();
+    let fields = shown.fields.as_deref().unwrap_or_default();
+    let number = shown
         .number
         .clone()
-        .or_else(|| Some(if it.enabled? { "on" } else { "off" }.to_owned()));
+        .or_else(|| Some(if shown.enabled? { "on" } else { "off" }.to_owned()));
     let all = entries.len() + values.len() + fields.len();
     html! {
         @if values.len() > 1 { p { (badge(Style::Warning, &count(values.len(), "sibling"))) } }
@@ -103,23 +103,23 @@ fn contents(it: &Contents) -> Markup {
     }
 }
 
-fn replica(it: &ReplicaState) -> Markup {
-    let (style, state) = match it {
-        _ if !it.error.is_empty() => (Style::Error, "no answer".to_owned()),
-        _ if it.catching_up => (Style::Warning, "catching up".to_owned()),
-        _ if !it.lacks.is_empty() => (Style::Warning, "behind".to_owned()),
+fn replica(replica_state: &ReplicaState) -> Markup {
+    let (style, state) = match replica_state {
+        _ if !replica_state.error.is_empty() => (Style::Error, "no answer".to_owned()),
+        _ if replica_state.catching_up => (Style::Warning, "catching up".to_owned()),
+        _ if !replica_state.lacks.is_empty() => (Style::Warning, "behind".to_owned()),
         _ => (Style::Good, "up to date".to_owned()),
     };
     html! {
         section.card.replica {
-            div.heading { h3 { (it.name) } (badge(style, &state)) }
-            @if !it.error.is_empty() { p.muted { (it.error) } }
-            @if !it.lacks.is_empty() {
-                p { "Lacks " (excerpt(it.lacks.join(", ").as_bytes(), WIDTH)) }
+            div.heading { h3 { (replica_state.name) } (badge(style, &state)) }
+            @if !replica_state.error.is_empty() { p.muted { (replica_state.error) } }
+            @if !replica_state.lacks.is_empty() {
+                p { "Lacks " (excerpt(replica_state.lacks.join(", ").as_bytes(), WIDTH)) }
             }
-            @for one in it.rows.iter().take(ROWS) { (row(one)) }
-            @if it.rows.len() > ROWS {
-                p.muted { "and " (count(it.rows.len() - ROWS, "more row")) }
+            @for one in replica_state.rows.iter().take(ROWS) { (row(one)) }
+            @if replica_state.rows.len() > ROWS {
+                p.muted { "and " (count(replica_state.rows.len() - ROWS, "more row")) }
             }
         }
     }

@@ -47,12 +47,12 @@ impl Choice {
 
     /// An empty field of a form chooses no key.
     pub(super) fn key(&self) -> Result<Option<Key>, Problem> {
-        let partition = self.key.as_deref().filter(|it| !it.is_empty());
+        let partition = self.key.as_deref().filter(|key| !key.is_empty());
         partition
-            .map(|it| {
+            .map(|partition| {
                 self.encoding
                     .unwrap_or_default()
-                    .key(it, self.sort.as_deref())
+                    .key(partition, self.sort.as_deref())
             })
             .transpose()
     }
@@ -77,10 +77,10 @@ pub(super) async fn page(State(gateway): Shared, Query(choice): Query<Choice>) -
         (Some(_), Err(problem)) => failure(&problem),
         (Some(bucket), Ok(None)) => listing(&gateway, bucket, choice.cursor.as_deref())
             .await
-            .unwrap_or_else(|it| failure(&it)),
+            .unwrap_or_else(|error| failure(&error)),
         (Some(bucket), Ok(Some(key))) => {
             let shown = key::show(&gateway, bucket, &key, &choice.link("/ring")).await;
-            html! { div #key data-live { (shown.unwrap_or_else(|it| failure(&it))) } }
+            html! { div #key data-live { (shown.unwrap_or_else(|error| failure(&error))) } }
         }
     };
     let main = html! {

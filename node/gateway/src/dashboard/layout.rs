@@ -61,7 +61,7 @@ pub(super) fn page(title: &str, view: &View, main: &Markup) -> Response {
 pub(super) fn verdict(view: &View) -> (Style, &'static str) {
     match (
         &view.error,
-        view.summary.as_ref().map(|it| it.health.verdict),
+        view.summary.as_ref().map(|summary| summary.health.verdict),
     ) {
         (Some(_), _) | (None, None) => (Style::Dim, "Unknown"),
         (None, Some(Verdict::Healthy)) => (Style::Good, "OK"),

@@ -26,7 +26,7 @@ pub(super) async fn follow_link(State(gateway): Shared, Query(login): Query<Logi
 pub(super) async fn submit_token(State(gateway): Shared, Form(login): Form<Login>) -> Response {
     if login
         .token
-        .is_some_and(|it| gateway.secrets.is_token(it.trim()))
+        .is_some_and(|token| gateway.secrets.is_token(token.trim()))
     {
         return begin_session(&gateway);
     }

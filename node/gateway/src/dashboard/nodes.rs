@@ -34,7 +34,7 @@ fn card(view: &View, member: &MemberSummary) -> Markup {
     let threshold = DetectorConfig::default().phi_suspect;
     let phi = member.phi.map_or_else(
         || "–".to_owned(),
-        |it| format!("{:.1}", f64::from(it) / 100.0),
+        |phi| format!("{:.1}", f64::from(phi) / 100.0),
     );
     html! {
         section.card id={ "node-" (status.node) } {
@@ -43,7 +43,7 @@ fn card(view: &View, member: &MemberSummary) -> Markup {
             div.heading {
                 span { "Phi " strong { (phi) } } span.muted { "suspected above " (threshold) }
             }
-            (plot::against(view, threshold, &|it| it.phi.get(&status.node).copied()))
+            (plot::against(view, threshold, &|sample| sample.phi.get(&status.node).copied()))
             dl.facts {
                 dt { "Lacks" } dd { (group_digits(member.lag)) " writes" }
                 dt { "Vnodes" } dd { (status.vnodes) }
@@ -52,12 +52,13 @@ fn card(view: &View, member: &MemberSummary) -> Markup {
                     dt { "Disk" }
                     dd {
                         (ByteSize(status.disk_bytes))
-                        @if let Some(free) = member.vitals.as_ref().and_then(|it| it.free_bytes) {
+                        @let vitals = member.vitals.as_ref();
+                        @if let Some(free) = vitals.and_then(|vitals| vitals.free_bytes) {
                             ", " (ByteSize(free)) " free"
                         }
                     }
                     dt { "Version" }
-                    dd { (member.vitals.as_ref().map_or("older", |it| &it.version)) }
+                    dd { (member.vitals.as_ref().map_or("older", |vitals| &vitals.version)) }
                 }
             }
             @if let Some(vitals) = &member.vitals {
@@ -73,8 +74,10 @@ fn card(view: &View, member: &MemberSummary) -> Markup {
 }
 
 fn days_left(ends: u64) -> Markup {
-    let days = ends.checked_sub(wall().as_secs()).map(|it| it / 86_400);
-    match days.map(|it| usize::try_from(it).unwrap_or(usize::MAX)) {
+    let days = ends
+        .checked_sub(wall().as_secs())
+        .map(|seconds| seconds / 86_400);
+    match days.map(|days| usize::try_from(days).unwrap_or(usize::MAX)) {
         None => badge(Style::Error, "expired"),
         Some(days @ ..30) => badge(Style::Warning, &count(days, "day")),
         Some(days) => html! { (count(days, "day")) },

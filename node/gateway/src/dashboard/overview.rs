@@ -15,23 +15,25 @@ use views::status::Summary;
 pub(super) async fn page(State(gateway): Shared) -> Response {
     let view = gateway.monitor.view();
     let main = html! {
-        div #health data-live { (with_summary(&view, |it| health(&view, it))) }
+        div #health data-live { (with_summary(&view, |summary| health(&view, summary))) }
         div #plots .columns data-live {
             (plot::card(&view, "Requests", "per second", &[
-                ("reads", &|it| Some(it.reads)),
-                ("writes", &|it| Some(it.writes)),
+                ("reads", &|sample| Some(sample.reads)),
+                ("writes", &|sample| Some(sample.writes)),
             ]))
             (plot::card(&view, "Latency at the nodes", "ms", &[
-                ("median", &|it| it.median),
-                ("p99", &|it| it.p99),
+                ("median", &|sample| sample.median),
+                ("p99", &|sample| sample.p99),
             ]))
-            (plot::card(&view, "Errors", "per second", &[("failed", &|it| Some(it.failures))]))
+            (plot::card(&view, "Errors", "per second", &[
+                ("failed", &|sample| Some(sample.failures)),
+            ]))
         }
         div #regions data-live { @if let Some(summary) = &view.summary { (regions(summary)) } }
         section.card {
             h2 { "Nodes" }
             ul #members .tiles data-live {
-                @for member in view.summary.iter().flat_map(|it| &it.members) {
+                @for member in view.summary.iter().flat_map(|summary| &summary.members) {
                     li id={ "node-" (member.status.node) } {
                         div {
                             a href={ "/nodes#node-" (member.status.node) } { (member.status.name) }
@@ -88,12 +90,15 @@ fn regions(summary: &Summary) -> Markup {
 }
 
 fn sentence(summary: &Summary) -> String {
-    let present = summary.members.iter().filter(|it| it.state != "removed");
+    let present = summary
+        .members
+        .iter()
+        .filter(|member| member.state != "removed");
     let all = present.clone().count();
     let partitions = summary.health.partitions;
-    let troubled = present.filter(|it| it.style != Style::Good);
+    let troubled = present.filter(|member| member.style != Style::Good);
     let troubled: Vec<_> = troubled
-        .map(|it| format!("{} is {}", it.status.name, it.state))
+        .map(|member| format!("{} is {}", member.status.name, member.state))
         .collect();
     let trouble = match troubled.len() {
         0 => "some replicas lag or cannot be reached".to_owned(),

@@ -14,7 +14,7 @@ type Reading<'a> = &'a dyn Fn(&Sample) -> Option<f64>;
 pub(super) fn card(view: &View, title: &str, unit: &str, series: &[Series<'_>]) -> Markup {
     let values = series
         .iter()
-        .flat_map(|(_, of)| view.samples.iter().filter_map(|it| of(it)));
+        .flat_map(|(_, of)| view.samples.iter().filter_map(|sample| of(sample)));
     let top = round_up(values.fold(1.0, f64::max));
     let span = span(view);
     html! {
@@ -25,7 +25,7 @@ pub(super) fn card(view: &View, title: &str, unit: &str, series: &[Series<'_>]) 
                     div class={ "series-" (at) } {
                         dt { (name) }
                         dd {
-                            (view.samples.back().and_then(|it| of(it))
+                            (view.samples.back().and_then(|sample| of(sample))
                                 .map_or_else(|| "–".to_owned(), number))
                         }
                     }
@@ -61,7 +61,7 @@ fn span(view: &View) -> f64 {
     let oldest = view
         .samples
         .front()
-        .map_or(0.0, |it| it.age.elapsed().as_secs_f64());
+        .map_or(0.0, |sample| sample.age.elapsed().as_secs_f64());
     ((oldest / 60.0).ceil() * 60.0).clamp(60.0, WINDOW.as_secs_f64())
 }
 
@@ -87,9 +87,9 @@ fn line(view: &View, top: f64, of: Reading<'_>) -> String {
 fn round_up(value: f64) -> f64 {
     let unit = 10_f64.powf(value.log10().floor());
     [1.0, 2.0, 5.0]
-        .map(|it| it * unit)
+        .map(|step| step * unit)
         .into_iter()
-        .find(|&it| it >= value)
+        .find(|&bound| bound >= value)
         .unwrap_or(10.0 * unit)
 }
 

@@ -29,7 +29,7 @@ struct Picture<'a> {
 pub(super) async fn page(State(gateway): Shared, Query(choice): Query<Choice>) -> Response {
     let view = gateway.monitor.view();
     let map = gateway.client.topology();
-    let bucket = choice.bucket.as_deref().and_then(|it| map.bucket(it));
+    let bucket = choice.bucket.as_deref().and_then(|name| map.bucket(name));
     let marked = bucket
         .zip(choice.key().ok().flatten())
         .map(|(bucket, key)| {
@@ -40,7 +40,7 @@ pub(super) async fn page(State(gateway): Shared, Query(choice): Query<Choice>) -
         });
     let picture = with_summary(&view, |summary| {
         let n = bucket
-            .and_then(|it| ReplicaCount::new(it.n).ok())
+            .and_then(|bucket| ReplicaCount::new(bucket.n).ok())
             .unwrap_or_else(|| summary.layout.n());
         Picture {
             summary,
@@ -73,7 +73,7 @@ impl Picture<'_> {
             .members
             .iter()
             .enumerate()
-            .filter(|(_, it)| it.state != "removed")
+            .filter(|(_, member)| member.state != "removed")
         {
             zones.entry(&member.zone).or_default().push((at, member));
         }
@@ -91,7 +91,7 @@ impl Picture<'_> {
                     ul.legend {
                         @for (state, style, name) in STATES {
                             @let count = summary.health.states
-                                .iter().filter(|&&it| it == state).count();
+                                .iter().filter(|&&found| found == state).count();
                             @let style = if count == 0 { Style::Dim } else { style };
                             li { (badge(style, &format!("{count} {name}"))) }
                         }
@@ -132,9 +132,11 @@ impl Picture<'_> {
             {
                 let at = members
                     .iter()
-                    .position(|it| it.status.node == owner.0)
+                    .position(|member| member.status.node == owner.0)
                     .unwrap_or(0);
-                let is_up = members.get(at).is_some_and(|it| it.status.reachable);
+                let is_up = members
+                    .get(at)
+                    .is_some_and(|member| member.status.reachable);
                 let class = format!(
                     "owner node-{} {}",
                     at % COLOURS,
@@ -174,7 +176,7 @@ impl Picture<'_> {
         let node = NodeId(member.status.node);
         let owns = |partition| {
             [&self.summary.layout, &self.summary.destination]
-                .map(|it| self.owners(it, partition).contains(&node))
+                .map(|layout| self.owners(layout, partition).contains(&node))
         };
         let paths = self.bars(owns);
         let all: Vec<_> = self
@@ -189,11 +191,11 @@ impl Picture<'_> {
             &[[false, true]],
             &[[true, false]],
         ]
-        .map(|wanted| all.iter().filter(|it| wanted.contains(it)).count());
-        let rank = self.marked.and_then(|it| {
-            self.owners(&self.summary.layout, it)
+        .map(|wanted| all.iter().filter(|pair| wanted.contains(pair)).count());
+        let rank = self.marked.and_then(|partition| {
+            self.owners(&self.summary.layout, partition)
                 .iter()
-                .position(|&it| it == node)
+                .position(|&owner| owner == node)
         });
         html! {
             div.strip.lit[rank.is_some()] {
@@ -246,14 +248,14 @@ impl Picture<'_> {
     fn cells(&self) -> impl Iterator<Item = (PartitionId, PartitionState)> {
         let firsts = (0..).step_by(self.step).map(PartitionId);
         let cells = self.summary.health.states.chunks(self.step);
-        firsts.zip(cells.filter_map(|it| it.iter().copied().min()))
+        firsts.zip(cells.filter_map(|cell| cell.iter().copied().min()))
     }
 
     fn owners(&self, layout: &Layout, partition: PartitionId) -> Vec<NodeId> {
         layout
             .owners(self.n, partition)
             .iter()
-            .flat_map(|it| it.iter())
+            .flat_map(|list| list.iter())
             .collect()
     }
 }

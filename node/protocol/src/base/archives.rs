@@ -98,8 +98,11 @@ impl Archives {
         let used = self.used().map(|used| (used.events(), used.name()));
         let is_larger = |(name, stored): &(&u64, &Stored)| Some((stored.events, **name)) > used;
         let larger = self.stored.iter().filter(is_larger);
-        let possible = larger.filter(|(_, it)| accepts(it.dot) && is_within(&it.added, clock));
-        let mut possible: Vec<(u64, u64)> = possible.map(|(&name, it)| (it.events, name)).collect();
+        let possible =
+            larger.filter(|(_, archive)| accepts(archive.dot) && is_within(&archive.added, clock));
+        let mut possible: Vec<(u64, u64)> = possible
+            .map(|(&name, archive)| (archive.events, name))
+            .collect();
         possible.sort_unstable();
         let mut archives = possible
             .into_iter()

@@ -59,7 +59,7 @@ impl Coordinator {
         let regions = self
             .ring
             .as_ref()
-            .map(|it| it.distant_owners(self.node, operation.vnode));
+            .map(|ring| ring.distant_owners(self.node, operation.vnode));
         let quorum = (&owners, operation.w.max(operation.pw));
         let relays = regions
             .filter(|regions| !regions.is_empty())

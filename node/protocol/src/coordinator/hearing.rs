@@ -320,7 +320,7 @@ impl Hearing {
     fn too_few_answers(&self, timed_out: bool) -> OperationError {
         let quorum = Quorum::Read(self.required);
         let replies = &self.replies;
-        let has_counted = |node| replies.get(&node).is_some_and(|it| !it.catching_up);
+        let has_counted = |node| replies.get(&node).is_some_and(|reply| !reply.catching_up);
         OperationError::TooFewAnswers {
             answered: self.owners.count(quorum, has_counted),
             required: self.required,

@@ -126,7 +126,7 @@ impl Coordinator {
         }
         self.outbox.distant = ring
             .iter()
-            .flat_map(|it| it.distant_from(self.node))
+            .flat_map(|ring| ring.distant_from(self.node))
             .collect();
         self.ring = ring;
         self.last_before_ring = self.last_begun;
@@ -425,7 +425,9 @@ impl Coordinator {
             Some(PeerReply::Rows(rows)) => return self.handle_rows(now, ticket, from, Ok(rows)),
             Some(PeerReply::Acked) => return self.handle_ack(now, ticket, from, true),
             Some(PeerReply::Relayed(acked)) => {
-                return self.update(now, ticket, |it, out| it.handle_relayed(from, &acked, out));
+                return self.update(now, ticket, |operation, out| {
+                    operation.handle_relayed(from, &acked, out);
+                });
             }
             Some(PeerReply::Refused(refusal)) => {
                 let operation = self.in_flight.get_mut(&ticket);

@@ -400,7 +400,9 @@ impl Read {
             let is_expected = self.live.lacking_beside(node, r, may_count) == 0;
             (
                 is_expected,
-                self.live.lacking_beside(node, r, |it| self.has_counted(it)) == 0,
+                self.live
+                    .lacking_beside(node, r, |owner| self.has_counted(owner))
+                    == 0,
             )
         });
         self.owners.append(&mut left);

@@ -45,7 +45,7 @@ impl Relays {
         let region = |mut owners: Vec<NodeId>| {
             let needs = owners
                 .iter()
-                .map(|&it| live.lacking_beside(it, Quorum::Write(w), |_| false));
+                .map(|&owner| live.lacking_beside(owner, Quorum::Write(w), |_| false));
             let needed = match needs.max()? {
                 // The first ones to answer may all be in one layout.
                 1.. if live.are_changing() => owners.len(),
@@ -107,7 +107,10 @@ impl Relays {
         acked: &[NodeId],
     ) -> Option<(Vec<NodeId>, PeerRequest)> {
         let sent = self.sent.as_ref()?;
-        let place = self.regions.iter().position(|it| it.relay == relay)?;
+        let place = self
+            .regions
+            .iter()
+            .position(|region| region.relay == relay)?;
         let OtherRegion {
             mut reachable,
             needed,
@@ -119,13 +122,16 @@ impl Relays {
 
     /// Returns whether a node is a relay that has not answered.
     pub(super) fn awaits(&self, node: NodeId) -> bool {
-        self.sent.is_some() && self.regions.iter().any(|it| it.relay == node)
+        self.sent.is_some() && self.regions.iter().any(|region| region.relay == node)
     }
 
     /// Returns a relay that has not answered in time.
     pub(super) fn overdue(&self, now: Time) -> Option<NodeId> {
         let is_due = self.poll_timeout().is_some_and(|until| until <= now);
-        self.regions.first().filter(|_| is_due).map(|it| it.relay)
+        self.regions
+            .first()
+            .filter(|_| is_due)
+            .map(|region| region.relay)
     }
 
     /// Returns when to look for [overdue](Relays::overdue) relays.

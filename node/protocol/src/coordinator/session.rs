@@ -60,7 +60,7 @@ impl MissingEvents {
             owners: owners.in_read_layout().collect(),
             distant: owners
                 .in_read_layout()
-                .filter(|it| out.distant.contains(it))
+                .filter(|owner| out.distant.contains(owner))
                 .collect(),
             crossing: out.crossing(),
             begun: now,

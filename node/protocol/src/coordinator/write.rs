@@ -304,7 +304,9 @@ impl Write {
     pub(crate) fn handle_relayed(&mut self, relay: NodeId, acked: &[NodeId], out: &mut Outbox) {
         acked.iter().for_each(|&owner| self.tally.ack(owner));
         let relays = self.relays.as_mut();
-        if let Some((owners, request)) = relays.and_then(|it| it.handle_answer(relay, acked)) {
+        if let Some((owners, request)) =
+            relays.and_then(|relays| relays.handle_answer(relay, acked))
+        {
             out.call(self.ticket, &owners, request, self.operation.deadline);
         }
     }
@@ -339,7 +341,7 @@ impl Write {
             self.ask_stand_ins(out);
         }
         self.ask_late_owners(now, out);
-        while let Some(relay) = self.relays.as_ref().and_then(|it| it.overdue(now)) {
+        while let Some(relay) = self.relays.as_ref().and_then(|relays| relays.overdue(now)) {
             self.handle_relayed(relay, &[], out);
         }
         if let Some(catch_up) = &mut self.catch_up
@@ -397,7 +399,10 @@ impl Write {
         let owners_until = self.owners_until.filter(|_| !self.stand_ins.is_exhausted());
         let catch_up = self.catch_up.as_ref().and_then(CatchUp::poll_timeout);
         let late = self.late_owners.as_ref().and_then(LateOwners::poll_timeout);
-        let relays = self.relays.as_ref().and_then(|it| it.poll_timeout());
+        let relays = self
+            .relays
+            .as_ref()
+            .and_then(|relays| relays.poll_timeout());
         let earlier = [owners_until, catch_up, late, relays].into_iter().flatten();
         earlier.fold(self.operation.deadline, Time::min)
     }

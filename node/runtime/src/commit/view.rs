@@ -149,7 +149,7 @@ impl Views {
             let (_, shown) = self
                 .view_of(read.vnode)?
                 .look()
-                .filter(|(_, it)| !it.has_gaps)?;
+                .filter(|(_, shown)| !shown.has_gaps)?;
             return Some(shown.read(read, limits, source));
         }
         let view = self.view_for(read)?;

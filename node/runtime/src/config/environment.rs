@@ -16,7 +16,7 @@ impl Config {
         let sections = Self::default().table();
         let prefixes: Vec<_> = sections
             .keys()
-            .map(|it| variable(&format!("{it}.")))
+            .map(|section| variable(&format!("{section}.")))
             .collect();
         let all = env::vars_os().filter_map(|(name, value)| {
             Some((
@@ -24,7 +24,7 @@ impl Config {
                 value.to_string_lossy().into_owned(),
             ))
         });
-        all.filter(|(name, _)| prefixes.iter().any(|it| name.starts_with(it)))
+        all.filter(|(name, _)| prefixes.iter().any(|prefix| name.starts_with(prefix)))
             .collect()
     }
 
@@ -79,7 +79,10 @@ fn parse_like(old: &Value, text: String) -> Value {
         Value::Integer(_) => text.parse().ok().map(Value::Integer),
         Value::Boolean(_) => text.parse().ok().map(Value::Boolean),
         Value::Array(_) => {
-            let items = text.split(',').map(str::trim).filter(|it| !it.is_empty());
+            let items = text
+                .split(',')
+                .map(str::trim)
+                .filter(|item| !item.is_empty());
             Some(Value::Array(items.map(Value::from).collect()))
         }
         _ => None,
@@ -107,7 +110,7 @@ mod tests {
         let mut all: BTreeMap<_, _> = wanted
             .values()
             .iter()
-            .map(|(key, it)| (variable(key), text(it)))
+            .map(|(key, value)| (variable(key), text(value)))
             .collect();
         all.insert("STARLING_NODE_NMAE".to_owned(), String::new());
         assert_eq!(Config::default().with_variables(&mut all), Ok(wanted));

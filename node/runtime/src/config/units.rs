@@ -83,12 +83,13 @@ impl TryFrom<String> for DiskShare {
             Some(number) => {
                 let percent = number.trim_end().parse().ok();
                 percent
-                    .filter(|it| (1..=100).contains(it))
+                    .filter(|percent| (1..=100).contains(percent))
                     .map(Self::Percent)
             }
             None => {
                 let size = Size::try_from(text.clone()).ok();
-                size.filter(|it| *it >= Size::mebibytes(1)).map(Self::Size)
+                size.filter(|size| *size >= Size::mebibytes(1))
+                    .map(Self::Size)
             }
         };
         share.ok_or_else(|| {

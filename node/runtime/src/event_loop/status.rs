@@ -63,9 +63,9 @@ impl EventLoop {
     }
 
     fn condition(&self, statistics: &Statistics) -> Condition {
-        let recovering = statistics.each.iter().filter(|it| it.recovers_votes);
+        let recovering = statistics.each.iter().filter(|vnode| vnode.recovers_votes);
         let recovering = recovering.map(|vnode| (vnode.id, Impairment::RecoversVotes));
-        let catching_up = statistics.each.iter().filter(|it| it.is_catching_up);
+        let catching_up = statistics.each.iter().filter(|vnode| vnode.is_catching_up);
         let catching_up = catching_up.map(|vnode| (vnode.id, Impairment::CatchingUp));
         let damaged = statistics.quarantined.keys();
         let damaged = damaged.map(|&id| (id, Impairment::Damaged));

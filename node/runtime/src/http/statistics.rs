@@ -127,7 +127,12 @@ impl Statistics {
         Self {
             vnodes: count(each.len()),
             catching_up: count(each.iter().filter(|vnode| vnode.is_catching_up).count()),
-            lacking_voters: count(replica.vnodes().filter(|it| it.lacks_voters()).count()),
+            lacking_voters: count(
+                replica
+                    .vnodes()
+                    .filter(|vnode| vnode.lacks_voters())
+                    .count(),
+            ),
             recovering_votes: count(each.iter().filter(|vnode| vnode.recovers_votes).count()),
             takeovers: replica.takeovers(),
             watches: replica.watch_counts(),

@@ -68,7 +68,7 @@ async fn try_once(
 ) -> Result<(), Failure> {
     let answers = ask_seeds(dialler, config).await;
     own.send_modify(|own| own.found = answers.iter().flat_map(BTreeMap::keys).copied().collect());
-    let members = founders(dialler.node, &answers?).map_err(|it| it.to_string())?;
+    let members = founders(dialler.node, &answers?).map_err(|obstacle| obstacle.to_string())?;
     if is_due
         && members
             .first()
@@ -157,7 +157,7 @@ async fn ask(
         .call(NodeRequest::Introduce.encode()?, ANSWER_WITHIN)
         .await;
     let node = connection.peer().and_then(|peer| peer.node());
-    match reply.ok().and_then(|it| NodeReply::decode(&it).ok()) {
+    match reply.ok().and_then(|reply| NodeReply::decode(&reply).ok()) {
         Some(NodeReply::Introduction(mut answer)) if node == Some(answer.member.node) => {
             if answer.member.addresses.is_empty() {
                 answer.member.addresses.push(name.unwrap_or(address));

@@ -195,7 +195,7 @@ async fn send_to_all(
     let exists = answers.any(|blank| matches!(blank, Err(InitAnswer::Already)));
     let formats = asked
         .iter()
-        .filter_map(|(node, it)| Some((it.as_ref().ok()?.1, *node)));
+        .filter_map(|(node, answer)| Some((answer.as_ref().ok()?.1, *node)));
     if let (Some(gate), Some((format, node))) = (plan.gate, formats.min().filter(|_| !exists)) {
         let format = format.min(gate.format);
         plan.gate = (format > Gate::CLOSED.format).then_some(InitGate { format, ..gate });

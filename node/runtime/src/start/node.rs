@@ -152,7 +152,7 @@ impl Node {
             for key in config.differences(new) {
                 match key
                     .strip_prefix("node.")
-                    .filter(|it| ["zone", "weight"].contains(it))
+                    .filter(|key| ["zone", "weight"].contains(key))
                 {
                     Some(role) => tracing::warn!(
                         "{key} has changed; for a member, only `starling ring {role}` applies that"

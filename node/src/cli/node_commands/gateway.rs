@@ -55,7 +55,7 @@ pub(crate) async fn run(options: GatewayOptions, global: &GlobalOptions) -> anyh
         && builder
             .certificate_expiries()
             .iter()
-            .any(|it| is_admin(&it.certificate))
+            .any(|expiry| is_admin(&expiry.certificate))
     {
         bail!(UsageError(IS_ADMIN.to_owned()));
     }

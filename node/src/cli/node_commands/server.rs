@@ -87,7 +87,7 @@ fn serve(options: &ServerOptions, mut log: LogQueue) -> anyhow::Result<Exit> {
             .inspect_err(|error| tracing::warn!(%error, "{KEEPS_CONFIGURATION}"));
         let config = loaded.ok().map(|(config, _)| config);
         reloader(config.as_ref());
-        config.inspect(|it| set_level(it.log.level));
+        config.inspect(|config| set_level(config.log.level));
     };
     thread::Builder::new()
         .name("signals".to_owned())
@@ -148,8 +148,8 @@ fn start_log(section: &LogSection, queue: LogQueue) -> anyhow::Result<impl Fn(Lo
         LogFormat::Json => stderr(Content::Json).json().boxed(),
     };
     // Without a hint, every debug event would reach the filter only to be dropped.
-    let others =
-        filter_fn(|it| it.target() != AUDIT_TARGET).with_max_level_hint(LevelFilter::TRACE);
+    let others = filter_fn(|metadata| metadata.target() != AUDIT_TARGET)
+        .with_max_level_hint(LevelFilter::TRACE);
     let log = log.with_filter(filter.and(others));
     // No level and no filter turns the audit log off, and it is always JSON.
     let audit = stderr(Content::Json).json().flatten_event(true);

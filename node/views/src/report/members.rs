@@ -40,7 +40,7 @@ pub fn full_zone(member: &MemberStatus) -> String {
     let zone = Zone::new(&*member.zone);
     zone.map_or_else(
         |_| member.zone.clone(),
-        |it| it.in_region(region).full_name(),
+        |zone| zone.in_region(region).full_name(),
     )
 }
 

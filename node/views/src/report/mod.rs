@@ -111,8 +111,8 @@ impl ClusterReport {
 
     /// Returns whether a node owns partitions in some live layout.
     pub fn owns_data(&self, node: NodeId) -> bool {
-        let mut owners = self.ring.layouts().flat_map(|it| it.owning_nodes());
-        owners.any(|it| it == node)
+        let mut owners = self.ring.layouts().flat_map(|layout| layout.owning_nodes());
+        owners.any(|owner| owner == node)
     }
 
     /// Whether all nodes answer, and no replica lacks a write that another has.
@@ -136,7 +136,8 @@ impl ClusterReport {
     /// Returns whether an outage may only be apparent. A step of the ring can end, and its vnodes
     /// come into use, before the statistics of their nodes show that they have caught up.
     pub fn may_be_outdated(&self) -> bool {
-        let is_starting = |it: &MemberReport| it.has(&[codes::CATCHING_UP, codes::NO_VNODES]);
+        let is_starting =
+            |report: &MemberReport| report.has(&[codes::CATCHING_UP, codes::NO_VNODES]);
         self.health.verdict == Verdict::Unavailable && self.reports.values().any(is_starting)
     }
 

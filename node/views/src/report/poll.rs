@@ -29,7 +29,8 @@ pub(super) async fn ask_all(client: &Client) -> anyhow::Result<MemberReports> {
     let reports = ask_known(client).await?;
     let map = client.topology();
     let mut members = reports.values().flat_map(|report| &report.status.members);
-    let is_new = |it: &MemberStatus| it.reachable && map.node(NodeId(it.node)).is_none();
+    let is_new =
+        |member: &MemberStatus| member.reachable && map.node(NodeId(member.node)).is_none();
     if members.any(is_new) && client.refresh().await.is_ok() {
         return ask_known(client).await;
     }
@@ -77,7 +78,11 @@ pub(super) async fn ask_for_ring(
 pub(super) fn best_connected(reports: &MemberReports) -> Vec<&MemberReport> {
     let mut sorted: Vec<&MemberReport> = reports.values().collect();
     sorted.sort_by_cached_key(|report| {
-        let reached = report.status.members.iter().filter(|it| it.reachable);
+        let reached = report
+            .status
+            .members
+            .iter()
+            .filter(|member| member.reachable);
         let name = report.own().map(|own| own.name.clone());
         (Reverse(reached.count()), name)
     });

@@ -63,16 +63,22 @@ impl ClusterReport {
         if regions.len() < 2 {
             return Vec::new();
         }
-        regions.into_iter().map(|it| self.region(it)).collect()
+        regions
+            .into_iter()
+            .map(|region| self.region(region))
+            .collect()
     }
 
     fn region(&self, region: &Region) -> RegionSummary {
         let name = region.to_string();
-        let (reachable, nodes) = self.members_in(&name).fold((0, 0), |(up, all), it| {
-            (up + usize::from(it.reachable), all + 1)
+        let (reachable, nodes) = self.members_in(&name).fold((0, 0), |(up, all), member| {
+            (up + usize::from(member.reachable), all + 1)
         });
-        let vitals = self.reports.values().filter_map(|it| it.vitals.as_ref());
-        let lags = vitals.flat_map(|it| &it.region_lags_ms);
+        let vitals = self
+            .reports
+            .values()
+            .filter_map(|report| report.vitals.as_ref());
+        let lags = vitals.flat_map(|vitals| &vitals.region_lags_ms);
         let state = if reachable == 0 {
             RegionState::Unreachable
         } else if !self.ring.roles().regions().contains(region) {
@@ -92,10 +98,11 @@ impl ClusterReport {
     }
 
     fn members_in(&self, region: &str) -> impl Iterator<Item = &MemberStatus> {
-        let has_role = |it: &MemberStatus| self.ring.roles().role(NodeId(it.node)).is_some();
+        let has_role =
+            |member: &MemberStatus| self.ring.roles().role(NodeId(member.node)).is_some();
         self.members()
             .iter()
-            .filter(move |it| it.region == region && has_role(it))
+            .filter(move |member| member.region == region && has_role(member))
     }
 
     /// Returns the advice on a region that cannot be reached from the region `home`.
@@ -103,14 +110,18 @@ impl ClusterReport {
         let name = &region.name;
         let members: Vec<&MemberStatus> = self.members_in(name).collect();
         // Until a member is declared down, its time is that of an earlier state.
-        let down_for =
-            |it: &&MemberStatus| (it.view.state == MemberState::Down).then_some(it.view.for_ms);
+        let down_for = |member: &&MemberStatus| {
+            (member.view.state == MemberState::Down).then_some(member.view.for_ms)
+        };
         let lost_ms = members.iter().filter_map(down_for).min();
-        let next = if members.iter().any(|it| self.reports.contains_key(&it.node)) {
+        let next = if members
+            .iter()
+            .any(|member| self.reports.contains_key(&member.node))
+        {
             "repair the link between the regions; their nodes are up".to_owned()
         } else {
-            let address = members.first().map_or("", |it| &it.address);
-            let names: Vec<&str> = members.iter().map(|it| it.name.as_str()).collect();
+            let address = members.first().map_or("", |member| &member.address);
+            let names: Vec<&str> = members.iter().map(|member| member.name.as_str()).collect();
             format!(
                 "run `starling status` with a seed there, such as {address}; only if it is lost \
                  for \

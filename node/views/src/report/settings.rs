@@ -17,7 +17,9 @@ impl ClusterReport {
             .reports
             .keys()
             .filter_map(|&node| self.formats_of(node));
-        all.map(|it| it.in_use).max().unwrap_or(Gate::CLOSED.format)
+        all.map(|formats| formats.in_use)
+            .max()
+            .unwrap_or(Gate::CLOSED.format)
     }
 
     /// Returns whether all nodes that answer enforce the access rules.
@@ -27,8 +29,12 @@ impl ClusterReport {
 
     /// Says what an upgrade waits for. `None` if none is under way.
     pub fn upgrade_note(&self) -> Option<String> {
-        let supported = |node| self.formats_of(node).map(|it| it.supported);
-        let newest = self.reports.keys().filter_map(|&it| supported(it)).max()?;
+        let supported = |node| self.formats_of(node).map(|formats| formats.supported);
+        let newest = self
+            .reports
+            .keys()
+            .filter_map(|&node| supported(node))
+            .max()?;
         let older = self.names(|node| supported(node).is_some_and(|format| format < newest));
         match (older.as_str(), self.format() < newest) {
             ("", false) => None,
@@ -51,7 +57,7 @@ impl ClusterReport {
         let is_open = |node| {
             self.reports
                 .get(&node)
-                .is_some_and(|it| !it.enforces_access)
+                .is_some_and(|report| !report.enforces_access)
         };
         let gate = Gate {
             format: self.format(),

@@ -65,7 +65,7 @@ impl<'a> RingView<'a> {
         conditions.retain(|node, _| !self.staged.is_removed(*node) || self.hands_over(*node));
         let asked = self.members.get(&self.report.node);
         let survey = Survey {
-            layout: asked.map_or_else(|| &**self.ring.oldest(), |it| it.reads(&self.ring)),
+            layout: asked.map_or_else(|| &**self.ring.oldest(), |report| report.reads(&self.ring)),
             buckets: self.buckets,
             conditions: &conditions,
             is_up: &|node| self.is_up(node),
@@ -112,7 +112,7 @@ impl<'a> RingView<'a> {
         let of_n = |n| {
             layout
                 .regions()
-                .filter_map(move |it| layout.width_in(it, n))
+                .filter_map(move |region| layout.width_in(region, n))
         };
         let owners: usize = self.counts().into_iter().flat_map(of_n).sum();
         let copies = owners * layout.q_bits().partition_count() as usize;
@@ -140,8 +140,10 @@ impl<'a> RingView<'a> {
     /// Returns what to type for a node: its name, or its id if another node has the same name.
     pub fn argument(&self, node: NodeId) -> String {
         let name = self.name(node);
-        let namesakes = self.report.nodes.iter().filter(|it| it.name == name);
-        let mut others = namesakes.map(|it| NodeId(it.node)).filter(|id| *id != node);
+        let namesakes = self.report.nodes.iter().filter(|node| node.name == name);
+        let mut others = namesakes
+            .map(|namesake| NodeId(namesake.node))
+            .filter(|id| *id != node);
         if others.all(|other| self.ring.roles().is_removed(other)) {
             name
         } else {

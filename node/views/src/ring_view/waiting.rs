@@ -69,7 +69,12 @@ pub fn waiting(view: &RingView<'_>) -> anyhow::Result<Waiting> {
 fn disk(view: &RingView<'_>, node: NodeId) -> Option<Waiting> {
     let report = view.members.get(&node.0)?;
     let stays = view.ring.roles().role(node).is_some_and(NodeRole::may_own);
-    let damaged = || report.reasons.iter().find(|it| it.code == codes::DAMAGED);
+    let damaged = || {
+        report
+            .reasons
+            .iter()
+            .find(|reason| reason.code == codes::DAMAGED)
+    };
     let reason = report.disk_problem().filter(|_| stays).or_else(damaged)?;
     Some(Waiting::Disk(node, reason.clone()))
 }

@@ -102,16 +102,19 @@ impl Summary {
                 zone: full_zone(status),
                 state,
                 style,
-                phi: views.clone().filter_map(|it| it.view.phi_hundredths).max(),
-                lag: views.map(|it| it.missing_there).max().unwrap_or(0),
+                phi: views
+                    .clone()
+                    .filter_map(|seen| seen.view.phi_hundredths)
+                    .max(),
+                lag: views.map(|seen| seen.missing_there).max().unwrap_or(0),
                 vitals: cluster
                     .reports
                     .get(&status.node)
-                    .and_then(|it| it.vitals.clone()),
+                    .and_then(|report| report.vitals.clone()),
             }
         };
         let mut members: Vec<_> = cluster.members().iter().map(member).collect();
-        members.sort_by_cached_key(|it| (it.status.name.len(), it.status.name.clone()));
+        members.sort_by_cached_key(|member| (member.status.name.len(), member.status.name.clone()));
         let layout = Arc::clone(cluster.ring.oldest());
         let change = under_way(&cluster);
         let view = RingView::of(&cluster).ok();

@@ -49,10 +49,14 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let has_key = |part: &[u8]| entries.iter().any(|(_, key, _)| key.starts_with(part));
     assert!(has_key(&summary_key(cluster.vnode())) && has_key(b"journal"));
     let vnode = cluster.replica(node).vnode(cluster.vnode());
-    assert!(vnode.is_some_and(|it| it.clock().dots().archive().is_some()));
+    assert!(vnode.is_some_and(|vnode| vnode.clock().dots().archive().is_some()));
     let seed = |(which, (_, key, stored)): (u8, &Entry)| {
         let row = decode_row(key, stored).unwrap_or_default();
-        let body = row.versions().values().next().map(|it| &it.body[..]);
+        let body = row
+            .versions()
+            .values()
+            .next()
+            .map(|version| &version.body[..]);
         [&[which], body.unwrap_or(stored)].concat()
     };
     (0..=u8::MAX).zip(&entries).map(seed).collect()

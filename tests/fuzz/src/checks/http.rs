@@ -61,7 +61,7 @@ impl Gateway {
                 "{line}: {head}"
             );
             if let Some((_, cookie)) = head.split_once("set-cookie: ") {
-                gateway.cookie = cookie.chars().take_while(|&it| it != ';').collect();
+                gateway.cookie = cookie.chars().take_while(|&letter| letter != ';').collect();
             }
         }
         gateway
@@ -69,7 +69,7 @@ impl Gateway {
 
     /// Returns the head of the response. It is empty if the gateway waits for more, or hangs up.
     fn send(&self, request: &[u8]) -> String {
-        let end = request.windows(4).position(|it| it == b"\r\n\r\n");
+        let end = request.windows(4).position(|window| window == b"\r\n\r\n");
         let (head, rest) = request.split_at(end.unwrap_or(request.len()));
         let body = rest.get(4..).unwrap_or_default();
         let address = &self.address;

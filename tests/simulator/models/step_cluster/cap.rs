@@ -58,7 +58,7 @@ fn both_sides_of_a_partition_cut_their_logs_and_copy_from_each_other() {
     assert!(
         [a, b, c]
             .iter()
-            .all(|&it| cluster.replica(it).log_usage().cut_vnodes == 1)
+            .all(|&node| cluster.replica(node).log_usage().cut_vnodes == 1)
     );
     heal(&mut cluster, &[a, b, c]);
     assert_eq!(cluster.rows(b).len(), 2 * 10 * 50);
@@ -74,7 +74,7 @@ fn owners_that_keep_up_are_not_left_behind_by_a_burst() {
         assert!(
             nodes
                 .iter()
-                .all(|&it| cluster.replica(it).log_usage().cut_vnodes == 0)
+                .all(|&node| cluster.replica(node).log_usage().cut_vnodes == 0)
         );
     }
 }
@@ -190,7 +190,7 @@ fn fill(cluster: &mut StepCluster, owners: &[NodeId], seconds: u64) {
     for second in 0..seconds {
         for (&owner, key) in owners
             .iter()
-            .flat_map(|it| std::iter::repeat(it).zip(0..50))
+            .flat_map(|owner| std::iter::repeat(owner).zip(0..50))
         {
             cluster
                 .put(owner, &format!("{owner}-{second}-{key}"))

@@ -43,7 +43,7 @@ fn put_after_emptying(sequence: u64) -> Command {
 
 #[test]
 fn nothing_remains_of_any_kind_whatever_an_owner_that_was_away_has_written() {
-    let elements = (0..3_000_u32).map(|it| Bytes::copy_from_slice(&it.to_be_bytes()));
+    let elements = (0..3_000_u32).map(|number| Bytes::copy_from_slice(&number.to_be_bytes()));
     let actions = [
         Action::Put(Bytes::from_static(b"v")),
         Action::Increment(1),
@@ -209,7 +209,8 @@ fn a_scrub_finds_no_damage_between_owners_of_which_one_has_heard() {
 fn random_write(random: &mut fastrand::Rng, sequence: u64) -> Command {
     let sequence = sequence - u64::from(random.u8(..4) == 0);
     let mut of_id = fastrand::Rng::with_seed(sequence);
-    let elements = (0..of_id.u32(1..200)).map(|it| Bytes::copy_from_slice(&it.to_be_bytes()));
+    let elements =
+        (0..of_id.u32(1..200)).map(|number| Bytes::copy_from_slice(&number.to_be_bytes()));
     let (key, action) = match of_id.u8(..7) {
         0 => ("value", Action::Put(Bytes::from_static(b"v"))),
         1 => ("counter", Action::Increment(1)),

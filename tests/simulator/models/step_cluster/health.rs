@@ -168,11 +168,16 @@ impl Run {
 
     /// Checks the verdict, and returns it.
     fn check(&mut self, is_whole: bool) -> Verdict {
-        let running = self.nodes.iter().filter(|it| !self.stopped.contains(it));
+        let running = self
+            .nodes
+            .iter()
+            .filter(|node| !self.stopped.contains(node));
         let reports = running.map(|&node| (node.0, self.cluster.report(node)));
         let reports: MemberReports = reports.collect();
         let health = Assessment::of(&self.ring, &self.buckets, &reports);
-        let impaired = reports.values().map(|it| (it.status.node, &it.impaired));
+        let impaired = reports
+            .values()
+            .map(|report| (report.status.node, &report.impaired));
         let story = format!(
             "{}; impaired: {:?}",
             self.story(),
@@ -200,7 +205,11 @@ impl Run {
                 continue;
             }
             self.cluster.cut(node);
-            for buckets in health.buckets.iter().filter(|it| it.tolerates_a_stop()) {
+            for buckets in health
+                .buckets
+                .iter()
+                .filter(|served| served.tolerates_a_stop())
+            {
                 let failing = self.failing(&buckets.group);
                 assert_eq!(failing, 0, "without {node}: {}", self.story());
             }
@@ -217,7 +226,7 @@ impl Run {
             let vnode = VnodeId { n, partition };
             let owners = self.cluster.ring().owners(n, partition);
             let owners = owners.expect("the partition exists");
-            let running = owners.iter().filter(|it| !self.stopped.contains(it));
+            let running = owners.iter().filter(|owner| !self.stopped.contains(owner));
             let running: Vec<NodeId> = running.collect();
             let mut succeeds = |is_write| {
                 let mut nodes = running.iter();

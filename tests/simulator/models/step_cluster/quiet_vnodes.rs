@@ -101,7 +101,11 @@ fn two_hundred_nodes_converge_and_come_to_rest() {
     let least = sizes.clone().min().unwrap();
     let most = sizes.max().unwrap();
     let now = cluster.now().time;
-    let peers = replicas.iter().map(|it| it.lags(now).len()).max().unwrap();
+    let peers = replicas
+        .iter()
+        .map(|replica| replica.lags(now).len())
+        .max()
+        .unwrap();
     println!("{least} to {most} vnodes, up to {peers} peers, {idle} bytes a second for each node");
     assert!(most - least <= 1 && idle < 100 * peers);
 }
@@ -127,7 +131,7 @@ fn three_at_rest() -> (StepCluster, [NodeId; 3]) {
     assert!(
         nodes
             .iter()
-            .all(|&it| cluster.replica(it).awake().count() == 0)
+            .all(|&node| cluster.replica(node).awake().count() == 0)
     );
     (cluster, nodes)
 }

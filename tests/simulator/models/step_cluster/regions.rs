@@ -120,7 +120,7 @@ fn a_write_for_each_region_does_not_depend_on_one_relay() {
     for down in WEST {
         let mut cluster = cluster_on(ring(6));
         // The coordinator reaches this node, and the others in its region do not.
-        for other in WEST.into_iter().filter(|it| *it != down) {
+        for other in WEST.into_iter().filter(|node| *node != down) {
             cluster.cut_link(down, other);
         }
         put(&mut cluster, EAST[0], 1, Scope::Each).unwrap();
@@ -173,7 +173,8 @@ fn the_others_pull_by_themselves_if_the_first_owner_cannot() {
     cut(&mut cluster);
     put(&mut cluster, EAST[0], 1, Scope::Local).unwrap();
     cluster.heal();
-    EAST.into_iter().for_each(|it| cluster.cut_link(it, relay));
+    EAST.into_iter()
+        .for_each(|node| cluster.cut_link(node, relay));
     cluster.advance(12);
     assert!(all_have(&mut cluster, &[relay, second, third], 1));
 }
@@ -242,5 +243,11 @@ fn a_region_of_one_node_has_one_copy_but_strong_keys_count_all() {
         ..BucketGroup::empty(N)
     });
     let health = Assessment::of(&state, &groups, &MemberReports::new());
-    assert!(health.buckets.iter().map(|it| it.copies).eq([1, 4]));
+    assert!(
+        health
+            .buckets
+            .iter()
+            .map(|buckets| buckets.copies)
+            .eq([1, 4])
+    );
 }

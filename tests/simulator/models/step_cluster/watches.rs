@@ -181,7 +181,7 @@ fn the_loss_of_the_owner_that_answered_resets_nothing() {
         cluster.advance(3);
         [b, c]
             .iter()
-            .all(|&it| watcher.follow(&mut cluster, it) == Ok(1))
+            .all(|&node| watcher.follow(&mut cluster, node) == Ok(1))
     });
 }
 
@@ -320,7 +320,9 @@ fn concurrent_adds_survive_a_large_clear() {
         let add = |elements: std::ops::Range<u8>| {
             Action::Update(
                 Leaf::Element,
-                elements.map(|it| (vec![it].into(), Update::Add)).collect(),
+                elements
+                    .map(|element| (vec![element].into(), Update::Add))
+                    .collect(),
             )
         };
         cluster.write(a, 1, add(0..10));
@@ -348,7 +350,7 @@ fn an_expiry_arrives_within_seconds_also_after_a_restart() {
             nodes
                 .iter()
                 .filter(|_| restarts)
-                .for_each(|&it| cluster.restart(it));
+                .for_each(|&node| cluster.restart(node));
             cluster.advance(13);
             watcher.follow(&mut cluster, nodes[0]) == Ok(0)
         })
@@ -375,7 +377,7 @@ fn the_event_log_does_not_continue_a_cursor_whose_subscription_has_ended() {
     cluster
         .nodes::<3>()
         .into_iter()
-        .for_each(|it| cluster.restart(it));
+        .for_each(|node| cluster.restart(node));
     cluster.advance(150);
     assert_ne!(watcher.follow(&mut cluster, a), Ok(1));
 }
@@ -424,7 +426,7 @@ fn a_journal_leaves_nothing_behind_when_its_watchers_have_gone_or_its_bucket() {
         cluster.advance(10);
         assert!(cluster.replica(nodes[1]).watch_counts().journal_bytes > 50 * 50);
         if is_dropped {
-            nodes.iter().for_each(|&it| cluster.drop_bucket(it));
+            nodes.iter().for_each(|&node| cluster.drop_bucket(node));
             let ticket = watcher.send(&mut cluster, nodes[0], None);
             assert_eq!(cluster.polled(ticket), Some(Err(Refusal::Dropped)));
         }

@@ -200,7 +200,9 @@ impl Player {
     fn receive(&mut self, attempt: &Attempt) -> Result<(), String> {
         let answer = self.cluster.await_strong(attempt.ticket);
         self.has_succeeded = answer.is_ok();
-        self.is_granted = answer.as_ref().is_ok_and(|it| it.own_token().is_some());
+        self.is_granted = answer
+            .as_ref()
+            .is_ok_and(|answer| answer.own_token().is_some());
         match (answer, attempt.operation) {
             (Ok(response), Some(operation)) => {
                 if let StrongResponse::Entry { version, .. }
@@ -230,8 +232,12 @@ impl Player {
     fn divide(&mut self, groups: &[&str]) {
         self.cluster.heal();
         for (one, other) in ALL.iter().flat_map(|&one| ALL.map(|other| (one, other))) {
-            let has = |group: &str, node| nodes(group).any(|it| it == node);
-            if one < other && !groups.iter().any(|it| has(it, one) && has(it, other)) {
+            let has = |group: &str, node| nodes(group).any(|member| member == node);
+            if one < other
+                && !groups
+                    .iter()
+                    .any(|group| has(group, one) && has(group, other))
+            {
                 self.cluster.cut_link(one, other);
             }
         }
@@ -242,7 +248,7 @@ impl Player {
         assert!(filled.is_some(), "the vnodes were not filled");
         let vnode = self.cluster.replica(node("D")).vnode(self.cluster.vnode());
         require(
-            vnode.is_some_and(|it| it.is_voter()),
+            vnode.is_some_and(|vnode| vnode.is_voter()),
             "D is filled and does not vote",
         )
     }
@@ -257,7 +263,7 @@ impl Player {
                     .scan_range(table, KeyRange::ALL, &mut |key, _| {
                         left += usize::from(match table {
                             Table::Data => RowKey::decode(key)
-                                .is_ok_and(|it| it.strong() != Some(StrongRow::Term)),
+                                .is_ok_and(|row| row.strong() != Some(StrongRow::Term)),
                             Table::Meta => key.starts_with(b"vacant"),
                             _ => true,
                         });

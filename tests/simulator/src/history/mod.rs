@@ -92,7 +92,11 @@ impl History {
     /// The first violation.
     pub fn check_keys(&self) -> Result<(), String> {
         let mut of_keys = BTreeMap::<usize, Vec<&Operation>>::new();
-        for operation in self.operations.iter().filter(|it| !it.is_withdrawn) {
+        for operation in self
+            .operations
+            .iter()
+            .filter(|operation| !operation.is_withdrawn)
+        {
             of_keys.entry(operation.key).or_default().push(operation);
         }
         for (key, operations) in of_keys {

@@ -22,7 +22,8 @@ const UNSEEN: u64 = u64::MAX;
 /// `operations` are in the order of their calls. One without an answer may take effect at any time
 /// after its call, or never.
 pub(super) fn linearize(operations: &[&Operation]) -> Result<(), String> {
-    let matters = |it: &&Operation| it.answer.is_some() || !it.action.is_read();
+    let matters =
+        |operation: &&Operation| operation.answer.is_some() || !operation.action.is_read();
     let operations: Vec<&Operation> = operations.iter().copied().filter(matters).collect();
     let mut open = vec![(
         (0..operations.len()).collect::<Vec<_>>(),
@@ -33,17 +34,21 @@ pub(super) fn linearize(operations: &[&Operation]) -> Result<(), String> {
     while let Some((left, register)) = open.pop() {
         let answers = left
             .iter()
-            .filter_map(|&it| Some((operations[it].answer.as_ref()?.1, it)));
+            .filter_map(|&index| Some((operations[index].answer.as_ref()?.1, index)));
         let Some(first) = answers.min() else {
             return Ok(());
         };
         farthest = farthest.max(first);
         for &next in left
             .iter()
-            .take_while(|&&it| operations[it].called < first.0)
+            .take_while(|&&index| operations[index].called < first.0)
         {
             if let Some(after) = register.after(operations[next]) {
-                let rest: Vec<usize> = left.iter().copied().filter(|&it| it != next).collect();
+                let rest: Vec<usize> = left
+                    .iter()
+                    .copied()
+                    .filter(|&index| index != next)
+                    .collect();
                 if seen.insert((rest.clone(), after)) {
                     open.push((rest, after));
                 }
@@ -65,12 +70,12 @@ impl<'a> Register<'a> {
             let Some(StrongResponse::Entry { value, version }) = answer else {
                 return None;
             };
-            let is_equal = value.as_ref().map(|it| &it[..]) == self.value;
+            let is_equal = value.as_ref().map(|value| &value[..]) == self.value;
             return self.shown(*version).filter(|_| is_equal);
         };
         let holds = condition.holds_for(self.version);
         let written = Self {
-            value: value.as_ref().map(|it| &it[..]),
+            value: value.as_ref().map(|value| &value[..]),
             version: value.as_ref().map_or(0, |_| UNSEEN),
             ..self
         };

@@ -18,7 +18,9 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
     };
     let is_revoked = |granted| {
         let mut revocations = ledger.revocations.iter();
-        revocations.any(|it| it.asked > disk_since.max(granted) && it.nodes.contains(&node))
+        revocations.any(|revocation| {
+            revocation.asked > disk_since.max(granted) && revocation.nodes.contains(&node)
+        })
     };
     match (is_guest, is_allowed) {
         (true, true) if ledger.granted.is_none_or(is_revoked) => {

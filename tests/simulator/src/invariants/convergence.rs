@@ -147,8 +147,11 @@ pub(crate) fn no_tombstones(resting: &RestingNode<'_>) -> Result<(), String> {
     for (key, stored) in entries(resting, Table::Data, &(vec![0], vec![u8::MAX]))? {
         let row = decode_row(&key, &stored).map_err(|error| error.to_string())?;
         let key = RowKey::decode(&key).map_err(|error| error.to_string())?;
-        let is_vacant = !row.versions().values().any(|it| has_value(&it.body));
-        let is_key = key.strong().is_some_and(|it| it != StrongRow::Term);
+        let is_vacant = !row
+            .versions()
+            .values()
+            .any(|version| has_value(&version.body));
+        let is_key = key.strong().is_some_and(|strong| strong != StrongRow::Term);
         if is_key && is_vacant && !row.versions().is_empty() {
             return Err(format!("node {} still stores {key}", resting.node));
         }

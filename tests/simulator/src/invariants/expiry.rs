@@ -13,9 +13,9 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
     let prefix = &ledger.subjects[read.subject].prefix;
     for value in values.iter().filter(|_| !ledger.plan.has_wrong_clocks()) {
         let versions = ledger.entries_of(prefix);
-        let mut versions = versions.filter(|it| it.body.as_deref() == Some(&value[..]));
+        let mut versions = versions.filter(|version| version.body.as_deref() == Some(&value[..]));
         let has_expired = |expiry| expiry + CLOCK_ERROR_MS < wall_ms(read.invoked);
-        if versions.all(|it| it.expires_ms.is_some_and(has_expired)) {
+        if versions.all(|version| version.expires_ms.is_some_and(has_expired)) {
             return Err(format!("a read shows {}", value.escape_ascii()));
         }
     }

@@ -47,6 +47,6 @@ pub(crate) fn earlier_reads(
     began: Instant,
 ) -> impl Iterator<Item = &MonotonicResult> {
     let shown = ledger.shown(subject).iter();
-    let shown = shown.filter(move |it| it.region.zip(region).is_none_or(|(a, b)| a == b));
+    let shown = shown.filter(move |read| read.region.zip(region).is_none_or(|(a, b)| a == b));
     shown.filter(move |shown| shown.at <= began && shown.revoked == ledger.revoked())
 }

@@ -62,8 +62,9 @@ pub(crate) fn must_see(read: ReadQuorum, acked: &Acked, ledger: &Ledger) -> bool
         usize::from(acked.w) + spare
     };
     let regions = 0..ledger.plan.regions;
-    let is_in = |scope: Option<usize>, region| scope.is_none_or(|it| it == region);
-    let mut shared = regions.filter(|&it| is_in(read.region, it) && is_in(acked.region, it));
+    let is_in = |scope: Option<usize>, region| scope.is_none_or(|own| own == region);
+    let mut shared =
+        regions.filter(|&region| is_in(read.region, region) && is_in(acked.region, region));
     // Counting the holders alone would excuse a write that never had its quorum in the region.
     let is_intact = ledger.plan.regions > 1 && acked.revoked == Some(ledger.revoked());
     let is_held = shared.any(|region| {
@@ -101,7 +102,8 @@ pub(super) fn is_seen(dot: Dot, done: &ReadDone, ledger: &Ledger) -> Result<(), 
             .get(key)
             .into_iter()
             .flat_map(|row| row.versions().keys());
-        let is_shown = shown.any(|it| it.actor == dot.actor && it.counter >= dot.counter);
+        let is_shown =
+            shown.any(|shown_dot| shown_dot.actor == dot.actor && shown_dot.counter >= dot.counter);
         let is_seen = is_shown || done.context.contains(dot) || !entry.covered_by.is_empty();
         return is_seen
             .then_some(())

@@ -15,7 +15,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
     if acked.revoked != Some(ledger.revoked()) || ledger.plan.has(Feature::RingChanges) {
         return Ok(());
     }
-    let is_in_scope = |region: &usize| acked.region.is_none_or(|it| it == *region);
+    let is_in_scope = |region: &usize| acked.region.is_none_or(|own| own == *region);
     for region in (0..ledger.plan.regions).filter(is_in_scope) {
         for &dot in &acked.dots {
             let holders = ledger.holders_in(dot, region);

@@ -69,7 +69,7 @@ fn survivor<'a>(
     let rows = read.done.rows.iter();
     let removed = rows.filter(|(key, _)| change.edits.iter().any(|edit| removes(edit, key)));
     removed
-        .flat_map(|(key, row)| row.versions().iter().map(move |it| (key, it)))
+        .flat_map(|(key, row)| row.versions().iter().map(move |version| (key, version)))
         .filter(|(_, (_, version))| !(may_be_swept && version.expires_ms.is_some()))
         .map(|(key, (&dot, _))| (key, dot))
         .find(|&(_, dot)| is_meant(dot))

@@ -14,7 +14,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
     };
     let is_later = |dot: &&Dot| {
         let operation = ledger.entry(**dot).and_then(|entry| entry.operation);
-        let is_others = operation.is_some_and(|it| it != acked.operation);
+        let is_others = operation.is_some_and(|id| id != acked.operation);
         is_others && dot.actor == last.actor && dot.counter > last.counter
     };
     let mut shown = rows.values().flat_map(|row| row.versions().keys());

@@ -35,7 +35,7 @@ fn most_left(subject: usize, ledger: &Ledger) -> i64 {
     let counted = operations.filter(|(index, operation)| {
         let mut acked = ledger.acked(subject).iter();
         match operation.stock_change(subject) {
-            ..0 => acked.any(|it| it.operation == *index && is_kept(&it.dots)),
+            ..0 => acked.any(|acked| acked.operation == *index && is_kept(&acked.dots)),
             _ => !matches!(operation.ended, Some((_, ClientOutcome::NotApplied))),
         }
     });

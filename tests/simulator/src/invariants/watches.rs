@@ -18,7 +18,7 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
         } => {
             for (key, state) in expected {
                 let copied = copy.get(key);
-                if copied.map_or(!is_empty(state), |it| it != state) {
+                if copied.map_or(!is_empty(state), |copy| copy != state) {
                     return Err(format!("a watcher has {key} = {copied:?}, not {state:?}"));
                 }
             }

@@ -55,7 +55,11 @@ impl Simulation {
             SessionWork::Write(WriteRequest {
                 bucket,
                 partition: subject.key.partition.clone(),
-                items: asked.changes.iter().map(|it| self.item(it)).collect(),
+                items: asked
+                    .changes
+                    .iter()
+                    .map(|change| self.item(change))
+                    .collect(),
                 operation: OperationId {
                     client: (0, u64::try_from(asked.id.client).unwrap_or(u64::MAX)),
                     sequence: asked.id.sequence,
@@ -95,7 +99,11 @@ impl Simulation {
     pub(super) fn edits(&self, change: &KeyChange) -> Vec<Edit> {
         let of_key = self.ledger.subjects[change.subject].kind;
         let edit = |FieldEdit { path, action }: &FieldEdit| Edit {
-            path: path.names().iter().map(|it| it.to_vec().into()).collect(),
+            path: path
+                .names()
+                .iter()
+                .map(|name| name.to_vec().into())
+                .collect(),
             kind: match action {
                 Action::Clear(None) => Kind::Map,
                 _ => kind_at(path).unwrap_or(of_key),
@@ -119,7 +127,10 @@ impl Tokens {
             Response::Failed(failure) => return Err(failure),
             other => panic!("{other:?} answers no read or write"),
         };
-        let contexts = contexts.into_iter().map(|it| it.into_vec()).collect();
+        let contexts = contexts
+            .into_iter()
+            .map(|context| context.into_vec())
+            .collect();
         Ok(Self { contexts, session })
     }
 }
@@ -145,7 +156,12 @@ fn mutation(action: &Action) -> Mutation {
         Action::Clear(_) => return Mutation::Delete,
         Action::Update(_, updates) => updates,
     };
-    let parts = || updates.iter().map(|(it, _)| it.to_vec().into()).collect();
+    let parts = || {
+        updates
+            .iter()
+            .map(|(part, _)| part.to_vec().into())
+            .collect()
+    };
     match &updates[0].1 {
         Update::Assign(value) => Mutation::Put(value.to_vec().into()),
         Update::Add | Update::Observe(_) => Mutation::Add(parts()),

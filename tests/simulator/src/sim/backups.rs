@@ -71,8 +71,8 @@ impl Backup {
     /// Returns the contents of a key, unless a part of it did not fit into a message.
     pub(crate) fn contents_of(&self, subject: &TestKey) -> Option<Vec<Content>> {
         let entries = self.partitions.get(&subject.vnode)?.entries.entries();
-        let entries =
-            entries.filter(|it| it.bucket == subject.generation.0 && it.key == subject.key);
+        let entries = entries
+            .filter(|entry| entry.bucket == subject.generation.0 && entry.key == subject.key);
         let contents = entries.map(|entry| match &entry.change {
             BackupChange::Contents(contents) => Some(contents.clone()),
             BackupChange::Cleared | BackupChange::Candidate => Some(Vec::new()),
@@ -128,7 +128,7 @@ impl Simulation {
 
     /// Handles the reply to a backup, or the end of the wait for it.
     pub(crate) fn end_backup_request(&mut self, asked: Option<Asked>, reply: Option<Reply>) {
-        let (response, shown) = reply.map(|it| (it.response, it.shown)).unzip();
+        let (response, shown) = reply.map(|reply| (reply.response, reply.shown)).unzip();
         let now = self.client_time();
         let Backups { run, silent, .. } = &mut self.backups;
         let Some(run) = run else { return };
@@ -167,7 +167,7 @@ impl Simulation {
                 return self.pause_backup(SECOND);
             };
             run.candidates
-                .retain(|it| !self.ledger.dropped.contains(&BucketId(it.bucket)));
+                .retain(|entry| !self.ledger.dropped.contains(&BucketId(entry.bucket)));
             if let Some(entry) = run.candidates.last() {
                 let request = Request::Strong(self.strong_read(entry.key.clone()));
                 let node = self.random.usize(..self.nodes.len());
@@ -265,7 +265,8 @@ impl Simulation {
             });
             // The next backup has to find the parts again that were too large.
             let mut entries = run.partition().entries.entries();
-            let is_whole = !entries.any(|it| matches!(it.change, BackupChange::Unreadable(_)));
+            let is_whole =
+                !entries.any(|entry| matches!(entry.change, BackupChange::Unreadable(_)));
             drop(entries);
             run.partition().cursor = is_whole.then_some(page.cursor);
             run.feed = None;
@@ -288,13 +289,13 @@ impl Simulation {
             backups
                 .into_iter()
                 .flatten()
-                .for_each(|it| self.restore(it, run.is_last));
+                .for_each(|backup| self.restore(backup, run.is_last));
         }
         let mut nodes = (0..self.nodes.len()).filter(|&node| !self.is_removed(node));
-        let generation = nodes.find_map(|it| self.generation_at(it, strong_clients::BUCKET));
+        let generation = nodes.find_map(|node| self.generation_at(node, strong_clients::BUCKET));
         if let Some(generation) = generation.filter(|_| run.is_last) {
             let partitions = self.backups.saved.partitions.values();
-            let copy = partitions.filter_map(|it| it.strong.get(&generation));
+            let copy = partitions.filter_map(|partition| partition.strong.get(&generation));
             let copy = &copy.flat_map(Clone::clone).collect();
             let expected = &self.strong.values;
             self.ledger
@@ -319,8 +320,10 @@ impl Simulation {
 
     /// Takes a backup of the converged cluster, and restores it.
     pub(crate) fn finish_backups(&mut self) -> Result<(), Violation> {
-        let is_done =
-            |it: &Self| !it.takes_backups() || (it.backups.is_done && it.restores.is_idle());
+        let is_done = |simulation: &Self| {
+            !simulation.takes_backups()
+                || (simulation.backups.is_done && simulation.restores.is_idle())
+        };
         if !self.run_until_done(90 * SECOND, is_done)? {
             let what = format!("no backup and restore ends: {:?}", self.restores.current());
             self.ledger.violate("progress", what);

@@ -142,7 +142,7 @@ impl Simulation {
                 let (from, to) = data_range(vnode.id(), bits());
                 let scanned = here.engine.scan(Table::Data, &from, &to, &mut |key, _| {
                     // A clear goes by its own rules, and stays if it waits for lost events.
-                    let is_clear = RowKey::decode(key).is_ok_and(|it| it.cleared().is_some());
+                    let is_clear = RowKey::decode(key).is_ok_and(|row| row.cleared().is_some());
                     rows += usize::from(dropped.has_key(key) && !is_clear);
                     ControlFlow::Continue(())
                 });

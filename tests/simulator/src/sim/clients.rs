@@ -182,7 +182,8 @@ impl Simulation {
             until: self.nodes[node].virtual_time(order.deadline()),
             dots: Vec::new(),
         });
-        self.attempts.extend(attempt.map(|it| (ticket, it)));
+        self.attempts
+            .extend(attempt.map(|attempt| (ticket, attempt)));
     }
 
     /// Checks the result that a coordinator returns. Returns whether it has needed a majority.
@@ -240,7 +241,7 @@ impl Simulation {
         let Some(mut current) = self.clients[client].current else {
             return;
         };
-        if let Some(state) = reply.as_ref().and_then(|it| state_in(&it.response)) {
+        if let Some(state) = reply.as_ref().and_then(|reply| state_in(&reply.response)) {
             let operation = &self.ledger.operations[current.operation];
             self.ledger.check(&Observation::Heard(operation, state));
         }

@@ -60,7 +60,9 @@ impl Simulation {
         };
         process.has_tick = false;
         let inputs = std::mem::take(&mut process.inbox);
-        process.has_topology |= inputs.iter().any(|it| matches!(it, Input::Topology { .. }));
+        process.has_topology |= inputs
+            .iter()
+            .any(|input| matches!(input, Input::Topology { .. }));
         self.trace
             .note(now, format_args!("n{node} takes {} inputs", inputs.len()));
         let expired = process.replica.expired();

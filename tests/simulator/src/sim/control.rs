@@ -237,7 +237,9 @@ impl Simulation {
         let now = self.queue.now();
         match update {
             Update::Members(members) => {
-                let removed = members.iter().filter(|it| it.state == MemberState::Removed);
+                let removed = members
+                    .iter()
+                    .filter(|member| member.state == MemberState::Removed);
                 stack.removed = removed.map(|member| member.id).collect();
                 self.observe_mark(node, members);
             }
@@ -309,7 +311,9 @@ impl Simulation {
         reply: Option<ClusterReply>,
         report: Option<NodeReport>,
     ) {
-        let Some((peer, purpose)) = self.stack_mut(node).and_then(|it| it.calls.remove(&call))
+        let Some((peer, purpose)) = self
+            .stack_mut(node)
+            .and_then(|stack| stack.calls.remove(&call))
         else {
             return;
         };
@@ -323,7 +327,7 @@ impl Simulation {
     fn reply_to_peer(&mut self, node: usize, ticket: u64, reply: ClusterReply) {
         let asker = self
             .stack_mut(node)
-            .and_then(|it| it.askers.remove(&ticket));
+            .and_then(|stack| stack.askers.remove(&ticket));
         if let Some(Asker::Peer { node: to, request }) = asker {
             self.observe_reply(node, &request, &reply);
             self.send_control(node, to, Body::Reply(ticket, reply), Delivery::Stream);
@@ -445,7 +449,9 @@ impl Simulation {
 
     fn schedule_control_timeout(&mut self, node: usize) {
         let now = self.queue.now();
-        let next = self.stack(node).and_then(|it| it.control.poll_timeout());
+        let next = self
+            .stack(node)
+            .and_then(|stack| stack.control.poll_timeout());
         let next = next.map(|time| self.nodes[node].virtual_time(time).max(now + 1));
         if let Some((next, stack)) = next.zip(self.stack_mut(node))
             && stack.wake_at.is_none_or(|at| next < at)
@@ -471,7 +477,9 @@ impl Simulation {
             let Some(Stack { control, .. }) = self.stack(node) else {
                 continue;
             };
-            let Some((state, ring)) = control.state().and_then(|it| Some((it, it.ring.as_ref()?)))
+            let Some((state, ring)) = control
+                .state()
+                .and_then(|state| Some((state, state.ring.as_ref()?)))
             else {
                 return Err(format!("node {node} has not learnt the agreed state"));
             };

@@ -36,10 +36,14 @@ impl Simulation {
     /// Returns how many milliseconds all wall clocks must skip for every value to expire soon. What
     /// was written while most of them were ahead lives that much longer.
     fn time_to_skip(&self) -> i64 {
-        let expiries = self.ledger.entries().iter().filter_map(|it| it.expires_ms);
+        let expiries = self
+            .ledger
+            .entries()
+            .iter()
+            .filter_map(|entry| entry.expires_ms);
         let last = expiries.max().filter(|_| self.plan.has_wrong_clocks());
         let soon = wall_ms(self.queue.now() + LAST_EXPIRY / 2);
-        last.map_or(0, |it| it.saturating_sub(soon).cast_signed())
+        last.map_or(0, |at_ms| at_ms.saturating_sub(soon).cast_signed())
     }
 
     /// Waits until replicas are equal and dotlogs are trimmed, and then checks all invariants.

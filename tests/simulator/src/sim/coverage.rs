@@ -38,7 +38,7 @@ impl Coverage {
 
     /// Counts the pairs among the features of one run that have taken effect.
     pub(crate) fn count_pairs(&mut self, drawn: Features) {
-        let has_effect = |it: &Feature| it.witness().is_none_or(|path| self.of(path) > 0);
+        let has_effect = |feature: &Feature| feature.witness().is_none_or(|path| self.of(path) > 0);
         let features: Vec<Feature> = drawn.iter().filter(has_effect).collect();
         for (at, &one) in features.iter().enumerate() {
             for &other in &features[..=at] {
@@ -49,7 +49,7 @@ impl Coverage {
 
     /// Returns the pairs of features that may run together, and never have.
     pub(crate) fn unmet_pairs(&self) -> Vec<(Feature, Feature)> {
-        let earlier = |one| Feature::all().take_while(move |&it| it < one);
+        let earlier = |one| Feature::all().take_while(move |&feature| feature < one);
         let pairs = Feature::all().flat_map(|one| earlier(one).map(move |other| (one, other)));
         pairs
             .filter(|pair| !self.pairs.contains_key(pair) && !is_excluded(*pair))

@@ -84,7 +84,7 @@ impl Simulation {
 
     /// A node loses its disk, and comes back as a cluster of its own.
     pub(crate) fn form_alone(&mut self, node: usize) {
-        let has_foreign_node = self.nodes.iter().any(|it| it.is_foreign);
+        let has_foreign_node = self.nodes.iter().any(|node| node.is_foreign);
         if has_foreign_node || self.stack(node).is_none() || !self.may_lose_disk(node) {
             return;
         }
@@ -100,7 +100,7 @@ impl Simulation {
 
     /// An operator wipes the node of another forming, so that it joins again.
     pub(crate) fn wipe_foreign_node(&mut self) {
-        let Some(node) = self.nodes.iter().position(|it| it.is_foreign) else {
+        let Some(node) = self.nodes.iter().position(|node| node.is_foreign) else {
             return;
         };
         let id = self.nodes[node].id;
@@ -108,7 +108,7 @@ impl Simulation {
         let is_met = (0..self.nodes.len()).any(|other| {
             let time = self.nodes[other].moment(now).time;
             self.stack(other)
-                .is_some_and(|it| it.control.is_foreign(time, id))
+                .is_some_and(|stack| stack.control.is_foreign(time, id))
         });
         self.coverage
             .add("a node of another forming was met", is_met.into());
@@ -120,7 +120,10 @@ impl Simulation {
     /// Checks that a node has admitted only a process of its own forming.
     pub(crate) fn observe_admission(&mut self, node: usize, peer: NodeId, instance: u64) {
         let peer = self.index_of(peer);
-        if self.stack(peer).is_some_and(|it| it.instance == instance) {
+        if self
+            .stack(peer)
+            .is_some_and(|stack| stack.instance == instance)
+        {
             let is_foreign = self.nodes[node].is_foreign != self.nodes[peer].is_foreign;
             self.ledger.check(&Observation::Admitted {
                 node,

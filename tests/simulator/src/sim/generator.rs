@@ -70,7 +70,7 @@ impl Simulation {
     fn choose_subject(&mut self) -> Option<(usize, f64)> {
         let any = self.random_subject()?;
         let last = self.ledger.operations.last().map(|last| last.subject);
-        let last = last.filter(|&it| !self.ledger.subjects[it].is_dropped);
+        let last = last.filter(|&subject| !self.ledger.subjects[subject].is_dropped);
         let same = last.filter(|_| self.plan.has(Feature::HotKeys) && self.chance(0.9));
         let reads = if self.plan.has(Feature::MonotonicReads) {
             0.6
@@ -95,8 +95,9 @@ impl Simulation {
     /// Returns a change to another key with the same partition key, for the same atomic batch.
     fn change_other_key(&mut self, client: usize, subject: usize, id: OpId) -> Option<KeyChange> {
         let subjects = &self.ledger.subjects;
-        let place = |it: usize| (subjects[it].generation, &subjects[it].key.partition);
-        let other = (0..subjects.len()).find(|&it| it != subject && place(it) == place(subject))?;
+        let place = |index: usize| (subjects[index].generation, &subjects[index].key.partition);
+        let other = (0..subjects.len())
+            .find(|&other| other != subject && place(other) == place(subject))?;
         self.change(client, other, id)
     }
 

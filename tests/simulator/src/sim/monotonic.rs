@@ -54,7 +54,7 @@ impl DurableRead {
         };
         let mut prefixes = subjects.iter().map(|subject| &subject.prefix);
         let prefix = prefixes
-            .find(|it| first.starts_with(it.as_bytes()))?
+            .find(|prefix| first.starts_with(prefix.as_bytes()))?
             .clone();
         Some(Self { prefix, durability })
     }

@@ -114,7 +114,9 @@ impl Simulation {
                 self.coverage.count("a region was cut off");
                 nodes_in(&self.plan, region_of(&self.plan, node)).collect()
             }
-            (1, _) => all.filter(|&it| it == node || self.chance(0.3)).collect(),
+            (1, _) => all
+                .filter(|&other| other == node || self.chance(0.3))
+                .collect(),
             (2, Some(subject)) => {
                 let mut owners = self.readable_owners(self.ledger.subjects[subject].vnode);
                 owners.truncate(majority(owners.len()));
@@ -151,7 +153,10 @@ impl Simulation {
     /// actor, and wipes it. That leaves a gap for ever, which random wipes would hardly do.
     pub(crate) fn wipe_last_copy(&mut self, tries: u32) {
         let vnodes = self.nodes.iter().enumerate().flat_map(|(node, here)| {
-            let vnodes = here.process.iter().flat_map(|it| it.replica.vnodes());
+            let vnodes = here
+                .process
+                .iter()
+                .flat_map(|process| process.replica.vnodes());
             vnodes.map(move |vnode| (node, vnode))
         });
         let vnodes: Vec<(usize, &Vnode)> = vnodes.collect();
@@ -159,7 +164,7 @@ impl Simulation {
             let mut others = Clock::default();
             let owners = vnodes
                 .iter()
-                .filter(|it| it.0 != *node && it.1.id() == vnode.id());
+                .filter(|owner| owner.0 != *node && owner.1.id() == vnode.id());
             owners.for_each(|(_, owner)| others.join(owner.clock().dots()));
             others.base(vnode.actor()) < others.dots().last(vnode.actor())
         };
@@ -241,7 +246,8 @@ impl Simulation {
 
     /// Returns whether the cluster survives the loss of a disk now.
     pub(super) fn may_lose_disk(&mut self, node: usize) -> bool {
-        let mut others = (0..self.nodes.len()).filter(|&it| it != node && !self.is_removed(it));
+        let mut others =
+            (0..self.nodes.len()).filter(|&other| other != node && !self.is_removed(other));
         let has_other_state = others.any(|other| self.nodes[other].own_state_file().is_some());
         // The only intact copy of data that is damaged elsewhere may be on this disk.
         has_other_state && !self.is_any_row_damaged() && self.may_lose_votes(node)

@@ -87,7 +87,10 @@ impl Simulation {
         let properties = BucketProperties::new(kind, n);
         let asked_at = self.queue.now();
         self.command(node, &creation(name.clone(), properties), |state| {
-            let is_decided = state.buckets.of_name(&name).is_some_and(|it| it.is_decided);
+            let is_decided = state
+                .buckets
+                .of_name(&name)
+                .is_some_and(|record| record.is_decided);
             let owners = state.ring.iter().flat_map(RingState::participants);
             Command::CreateBucket {
                 name,
@@ -141,9 +144,12 @@ impl Simulation {
         let Some((by, state)) = self.choose_asked_node() else {
             return;
         };
-        let mut roles = state.ring.map(|it| it.roles().clone()).unwrap_or_default();
+        let mut roles = state
+            .ring
+            .map(|ring| ring.roles().clone())
+            .unwrap_or_default();
         roles.join(&state.plan.staged(&roles));
-        let is_leaving = |id| self.removing.is_some_and(|it| self.nodes[it].id == id);
+        let is_leaving = |id| self.removing.is_some_and(|node| self.nodes[node].id == id);
         let owners = roles
             .iter()
             .filter(|(id, role)| role.may_own() && !is_leaving(*id));
@@ -154,8 +160,11 @@ impl Simulation {
             return self.stage(by, changes, AcceptedHarm::default());
         }
         let neighbours = nodes_in(&self.plan, region_of(&self.plan, chosen));
-        let has_spare =
-            owners.iter().filter(|it| neighbours.contains(it)).count() > self.plan.widest();
+        let has_spare = owners
+            .iter()
+            .filter(|owner| neighbours.contains(owner))
+            .count()
+            > self.plan.widest();
         let id = self.nodes[chosen].id;
         let may_own = roles.role(id).is_some_and(NodeRole::may_own);
         if self.removing == Some(chosen) || (may_own && !has_spare && choice < 8) {
@@ -210,7 +219,10 @@ impl Simulation {
             return;
         };
         let id = self.nodes[node].id;
-        let roles = state.ring.map(|it| it.roles().clone()).unwrap_or_default();
+        let roles = state
+            .ring
+            .map(|ring| ring.roles().clone())
+            .unwrap_or_default();
         let is_retiring = state.plan.retiring(&roles).role(id).is_some();
         let is_handing_over = is_retiring && !self.is_removed(node);
         if !roles.is_removed(id) && !is_handing_over {
@@ -283,7 +295,7 @@ impl Simulation {
     pub(crate) fn end_command(&mut self, node: usize, ticket: u64, response: Option<&Response>) {
         let asker = self
             .stack_mut(node)
-            .and_then(|it| it.askers.remove(&ticket));
+            .and_then(|stack_mut| stack_mut.askers.remove(&ticket));
         let Some(Asker::Operator(command)) = asker else {
             return;
         };
@@ -356,7 +368,8 @@ impl Simulation {
             let node = &self.nodes[self.index_of(**id)];
             let mut stored = node.state_file.iter();
             // A disk that was replaced since may have held it.
-            node.disk_since >= asked_at || stored.any(|it| it.state.buckets.of_name(name).is_some())
+            node.disk_since >= asked_at
+                || stored.any(|stored| stored.state.buckets.of_name(name).is_some())
         };
         // The decision itself may have ended a change of the ring, and with it some owners' part.
         let ring = self.state_of(node).and_then(|state| state.ring.as_ref());

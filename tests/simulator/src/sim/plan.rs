@@ -86,7 +86,7 @@ impl Plan {
         let either =
             |feature, with: u64, without| [without, with][usize::from(features.has(feature))];
         let (n, buckets) = draw_buckets(seed, features);
-        let widest = buckets.iter().map(|it| it.1).fold(n, Ord::max);
+        let widest = buckets.iter().map(|bucket| bucket.1).fold(n, Ord::max);
         let (regions, size, initial_nodes) = draw_nodes(seed, features, widest.into());
         let longer = either(Feature::RingChanges, 10, 0).max(either(Feature::LongCuts, 20, 0));
         let seconds = number("duration", 15..=35) + longer;
@@ -247,11 +247,13 @@ impl fmt::Display for Plan {
             self.slow_disk,
             self.call_timeout,
         ]
-        .map(|it| it / MS);
+        .map(|duration| duration / MS);
         write!(f, ", faults for {phase} ms, an operation every {think} ms,")?;
         write!(f, " delays up to {delay} ms, {} ‰ lost,", self.loss)?;
         write!(f, " disk up to {disk} ms, call timeout {timeout} ms,")?;
-        self.features.iter().try_for_each(|it| write!(f, " {it:?}"))
+        self.features
+            .iter()
+            .try_for_each(|feature| write!(f, " {feature:?}"))
     }
 }
 

@@ -49,7 +49,7 @@ impl Simulation {
                     let changes = request
                         .as_replicate()
                         .into_iter()
-                        .flat_map(|it| &it.changes);
+                        .flat_map(|as_replicate| &as_replicate.changes);
                     changes.for_each(|change| self.record_internal_event(change));
                 }
                 _ => {}
@@ -90,7 +90,8 @@ impl Simulation {
     fn record_lone_event(&mut self, node: usize, id: VnodeId, event: &Event, batch: &WriteBatch) {
         let process = self.nodes[node].process.as_ref();
         let vnode = process.and_then(|process| process.replica.vnode(id));
-        let is_lone = |it: &&Vnode| it.actor() == event.dot.actor && it.peers().next().is_none();
+        let is_lone =
+            |vnode: &&Vnode| vnode.actor() == event.dot.actor && vnode.peers().next().is_none();
         let Some(vnode) = vnode.filter(is_lone) else {
             return;
         };

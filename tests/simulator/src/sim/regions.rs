@@ -41,7 +41,7 @@ impl Simulation {
     pub(crate) fn nearest_owners(&mut self, vnode: VnodeId, region: usize) -> Vec<usize> {
         let mut owners = self.readable_owners(vnode);
         let mut regions = owners.iter().map(|&owner| region_of(&self.plan, owner));
-        let region = regions.find(|&it| it == region);
+        let region = regions.find(|&other| other == region);
         let region = region.unwrap_or_else(|| region_of(&self.plan, owners[0]));
         owners.retain(|&owner| region_of(&self.plan, owner) == region);
         self.random.shuffle(&mut owners);
@@ -68,8 +68,8 @@ impl Simulation {
     /// time for that.
     pub(crate) fn change_region(&mut self, node: usize, roles: &Roles) -> Option<Vec<RoleChange>> {
         let region = (self.plan.regions > 1).then(|| region_of(&self.plan, node))?;
-        let nodes = nodes_in(&self.plan, region).filter(|it| self.removing != Some(*it));
-        let nodes: Vec<NodeId> = nodes.map(|it| self.nodes[it].id).collect();
+        let nodes = nodes_in(&self.plan, region).filter(|node| self.removing != Some(*node));
+        let nodes: Vec<NodeId> = nodes.map(|node| self.nodes[node].id).collect();
         let owners = nodes
             .iter()
             .filter(|id| roles.role(**id).is_some_and(NodeRole::may_own));

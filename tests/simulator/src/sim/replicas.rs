@@ -71,7 +71,10 @@ impl Replicas {
         };
         self.asking.clear();
         // Each shard has a committer of its own, and gets its inputs even if another one fails.
-        let parts = parts.into_iter().enumerate().filter(|it| !it.1.is_empty());
+        let parts = parts
+            .into_iter()
+            .enumerate()
+            .filter(|part| !part.1.is_empty());
         let commits: Vec<_> = parts
             .map(|(shard, inputs)| (shard, self.shards[shard].handle_batch(now, inputs, source)))
             .collect();
@@ -145,13 +148,17 @@ impl Replicas {
     /// Returns the vnodes that do not vote on strong keys yet.
     pub(crate) fn recovering_votes(&self) -> impl Iterator<Item = VnodeId> {
         self.shards.iter().flat_map(|replica| {
-            let recovering = replica.vnodes().filter(|it| replica.recovers_votes(it));
+            let recovering = replica
+                .vnodes()
+                .filter(|vnode| replica.recovers_votes(vnode));
             recovering.map(Vnode::id)
         })
     }
 
     pub(crate) fn has_cut_a_log(&self) -> bool {
-        self.shards.iter().any(|it| it.log_usage().cut_vnodes > 0)
+        self.shards
+            .iter()
+            .any(|shard| shard.log_usage().cut_vnodes > 0)
     }
 
     pub(crate) fn owned(&self) -> usize {

@@ -147,7 +147,8 @@ impl Simulation {
             }
             Accepted::Reply(response) => {
                 self.coverage.count("the API answered by itself");
-                if matches!(&response, Response::Failed(it) if it.code == Some(FailureCode::DENIED))
+                if let Response::Failed(failure) = &response
+                    && failure.code == Some(FailureCode::DENIED)
                 {
                     self.observe_access(caller, node, false);
                 }
@@ -196,7 +197,7 @@ impl Simulation {
             Caller::Client(_) => needs_majority = self.finish_attempt(ticket, &result),
             Caller::Watcher(watcher) => {
                 let watched = pending.generation.zip(Some(self.watchers[watcher].vnode));
-                shown = watched.and_then(|it| self.shown_to_watcher(node, it, &result));
+                shown = watched.and_then(|watched| self.shown_to_watcher(node, watched, &result));
                 needs_majority = false;
             }
             Caller::Backup(Some((.., vnode))) => shown = self.shown_to_backup(node, vnode, &result),
@@ -239,18 +240,22 @@ impl Simulation {
             return;
         };
         let now = self.queue.now();
-        let response = reply.as_ref().map(|it| &it.response);
+        let response = reply.as_ref().map(|reply| &reply.response);
         self.trace
             .note(now, format_args!("{caller:?} ends {ticket}"));
         self.trace.say(now, format_args!("    {response:?}"));
         match caller {
             Caller::Client(client) => self.end_attempt(client, reply),
-            Caller::Strong(client) => self.end_strong_attempt(client, reply.map(|it| it.response)),
-            Caller::Lease(client) => self.end_lease_request(client, reply.map(|it| it.response)),
+            Caller::Strong(client) => {
+                self.end_strong_attempt(client, reply.map(|reply| reply.response))
+            }
+            Caller::Lease(client) => {
+                self.end_lease_request(client, reply.map(|reply| reply.response))
+            }
             Caller::Watcher(watcher) => self.end_poll(watcher, reply),
             Caller::Backup(asked) => self.end_backup_request(asked, reply),
             Caller::Probe(index) => self.end_probe(index, response),
-            Caller::Restore => self.end_restore_request(reply.map(|it| it.response)),
+            Caller::Restore => self.end_restore_request(reply.map(|reply| reply.response)),
         }
     }
 

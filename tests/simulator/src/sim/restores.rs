@@ -105,7 +105,7 @@ impl Job {
         let context = write.has_context.then(|| self.survey.context.clone());
         let ttl_ms = write
             .expires_ms
-            .map(|it| it.saturating_sub(wall_ms(began)).max(1));
+            .map(|at_ms| at_ms.saturating_sub(wall_ms(began)).max(1));
         WriteRequest {
             bucket: copy_of(self.subject.kind),
             partition: key.partition.clone(),

@@ -341,7 +341,7 @@ impl Simulation {
             SimEvent::ControlArrives(message) => self.deliver_control(message),
             SimEvent::RequestArrives(sent) => self.accept_request(sent),
             SimEvent::RequestEnds { ticket, reply } => {
-                self.end_request(ticket, reply.map(|it| *it))
+                self.end_request(ticket, reply.map(|reply| *reply))
             }
             SimEvent::CallerWakes(caller) => self.wake(caller),
             SimEvent::RemovalIsChecked => self.check_removal(),

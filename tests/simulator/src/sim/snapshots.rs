@@ -44,7 +44,8 @@ impl Simulation {
         };
         let clock = page.position.shown.clone();
         let subjects = self.ledger.subjects.iter();
-        let subjects = subjects.filter(|it| (it.generation, it.vnode) == (generation, vnode));
+        let subjects =
+            subjects.filter(|subject| (subject.generation, subject.vnode) == (generation, vnode));
         let states = subjects.map(|subject| {
             let request = Request::Read(whole_read(&bucket_of(subject.kind), subject));
             match self.read_locally(node, subject, &clock, &request)? {
@@ -103,8 +104,8 @@ impl Simulation {
         let vnode = here.process.as_ref()?.replica.vnode(subject.vnode);
         let is_known =
             self.generation_at(node, &bucket_of(subject.kind)) == Some(subject.generation);
-        let vnode =
-            vnode.filter(|it| it.clock().dots() == clock && is_known && !subject.is_dropped)?;
+        let vnode = vnode
+            .filter(|vnode| vnode.clock().dots() == clock && is_known && !subject.is_dropped)?;
         let now = here.moment(self.queue.now());
         let Accepted::Operation {
             operation: ClientOperation::Read(read),
@@ -116,9 +117,9 @@ impl Simulation {
         let limits = Limits::default();
         let read = read_rows(&here.engine, &read.selection, vnode.clears(), &limits);
         let rows = read.ok()?.ok()?.rows.into_iter();
-        let rows = rows.filter(|it| it.key.leaf() != Leaf::Cleared);
+        let rows = rows.filter(|row| row.key.leaf() != Leaf::Cleared);
         let done = ReadDone {
-            rows: rows.map(|it| (it.key, it.row)).collect(),
+            rows: rows.map(|row| (row.key, row.row)).collect(),
             until: None,
             sampled: None,
             bases: Context::default(),

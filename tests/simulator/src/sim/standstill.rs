@@ -58,7 +58,7 @@ impl Simulation {
     /// Runs probes, and checks their results. What was not true both before and after them binds
     /// nobody: a change of the ring may still go on.
     fn probe(&mut self, probes: Vec<Probe>) -> Result<(), Violation> {
-        let promised: Vec<bool> = probes.iter().map(|it| self.is_promised(it)).collect();
+        let promised: Vec<bool> = probes.iter().map(|probe| self.is_promised(probe)).collect();
         let verdicts = self.verdicts();
         let probes = self.run_probes(probes)?;
         for (probe, was_promised) in probes.iter().zip(promised) {
@@ -68,7 +68,7 @@ impl Simulation {
             self.ledger
                 .check(&Observation::Probed { probe, is_promised });
         }
-        if verdicts == self.verdicts() && probes.iter().all(|it| it.bucket != NEW_BUCKET) {
+        if verdicts == self.verdicts() && probes.iter().all(|probe| probe.bucket != NEW_BUCKET) {
             for ((vnode, is_strong), is_said) in verdicts {
                 self.check_verdict(&probes, (vnode, is_strong), is_said);
             }
@@ -80,7 +80,7 @@ impl Simulation {
     fn probe_new_bucket(&mut self) -> Result<(), Violation> {
         let node = self.random.usize(..self.nodes.len());
         let counts = self.state_of(node).map(|state| state.buckets.counts());
-        let is_new = |n: &ReplicaCount| counts.as_ref().is_some_and(|it| !it.contains(n));
+        let is_new = |n: &ReplicaCount| counts.as_ref().is_some_and(|counts| !counts.contains(n));
         let all = [4, 5, 2]
             .into_iter()
             .filter_map(|n| ReplicaCount::new(n).ok());
@@ -104,27 +104,28 @@ impl Simulation {
         let record = state.buckets.of_name(probe.bucket);
         if self
             .stack(node)
-            .is_none_or(|it| !it.control.condition().coordinates)
+            .is_none_or(|stack| !stack.control.condition().coordinates)
         {
             return false;
         }
         if probe.wish == Wish::Create {
             let voters = ring.newest().owning_nodes().map(|id| self.index_of(id));
-            let voters: Vec<bool> = voters.map(|it| self.reaches(node, it)).collect();
-            let has_majority = voters.iter().filter(|it| **it).count() >= majority(voters.len());
+            let voters: Vec<bool> = voters.map(|voter| self.reaches(node, voter)).collect();
+            let has_majority =
+                voters.iter().filter(|is_reached| **is_reached).count() >= majority(voters.len());
             let has_votes = !self.ledger.has_lost_state && !self.plan.has(Feature::RingChanges);
-            return record.map_or(has_majority && has_votes, |it| it.is_decided);
+            return record.map_or(has_majority && has_votes, |record| record.is_decided);
         }
         let is_strong = matches!(probe.wish, Wish::Strong | Wish::Lease);
         let owners = ring.owners(vnode.n, vnode.partition);
-        let is_owner = owners.is_some_and(|it| it.contains(self.nodes[node].id));
+        let is_owner = owners.is_some_and(|owners| owners.contains(self.nodes[node].id));
         let region = region_of(&self.plan, node);
         let has_quorums = ring.layouts().all(|layout| {
             let owners = layout.owners(vnode.n, vnode.partition);
             let owners = owners
                 .iter()
                 .flat_map(|list| list.iter())
-                .map(|it| self.index_of(it));
+                .map(|id| self.index_of(id));
             let owners: Vec<_> = owners
                 .filter(|&owner| is_strong || region_of(&self.plan, owner) == region)
                 .collect();
@@ -140,7 +141,10 @@ impl Simulation {
     fn counts_for(&self, probe: &Probe, owner: usize) -> bool {
         let knows_bucket = self.generation_at(owner, probe.bucket).is_some();
         let process = self.nodes[owner].process.as_ref();
-        let Some(replica) = process.map(|it| &it.replica).filter(|_| knows_bucket) else {
+        let Some(replica) = process
+            .map(|process| &process.replica)
+            .filter(|_| knows_bucket)
+        else {
             return false;
         };
         // The vnodes of a new n have nothing to catch up on, unless their node has lost its disk.
@@ -149,7 +153,7 @@ impl Simulation {
         let is_strong = matches!(probe.wish, Wish::Strong | Wish::Lease);
         self.reaches(probe.node, owner)
             && vnode.is_some_and(|vnode| is_new || !vnode.is_catching_up())
-            && !(is_strong && replica.recovering_votes().any(|it| it == probe.vnode))
+            && !(is_strong && replica.recovering_votes().any(|vnode| vnode == probe.vnode))
     }
 
     fn reaches(&self, node: usize, other: usize) -> bool {
@@ -165,7 +169,7 @@ impl Simulation {
         let rings: Vec<&RingState> = rings.collect();
         let Some(ring) = rings
             .first()
-            .filter(|first| rings.iter().all(|it| it == *first))
+            .filter(|first| rings.iter().all(|ring| ring == *first))
         else {
             return Verdicts::new();
         };
@@ -213,7 +217,7 @@ impl Simulation {
                 node: here.id.0,
                 layout: self.rings[node].ring.layout().id().to_string(),
                 partitions: 0,
-                members: self.nodes.iter().map(|it| member(it.id)).collect(),
+                members: self.nodes.iter().map(|node| member(node.id)).collect(),
             },
             ready: None,
             formats: None,
@@ -240,28 +244,31 @@ impl Simulation {
         };
         let probes = probes
             .iter()
-            .filter(|it| it.vnode == vnode && wishes.contains(&it.wish));
+            .filter(|probe| probe.vnode == vnode && wishes.contains(&probe.wish));
         let serves = |node: usize| {
             let zone = zone_of(&self.plan, self.nodes[node].id);
             let mut layouts = self.rings[node].ring.layouts();
-            layouts.all(|it| it.serving_region(zone.region()) == zone.region())
+            layouts.all(|layout| layout.serving_region(zone.region()) == zone.region())
         };
         let nodes = probes
             .clone()
-            .map(|it| it.node)
+            .map(|probe| probe.node)
             .filter(|&node| serves(node));
         let regions: BTreeSet<usize> = nodes.map(|node| region_of(&self.plan, node)).collect();
         let has_bucket = probes
             .clone()
-            .all(|it| self.generation_at(it.node, it.bucket).is_some());
+            .all(|probe| self.generation_at(probe.node, probe.bucket).is_some());
         if regions.is_empty() || !has_bucket {
             return;
         }
         let succeeds = regions.into_iter().all(|region| {
             let near = probes
                 .clone()
-                .filter(|it| region_of(&self.plan, it.node) == region);
-            let has = |wish: &Wish| near.clone().any(|it| it.wish == *wish && it.has_succeeded);
+                .filter(|probe| region_of(&self.plan, probe.node) == region);
+            let has = |wish: &Wish| {
+                near.clone()
+                    .any(|probe| probe.wish == *wish && probe.has_succeeded)
+            };
             wishes.iter().all(has)
         });
         self.coverage.count(match succeeds {

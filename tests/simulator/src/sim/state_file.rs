@@ -29,7 +29,8 @@ impl Simulation {
     }
 
     fn begin_state_write(&mut self, node: usize) {
-        if let Some(StateWriter { writing, next }) = self.stack_mut(node).map(|it| &mut it.writer)
+        if let Some(StateWriter { writing, next }) =
+            self.stack_mut(node).map(|stack| &mut stack.writer)
             && writing.is_none()
             && next.is_some()
         {
@@ -47,7 +48,9 @@ impl Simulation {
                 .count("a node crashed before it stored the state");
         }
         let has_failed = self.is_exposed_to(Feature::StoreFaults) && self.chance(0.1);
-        let Some((number, bytes)) = self.stack(node).and_then(|it| it.writer.writing.as_ref())
+        let Some((number, bytes)) = self
+            .stack(node)
+            .and_then(|stack| stack.writer.writing.as_ref())
         else {
             return;
         };
@@ -82,7 +85,9 @@ impl Simulation {
     /// Sometimes kills a process while a reply waits. Random crashes would rarely hit these
     /// few milliseconds.
     fn crashes_with_open_request(&mut self, node: usize) -> bool {
-        let is_asked = self.stack(node).is_some_and(|it| !it.askers.is_empty());
+        let is_asked = self
+            .stack(node)
+            .is_some_and(|stack| !stack.askers.is_empty());
         let crashes = is_asked && self.is_exposed_to(Feature::ProcessCrashes) && self.chance(0.02);
         if crashes {
             self.crash(node, Crash::Process);

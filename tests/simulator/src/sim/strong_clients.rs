@@ -99,7 +99,8 @@ impl Simulation {
 
     fn next_strong_task(&mut self, node: usize) -> Option<Task> {
         let generation = self.generation_at(node, BUCKET);
-        let generation = generation.filter(|it| !self.ledger.dropped.contains(it))?;
+        let generation =
+            generation.filter(|generation| !self.ledger.dropped.contains(generation))?;
         let sequence = self.next_number();
         let newest = self.newest_strong_key();
         let (key, action) = if !self.has_faults() {
@@ -153,8 +154,10 @@ impl Simulation {
             self.learn_strong(&task, response);
             longest_pause = 2 * self.plan.think;
         } else {
-            let is_refused =
-                matches!(response, Some(Response::Failed(it)) if it.outcome == Outcome::NotApplied);
+            let is_refused = matches!(
+                response,
+                Some(Response::Failed(failure)) if failure.outcome == Outcome::NotApplied
+            );
             task.may_be_applied |= !is_refused;
             self.strong.tasks[client] = self.keep_or_give_up(task);
         }
@@ -208,11 +211,16 @@ impl Simulation {
         }
         self.strong.unread = (0..=self.newest_strong_key()).collect();
         self.strong.values.clear();
-        let is_done = self.run_until_done(60 * SECOND, |it| {
-            let mut generations = it.ledger.generations.get(BUCKET).into_iter().flatten();
-            let is_dropped = generations.all(|known| it.ledger.dropped.contains(known));
-            let is_read = is_dropped || it.strong.unread.is_empty();
-            is_read && it.strong.tasks.iter().all(Option::is_none)
+        let is_done = self.run_until_done(60 * SECOND, |simulation| {
+            let mut generations = simulation
+                .ledger
+                .generations
+                .get(BUCKET)
+                .into_iter()
+                .flatten();
+            let is_dropped = generations.all(|known| simulation.ledger.dropped.contains(known));
+            let is_read = is_dropped || simulation.strong.unread.is_empty();
+            is_read && simulation.strong.tasks.iter().all(Option::is_none)
         })?;
         if !is_done {
             let open = self.strong.tasks.iter().flatten().next();

@@ -27,7 +27,7 @@ impl Simulation {
     /// Records whether a node has cut a log. From then on, any owner may need a full sync.
     pub(super) fn record_cuts(&mut self, node: usize) {
         let process = self.nodes[node].process.as_ref();
-        if !self.ledger.has_cuts && process.is_some_and(|it| it.replica.has_cut_a_log()) {
+        if !self.ledger.has_cuts && process.is_some_and(|process| process.replica.has_cut_a_log()) {
             self.coverage.count("an event log was cut");
             self.trace
                 .say(self.queue.now(), format_args!("n{node} cuts a log"));

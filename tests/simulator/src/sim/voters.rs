@@ -18,9 +18,10 @@ impl Simulation {
         }
         let recovering = std::mem::take(&mut self.recovering).into_iter();
         self.recovering = recovering
-            .filter(|&it| !self.has_recovered_votes(it))
+            .filter(|&other| !self.has_recovered_votes(other))
             .collect();
-        let is_alone = self.removing.is_none() && self.recovering.iter().all(|&it| it == node);
+        let is_alone =
+            self.removing.is_none() && self.recovering.iter().all(|&other| other == node);
         self.recovering.extend(is_alone.then_some(node));
         is_alone
     }
@@ -32,11 +33,11 @@ impl Simulation {
         let Some(process) = here
             .process
             .as_ref()
-            .filter(|it| it.has_topology && !here.is_foreign && it.batch.is_none())
+            .filter(|process| process.has_topology && !here.is_foreign && process.batch.is_none())
         else {
             return false;
         };
-        let rings = self.rings.iter().map(|it| &it.ring);
+        let rings = self.rings.iter().map(|used| &used.ring);
         let mut owned = rings.flat_map(|ring| ring.vnodes_of(here.id, &[self.plan.n]));
         owned.all(|id| process.replica.vnode(id).is_some_and(Vnode::is_voter))
             && here.engine.barrier(Durability::Synced).is_ok()

@@ -127,19 +127,22 @@ impl Simulation {
 
     /// Reads the next strong key of a watcher's page, or begins its next round of polls.
     pub(crate) fn wake_watcher(&mut self, watcher: usize) {
-        let it = &self.watchers[watcher];
+        let state = &self.watchers[watcher];
         let caller = Caller::Watcher(watcher);
         // Renewed subscriptions would keep the cluster from coming to rest.
-        if it.is_done || !self.is_reading_changes() {
+        if state.is_done || !self.is_reading_changes() {
             return self.wake_after(caller, SECOND);
         }
-        if let Some(key) = it.candidates.last() {
+        if let Some(key) = state.candidates.last() {
             let request = Request::Strong(self.strong_read(key.clone()));
             let node = self.random.usize(..self.nodes.len());
             return self.request(caller, node, &request, self.plan.call_timeout);
         }
-        let owners = self.nearest_owners(it.vnode, it.region);
-        let owners = owners.into_iter().map(|it| self.nodes[it].id).collect();
+        let owners = self.nearest_owners(state.vnode, state.region);
+        let owners = owners
+            .into_iter()
+            .map(|owner| self.nodes[owner].id)
+            .collect();
         let now = self.client_time();
         let step = self.watchers[watcher].follower.begin_round(now, owners);
         self.follow(watcher, step, None);
@@ -147,7 +150,7 @@ impl Simulation {
 
     /// Handles the reply to a watcher, or the end of the wait for it.
     pub(crate) fn end_poll(&mut self, watcher: usize, reply: Option<Reply>) {
-        let (response, shown) = reply.map(|it| (it.response, it.shown)).unzip();
+        let (response, shown) = reply.map(|reply| (reply.response, reply.shown)).unzip();
         if !self.watchers[watcher].candidates.is_empty() {
             return self.end_strong_read(watcher, response);
         }
@@ -162,11 +165,11 @@ impl Simulation {
     }
 
     fn end_strong_read(&mut self, watcher: usize, response: Option<Response>) {
-        let it = &mut self.watchers[watcher];
+        let state = &mut self.watchers[watcher];
         match response {
             Some(Response::Strong(response)) => {
-                let key = it.candidates.pop().expect("a key was read");
-                note_value(&mut it.strong_copy, key, &response);
+                let key = state.candidates.pop().expect("a key was read");
+                note_value(&mut state.strong_copy, key, &response);
             }
             Some(Response::Failed(failure)) if classify(&failure) == PollFailure::Final => {
                 return self.follow(watcher, FollowerStep::End, None);
@@ -178,7 +181,7 @@ impl Simulation {
 
     /// Carries out a step of a watcher's follower.
     fn follow(&mut self, watcher: usize, step: FollowerStep, shown: Option<Shown>) {
-        let it = &mut self.watchers[watcher];
+        let state = &mut self.watchers[watcher];
         let pause = match step {
             FollowerStep::Poll(owner) => return self.send_poll(watcher, self.index_of(owner)),
             FollowerStep::Deliver { events, is_first } => {
@@ -188,8 +191,8 @@ impl Simulation {
             FollowerStep::Pause => self.up_to(SECOND / 2),
             FollowerStep::End => {
                 self.coverage.count("a watch has ended");
-                it.saved = WatchStart::Snapshot;
-                it.restart();
+                state.saved = WatchStart::Snapshot;
+                state.restart();
                 SECOND
             }
         };
@@ -198,18 +201,18 @@ impl Simulation {
 
     fn send_poll(&mut self, watcher: usize, node: usize) {
         self.watchers[watcher].polled = node;
-        let it = &self.watchers[watcher];
-        if it.hidden.0 == node && self.queue.now() < it.hidden.1 && self.has_faults() {
+        let state = &self.watchers[watcher];
+        if state.hidden.0 == node && self.queue.now() < state.hidden.1 && self.has_faults() {
             return self.end_poll(watcher, None);
         }
         // A node may end a wait early, and a run is short.
-        let wait_ms = it.follower.wait_ms().min(1_000);
+        let wait_ms = state.follower.wait_ms().min(1_000);
         let request = Request::Watch(WatchRequest {
-            bucket: it.bucket.clone(),
-            scope: WatchScope::Partition(it.vnode.partition.0),
-            start: it.follower.start().clone(),
-            r: (it.bucket != strong_clients::BUCKET).then_some(it.r),
-            keep_ms: u64::try_from(it.keep.as_millis()).unwrap_or(u64::MAX),
+            bucket: state.bucket.clone(),
+            scope: WatchScope::Partition(state.vnode.partition.0),
+            start: state.follower.start().clone(),
+            r: (state.bucket != strong_clients::BUCKET).then_some(state.r),
+            keep_ms: u64::try_from(state.keep.as_millis()).unwrap_or(u64::MAX),
             wait_ms,
             timeout_ms: milliseconds(self.plan.call_timeout),
         });
@@ -226,58 +229,58 @@ impl Simulation {
         shown: Option<Shown>,
     ) -> Instant {
         let crashes = self.has_faults() && self.chance(if is_first { 0.6 } else { 0.05 });
-        let it = &mut self.watchers[watcher];
+        let state = &mut self.watchers[watcher];
         if is_first {
-            (it.copy, it.strong_copy, it.shown, it.ever_shown) = Default::default();
+            (state.copy, state.strong_copy, state.shown, state.ever_shown) = Default::default();
         }
         if crashes {
             self.coverage.count("a watcher crashed");
-            it.restart();
+            state.restart();
             return self.up_to(SECOND);
         }
         let Some(shown) = shown else {
             self.coverage.count("a watcher was reset");
-            let needs_majority = 2 * it.r > it.vnode.n.into();
+            let needs_majority = 2 * state.r > state.vnode.n.into();
             self.ledger
                 .check(&Observation::WatcherReset { needs_majority });
-            it.saved = it.follower.start().clone();
+            state.saved = state.follower.start().clone();
             return 0;
         };
-        let has_changes = shown.clock != it.shown;
+        let has_changes = shown.clock != state.shown;
         for event in events {
-            self.coverage.count(it.apply(event));
+            self.coverage.count(state.apply(event));
         }
         self.check_copy(watcher, shown);
         self.disturb(watcher, has_changes)
     }
 
     fn check_copy(&mut self, watcher: usize, shown: Shown) {
-        let it = &mut self.watchers[watcher];
-        it.ever_shown.join(&shown.clock);
+        let state = &mut self.watchers[watcher];
+        state.ever_shown.join(&shown.clock);
         let is_last = self.phase == RunPhase::Converged;
-        let states = shown.states.filter(|_| it.follower.is_caught_up());
-        it.is_done = is_last && states.is_some() && it.candidates.is_empty();
+        let states = shown.states.filter(|_| state.follower.is_caught_up());
+        state.is_done = is_last && states.is_some() && state.candidates.is_empty();
         // Until the end, some versions have expired whose removals are still to come. And while
         // most clocks were ahead, a version may have been hidden that has yet to expire.
         let has_all_expiries = is_last && !self.plan.has_wrong_clocks();
         let states = states.filter(|_| has_all_expiries || !self.plan.has(Feature::Expiry));
         // One that has resumed from an older cursor may keep a write that has lost all its copies.
-        let mut states = states.filter(|_| it.ever_shown == shown.clock);
+        let mut states = states.filter(|_| state.ever_shown == shown.clock);
         if let Some(states) = &mut states {
             self.coverage.count("the copy of a watcher was checked");
-            states.retain(|key, _| !it.unreadable.contains(key));
+            states.retain(|key, _| !state.unreadable.contains(key));
         }
         self.ledger.check(&Observation::PageApplied {
-            before: &it.shown,
+            before: &state.shown,
             shown: &shown.clock,
-            copy: &it.copy,
+            copy: &state.copy,
             expected: states.as_ref(),
         });
-        it.shown = shown.clock;
-        if it.is_done && it.bucket == strong_clients::BUCKET {
+        state.shown = shown.clock;
+        if state.is_done && state.bucket == strong_clients::BUCKET {
             let mut expected = self.strong.values.clone();
-            expected.retain(|key, _| vnode_of(&it.bucket, it.vnode.n, key) == it.vnode);
-            let copy = &it.strong_copy;
+            expected.retain(|key, _| vnode_of(&state.bucket, state.vnode.n, key) == state.vnode);
+            let copy = &state.strong_copy;
             let expected = &expected;
             self.ledger
                 .check(&Observation::StrongKeysWatched { copy, expected });
@@ -290,16 +293,17 @@ impl Simulation {
         let has_faults = self.has_faults();
         // What an owner has shown alone, the others cannot continue from.
         let polled = self.watchers[watcher].polled;
-        let is_alone = (0..self.nodes.len()).all(|it| it == polled || !self.can_talk(polled, it));
+        let is_alone =
+            (0..self.nodes.len()).all(|node| node == polled || !self.can_talk(polled, node));
         let hides = self.chance(if is_alone && has_changes { 0.7 } else { 0.03 });
-        let it = &mut self.watchers[watcher];
+        let state = &mut self.watchers[watcher];
         let random = &mut self.random;
         let mut longest = 2 * self.plan.think;
         match random.u32(..100) {
             _ if !has_faults => longest = MS,
-            _ if hides => it.hidden = (polled, self.queue.now() + random.u64(11..20) * SECOND),
-            0..30 if it.candidates.is_empty() && !is_alone => {
-                it.saved = it.follower.start().clone()
+            _ if hides => state.hidden = (polled, self.queue.now() + random.u64(11..20) * SECOND),
+            0..30 if state.candidates.is_empty() && !is_alone => {
+                state.saved = state.follower.start().clone()
             }
             30..33 => longest = 10 * SECOND,
             _ => {}
@@ -309,11 +313,12 @@ impl Simulation {
 
     /// Lets every watcher whose bucket exists catch up with the converged cluster.
     pub(crate) fn finish_watchers(&mut self) -> Result<(), Violation> {
-        let late = |it: &Self| {
-            let is_late = |watcher: &Watcher| !watcher.is_done && it.has_bucket(&watcher.bucket);
-            it.watchers.iter().position(is_late)
+        let late = |simulation: &Self| {
+            let is_late =
+                |watcher: &Watcher| !watcher.is_done && simulation.has_bucket(&watcher.bucket);
+            simulation.watchers.iter().position(is_late)
         };
-        if !self.run_until_done(90 * SECOND, |it| late(it).is_none())? {
+        if !self.run_until_done(90 * SECOND, |simulation| late(simulation).is_none())? {
             let what = format!("watcher {:?} does not catch up", late(self));
             self.ledger.violate("progress", what);
         }

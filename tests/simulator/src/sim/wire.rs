@@ -204,7 +204,9 @@ impl Simulation {
 
     pub(crate) fn notice_link(&mut self, node: usize, peer: usize) {
         let works = self.can_talk(node, peer);
-        let is_connected = self.stack(node).is_some_and(|it| it.is_connected(peer));
+        let is_connected = self
+            .stack(node)
+            .is_some_and(|stack| stack.is_connected(peer));
         if works != is_connected && self.wire.is_none() {
             self.set_reachable(node, peer, works, self.queue.now());
         }

@@ -224,9 +224,13 @@ impl StepCluster {
                 Effect::Call { calls, request, .. } => {
                     for (to, call) in calls {
                         let request = self.reaches(at, to).then(|| request.clone());
-                        request.iter().for_each(|it| self.count_bytes(at, to, it));
+                        request
+                            .iter()
+                            .for_each(|request| self.count_bytes(at, to, request));
                         let reply = request.and_then(|request| self.ask(at, to, request));
-                        reply.iter().for_each(|it| self.count_bytes(to, at, it));
+                        reply
+                            .iter()
+                            .for_each(|reply| self.count_bytes(to, at, reply));
                         self.node_mut(at).coordinator.handle_reply(now, call, reply);
                     }
                 }

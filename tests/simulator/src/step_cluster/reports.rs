@@ -17,12 +17,12 @@ impl StepCluster {
             reachable: other == id || node.coordinator.is_reachable(other),
             ..MemberStatus::default()
         };
-        let catching_up = node.replica.vnodes().filter(|it| it.is_catching_up());
+        let catching_up = node.replica.vnodes().filter(|vnode| vnode.is_catching_up());
         let catching_up = catching_up.map(|vnode| (vnode.id(), Impairment::CatchingUp));
         let damaged = node.replica.quarantined();
         let damaged = damaged.map(|(vnode, _)| (vnode, Impairment::Damaged));
         let impaired: BTreeMap<VnodeId, Impairment> = catching_up.chain(damaged).collect();
-        let has = |impairment| impaired.values().any(|it| *it == impairment);
+        let has = |impairment| impaired.values().any(|found| *found == impairment);
         let reasons = [
             (!node.room.takes_growth()).then(|| reason("disk_full", true)),
             has(Impairment::Damaged).then(|| reason(codes::DAMAGED, false)),

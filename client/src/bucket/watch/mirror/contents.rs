@@ -49,17 +49,20 @@ impl Contents {
         let entry = self
             .partitions
             .get(&partition)
-            .and_then(|it| it.entries.get(key));
+            .and_then(|partition| partition.entries.get(key));
         entry
-            .filter(|it| it.is_current(now))
-            .map(|it| it.value.clone())
+            .filter(|entry| entry.is_current(now))
+            .map(|entry| entry.value.clone())
             .transpose()
     }
 
     pub(super) fn keys(&self, now: SystemTime) -> Vec<Key> {
-        let entries = self.partitions.values().flat_map(|it| &it.entries);
+        let entries = self
+            .partitions
+            .values()
+            .flat_map(|partition| &partition.entries);
         entries
-            .filter(|(_, it)| it.is_current(now))
+            .filter(|(_, entry)| entry.is_current(now))
             .map(|(key, _)| key.clone())
             .collect()
     }
@@ -69,7 +72,7 @@ impl Contents {
         let since = self
             .partitions
             .values()
-            .filter_map(|it| it.behind_since)
+            .filter_map(|partition| partition.behind_since)
             .min();
         now.saturating_sub(since.unwrap_or(now))
     }
@@ -106,12 +109,16 @@ impl Partition {
         let mut changed = BTreeSet::new();
         for event in std::mem::take(&mut self.pending) {
             let Some(key) = key_of(&event).cloned() else {
-                removed += self.entries.values().map(|it| it.bytes).sum::<usize>();
+                removed += self
+                    .entries
+                    .values()
+                    .map(|entry| entry.bytes)
+                    .sum::<usize>();
                 self.entries.clear();
                 continue;
             };
             let old = self.entries.remove(&key);
-            removed += old.as_ref().map_or(0, |it| it.bytes);
+            removed += old.as_ref().map_or(0, |entry| entry.bytes);
             if let Some(entry) = Entry::after(old, event) {
                 self.entries.insert(key.clone(), entry);
                 changed.insert(key);
@@ -122,7 +129,7 @@ impl Partition {
         for key in changed {
             if let Some(entry) = self.entries.get_mut(&key) {
                 entry.bytes =
-                    size_of_key(&key) + entry.value.as_ref().map_or(0, |(it, _)| size(it));
+                    size_of_key(&key) + entry.value.as_ref().map_or(0, |(state, _)| size(state));
                 added += entry.bytes;
             }
         }
@@ -137,7 +144,7 @@ impl Entry {
 
     fn after(old: Option<Self>, event: Event<Raw>) -> Option<Self> {
         let with_part = |part: KeyPart, new| {
-            let old = old.map(|it| it.value.map(|(state, _)| state)).transpose();
+            let old = old.map(|old| old.value.map(|(state, _)| state)).transpose();
             let state = old.map(|old| part.apply(old, new)).transpose()?;
             Some((state.map(|state| (state, 0)), None))
         };
@@ -183,15 +190,15 @@ fn size_of_key(key: &Key) -> usize {
 
 fn size(state: &State) -> usize {
     match state {
-        State::Value(all) | State::Set(all) => all.iter().map(|it| it.len() + OVERHEAD).sum(),
-        State::Register(value) => value.iter().map(|it| it.len() + OVERHEAD).sum(),
+        State::Value(all) | State::Set(all) => all.iter().map(|bytes| bytes.len() + OVERHEAD).sum(),
+        State::Register(value) => value.iter().map(|value| value.len() + OVERHEAD).sum(),
         State::List(items) => items
             .iter()
-            .map(|it| it.position.len() + it.item.len() + 2 * OVERHEAD)
+            .map(|item| item.position.len() + item.item.len() + 2 * OVERHEAD)
             .sum(),
         State::Map(fields) => fields
             .iter()
-            .map(|it| it.name.len() + 2 * OVERHEAD + size(&it.state))
+            .map(|field| field.name.len() + 2 * OVERHEAD + size(&field.state))
             .sum(),
         State::Counter(_) | State::Number(_) | State::Flag(_) | State::Estimate(_) => OVERHEAD,
     }

@@ -137,7 +137,7 @@ async fn load(watch: &mut Watch<Raw>, limit: usize) -> Result<Contents, Error> {
             let Some(changes) = next? else { break };
             copy.apply(changes, client.clock().now())?;
         }
-        if let Some(outage) = watch.outage().filter(|it| it.duration >= timeout) {
+        if let Some(outage) = watch.outage().filter(|outage| outage.duration >= timeout) {
             return Err(outage.error);
         }
     }

@@ -35,7 +35,10 @@ impl CursorFile {
             format!("{shown} cannot be read; nothing was printed: name another file")
         })?;
         for line in text.unwrap_or_default().lines() {
-            let Some(partition) = line.split_once(':').and_then(|(it, _)| it.parse().ok()) else {
+            let Some(partition) = line
+                .split_once(':')
+                .and_then(|(number, _)| number.parse().ok())
+            else {
                 bail!("{shown} holds no cursors; it was not changed: name another file");
             };
             file.cursors.insert(partition, line.to_owned());
@@ -71,7 +74,11 @@ impl CursorFile {
     /// Replaces the file atomically, if a cursor has changed.
     pub(super) fn save(&mut self) -> anyhow::Result<()> {
         if let Some(path) = self.path.as_ref().filter(|_| !self.is_saved) {
-            let text: String = self.cursors.values().flat_map(|it| [it, "\n"]).collect();
+            let text: String = self
+                .cursors
+                .values()
+                .flat_map(|cursor| [cursor, "\n"])
+                .collect();
             write(path, &text).with_context(|| {
                 format!(
                     "the cursors cannot be written to {}; no change is lost: check the file and \

@@ -115,7 +115,7 @@ async fn follow(
         let has_history = cursors.has_history(changes.partition());
         cursors.begin(changes.partition())?;
         let events = changes.events().iter();
-        for event in events.filter(|it| has_history || !matches!(it, Event::Reset)) {
+        for event in events.filter(|event| has_history || !matches!(event, Event::Reset)) {
             print::event(changes.partition(), event, output)?;
         }
         cursors.set(changes.partition(), changes.cursor());
@@ -139,7 +139,9 @@ fn report_outage(
     is_once: bool,
     output: Output,
 ) -> anyhow::Result<bool> {
-    let outage = watch.outage().filter(|it| it.duration >= LONG_OUTAGE);
+    let outage = watch
+        .outage()
+        .filter(|outage| outage.duration >= LONG_OUTAGE);
     match (outage, was_waiting) {
         (Some(outage), _) if is_once && outage.duration >= PATIENCE => {
             return Err(outage.error.into());

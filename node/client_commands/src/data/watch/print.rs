@@ -50,9 +50,9 @@ pub(super) fn event(partition: u32, event: &Event, output: Output) -> io::Result
         context, expires, ..
     } = event
     {
-        let expires = expires.and_then(|it| it.duration_since(SystemTime::UNIX_EPOCH).ok());
+        let expires = expires.and_then(|time| time.duration_since(SystemTime::UNIX_EPOCH).ok());
         all["context"] = json!(context.as_ref().map(starling::Context::to_token));
-        all["expires_ms"] = json!(expires.map(|it| it.as_millis()));
+        all["expires_ms"] = json!(expires.map(|since_epoch| since_epoch.as_millis()));
     }
     output.json(&all)
 }
@@ -78,11 +78,11 @@ impl Line<'_> {
         if let Some(part) = self.part {
             columns.extend(field_of(part));
             let element = part.element.as_ref().filter(|_| self.state.is_none());
-            columns.extend(element.map(|it| {
+            columns.extend(element.map(|element| {
                 if part.kind == Kind::List {
-                    hex(it)
+                    hex(element)
                 } else {
-                    escape(it)
+                    escape(element)
                 }
             }));
         }

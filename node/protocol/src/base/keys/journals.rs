@@ -36,7 +36,8 @@ pub(crate) fn entry_range(vnode: VnodeId) -> Bounds {
 
 /// Returns the number at the end of a key: the bucket of a journal, or the counter of an entry.
 pub(crate) fn last_number(key: &[u8]) -> u64 {
-    key.last_chunk().map_or(0, |&it| u64::from_be_bytes(it))
+    key.last_chunk()
+        .map_or(0, |&bytes| u64::from_be_bytes(bytes))
 }
 
 /// The key of the row with the subscriptions to a bucket. It lies at the end of the vnode.

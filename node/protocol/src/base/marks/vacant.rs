@@ -15,8 +15,11 @@ use ring::{QBits, VnodeId};
 /// Returns the `meta` key of a row's index entry, and whether it is to be set or removed. `None` if
 /// the index entry stays as it is.
 pub(crate) fn change_of(key: &RowKey, row: &Row) -> Option<(Vec<u8>, bool)> {
-    key.strong().filter(|&it| it != StrongRow::Term)?;
-    let is_set = !row.versions().values().all(|it| has_value(&it.body));
+    key.strong().filter(|&row| row != StrongRow::Term)?;
+    let is_set = !row
+        .versions()
+        .values()
+        .all(|version| has_value(&version.body));
     (is_set || row.versions().is_empty()).then(|| ([VACANT, key.as_bytes()].concat(), is_set))
 }
 

@@ -72,7 +72,7 @@ impl Selection {
             Self::Keys { bucket, .. } => Some(*bucket),
             Self::Range(range) | Self::Sample(range) | Self::Names { range, .. } => {
                 let place = |key: &[u8]| token_of(key).zip(bucket_of(key));
-                let first = place(&range.from).filter(|&it| Some(it) == place(&range.to));
+                let first = place(&range.from).filter(|&first| Some(first) == place(&range.to));
                 first.map(|(_, bucket)| bucket)
             }
         }

@@ -146,8 +146,8 @@ impl PollScope {
 
     /// Returns whether the bucket of a row is watched.
     pub(crate) fn has_bucket_of(&self, row: &[u8]) -> bool {
-        bucket_of(row).is_some_and(|it| {
-            it == self.bucket || (self.bucket == ALL_BUCKETS && it != RESERVED_BUCKET)
+        bucket_of(row).is_some_and(|bucket| {
+            bucket == self.bucket || (self.bucket == ALL_BUCKETS && bucket != RESERVED_BUCKET)
         })
     }
 }

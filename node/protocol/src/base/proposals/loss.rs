@@ -29,7 +29,7 @@ pub struct AcceptedLoss(u32);
 impl Voting {
     pub(crate) fn decode(stored: &[u8]) -> Self {
         let mut all = [Self::Founder, Self::Voter].into_iter();
-        all.find(|&it| stored == [it as u8])
+        all.find(|&voting| stored == [voting as u8])
             .unwrap_or(Self::Restored)
     }
 }

@@ -97,7 +97,9 @@ impl<T, D> Slots<T, D> {
         for id in &self.awake {
             match self.slots.get_mut(id).map(|slot| &mut slot.state) {
                 Some(State::Serving(vnode)) => visit(vnode),
-                Some(State::Unreadable(it)) => it.before.iter_mut().for_each(|it| visit(it)),
+                Some(State::Unreadable(unreadable)) => {
+                    unreadable.before.iter_mut().for_each(|vnode| visit(vnode));
+                }
                 Some(State::Damaged(_)) | None => {}
             }
         }

@@ -178,7 +178,8 @@ impl RingWork {
             }
             // While it has something to pull, a second comparison would not speed it up.
             let pulling = vnode.filling().filter(|_| vnode.may_pull());
-            let is_asked = |owner: &NodeId| pulling.is_some_and(|it| it.has_asked(*owner));
+            let is_asked =
+                |owner: &NodeId| pulling.is_some_and(|filling| filling.has_asked(*owner));
             let owners = vnode.peers().map(|(owner, _)| owner);
             return Some(owners.filter(|owner| !is_asked(owner)).collect());
         }

@@ -38,7 +38,7 @@ impl Replica {
         let mut largest = BinaryHeap::new();
         for vnode in self.vnodes.values() {
             let journals = vnode.journals().iter();
-            largest.extend(journals.map(|it| (it.bytes(), vnode.id(), it.bucket())));
+            largest.extend(journals.map(|journal| (journal.bytes(), vnode.id(), journal.bucket())));
         }
         let mut bytes: u64 = largest.iter().map(|(bytes, ..)| bytes).sum();
         let logs = self.log_usage();

@@ -45,7 +45,11 @@ impl Replica {
     /// Returns what watches cost.
     #[must_use]
     pub fn watch_counts(&self) -> WatchCounts {
-        let journals = || self.vnodes.values().flat_map(|it| it.journals().iter());
+        let journals = || {
+            self.vnodes
+                .values()
+                .flat_map(|vnode| vnode.journals().iter())
+        };
         WatchCounts {
             waiting: self.watches.waiting() as u64,
             journals: journals().count() as u64,
@@ -152,8 +156,13 @@ impl Replica {
             return BTreeMap::new();
         };
         let home = ring.region_of(topology.node());
-        let others = ring.newest().regions().filter(|it| Some(*it) != home);
-        let mut lags: BTreeMap<_, _> = others.map(|it| (it.clone(), Duration::ZERO)).collect();
+        let others = ring
+            .newest()
+            .regions()
+            .filter(|region| Some(*region) != home);
+        let mut lags: BTreeMap<_, _> = others
+            .map(|region| (region.clone(), Duration::ZERO))
+            .collect();
         for vnode in self.vnodes.awake() {
             for owners in topology.distant_owners(vnode.id()) {
                 let region = owners.first().and_then(|owner| ring.region_of(*owner));

@@ -49,7 +49,10 @@ impl Replication<'_> {
         durability: Durability,
         batch: &mut Batch<'_>,
     ) -> Result<Result<Written, WriteError>, SourceError> {
-        let mut keys = command.targets.iter().map(|it| it.prefix.as_bytes());
+        let mut keys = command
+            .targets
+            .iter()
+            .map(|target| target.prefix.as_bytes());
         if keys.any(|key| self.vnodes.dropped().has_key(key)) {
             return Ok(Err(WriteError::Refused(Refusal::Dropped)));
         }
@@ -256,7 +259,7 @@ impl Replication<'_> {
             self.peers.call(peer, Purpose::Spread, request, batch);
         }
         for mut to in self.vnodes.topology.distant_owners(id) {
-            let reachable = to.iter().position(|it| self.peers.is_reachable(*it));
+            let reachable = to.iter().position(|peer| self.peers.is_reachable(*peer));
             let relay = to.remove(reachable.unwrap_or(0));
             let replicate = replicate();
             let needed = 0;

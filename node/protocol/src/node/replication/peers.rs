@@ -207,7 +207,7 @@ impl Peers {
     pub(crate) fn last_pull_from_afar(&self, peer: NodeId) -> Time {
         self.states
             .get(&peer)
-            .map(|it| it.pulled_from_afar)
+            .map(|state| state.pulled_from_afar)
             .unwrap_or_default()
     }
 }

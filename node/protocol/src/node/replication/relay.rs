@@ -69,7 +69,8 @@ impl Acks {
     /// Returns the owners that have the write. While this node waited, it may have left the vnode
     /// or found it damaged; one that has started since has another actor.
     fn holders(&self, vnodes: &Vnodes) -> Vec<NodeId> {
-        let is_same = |&(id, actor): &_| vnodes.get(&id).is_some_and(|it| it.actor() == actor);
+        let is_same =
+            |&(id, actor): &_| vnodes.get(&id).is_some_and(|vnode| vnode.actor() == actor);
         let here = self
             .stored_by
             .filter(is_same)

@@ -169,7 +169,7 @@ impl RightsHandler<'_> {
         let topology = &self.vnodes.topology;
         shortage
             .holders
-            .sort_by_key(|it| topology.is_distant(it.node));
+            .sort_by_key(|holder| topology.is_distant(holder.node));
         let counter = (id, shortage.counter.clone());
         let retry_at = self.with_search(&counter, |handler, search| {
             let plan = handler.ask_owners(&counter, &shortage, search, batch);

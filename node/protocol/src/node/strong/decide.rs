@@ -91,10 +91,10 @@ impl Owner<'_, '_> {
         }
         let id = job.command.operation;
         let digest = job.command.digest;
-        let operation = draft.decision.map(|it| Operation {
+        let operation = draft.decision.map(|decision| Operation {
             id,
             digest,
-            effect: Effect::Proposed(it),
+            effect: Effect::Proposed(decision),
         });
         let change = draft.is_new.then(|| {
             let body = Some(draft.proposal.encode());
@@ -131,7 +131,9 @@ impl Owner<'_, '_> {
             return Ok(written(draft.write(value, condition), Try::First));
         });
         let mut decisions = record.into_iter().flat_map(|record| record.decisions);
-        if let Some(first) = decisions.find(|it| draft.proposal.lineage.contains(it.ballot)) {
+        if let Some(first) =
+            decisions.find(|decision| draft.proposal.lineage.contains(decision.ballot))
+        {
             return Ok(written(first, Try::Repeated));
         }
         if self

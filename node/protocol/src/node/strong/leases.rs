@@ -81,7 +81,10 @@ impl Leases {
             Content::None | Content::Value(_) => &[],
         };
         let sighting = |contender: &Contender| {
-            let seen = before.sightings.iter().find(|it| it.is_of(contender));
+            let seen = before
+                .sightings
+                .iter()
+                .find(|sighting| sighting.is_of(contender));
             seen.copied().unwrap_or_else(|| Sighting {
                 id: contender.id,
                 renewal: contender.renewal,
@@ -102,8 +105,10 @@ impl Leases {
 
     /// Returns the contenders whose time to live has passed.
     pub(super) fn expired(&self, row: &RowKey, now: Time) -> Vec<OpId> {
-        let expired = self.sightings(row).filter(|it| it.expires_at() <= now);
-        expired.map(|it| it.id).collect()
+        let expired = self
+            .sightings(row)
+            .filter(|sighting| sighting.expires_at() <= now);
+        expired.map(|sighting| sighting.id).collect()
     }
 
     /// Returns when the next contender expires.
@@ -138,7 +143,10 @@ impl Leases {
     }
 
     fn sightings(&self, row: &RowKey) -> impl Iterator<Item = &Sighting> {
-        self.known.get(row).into_iter().flat_map(|it| &it.sightings)
+        self.known
+            .get(row)
+            .into_iter()
+            .flat_map(|lease| &lease.sightings)
     }
 
     fn postpone(&mut self, row: &RowKey, until: Time) {
@@ -158,7 +166,7 @@ impl Owner<'_, '_> {
         }
         let is_dropped = self.vnodes.dropped().has_key(row.as_bytes());
         let top = self.read(|vnode, stage| vnode.strong_rows().top(row, stage))?;
-        let content = top.filter(|_| !is_dropped).map(|it| it.proposal.content);
+        let content = top.filter(|_| !is_dropped).map(|top| top.proposal.content);
         let now = self.now();
         (self.state.leases).observe(row, &content.unwrap_or_default(), now);
         Ok(())
@@ -177,11 +185,11 @@ impl Owner<'_, '_> {
             let leases = &mut self.state.leases;
             let view = &self.state.view;
             // The others step in one after the other, all before a second time to live is over.
-            let turn = |it: &Sighting| match is_proposer {
-                true => it.expires_at(),
-                false => it
+            let turn = |sighting: &Sighting| match is_proposer {
+                true => sighting.expires_at(),
+                false => sighting
                     .expires_at()
-                    .after(it.ttl / 4 + view.share_of(it.ttl / 2)),
+                    .after(sighting.ttl / 4 + view.share_of(sighting.ttl / 2)),
             };
             let due = leases.sightings(&row).map(turn).min();
             if let Some(due) = due.filter(|&due| now < due) {
@@ -226,7 +234,7 @@ impl Owner<'_, '_> {
                 self.observe_lease(&row)?;
             }
             let last = entries.last().filter(|_| entries.len() == ENTRIES_PER_STEP);
-            self.state.leases.scan = last.map_or(Scan::Done, |it| Scan::From(successor(it)));
+            self.state.leases.scan = last.map_or(Scan::Done, |last| Scan::From(successor(last)));
             if last.is_some() {
                 next.wake(self.now().after(Duration::from_millis(1)));
             }

@@ -158,7 +158,7 @@ impl Owner<'_, '_> {
             self.call(peer, StrongPurpose::Maintenance, StrongCall::Survey(view))
         });
 
-        if !has_heard_all(&calls, is_voter) || !self.covers(&calls, |it| &it.clock, next)? {
+        if !has_heard_all(&calls, is_voter) || !self.covers(&calls, |answer| &answer.clock, next)? {
             next.wake(calls.next_due().min(until));
             self.state.maintenance.survey = Some(Survey { calls, until });
             Ok(())
@@ -196,11 +196,16 @@ impl Owner<'_, '_> {
         let promised = self.read(|vnode, stage| vnode.strong_rows().promised(|_| true, stage))?;
         let own = self.vnode()?.voting();
         let oldest = &calls.view.oldest;
-        let all = || calls.answers().map(|(_, it)| it.voting).chain([own]);
-        let is_new =
-            promised.term == 0 && all().all(|it| matches!(it, Voting::Unknown | Voting::Founder));
-        let intact = calls.answers().filter(|(peer, it)| {
-            matches!(it.voting, Voting::Voter | Voting::Founder) && oldest.contains(peer)
+        let all = || {
+            calls
+                .answers()
+                .map(|(_, answer)| answer.voting)
+                .chain([own])
+        };
+        let is_new = promised.term == 0
+            && all().all(|voting| matches!(voting, Voting::Unknown | Voting::Founder));
+        let intact = calls.answers().filter(|(peer, answer)| {
+            matches!(answer.voting, Voting::Voter | Voting::Founder) && oldest.contains(peer)
         });
         let is_accepted = self
             .vnodes
@@ -211,7 +216,7 @@ impl Owner<'_, '_> {
         mutant!(UnclaimedTakenForNew => if promised.term == 0 {
             return self.set_voting(Some(Voting::Voter));
         });
-        if is_new && all().any(|it| it == Voting::Unknown) {
+        if is_new && all().any(|voting| voting == Voting::Unknown) {
             // Others may vote as soon as they hear of the marker.
             if own == Voting::Unknown {
                 self.batch.barrier = Durability::Synced;
@@ -298,7 +303,8 @@ impl Owner<'_, '_> {
     /// Can no write be retried that this proposal has in its lineage?
     fn has_outlived_retries(&self, dot: Dot) -> bool {
         mutant!(PurgedEarly => return true);
-        let is_old = |it: &Vnode| it.has_outlived_retries(dot, self.now(), &self.config.limits);
+        let is_old =
+            |vnode: &Vnode| vnode.has_outlived_retries(dot, self.now(), &self.config.limits);
         self.vnode().is_ok_and(is_old)
     }
 
@@ -336,7 +342,7 @@ impl Owner<'_, '_> {
                 .overwrite(hlc, row, None, Some(operation), stage)
         })?;
         let id = self.id;
-        self.replicate(|it, batch| it.spread(id, &[removal], batch));
+        self.replicate(|replication, batch| replication.spread(id, &[removal], batch));
         Ok(())
     }
 

@@ -287,8 +287,8 @@ impl Owner<'_, '_> {
         let before = seen(self);
         if let Some(PeerReply::Pulled(pulled)) = reply {
             // A vnode that refuses has restarted, which the next step notices.
-            let absorbed = self.replicate(|it, batch| {
-                it.absorb_pulled(from, id, &pulled, Durability::Memory, batch)
+            let absorbed = self.replicate(|replication, batch| {
+                replication.absorb_pulled(from, id, &pulled, Durability::Memory, batch)
             });
             absorbed?.unwrap_or_default();
         }

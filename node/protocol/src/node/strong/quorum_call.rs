@@ -134,8 +134,9 @@ impl<T> QuorumCall<T> {
     /// Is this call one of its own?
     pub(super) fn awaits(&self, (from, tag): (NodeId, u64)) -> bool {
         let mut peers = self.peers.iter();
-        peers
-            .any(|(peer, asked)| *peer == from && matches!(asked, Asked::Waiting(it) if *it == tag))
+        peers.any(|(peer, asked)| {
+            *peer == from && matches!(asked, Asked::Waiting(waiting) if *waiting == tag)
+        })
     }
 
     /// Notes how a call has ended. An owner without an answer is asked `again`.

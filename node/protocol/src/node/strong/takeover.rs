@@ -146,15 +146,15 @@ impl Owner<'_, '_> {
                 return Ok(false);
             }
             _ if !may_propose => Role::Follower,
-            Role::Claiming(it) if it.round.vote.view == view && now < it.until => {
-                self.claim(it, next)?
+            Role::Claiming(attempt) if attempt.round.vote.view == view && now < attempt.until => {
+                self.claim(attempt, next)?
             }
-            Role::Surveying(it)
-                if it.calls.view.digest == view
-                    && now < it.until
-                    && (reason == Some(it.reason) || it.reason == Reason::Return) =>
+            Role::Surveying(attempt)
+                if attempt.calls.view.digest == view
+                    && now < attempt.until
+                    && (reason == Some(attempt.reason) || attempt.reason == Reason::Return) =>
             {
-                self.survey(it, next)?
+                self.survey(attempt, next)?
             }
             Role::Follower | Role::Surveying(_) | Role::Claiming(_) => match reason {
                 Some(reason) => self.begin_survey_for(reason, next)?,
@@ -197,7 +197,7 @@ impl Owner<'_, '_> {
             return Ok(Role::Follower);
         }
         // An owner that is far behind would stop the partition for as long as it pulls.
-        if !self.has_fetched(calls, |it| &it.clock, next)? {
+        if !self.has_fetched(calls, |answer| &answer.clock, next)? {
             return Ok(Role::Surveying(survey));
         }
         if survey.reason == Reason::Lease {
@@ -210,7 +210,7 @@ impl Owner<'_, '_> {
         let own = self.read(|vnode, stage| vnode.strong_rows().promised(|_| true, stage))?;
         let promised = calls
             .answers()
-            .map(|(_, it)| it.promised)
+            .map(|(_, answer)| answer.promised)
             .fold(own, Claim::max);
         let claim = promised.next(self.vnodes.topology.strong.least_term());
         let row = self.vnode()?.strong_rows().term_row();

@@ -126,7 +126,8 @@ impl Owner<'_, '_> {
     /// Stores the delta of a vote. What is missing is pulled, and the proposer asks again.
     fn store(&mut self, from: NodeId, vote: &Vote) -> Result<(), Halt> {
         if let Some(delta) = &vote.delta {
-            let stored = self.replicate(|it, batch| it.replicate(from, delta, batch));
+            let stored =
+                self.replicate(|replication, batch| replication.replicate(from, delta, batch));
             if let PeerReply::Refused(refusal) = stored.map_err(Halt::Failed)? {
                 return Err(Halt::Refused(refusal));
             }
@@ -136,7 +137,9 @@ impl Owner<'_, '_> {
         }
         if !self.vnode()?.clock().dots().covers(&vote.dots) {
             let id = self.id;
-            self.replicate(|it, batch| it.repair(from, id, vote.row.prefix(), batch));
+            self.replicate(|replication, batch| {
+                replication.repair(from, id, vote.row.prefix(), batch)
+            });
             return Err(Halt::Refused(Refusal::Behind));
         }
         Ok(())

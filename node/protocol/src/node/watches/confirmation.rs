@@ -64,7 +64,10 @@ impl Unconfirmed {
     /// Drops all pages, and returns their tickets.
     pub(super) fn take_all(&mut self) -> Vec<u64> {
         self.bytes = 0;
-        let pages = self.by_vnode.values_mut().flat_map(|it| it.pages.drain(..));
+        let pages = self
+            .by_vnode
+            .values_mut()
+            .flat_map(|round| round.pages.drain(..));
         pages.map(|held| held.ticket).collect()
     }
 }
@@ -173,7 +176,7 @@ impl WatchHandler<'_> {
         let owners = unconfirmed
             .by_vnode
             .values_mut()
-            .flat_map(|it| it.owners.values_mut());
+            .flat_map(|round| round.owners.values_mut());
         owners.for_each(|owner| owner.has_refused = false);
         for id in unconfirmed.by_vnode.keys().copied().collect::<Vec<_>>() {
             self.advance(id, batch);
@@ -215,7 +218,7 @@ impl WatchHandler<'_> {
                 .next_look
                 .get_or_insert_with(|| batch.now.time.after(LOOK_EVERY));
         }
-        if !round.pages.is_empty() || round.owners.values().any(|it| it.asked.is_some()) {
+        if !round.pages.is_empty() || round.owners.values().any(|owner| owner.asked.is_some()) {
             unconfirmed.by_vnode.insert(id, round);
         }
     }

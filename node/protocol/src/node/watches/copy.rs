@@ -40,7 +40,7 @@ impl WatchHandler<'_> {
         {
             let next = vnodes
                 .get(&id)
-                .and_then(|it| it.next_copy(|owner| peers.is_reachable(owner)));
+                .and_then(|vnode| vnode.next_copy(|owner| peers.is_reachable(owner)));
             if let Some((owner, copy)) = next {
                 let purpose = Purpose::Journal(Box::new(copy.clone()));
                 peers.call(owner, purpose, PeerRequest::Journal(copy), batch);

@@ -200,7 +200,7 @@ impl WatchHandler<'_> {
         let needed = Subscription::needed(batch.now.wall_ms, poll.keep_ms);
         let is_needed = vnodes.get(&id).is_some_and(|vnode| {
             let journal = vnode.journals().get(bucket);
-            vnode.serves_polls() && !journal.is_some_and(|it| it.serves(needed))
+            vnode.serves_polls() && !journal.is_some_and(|journal| journal.serves(needed))
         });
         if is_needed && config.takes_growth() {
             let hlc = hlc.stamp(batch.now.wall_ms);

@@ -39,8 +39,14 @@ impl Waiting {
     ) -> Vec<(u64, Box<Poll>)> {
         let scopes = self.by_scope.get(&id).into_iter().flatten();
         let concerned = scopes.filter(|(scope, _)| is_concerned(scope));
-        let tickets: Vec<u64> = concerned.flat_map(|(_, it)| it).copied().collect();
-        tickets.into_iter().filter_map(|it| self.take(it)).collect()
+        let tickets: Vec<u64> = concerned
+            .flat_map(|(_, tickets)| tickets)
+            .copied()
+            .collect();
+        tickets
+            .into_iter()
+            .filter_map(|ticket| self.take(ticket))
+            .collect()
     }
 
     /// Takes a poll whose wait is over.

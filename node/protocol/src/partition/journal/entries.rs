@@ -68,11 +68,15 @@ impl Journal {
 
     /// Returns whether it is kept for as long as a poll needs.
     pub(crate) fn serves(&self, needed: Subscription) -> bool {
-        self.subscriptions.iter().any(|it| it.includes(needed))
+        self.subscriptions
+            .iter()
+            .any(|subscription| subscription.includes(needed))
     }
 
     pub(crate) fn has_ended(&self, now_ms: u64) -> bool {
-        self.subscriptions.iter().all(|it| it.has_ended(now_ms))
+        self.subscriptions
+            .iter()
+            .all(|subscription| subscription.has_ended(now_ms))
     }
 
     pub(super) fn set_subscriptions(&mut self, all: Vec<Subscription>, stage: &mut Stage<'_>) {
@@ -142,7 +146,7 @@ impl Journal {
         }
         self.wanted = self.wanted.difference(&new);
         self.unknown = self.unknown.difference(&new);
-        for entry in copy.entries.iter().filter(|it| new.contains(it.dot)) {
+        for entry in copy.entries.iter().filter(|entry| new.contains(entry.dot)) {
             self.append(entry.dot, &entry.row, stage);
         }
         self.store(stage);
@@ -164,7 +168,11 @@ impl Journal {
 
     /// Returns when it has to be looked at again, in milliseconds since the Unix epoch.
     pub(crate) fn next_due_ms(&self) -> u64 {
-        let end = self.subscriptions.iter().map(|it| it.until_ms).max();
+        let end = self
+            .subscriptions
+            .iter()
+            .map(|subscription| subscription.until_ms)
+            .max();
         self.segments
             .next_due_ms(self.keep_ms(0))
             .min(end.unwrap_or(0))
@@ -207,8 +215,14 @@ impl Journal {
 
     /// Returns the longest retention of the subscriptions that have not ended.
     fn keep_ms(&self, now_ms: u64) -> u64 {
-        let current = self.subscriptions.iter().filter(|it| !it.has_ended(now_ms));
-        current.map(|it| it.keep_ms).max().unwrap_or(0)
+        let current = self
+            .subscriptions
+            .iter()
+            .filter(|subscription| !subscription.has_ended(now_ms));
+        current
+            .map(|subscription| subscription.keep_ms)
+            .max()
+            .unwrap_or(0)
     }
 
     fn delete_oldest(&mut self, stage: &mut Stage<'_>) {
@@ -244,7 +258,7 @@ impl Journal {
         encoder.varint(self.subscriptions.len() as u64);
         self.subscriptions
             .iter()
-            .for_each(|it| it.encode(&mut encoder));
+            .for_each(|subscription| subscription.encode(&mut encoder));
         self.unknown.encode(&mut encoder);
         self.wanted.encode(&mut encoder);
         self.segments.encode(&mut encoder);

@@ -100,7 +100,8 @@ impl Journals {
 
     /// Returns whether the bucket of a row has a journal.
     pub(crate) fn has_row(&self, row: &[u8]) -> bool {
-        !self.by_bucket.is_empty() && bucket_of(row).is_some_and(|it| self.get(it).is_some())
+        !self.by_bucket.is_empty()
+            && bucket_of(row).is_some_and(|bucket| self.get(bucket).is_some())
     }
 
     /// Returns the news once.
@@ -110,7 +111,7 @@ impl Journals {
 
     /// Enters an event that has just been added to the clock.
     pub(crate) fn handle_event(&mut self, event: &Event, stage: &mut Stage<'_>) {
-        if let Some(journal) = event.row.bucket().and_then(|it| self.get_mut(it)) {
+        if let Some(journal) = event.row.bucket().and_then(|bucket| self.get_mut(bucket)) {
             journal.append(event.dot, &event.row, stage);
             self.news.rows.insert(event.row.clone());
         }
@@ -126,7 +127,8 @@ impl Journals {
     pub(crate) fn handle_unknown(&mut self, dots: &DotSet, stage: &mut Stage<'_>) {
         self.news.is_unknown = true;
         mutant!(SyncCountsAsJournaled => return);
-        self.iter_mut().for_each(|it| it.add_unknown(dots, stage));
+        self.iter_mut()
+            .for_each(|journal| journal.add_unknown(dots, stage));
     }
 
     /// Takes in the row with the subscriptions to a bucket, and begins its journal if need be.
@@ -137,7 +139,9 @@ impl Journals {
         clock: &Clock,
         stage: &mut Stage<'_>,
     ) {
-        let subscriptions: Vec<_> = Subscription::all_in(row).map(|(_, it)| it).collect();
+        let subscriptions: Vec<_> = Subscription::all_in(row)
+            .map(|(_, subscription)| subscription)
+            .collect();
         if self.get(bucket).is_none() && !subscriptions.is_empty() {
             let journal = Journal::new(self.vnode, bucket, clock.dots());
             self.by_bucket.insert(bucket, journal);

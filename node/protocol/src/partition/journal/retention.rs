@@ -25,7 +25,7 @@ struct Segment {
 
 impl Segments {
     pub(super) fn bytes(&self) -> u64 {
-        self.open_bytes + self.closed.iter().map(|it| it.bytes).sum::<u64>()
+        self.open_bytes + self.closed.iter().map(|period| period.bytes).sum::<u64>()
     }
 
     /// Counts a new entry.
@@ -53,14 +53,14 @@ impl Segments {
 
     fn expires_ms(&self, keep_ms: u64) -> u64 {
         let oldest = self.closed.first();
-        oldest.map_or(u64::MAX, |it| it.closed_ms.saturating_add(keep_ms))
+        oldest.map_or(u64::MAX, |period| period.closed_ms.saturating_add(keep_ms))
     }
 
     /// Closes the open segment. `known` are the events of all segments. Returns whether it had any.
     pub(super) fn close(&mut self, now_ms: u64, known: DotSet) -> bool {
         self.opened_ms = now_ms;
         let closed = self.closed.iter();
-        let events = closed.fold(known, |rest, it| rest.difference(&it.events));
+        let events = closed.fold(known, |rest, period| rest.difference(&period.events));
         let bytes = std::mem::take(&mut self.open_bytes);
         if events.is_empty() {
             return false;
@@ -79,7 +79,8 @@ impl Segments {
     /// Merges the two neighbours that are smallest together. They are kept as long as the younger.
     fn merge_smallest(&mut self) {
         let pairs = self.closed.windows(2).enumerate();
-        let smallest = pairs.min_by_key(|(_, pair)| pair.iter().map(|it| it.bytes).sum::<u64>());
+        let smallest =
+            pairs.min_by_key(|(_, pair)| pair.iter().map(|period| period.bytes).sum::<u64>());
         if let Some((at, _)) = smallest {
             let older = self.closed.remove(at);
             self.closed[at].bytes += older.bytes;
@@ -90,7 +91,7 @@ impl Segments {
     /// Removes the oldest closed segment, and returns its events.
     pub(super) fn take_oldest(&mut self) -> DotSet {
         let oldest = (!self.closed.is_empty()).then(|| self.closed.remove(0));
-        oldest.map(|it| it.events).unwrap_or_default()
+        oldest.map(|period| period.events).unwrap_or_default()
     }
 
     pub(super) fn encode(&self, encoder: &mut Encoder) {

@@ -55,7 +55,8 @@ impl ClockHistory {
     }
 
     fn first_lacked(&self, clock: &Clock) -> usize {
-        self.recorded.partition_point(|(_, it)| clock.covers(it))
+        self.recorded
+            .partition_point(|(_, earlier)| clock.covers(earlier))
     }
 
     /// Returns for how long, at least, this vnode has had an event that another clock lacks.

@@ -32,7 +32,7 @@ impl Incarnations {
     /// Records an incarnation that has run after the latest one was heard. It counts as ended if
     /// its first comparison has overtaken that of its predecessor.
     pub(super) fn correct(&mut self, running: u64) {
-        if let Some(at) = self.ended.iter().position(|&it| it == running) {
+        if let Some(at) = self.ended.iter().position(|&nonce| nonce == running) {
             self.ended.remove(at);
             self.observe(running);
         }

@@ -298,7 +298,7 @@ impl Owners {
         let view = self
             .peers
             .get_mut(&peer)
-            .filter(|it| !it.missing.is_empty())?;
+            .filter(|view| !view.missing.is_empty())?;
         view.missing = view.missing.difference(clock.dots());
         (!view.missing.is_empty()).then_some(view.missing_since)
     }
@@ -384,7 +384,10 @@ impl Owners {
 
     /// Remembers this vnode's clock, so that later it is known which events are old.
     pub(crate) fn record_clock(&mut self, now: Time, clock: &Clock) {
-        let distant = self.peers.values().filter(|it| it.is_distant && !it.is_new);
+        let distant = self
+            .peers
+            .values()
+            .filter(|view| view.is_distant && !view.is_new);
         self.history.record(now, clock);
         let lagging: Vec<&Clock> = distant.map(|view| &view.clock).collect();
         self.history.forget(now, &lagging);

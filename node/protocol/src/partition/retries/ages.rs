@@ -26,7 +26,11 @@ struct Snapshot {
 impl Ages {
     /// Notes which dots are known now. Only whether they are older than `life` will be asked.
     pub(super) fn note(&mut self, dots: &DotSet, now: Time, life: Duration) {
-        while self.0.get(1).is_some_and(|it| now.since(it.taken) > life) {
+        while self
+            .0
+            .get(1)
+            .is_some_and(|snapshot| now.since(snapshot.taken) > life)
+        {
             self.0.pop_front();
         }
         match self.0.back_mut() {
@@ -45,8 +49,11 @@ impl Ages {
 
     /// Has this dot been known for longer than `life`?
     pub(super) fn is_old(&self, dot: Dot, now: Time, life: Duration) -> bool {
-        let mut old = self.0.iter().take_while(|it| now.since(it.taken) > life);
-        old.any(|it| it.dots.contains(dot))
+        let mut old = self
+            .0
+            .iter()
+            .take_while(|snapshot| now.since(snapshot.taken) > life);
+        old.any(|snapshot| snapshot.dots.contains(dot))
     }
 }
 
@@ -61,7 +68,7 @@ mod tests {
     #[test]
     fn a_dot_is_old_after_its_life_and_soon_after() {
         let life = Duration::from_secs(80);
-        let at = |it| Time::at(Duration::from_secs(it));
+        let at = |seconds| Time::at(Duration::from_secs(seconds));
         let dot = |counter| Dot::new(Actor { node: 1, nonce: 1 }, counter);
         let mut ages = Ages::default();
         let mut dots = DotSet::default();

@@ -181,7 +181,9 @@ impl Record {
         }
         if format == FORMAT_STRONG {
             encoder.varint(self.decisions.len() as u64);
-            self.decisions.iter().for_each(|it| it.encode(&mut encoder));
+            self.decisions
+                .iter()
+                .for_each(|decision| decision.encode(&mut encoder));
         } else if format == FORMAT_MORE {
             encoder.varint(self.taken_back.len() as u64);
             self.taken_back

@@ -391,7 +391,10 @@ impl Records {
 
 impl Findings {
     fn note_terms(&mut self, record: &Record) {
-        let terms = record.decisions.iter().map(|it| it.ballot.term());
+        let terms = record
+            .decisions
+            .iter()
+            .map(|decision| decision.ballot.term());
         self.least_term = terms.fold(self.least_term, u32::min);
     }
 }

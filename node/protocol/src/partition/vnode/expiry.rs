@@ -71,7 +71,7 @@ impl ExpirySweep {
         let at_ms = row
             .versions()
             .values()
-            .filter_map(|it| it.expires_ms)
+            .filter_map(|version| version.expires_ms)
             .min()?;
         self.watched.insert((at_ms, key.clone()));
         if self.watched.len() > MAX_WATCHED {
@@ -160,7 +160,7 @@ impl Vnode {
             .state
             .journals
             .iter()
-            .any(|it| it.bucket() != ALL_BUCKETS);
+            .any(|journal| journal.bucket() != ALL_BUCKETS);
         self.may_expire() && self.state.rows.expiry.sweeps_wanted > 0 && is_watched
     }
 
@@ -217,7 +217,7 @@ impl JournalWriter<'_> {
             let mut expired = Context::default();
             let versions = before.versions().iter();
             versions
-                .filter(|(_, it)| it.is_expired(now_ms))
+                .filter(|(_, version)| version.is_expired(now_ms))
                 .for_each(|(&dot, _)| expired.insert(dot));
             if !expired.is_empty() {
                 let removal = self

@@ -20,7 +20,10 @@ impl Vnode {
 
     /// Returns whether another owner may have entries that a journal lacks.
     pub(crate) fn copies_journals(&self) -> bool {
-        self.state.journals.iter().any(|it| !it.wanted().is_empty())
+        self.state
+            .journals
+            .iter()
+            .any(|journal| !journal.wanted().is_empty())
     }
 
     /// Returns the next request for such entries, and whom to ask. The events of a full sync become
@@ -31,7 +34,8 @@ impl Vnode {
     ) -> Option<(NodeId, CopyJournal)> {
         let ask = |journal: &Journal| {
             let mut owners = self.peers().map(|(owner, _)| owner);
-            let owner = owners.find(|&it| journal.may_copy_from(it) && is_reachable(it))?;
+            let owner =
+                owners.find(|&owner| journal.may_copy_from(owner) && is_reachable(owner))?;
             let vnode = self.state.id;
             let bucket = journal.bucket();
             let want = journal.wanted().clone();

@@ -57,7 +57,8 @@ impl Vnode {
         let is_marked = source.get(Table::Meta, &catch_up_key(id))?.is_some();
         let unlogged = checkpoint.unwrap_or_default();
         let summary = Summary::read(id, source)?;
-        let records = Records::recover(id, summary.as_ref().map(|it| it.records), source)?;
+        let records =
+            Records::recover(id, summary.as_ref().map(|summary| summary.records), source)?;
         let summary = summary.unwrap_or_default();
         let Logged { clock, own, size } =
             Logged::read(id, setup.node, &unlogged, &summary, source)?;

@@ -36,7 +36,7 @@ impl Vnode {
     /// has recovered in the log, so no crash leaves the marker without that.
     pub(crate) fn end_recovery(&mut self, voting: Option<Voting>, stage: &mut Stage<'_>) {
         self.lacks_voters = voting.is_none();
-        if let Some(voting) = voting.filter(|&it| it != self.voting) {
+        if let Some(voting) = voting.filter(|&found| found != self.voting) {
             self.voting = voting;
             stage.put(Table::Meta, voter_key(self.state.id), vec![voting as u8]);
             self.end_catch_up();

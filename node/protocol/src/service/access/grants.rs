@@ -24,7 +24,7 @@ pub(super) struct Grants {
 impl Grants {
     /// Returns a grant that matches a bucket.
     pub(super) fn matching(&self, bucket: &str) -> Option<&BucketPattern> {
-        let by_pattern = || self.granted.iter().find(|it| it.matches(bucket));
+        let by_pattern = || self.granted.iter().find(|pattern| pattern.matches(bucket));
         self.granted.get(bucket).or_else(by_pattern)
     }
 
@@ -68,7 +68,8 @@ impl Grants {
         let unseen: Vec<_> = unseen.map(|((pattern, _), _)| pattern).collect();
         self.granted.iter().filter(move |grant| {
             mutant!(RevokedGrantReturns => return true);
-            let overlaps = |it: &&BucketPattern| it.includes(grant) || grant.includes(it);
+            let overlaps =
+                |pattern: &&BucketPattern| pattern.includes(grant) || grant.includes(pattern);
             !unseen.iter().any(overlaps)
         })
     }

@@ -125,8 +125,11 @@ impl Refusals {
     fn add(&mut self, who: &Role, right: Option<Right>, bucket: &str, attempts: Attempts) {
         // In a cluster without rules this runs for every request, so a repetition allocates
         // nothing.
-        let by_bucket = self.missing.get_mut(who).and_then(|it| it.get_mut(&right));
-        if let Some(known) = by_bucket.and_then(|it| it.get_mut(bucket)) {
+        let by_bucket = self
+            .missing
+            .get_mut(who)
+            .and_then(|by_right| by_right.get_mut(&right));
+        if let Some(known) = by_bucket.and_then(|by_bucket| by_bucket.get_mut(bucket)) {
             let count = known.count + 1;
             *known = Attempts { count, ..attempts };
         } else if self.count >= MAX_AUDITED

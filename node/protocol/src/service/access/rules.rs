@@ -147,7 +147,7 @@ impl AccessRules {
                 buckets: vec![pattern.clone()],
             });
         let quotas = self.quotas.iter();
-        let quotas = quotas.filter_map(|(client, it)| Some((client.clone(), it.quota?)));
+        let quotas = quotas.filter_map(|(client, entry)| Some((client.clone(), entry.quota?)));
         let revoked = self.revoked_keys.iter();
         let revoked = revoked.map(|(&id, (wall_ms, holder))| RevokedKey {
             id,
@@ -223,10 +223,13 @@ impl AccessRules {
         let has_room = self.len() + pairs.len() <= MAX_RULES;
         let mut is_new = false;
         for (right, pattern) in &pairs {
-            let known = self.grants.get(client).and_then(|it| it.get(right));
+            let known = self
+                .grants
+                .get(client)
+                .and_then(|by_right| by_right.get(right));
             let mut granted = known.into_iter().flat_map(Grants::iter);
             // A revocation that takes the place of a grant needs no room.
-            if has_room || granted.any(|it| pattern.includes(it)) {
+            if has_room || granted.any(|granted| pattern.includes(granted)) {
                 drop(granted);
                 let grants = self.grants_mut(client, *right);
                 is_new |= grants.revoke(pattern, here, wall_ms);

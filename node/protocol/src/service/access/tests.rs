@@ -21,7 +21,7 @@ fn of_shop(rights: &[Right], buckets: &[&str]) -> Grant {
     Grant {
         client: "shop".to_owned(),
         rights: rights.to_vec(),
-        buckets: buckets.iter().map(|it| it.parse().unwrap()).collect(),
+        buckets: buckets.iter().map(|text| text.parse().unwrap()).collect(),
     }
 }
 
@@ -100,7 +100,7 @@ proptest! {
         let [a, b, c] = settings.map(|(enforces, rate)| {
             let mut rules = nodes.next().unwrap();
             let client = "shop".to_owned();
-            let quota = rate.map(|it| quota(it.into(), 0));
+            let quota = rate.map(|rate| quota(rate.into(), 0));
             rules.apply(&AccessChange::Enforce(enforces), NodeId(1), 0).unwrap();
             rules.apply(&AccessChange::Limit { client, quota }, NodeId(1), 0).unwrap();
             rules
@@ -116,15 +116,16 @@ proptest! {
         for (rules, seen) in &nodes {
             let holds = |grant: &&Event| {
                 let mut concurrent = seen.difference(&grant.past).map(|&at| &events[at]);
-                !concurrent.any(|it| {
-                    let a = &it.pattern;
+                !concurrent.any(|other| {
+                    let a = &other.pattern;
                     let b = &grant.pattern;
-                    !it.is_grant && (a.includes(b) || b.includes(a))
+                    !other.is_grant && (a.includes(b) || b.includes(a))
                 })
             };
-            let grants = seen.iter().map(|&at| &events[at]).filter(|it| it.is_grant);
-            let expected: BTreeSet<_> = grants.filter(holds).map(|it| it.pattern.clone()).collect();
-            let listed = rules.list().grants.into_iter().flat_map(|it| it.buckets);
+            let grants = seen.iter().map(|&at| &events[at]).filter(|event| event.is_grant);
+            let holding = grants.filter(holds);
+            let expected: BTreeSet<_> = holding.map(|grant| grant.pattern.clone()).collect();
+            let listed = rules.list().grants.into_iter().flat_map(|grant| grant.buckets);
             prop_assert_eq!(listed.collect::<BTreeSet<_>>(), expected);
         }
     }
@@ -178,7 +179,7 @@ fn a_revocation_that_a_pattern_would_override_changes_nothing() {
 #[test]
 fn full_rules_refuse_grants_but_not_revocations() {
     let mut rules = AccessRules::default();
-    let names: Vec<_> = (0..MAX_RULES).map(|it| format!("b{it}")).collect();
+    let names: Vec<_> = (0..MAX_RULES).map(|number| format!("b{number}")).collect();
     grant(
         &mut rules,
         &names.iter().map(String::as_str).collect::<Vec<_>>(),
@@ -307,7 +308,7 @@ fn the_audit_lists_what_is_still_missing_within_its_limit() {
         let lack = Lack::Rights([Right::Read][..].into(), Some(bucket));
         refusals.record(at(0), &client(who), from, "read", &lack);
     };
-    (0..MAX_AUDITED_OF_CLIENT + 7).for_each(|it| record("shop", &format!("b{it}")));
+    (0..MAX_AUDITED_OF_CLIENT + 7).for_each(|number| record("shop", &format!("b{number}")));
     record("other", "b0");
     record("other", "b0");
     grant(&mut rules, &["b*"]).unwrap();

@@ -53,7 +53,10 @@ impl ClientApi {
                 let (mut shown, hidden): (Vec<_>, Vec<_>) = all.partition(is_known);
                 for bucket in hidden.iter().map(nameless) {
                     // The first ones are the client's own, and may be many.
-                    let mut nameless = shown.iter().rev().take_while(|it| it.name == HIDDEN);
+                    let mut nameless = shown
+                        .iter()
+                        .rev()
+                        .take_while(|member| member.name == HIDDEN);
                     if !nameless.any(|known| *known == bucket) {
                         shown.push(bucket);
                     }

@@ -105,9 +105,9 @@ impl ClientApi {
         let opened = self
             .cluster()
             .ok()
-            .and_then(|it| it.tokens.open_cursor(ALL_BUCKETS, cursor));
+            .and_then(|cluster| cluster.tokens.open_cursor(ALL_BUCKETS, cursor));
         let cursor = opened.and_then(|bytes| Cursor::decode(&bytes).ok());
-        let cursor = cursor.filter(|it| it.scope == cursor_id(vnode));
+        let cursor = cursor.filter(|cursor| cursor.scope == cursor_id(vnode));
         let Cursor {
             shown,
             unseen,
@@ -141,7 +141,11 @@ impl ClientApi {
         let cursor = self.cluster()?.tokens.seal_cursor(ALL_BUCKETS, &cursor);
         let cursor = cursor.ok_or_else(|| failure::unshowable("a cursor cannot be encrypted"))?;
         Ok(Response::Backup(BackupResponse::Page(BackupPage {
-            entries: page.updates.iter().map(|it| entry(it, &page)).collect(),
+            entries: page
+                .updates
+                .iter()
+                .map(|update| entry(update, &page))
+                .collect(),
             cursor: ByteBuf::from(cursor),
             is_scanned: page.is_scanned,
             is_caught_up: page.position.is_caught_up(),
@@ -206,7 +210,7 @@ fn entry(update: &KeyUpdate, page: &ChangePage) -> BackupEntry {
         }
     };
     BackupEntry {
-        bucket: bucket_of(position).map_or(0, |it| it.0),
+        bucket: bucket_of(position).map_or(0, |bucket| bucket.0),
         position: ByteBuf::from(position),
         key: key_of(update),
         change,
@@ -232,7 +236,7 @@ fn contents(
     let path: Vec<_> = path
         .names()
         .iter()
-        .map(|it| ByteBuf::from(&it[..]))
+        .map(|name| ByteBuf::from(&name[..]))
         .collect();
     let mut changes = changes_of_field(query, &visible)?;
     if let Some(&twice) = page.counted_twice.get(row.head()) {
@@ -241,7 +245,8 @@ fn contents(
             Some((Mutation::Increment(shown), _)) => shown,
             _ => 0,
         };
-        let exact = Some(shown.saturating_sub(twice)).filter(|&it| kind == Kind::Counter || it > 0);
+        let exact =
+            Some(shown.saturating_sub(twice)).filter(|&value| kind == Kind::Counter || value > 0);
         changes.extend(exact.map(|exact| (Mutation::Increment(exact), None)));
     }
     let content = |(mutation, expires_ms)| Content {

@@ -54,7 +54,10 @@ impl ClientApi {
         if let BucketChange::Set(settings) = &change {
             for setting in settings {
                 if let BucketSetting::Siblings(siblings) = setting {
-                    self.check_siblings(known.map_or(Kind::Value, |it| it.kind), *siblings)?;
+                    self.check_siblings(
+                        known.map_or(Kind::Value, |bucket| bucket.kind),
+                        *siblings,
+                    )?;
                 }
             }
         }

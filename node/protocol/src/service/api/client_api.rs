@@ -174,7 +174,7 @@ impl ClientApi {
         let present = present.filter(|member| member.state != MemberState::Removed);
         let serving = layout.serving_region(&cluster.home);
         let (near, far): (Vec<_>, Vec<_>) =
-            present.partition(|it| cluster.region_of(it.id) == serving);
+            present.partition(|member| cluster.region_of(member.id) == serving);
         let regions = if cluster.has_named_regions() {
             Some(AllRegions {
                 home: cluster.home.to_string(),
@@ -233,7 +233,7 @@ impl ClusterView {
     pub(super) fn has_named_regions(&self) -> bool {
         self.members
             .iter()
-            .any(|it| !self.region_of(it.id).is_default())
+            .any(|member| !self.region_of(member.id).is_default())
     }
 
     /// Returns a majority of the owners that a key really has in this region. In a small one they

@@ -188,7 +188,12 @@ fn values(query: StateQuery, row: &Row) -> Vec<Change> {
         (Kind::Value, Siblings::Keep(_)) => {
             // The latest one comes last, so that it is the latest of the copy too.
             let mut siblings = value::siblings(row);
-            siblings.sort_by_key(|it| (row.versions().get(&it.dot).map(|it| it.hlc), it.dot));
+            siblings.sort_by_key(|sibling| {
+                (
+                    row.versions().get(&sibling.dot).map(|version| version.hlc),
+                    sibling.dot,
+                )
+            });
             siblings
         }
         _ => value::latest(row).into_iter().collect(),

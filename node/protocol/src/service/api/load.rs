@@ -23,7 +23,7 @@ impl ClientApi {
         let bucket = first.bucket.clone();
         let id = op_id(first.operation);
         let ttl_ms = first.ttl_ms.filter(|&ttl| ttl != wire::NO_TTL);
-        let only_if_current = first.items.iter().any(|it| it.only_if_current);
+        let only_if_current = first.items.iter().any(|item| item.only_if_current);
         let mut accepted = self.accept_write(now, first)?;
         let Accepted::Operation {
             operation: ClientOperation::Write(write),
@@ -67,7 +67,11 @@ impl ClientApi {
                 *at_most = NonZeroU8::MAX;
             }
         }
-        let keys: BTreeSet<_> = command.targets.iter().map(|it| &it.prefix).collect();
+        let keys: BTreeSet<_> = command
+            .targets
+            .iter()
+            .map(|target| &target.prefix)
+            .collect();
         if keys.len() < command.targets.len() {
             return Err(failure::of_limit(&LimitError::RepeatedKey));
         }

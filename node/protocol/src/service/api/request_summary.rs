@@ -56,7 +56,12 @@ impl RequestSummary {
             Request::Keys(keys) | Request::Leases(keys) => {
                 Some(Self::new("keys", &keys.bucket, b"", b""))
             }
-            Request::Restore(it) => Some(Self::new("restore", &it.bucket, it.partition_key(), b"")),
+            Request::Restore(restore) => Some(Self::new(
+                "restore",
+                &restore.bucket,
+                restore.partition_key(),
+                b"",
+            )),
             Request::Sample(sample) => Some(Self::new("sample", &sample.bucket, b"", b"")),
             Request::Inspect(inspect) => {
                 let key = &inspect.key;
@@ -206,8 +211,10 @@ fn describe_settings(settings: &[BucketSetting]) -> String {
 fn describe_role(change: &RoleChange) -> String {
     match change {
         RoleChange::Join { node, weight, zone } => {
-            let weight = weight.map(|it| format!(" weight={it}")).unwrap_or_default();
-            let zone = zone.as_ref().map(|it| format!(" zone={it}"));
+            let weight = weight
+                .map(|weight| format!(" weight={weight}"))
+                .unwrap_or_default();
+            let zone = zone.as_ref().map(|zone| format!(" zone={zone}"));
             format!("join {}{weight}{}", NodeId(*node), zone.unwrap_or_default())
         }
         RoleChange::Leave { node } => format!("leave {}", NodeId(*node)),

@@ -86,7 +86,7 @@ impl ClientApi {
         let mut rows = rows.iter().map(|(key, _)| key);
         Ok(Response::Restore(match answer {
             RestoreAnswer::Notes => {
-                RestoreResponse::Notes(rows.map(|it| ByteBuf::from(it.part())).collect())
+                RestoreResponse::Notes(rows.map(|row| ByteBuf::from(row.part())).collect())
             }
             RestoreAnswer::Survey {
                 subject,
@@ -99,8 +99,11 @@ impl ClientApi {
                 let remains = [Leaf::RemoveWinsElement, Leaf::Rights];
                 RestoreResponse::Surveyed(KeySurvey {
                     context: ByteBuf::from(token.ok_or_else(failure::context_too_large)?),
-                    has_remains: *has_remains || rows.any(|it| remains.contains(&it.leaf())),
-                    next: done.until.as_ref().map(|it| ByteBuf::from(successor(it))),
+                    has_remains: *has_remains || rows.any(|row| remains.contains(&row.leaf())),
+                    next: done
+                        .until
+                        .as_ref()
+                        .map(|until| ByteBuf::from(successor(until))),
                 })
             }
         }))
@@ -159,7 +162,7 @@ fn write_notes(
 ) -> Result<Accepted, Failure> {
     let mut notes = change.add.iter().chain(&change.remove);
     let has_count = (1..=MAX_ELEMENTS).contains(&notes.clone().count());
-    if !has_count || !notes.all(|it| NOTE_BYTES.contains(&it.len())) {
+    if !has_count || !notes.all(|note| NOTE_BYTES.contains(&note.len())) {
         return Err(failure::bad_request(&format_args!(
             "a change has 1 to {MAX_ELEMENTS} notes of {NOTE_BYTES:?} bytes; nothing was written"
         )));
@@ -167,7 +170,7 @@ fn write_notes(
     check_ttl(Some(change.ttl_ms), &[])?;
     let digest = digest_of(&(&change.add, &change.remove))?;
     let edit = |(notes, update): (Vec<ByteBuf>, Update)| {
-        let notes = notes.into_iter().map(|it| Bytes::from(it.into_vec()));
+        let notes = notes.into_iter().map(|note| Bytes::from(note.into_vec()));
         FieldEdit {
             path: Path::root(),
             action: Action::each(Leaf::Element, notes.collect(), &update),

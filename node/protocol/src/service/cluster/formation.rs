@@ -72,10 +72,10 @@ pub fn founders(
 ) -> Result<Vec<InitMember>, Obstacle> {
     let first = |is_wrong: &mut dyn FnMut(&Introduction) -> bool,
                  obstacle: fn(MemberName) -> Obstacle| {
-        let wrong = answers.values().find(|it| is_wrong(it));
-        wrong.map_or(Ok(()), |it| Err(obstacle(it.member.name.clone())))
+        let wrong = answers.values().find(|answer| is_wrong(answer));
+        wrong.map_or(Ok(()), |answer| Err(obstacle(answer.member.name.clone())))
     };
-    first(&mut |it| !it.is_empty, Obstacle::NotEmpty)?;
+    first(&mut |answer| !answer.is_empty, Obstacle::NotEmpty)?;
     let shape = answers.get(&here).ok_or(Obstacle::NotASeed)?.shape;
     let found = answers.len();
     let expected = shape.nodes;
@@ -84,15 +84,18 @@ pub fn founders(
     }
     let mut names = BTreeSet::new();
     first(
-        &mut |it| !names.insert(it.member.name.to_string()),
+        &mut |answer| !names.insert(answer.member.name.to_string()),
         Obstacle::SameName,
     )?;
-    first(&mut |it| it.shape != shape, Obstacle::OtherShape)?;
+    first(&mut |answer| answer.shape != shape, Obstacle::OtherShape)?;
     first(
-        &mut |it| !it.found.iter().eq(answers.keys()),
+        &mut |answer| !answer.found.iter().eq(answers.keys()),
         Obstacle::OtherSeeds,
     )?;
-    let members: Vec<InitMember> = answers.values().map(|it| it.member.clone()).collect();
+    let members: Vec<InitMember> = answers
+        .values()
+        .map(|answer| answer.member.clone())
+        .collect();
     check_regions(&members, shape.n)?;
     Ok(members)
 }
@@ -102,16 +105,16 @@ fn check_regions(members: &[InitMember], n: u8) -> Result<(), Obstacle> {
     let copies = |member: &InitMember| {
         let neighbours = members
             .iter()
-            .filter(|it| it.zone.region() == member.zone.region());
+            .filter(|other| other.zone.region() == member.zone.region());
         neighbours.count().min(n.into())
     };
     let most = members.iter().map(copies).max();
-    let smallest = members.iter().min_by_key(|it| copies(it));
-    let small = smallest.filter(|it| Some(copies(it)) < most);
-    small.map_or(Ok(()), |it| {
+    let smallest = members.iter().min_by_key(|member| copies(member));
+    let small = smallest.filter(|member| Some(copies(member)) < most);
+    small.map_or(Ok(()), |member| {
         Err(Obstacle::SmallRegion(
-            it.name.clone(),
-            it.zone.region().clone(),
+            member.name.clone(),
+            member.zone.region().clone(),
         ))
     })
 }
@@ -183,7 +186,7 @@ mod tests {
         nodes
             .iter()
             .map(answer)
-            .map(|it| (it.member.node, it))
+            .map(|answer| (answer.member.node, answer))
             .collect()
     }
 
@@ -216,21 +219,24 @@ mod tests {
             founders(NodeId(1), &answers).unwrap_err()
         };
         assert_eq!(
-            judge(|it| it.member.zone = Zone::default().in_region(mistyped())),
+            judge(|answer| answer.member.zone = Zone::default().in_region(mistyped())),
             Obstacle::SmallRegion(name(3), mistyped())
         );
-        assert_eq!(judge(|it| it.is_empty = false), Obstacle::NotEmpty(name(3)));
         assert_eq!(
-            judge(|it| it.member.name = name(1)),
+            judge(|answer| answer.is_empty = false),
+            Obstacle::NotEmpty(name(3))
+        );
+        assert_eq!(
+            judge(|answer| answer.member.name = name(1)),
             Obstacle::SameName(name(1))
         );
         assert_eq!(
-            judge(|it| it.shape.enforces_access = true),
+            judge(|answer| answer.shape.enforces_access = true),
             Obstacle::OtherShape(name(3))
         );
         // Otherwise 1 would form a cluster with 2 and 3, while 3 forms one with 4 and 5.
         assert_eq!(
-            judge(|it| it.found = [3, 4, 5].map(NodeId).into()),
+            judge(|answer| answer.found = [3, 4, 5].map(NodeId).into()),
             Obstacle::OtherSeeds(name(3))
         );
     }

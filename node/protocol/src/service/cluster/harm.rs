@@ -105,7 +105,7 @@ impl Survey<'_> {
         let is_full = |node| {
             self.conditions
                 .get(&node)
-                .is_some_and(|it| !it.takes_writes)
+                .is_some_and(|condition| !condition.takes_writes)
         };
         let full = staged
             .iter()
@@ -127,11 +127,15 @@ impl Survey<'_> {
     #[must_use]
     pub fn harms_of_drain(&self, node: NodeId) -> Harms {
         let serves = |other: NodeId| {
-            other != node && self.conditions.get(&other).is_some_and(|it| it.coordinates)
+            other != node
+                && self
+                    .conditions
+                    .get(&other)
+                    .is_some_and(|condition| condition.coordinates)
         };
         let outages = self.buckets.iter().filter_map(|group| {
             let vnodes = self.vnodes(group);
-            let is_alone = |it: &PreferenceList| it.contains(node) && !it.iter().any(serves);
+            let is_alone = |list: &PreferenceList| list.contains(node) && !list.iter().any(serves);
             let alone = vnodes.filter(|(_, groups)| groups.iter().any(is_alone));
             Some(Harm::Outage {
                 keys: self.fraction(alone.count())?,
@@ -149,7 +153,7 @@ impl Survey<'_> {
         for (vnode, groups) in self.vnodes(group) {
             let is_intact = |node: &NodeId| {
                 let condition = self.conditions.get(node);
-                condition.is_some_and(|it| it.counts_for(group, vnode))
+                condition.is_some_and(|condition| condition.counts_for(group, vnode))
             };
             let mut has_copy = false;
             let mut is_at_risk = false;
@@ -198,7 +202,7 @@ impl Survey<'_> {
         let new = after
             .regions()
             .into_iter()
-            .filter(|it| !before.contains(it));
+            .filter(|region| !before.contains(region));
         let small = new.filter_map(|region| {
             let nodes = owners_in(after, region).len();
             let region = region.clone();
@@ -210,7 +214,11 @@ impl Survey<'_> {
     /// Counts nodes instead of making the layout: that can take seconds, and the steps on the way
     /// to it have other owners again.
     fn drained_owners(&self, group: &BucketGroup, after: &Roles) -> Option<Harm> {
-        let is_drained = |node: &NodeId| self.conditions.get(node).is_some_and(|it| it.is_drained);
+        let is_drained = |node: &NodeId| {
+            self.conditions
+                .get(node)
+                .is_some_and(|condition| condition.is_drained)
+        };
         after.regions().into_iter().find_map(|region| {
             let owners = owners_in(after, region);
             let drained = owners.iter().copied().filter(is_drained);
@@ -233,7 +241,7 @@ impl Survey<'_> {
             } else {
                 layout
                     .owners_by_region(n, partition)
-                    .map(|(_, it)| it)
+                    .map(|(_, owners)| owners)
                     .collect()
             };
             (VnodeId { n, partition }, groups)
@@ -250,7 +258,7 @@ impl Survey<'_> {
 fn owners_in(roles: &Roles, region: &Region) -> Vec<NodeId> {
     let owners = roles
         .iter()
-        .filter(|(_, it)| it.may_own() && it.zone.region() == region);
+        .filter(|(_, role)| role.may_own() && role.zone.region() == region);
     owners.map(|(node, _)| node).collect()
 }
 

@@ -156,7 +156,7 @@ pub fn apply(
     let loses_data = harms.iter().any(Harm::is_loss);
     let loses_votes = harms
         .iter()
-        .any(|it| matches!(it, Harm::Loss { buckets, .. } if buckets.is_strong));
+        .any(|harm| matches!(harm, Harm::Loss { buckets, .. } if buckets.is_strong));
     if let Some(refused) = harms.beyond(accepted) {
         return Err(RingError::Harmful(refused));
     }
@@ -201,7 +201,7 @@ pub fn retire(
     let is_gone = |node| is_gone(node) && !survey.answers(node);
     for (node, role) in ready_to_retire(ring, plan, is_gone).iter() {
         let condition = survey.conditions.get(&node);
-        let is_done = is_gone(node) || condition.is_some_and(|it| !it.keeps_hints);
+        let is_done = is_gone(node) || condition.is_some_and(|condition| !condition.keeps_hints);
         let removal = [(node, role.clone())].into_iter().collect();
         if is_done && survey.harms_of_plan(ring.roles(), &removal).is_empty() {
             ring.set_roles(&removal);
@@ -333,8 +333,8 @@ impl Staging<'_> {
     /// Refuses a role in another region than the node's: its data and its clients would be far
     /// from each other.
     fn check_region(&self, node: NodeId, role: &NodeRole) -> Result<(), RingError> {
-        let configured = self.asked.members.member(node).map(|it| &it.zone);
-        let known = self.wanted.role(node).map(|it| &it.zone);
+        let configured = self.asked.members.member(node).map(|member| &member.zone);
+        let known = self.wanted.role(node).map(|role| &role.zone);
         let mut zones = configured.into_iter().chain(known);
         zones
             .find(|zone| zone.region() != role.zone.region())

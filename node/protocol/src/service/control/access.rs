@@ -48,7 +48,9 @@ impl Control {
         key: CertifiedKey,
         reports: &Reports,
     ) {
-        let mut users = reports.iter().filter(|(_, it)| it.key == Some(key.id));
+        let mut users = reports
+            .iter()
+            .filter(|(_, report)| report.key == Some(key.id));
         if let Some((&node, _)) = users.next() {
             return self.fail(ticket, failure::key_in_use(&self.name_of(node), "uses"));
         }
@@ -146,7 +148,7 @@ impl Control {
         // A node without data may have been switched off for good, so it counts only while it is
         // up.
         let mut members = self.nodes_with_data();
-        members.extend(self.other_members().filter(|&it| self.is_reachable(it)));
+        members.extend(self.other_members().filter(|&peer| self.is_reachable(peer)));
         members.insert(self.here.node);
         members.retain(|&node| Some(node) != except);
         self.spread(now, ticket, Change::Access { is_new }, members);

@@ -186,9 +186,13 @@ impl Control {
             let required = holders.required();
             return Err(failure::bucket_below_majority(name, count, required));
         }
-        let known = self.state().and_then(|it| it.buckets.of_name(&record.name));
+        let known = self
+            .state()
+            .and_then(|state| state.buckets.of_name(&record.name));
         // Another bucket of this name may have displaced it in the meantime.
-        if let Some(known) = known.filter(|it| !it.differences(record.properties()).is_empty()) {
+        if let Some(known) =
+            known.filter(|known| !known.differences(record.properties()).is_empty())
+        {
             let known = Box::new(known.clone());
             return Err(failure::of_bucket(&BucketError::Conflict { known }));
         }

@@ -176,7 +176,9 @@ impl Control {
             }
             GossipEvent::Down { peer } => {
                 let suspicions = self.gossip.suspicions(now.since_start(), peer).into_iter();
-                let observers: Vec<_> = suspicions.map(|it| self.name_of(it.observer)).collect();
+                let observers: Vec<_> = suspicions
+                    .map(|suspicion| self.name_of(suspicion.observer))
+                    .collect();
                 tracing::warn!(%peer, ?observers, "a member is down; others are asked instead");
                 self.emit(Effect::Notice(Notice::MemberDown));
                 self.publish_health(now, peer);
@@ -271,7 +273,7 @@ impl Control {
             self.publish_health(now.time, peer);
         }
         self.show_members(now.time);
-        let is_alone = !peers.is_empty() && !peers.iter().any(|&it| self.is_up(now.time, it));
+        let is_alone = !peers.is_empty() && !peers.iter().any(|&peer| self.is_up(now.time, peer));
         if is_alone && self.peers.introduce_at <= now.time {
             self.peers.introduce_at = now.time.after(INTRODUCE_EVERY);
             self.introduce_again(now, &peers);
@@ -309,7 +311,7 @@ impl Control {
     }
 
     fn other_region_of(&self, node: NodeId) -> Option<Region> {
-        let ring = self.ring.used.as_ref().filter(|it| it.has_regions())?;
+        let ring = self.ring.used.as_ref().filter(|ring| ring.has_regions())?;
         let region = ring.region_of(node);
         region
             .filter(|_| region != ring.region_of(self.here.node))

@@ -137,7 +137,10 @@ impl Control {
     pub fn new(now: Moment, setup: ControlSetup) -> Result<Self, SetupError> {
         let here = setup.here;
         let seed = setup.seed;
-        let known = setup.stored.as_ref().map(|it| it.state.members.clone());
+        let known = setup
+            .stored
+            .as_ref()
+            .map(|stored| stored.state.members.clone());
         let known = known.unwrap_or_default();
         let own = members::first_record(now, &setup, known.member(here.node));
         let time = now.time.since_start();
@@ -146,7 +149,10 @@ impl Control {
             .stored
             .as_ref()
             .and_then(|stored| stored.voter.clone());
-        let (state, progress) = setup.stored.map(|it| (it.state, it.progress)).unzip();
+        let (state, progress) = setup
+            .stored
+            .map(|stored| (stored.state, stored.progress))
+            .unzip();
         let mut control = Self {
             here,
             gossip: Gossip::new(time, here.cluster, own, &known, seed, config)?,

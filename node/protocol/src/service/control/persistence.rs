@@ -83,7 +83,7 @@ impl Control {
         let number = persistence.newest;
         let follower = &self.ring.follower;
         let mut promises = persistence.waiting.iter();
-        if follower.is_storing() && !promises.any(|(_, it)| *it == Promise::Progress) {
+        if follower.is_storing() && !promises.any(|(_, promise)| *promise == Promise::Progress) {
             persistence.waiting.push_back((number, Promise::Progress));
         }
         let dropped = state.buckets.dropped();

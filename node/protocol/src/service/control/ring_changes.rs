@@ -199,7 +199,7 @@ impl Control {
         let configured = self.gossip.own().zone.region();
         if let Some(region) = ring
             .region_of(self.here.node)
-            .filter(|it| *it != configured)
+            .filter(|region| *region != configured)
         {
             tracing::warn!(%region, %configured, "a node cannot change its region, so node.region \
                 is ignored: set it back, or remove this node and let a new one join");
@@ -228,7 +228,10 @@ impl Control {
         if self.awaits_first_decision() {
             return;
         }
-        let Some(state) = self.state().filter(|it| !it.plan.transfers().is_paused) else {
+        let Some(state) = self
+            .state()
+            .filter(|state| !state.plan.transfers().is_paused)
+        else {
             return;
         };
         let mark_of = |node: NodeId| self.gossip.members().member(node).and_then(Member::mark);

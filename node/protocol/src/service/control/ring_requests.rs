@@ -47,7 +47,7 @@ impl Control {
             RingRequest::AcceptLoss
                 if self
                     .state()
-                    .is_some_and(|it| it.buckets.strong_counts().is_empty()) =>
+                    .is_some_and(|state| state.buckets.strong_counts().is_empty()) =>
             {
                 let message = "the cluster has no strong bucket, so no loss needs to be \
                                accepted; nothing was changed";
@@ -99,7 +99,9 @@ impl Control {
 
     /// Refuses roles that older nodes could not read.
     fn check_gate(&self, staged: &Roles) -> Result<(), RingError> {
-        let is_open = self.state().is_some_and(|it| it.gate.has(Feature::Regions));
+        let is_open = self
+            .state()
+            .is_some_and(|state| state.gate.has(Feature::Regions));
         let are_plain = staged
             .iter()
             .all(|(_, role)| role.zone.region().is_default());
@@ -114,7 +116,7 @@ impl Control {
         let is_older = |node: &NodeId| {
             let supports = reports
                 .get(node)
-                .map(|it| it.supports.max(Gate::CLOSED.format));
+                .map(|report| report.supports.max(Gate::CLOSED.format));
             supports.is_some_and(|format| format < state.gate.format)
         };
         let staged = state.plan.staged(ring.roles());
@@ -152,7 +154,8 @@ impl Control {
     pub(super) fn watch_retiring(&mut self, now: Time) {
         let is_gone = |node| self.is_gone(now, node);
         let known = self.agreed_ring().zip(self.state());
-        let ready = known.map(|(ring, it)| cluster::ready_to_retire(ring, &it.plan, is_gone));
+        let ready = known
+            .map(|(ring, conditions)| cluster::ready_to_retire(ring, &conditions.plan, is_gone));
         if ready.is_none_or(|ready| ready.is_empty()) {
             self.ring.retire_at = None;
             return;
@@ -189,7 +192,9 @@ impl Control {
     }
 
     fn asked<'a>(&'a self, now: Moment, operator: &'a Role) -> Asked<'a> {
-        let has_names = self.state().is_some_and(|it| it.gate.has(Feature::Access));
+        let has_names = self
+            .state()
+            .is_some_and(|state| state.gate.has(Feature::Access));
         Asked {
             here: self.here.node,
             members: self.gossip.members(),

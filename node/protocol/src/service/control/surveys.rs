@@ -108,8 +108,9 @@ impl Control {
 
     /// Ends the surveys that are complete or have reached their deadline.
     pub(super) fn finish_surveys(&mut self, now: Moment) {
-        let is_over =
-            |_: &u64, it: &mut PendingSurvey| it.missing.is_empty() || it.deadline <= now.time;
+        let is_over = |_: &u64, survey: &mut PendingSurvey| {
+            survey.missing.is_empty() || survey.deadline <= now.time
+        };
         let finished: Vec<_> = self.surveys.pending.extract_if(.., is_over).collect();
         for (_, survey) in finished {
             let reports = survey.reports;
@@ -142,11 +143,17 @@ impl Control {
         let mut absent: BTreeSet<NodeId> = self.other_members().collect();
         absent.retain(|&node| !self.is_up(now, node));
         let groups = BucketGroup::all(&self.all_buckets());
-        let mut kinds: BTreeSet<_> = groups.iter().map(|it| (it.n, it.is_strong)).collect();
+        let mut kinds: BTreeSet<_> = groups
+            .iter()
+            .map(|group| (group.n, group.is_strong))
+            .collect();
         kinds.extend(kinds.is_empty().then(|| (layout.n(), false)));
         let home = layout.serving_region(self.gossip.own().zone.region());
         let state_of = |owners: PreferenceList| {
-            let up = owners.iter().filter(|it| !absent.contains(it)).count();
+            let up = owners
+                .iter()
+                .filter(|owner| !absent.contains(owner))
+                .count();
             PartitionState::with_owners(up, owners.len())
         };
         let state = |partition| {
@@ -155,7 +162,7 @@ impl Control {
                 let all = state_of(layout.owners(n, partition)?);
                 let (_, local) = layout
                     .owners_by_region(n, partition)
-                    .find(|it| it.0 == home)?;
+                    .find(|owners| owners.0 == home)?;
                 // The loss of another region fails only the requests for strong keys.
                 Some(if is_strong {
                     all

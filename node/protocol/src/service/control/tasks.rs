@@ -41,7 +41,9 @@ impl Control {
             NodeTask::MemberInfo { node } => self.respond(ticket, self.member_info(now.time, node)),
             NodeTask::Forming => self.respond(ticket, self.forming(now.time)),
             NodeTask::Unreachable => {
-                let unreachable = self.other_members().filter(|&it| !self.is_reachable(it));
+                let unreachable = self
+                    .other_members()
+                    .filter(|&peer| !self.is_reachable(peer));
                 let unreachable = unreachable.map(|peer| peer.0).collect();
                 self.respond(ticket, Response::Unreachable(unreachable));
             }

@@ -54,7 +54,7 @@ impl Condition {
         let impaired = self.impaired.as_ref();
         impaired.is_some_and(|all| {
             all.get(&vnode)
-                .is_none_or(|&it| it == Impairment::RecoversVotes)
+                .is_none_or(|&impairment| impairment == Impairment::RecoversVotes)
         })
     }
 

@@ -107,7 +107,9 @@ impl Quorums {
         let condition = |(&node, report): (&u64, &MemberReport)| (NodeId(node), report.condition());
         let conditions: Conditions = reports.iter().map(condition).collect();
         let coordinators = reports.iter().filter_map(|(&node, report)| {
-            conditions.get(&NodeId(node)).filter(|it| it.coordinates)?;
+            conditions
+                .get(&NodeId(node))
+                .filter(|condition| condition.coordinates)?;
             let mut nodes = reachable_from(report, reports);
             nodes.retain(|node| !ring.is_removed(*node));
             let ring = ring_by(report.reads(state).id());
@@ -148,7 +150,7 @@ impl Quorums {
     fn state(&self, vnode: VnodeId, group: &BucketGroup) -> PartitionState {
         let regions = self.regions.iter().filter(|_| self.ring.has_regions());
         let worst = regions
-            .map(|it| self.state_in(Some(it), vnode, group))
+            .map(|region| self.state_in(Some(region), vnode, group))
             .min();
         worst.unwrap_or_else(|| self.state_in(None, vnode, group))
     }
@@ -265,9 +267,10 @@ impl Quorums {
     /// Returns a bucket's r or w. Nodes report a majority as that of the largest region.
     fn default_quorum(&self, reported: Option<u8>, owners: &LiveOwners, vnode: VnodeId) -> u8 {
         let of_largest = majority(self.ring.layout().width(vnode.n));
-        let is_majority = |it: &u8| self.ring.has_regions() && usize::from(*it) == of_largest;
+        let is_majority =
+            |quorum: &u8| self.ring.has_regions() && usize::from(*quorum) == of_largest;
         reported
-            .filter(|it| !is_majority(it))
+            .filter(|quorum| !is_majority(quorum))
             .unwrap_or_else(|| owners.majority())
     }
 

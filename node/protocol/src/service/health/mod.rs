@@ -145,7 +145,7 @@ impl Assessment {
 fn copies_in(layout: &Layout, group: &BucketGroup) -> usize {
     let widths = layout
         .regions()
-        .filter_map(|it| layout.width_in(it, group.n));
+        .filter_map(|region| layout.width_in(region, group.n));
     if group.is_strong {
         widths.sum()
     } else {

@@ -102,7 +102,8 @@ impl MemberReport {
         // A node without vnodes has nothing to write to, but it would take writes.
         let has_no_share = [codes::GUEST, codes::LEFT, codes::NO_VNODES];
         let mut reasons = self.reasons.iter();
-        reasons.find(|it| it.refuses_writes && !has_no_share.contains(&it.code.as_str()))
+        reasons
+            .find(|reason| reason.refuses_writes && !has_no_share.contains(&reason.code.as_str()))
     }
 
     /// Returns what the node can do.
@@ -133,7 +134,7 @@ impl MemberReport {
         let reads = self.reads(ring);
         let is_new = |(vnode, impairment): (&VnodeId, &Impairment)| {
             let owners = reads.owners(vnode.n, vnode.partition);
-            *impairment != Impairment::Damaged && owners.is_none_or(|it| !it.contains(node))
+            *impairment != Impairment::Damaged && owners.is_none_or(|owners| !owners.contains(node))
         };
         let impaired = self.impaired.as_ref();
         impaired.is_some_and(|impaired| !impaired.is_empty() && impaired.iter().all(is_new))

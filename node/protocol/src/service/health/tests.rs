@@ -39,8 +39,13 @@ fn impair(reports: &mut MemberReports, node: u64, partition: u32, why: Impairmen
 
 /// Counts the partitions of three nodes that are complete, below n, below quorum, and unavailable.
 fn counts(reports: &MemberReports) -> [u32; 4] {
-    let it = Assessment::of(&ring_of(3), &buckets(&[3]), reports).partitions;
-    [it.complete, it.below_n, it.below_quorum, it.unavailable]
+    let health = Assessment::of(&ring_of(3), &buckets(&[3]), reports).partitions;
+    [
+        health.complete,
+        health.below_n,
+        health.below_quorum,
+        health.unavailable,
+    ]
 }
 
 fn verdict(ring: &RingState, counts: &[u8], reports: &MemberReports) -> Verdict {
@@ -99,7 +104,10 @@ fn keys_whose_owners_are_all_drained_are_unavailable() {
 #[test]
 fn the_buckets_that_exist_decide() {
     let health = Assessment::of(&ring_of(3), &buckets(&[1, 3]), &without(&[3], 3));
-    let failing = health.buckets.iter().map(|it| it.partitions.unavailable);
+    let failing = health
+        .buckets
+        .iter()
+        .map(|bucket| bucket.partitions.unavailable);
     assert!(matches!(failing.collect::<Vec<_>>()[..], [5 | 6, 0]));
     assert_eq!(health.verdict, Verdict::Unavailable);
     let five = ring_of(5);

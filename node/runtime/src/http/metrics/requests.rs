@@ -34,6 +34,9 @@ impl RequestCounts {
     }
 
     pub(crate) fn latencies(&self) -> Vec<u64> {
-        self.latencies.iter().map(|it| it.load(Relaxed)).collect()
+        self.latencies
+            .iter()
+            .map(|count| count.load(Relaxed))
+            .collect()
     }
 }

@@ -68,7 +68,7 @@ impl Health {
     pub(crate) fn expiries(&self) -> Vec<(String, u64)> {
         let own = &lock(&self.certificates).own;
         own.iter()
-            .map(|it| (it.certificate.to_string(), it.at.as_secs()))
+            .map(|expiry| (expiry.certificate.to_string(), expiry.at.as_secs()))
             .collect()
     }
 

@@ -85,8 +85,10 @@ impl Accounting {
         let who = &account.client.requester.role;
         let series = &account.client.series;
         let refuse = |result, reason: &dyn std::fmt::Display| {
-            let bucket = request.bucket().map(|it| Shortened::new(it.as_bytes()));
-            let details = bucket.map_or_else(|| describe_change(request), |it| it.to_string());
+            let bucket = request
+                .bucket()
+                .map(|bucket| Shortened::new(bucket.as_bytes()));
+            let details = bucket.map_or_else(|| describe_change(request), |name| name.to_string());
             let attempt = account.attempt(decision.action, &details);
             self.audit.log_refusal(attempt, result, reason);
         };
@@ -115,7 +117,7 @@ impl Accounting {
         account.quota = decision.quota;
         let action = || (decision.action, describe_change(request));
         account.action = decision.is_administrative.then(action);
-        account.bucket = request.bucket().and_then(|it| self.series_of(it, api));
+        account.bucket = request.bucket().and_then(|name| self.series_of(name, api));
         if let Some(bucket) = &account.bucket {
             bucket.received.inc_by(bytes as u64);
             match decision.action {
@@ -163,7 +165,10 @@ fn reason(response: &Response) -> String {
     match response {
         Response::Failed(failure) => failure.message.clone(),
         Response::Confirmed(done) if !done.unconfirmed.is_empty() => {
-            let nodes = done.unconfirmed.iter().map(|&it| NodeId(it).to_string());
+            let nodes = done
+                .unconfirmed
+                .iter()
+                .map(|&node| NodeId(node).to_string());
             format!("not confirmed by {}", nodes.collect::<Vec<_>>().join(", "))
         }
         _ => String::new(),

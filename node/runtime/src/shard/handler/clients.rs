@@ -39,7 +39,7 @@ impl RequestHandler {
         let mut summary = None;
         let api = &self.api;
         let accepted = api.accept_with(arrived, &client.requester, &body, |request, decision| {
-            summary = envelope.and_then(|it| Some((RequestSummary::of(request)?, it)));
+            summary = envelope.and_then(|envelope| Some((RequestSummary::of(request)?, envelope)));
             self.accounting
                 .admit(&mut account, request, body.len(), decision, api)
         });

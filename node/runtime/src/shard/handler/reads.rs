@@ -58,7 +58,7 @@ impl RequestHandler {
         self.state.served = Some(now);
         let is_uncached = input
             .as_read()
-            .is_some_and(|it| self.is_uncached(&it.selection));
+            .is_some_and(|read| self.is_uncached(&read.selection));
         if is_uncached && self.state.probes.skips() {
             return self.read_from_disk(Queued::small(input), None);
         }

@@ -135,7 +135,7 @@ impl RequestTrace {
             )
         });
         for (what, since, answered) in [queue].into_iter().chain(waits) {
-            let length = answered.map_or_else(|| "no answer yet".to_owned(), |it| ms(since, it));
+            let length = answered.map_or_else(|| "no answer yet".to_owned(), |at| ms(since, at));
             // Writing to a string does not fail.
             write!(
                 text,

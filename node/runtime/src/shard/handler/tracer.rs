@@ -94,7 +94,7 @@ impl RequestHandler {
     /// Records that the wait has ended.
     pub(super) fn trace_end(&mut self, ticket: u64, peer: Option<NodeId>) {
         let pending = self.state.operations.get_mut(&ticket);
-        if let Some(trace) = pending.and_then(|it| it.trace.as_mut()) {
+        if let Some(trace) = pending.and_then(|pending| pending.trace.as_mut()) {
             trace.end_wait(self.clock.time(), peer);
         }
     }
@@ -103,8 +103,8 @@ impl RequestHandler {
     pub(super) fn trace_repair(&mut self, ticket: u64, owner: NodeId) {
         let pending = self.state.operations.get(&ticket);
         let mut answered = self.tracer.answered.iter();
-        let parent = pending.and_then(|it| it.trace.as_ref()?.context());
-        let parent = parent.or_else(|| Some(answered.find(|it| it.0 == ticket)?.1));
+        let parent = pending.and_then(|pending| pending.trace.as_ref()?.context());
+        let parent = parent.or_else(|| Some(answered.find(|entry| entry.0 == ticket)?.1));
         if let (Some(parent), Some(exporter)) = (parent, &self.tracer.exporter) {
             let now = self.clock.time();
             let span = Span::new(

@@ -40,7 +40,7 @@ pub(super) async fn write(
         }
     }
     let written =
-        File::create_new(file).and_then(|it| Ok(serde_json::to_writer_pretty(it, &bundle)?));
+        File::create_new(file).and_then(|file| Ok(serde_json::to_writer_pretty(file, &bundle)?));
     written.with_context(|| {
         format!(
             "the bundle was not written to {}; name a new file",

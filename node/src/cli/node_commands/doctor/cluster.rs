@@ -71,7 +71,7 @@ async fn udp_ports(client: &Client, members: &[MemberSummary]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for member in members
         .iter()
-        .filter(|it| it.status.reachable && it.vitals.is_none())
+        .filter(|member| member.status.reachable && member.vitals.is_none())
     {
         let name = &member.status.name;
         let address = &member.status.address;
@@ -109,7 +109,7 @@ fn wrong_clock(member: &MemberSummary) -> Option<Finding> {
 fn certificates(member: &MemberSummary) -> impl Iterator<Item = Finding> {
     let name = &member.status.name;
     let now = clock::wall().as_secs();
-    let all = member.vitals.iter().flat_map(|it| &it.certificates);
+    let all = member.vitals.iter().flat_map(|vitals| &vitals.certificates);
     all.filter(move |(_, at)| *at < now + 30 * DAY)
         .map(move |(what, at)| {
             Finding::new(
@@ -132,7 +132,7 @@ fn space(member: &MemberSummary) -> Option<Finding> {
         .vitals
         .as_ref()?
         .free_bytes
-        .filter(|&it| it < used / 2)?;
+        .filter(|&free| free < used / 2)?;
     Some(Finding::new(
         format!(
             "{name} stores {} MiB, and has only {} MiB free",
@@ -146,14 +146,16 @@ fn space(member: &MemberSummary) -> Option<Finding> {
 async fn versions(client: &Client, members: &[MemberSummary]) -> Option<Finding> {
     let mut versions = Vec::new();
     let mut is_unfinished = false;
-    for member in members.iter().filter(|it| it.status.reachable) {
+    for member in members.iter().filter(|member| member.status.reachable) {
         let asked = client.node_status().on_node(NodeId(member.status.node));
         let Ok(status) = asked.await else { continue };
-        is_unfinished |= status.formats.is_some_and(|it| it.in_use < it.supported);
+        is_unfinished |= status
+            .formats
+            .is_some_and(|formats| formats.in_use < formats.supported);
         versions.push((
             status
                 .vitals
-                .map_or_else(|| "an earlier release".to_owned(), |it| it.version),
+                .map_or_else(|| "an earlier release".to_owned(), |vitals| vitals.version),
             member,
         ));
     }
@@ -171,7 +173,7 @@ async fn versions(client: &Client, members: &[MemberSummary]) -> Option<Finding>
 fn settings(members: &[MemberSummary]) -> Vec<Finding> {
     let mut values: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for member in members {
-        for (key, value) in member.vitals.iter().flat_map(|it| &it.settings) {
+        for (key, value) in member.vitals.iter().flat_map(|vitals| &vitals.settings) {
             values.entry(key).or_default().push((value.clone(), member));
         }
     }
@@ -193,7 +195,7 @@ fn differences(values: Vec<(String, &MemberSummary)>) -> Option<String> {
     }
     let groups: Vec<_> = names
         .iter()
-        .map(|(it, names)| format!("{it} at {}", names.join(", ")))
+        .map(|(value, names)| format!("{value} at {}", names.join(", ")))
         .collect();
     (groups.len() > 1).then(|| groups.join("; "))
 }
@@ -206,17 +208,23 @@ fn zones(summary: &Summary) -> Vec<Finding> {
         .health
         .buckets
         .iter()
-        .map(|it| it.group.n)
+        .map(|buckets| buckets.group.n)
         .chain([layout.n()])
         .collect();
     let lists = counts.iter().flat_map(|&n| {
-        layout
-            .q_bits()
-            .partitions()
-            .flat_map(move |it| layout.owners_by_region(n, it).map(|(_, owners)| owners))
+        layout.q_bits().partitions().flat_map(move |partition| {
+            layout
+                .owners_by_region(n, partition)
+                .map(|(_, owners)| owners)
+        })
     });
     let lists: Vec<_> = lists.collect();
-    if members.iter().filter(|it| it.status.vnodes > 0).count() == 2 {
+    if members
+        .iter()
+        .filter(|member| member.status.vnodes > 0)
+        .count()
+        == 2
+    {
         let what = "with two nodes, requests fail if either of them does, unless they use -r 1 \
                     -w 1 and accept stale reads; strong keys and changes of buckets need both";
         return vec![Finding::new(
@@ -229,7 +237,7 @@ fn zones(summary: &Summary) -> Vec<Finding> {
         zones.entry(&member.zone).or_default().push(member);
     }
     let finding = |(zone, inside): (&str, Vec<&MemberSummary>)| {
-        let is_outside = |node: &NodeId| inside.iter().all(|it| it.status.node != node.0);
+        let is_outside = |node: &NodeId| inside.iter().all(|member| member.status.node != node.0);
         let is_at_risk = lists.iter().any(|owners| {
             let left = owners.iter().filter(is_outside).count();
             let all = owners.len();

@@ -35,10 +35,10 @@ pub(super) fn check(file: &ConfigPath, report: &mut Report) -> Option<Config> {
     let expiries = as_node(&config).certificate_expiries();
     let near = expiries
         .iter()
-        .filter(|it| it.at.as_secs() < now.as_secs() + 30 * DAY);
+        .filter(|expiry| expiry.at.as_secs() < now.as_secs() + 30 * DAY);
     report.add(
         "certificates here",
-        near.map(|it| Finding::new(it.describe(now), it.remedy())),
+        near.map(|expiry| Finding::new(expiry.describe(now), expiry.remedy())),
     );
     report.add("space here", space(&config));
     Some(config)
@@ -50,7 +50,7 @@ fn udp_buffers(read: impl Fn(&str) -> Option<String>) -> Option<Finding> {
         .into_iter()
         .flatten()
         .min()
-        .filter(|&it| it < UDP_BUFFER)?;
+        .filter(|&bytes| bytes < UDP_BUFFER)?;
     Some(Finding::new(
         format!(
             "the kernel allows {} KiB, so bursts lose packets",
@@ -66,7 +66,7 @@ fn udp_buffers(read: impl Fn(&str) -> Option<String>) -> Option<Finding> {
 fn open_files() -> Option<Finding> {
     let allowed = getrlimit(Resource::Nofile)
         .maximum
-        .filter(|&it| it < FILES_NEEDED)?;
+        .filter(|&limit| limit < FILES_NEEDED)?;
     Some(Finding::new(
         format!("a process may open {allowed}, and a node needs {FILES_NEEDED}"),
         "ulimit -n 65536 as root, or LimitNOFILE=65536 in `sudo systemctl edit starling`",
@@ -74,11 +74,15 @@ fn open_files() -> Option<Finding> {
 }
 
 fn space(config: &Config) -> Option<Finding> {
-    let directory = config.node.data_dir.ancestors().find(|it| it.exists())?;
+    let directory = config
+        .node
+        .data_dir
+        .ancestors()
+        .find(|ancestor| ancestor.exists())?;
     let wanted = 2 * config.storage.reserve.bytes() as u64;
     let free = store::free_bytes(directory)
         .ok()
-        .filter(|&it| it < wanted)?;
+        .filter(|&free| free < wanted)?;
     Some(Finding::new(
         format!(
             "{} MiB are free, and writes stop at storage.reserve, {}",
@@ -101,7 +105,16 @@ mod tests {
     #[test]
     fn the_smaller_limit_of_udp_buffers_counts() {
         let sending = |limit: &str| {
-            udp_buffers(|it| Some(if it == "wmem_max" { limit } else { "4194304\n" }.to_owned()))
+            udp_buffers(|name| {
+                Some(
+                    if name == "wmem_max" {
+                        limit
+                    } else {
+                        "4194304\n"
+                    }
+                    .to_owned(),
+                )
+            })
         };
         assert!(sending("212992\n").unwrap().what.contains("208 KiB"));
         assert!(sending("4194304\n").is_none());

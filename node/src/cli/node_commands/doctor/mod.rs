@@ -138,7 +138,7 @@ impl Report {
         let check = |(name, findings): &(_, Vec<Finding>)| {
             let findings = findings
                 .iter()
-                .map(|it| json!({ "what": it.what, "next": it.next }));
+                .map(|finding| json!({ "what": finding.what, "next": finding.next }));
             json!({ "check": name, "findings": findings.collect::<Value>() })
         };
         let checks: Value = self.checks.iter().map(check).collect();
@@ -167,7 +167,7 @@ impl Report {
         let skipped = output.styled(Style::Dim, "skipped");
         self.skipped
             .iter()
-            .try_for_each(|it| output.line(format_args!("{skipped}  {it}")))
+            .try_for_each(|reason| output.line(format_args!("{skipped}  {reason}")))
     }
 }
 

@@ -78,7 +78,11 @@ impl Drop for Reclaimer {
         // A compaction may take hours. This ends it at once.
         self.database.db.cancel_all_background_work(true);
         self.sender = None;
-        if self.thread.take().is_some_and(|it| it.join().is_err()) {
+        if self
+            .thread
+            .take()
+            .is_some_and(|thread| thread.join().is_err())
+        {
             tracing::error!("the thread that frees disk space had failed");
         }
     }

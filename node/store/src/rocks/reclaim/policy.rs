@@ -165,7 +165,8 @@ mod tests {
             ..Sizes::default()
         };
         let compacts = |mib| {
-            [Urgency::Busy, Urgency::Quiet, Urgency::Full].map(|it| it.compacts(mib * MIB, sizes))
+            [Urgency::Busy, Urgency::Quiet, Urgency::Full]
+                .map(|urgency| urgency.compacts(mib * MIB, sizes))
         };
         assert_eq!(compacts(1), [false, false, false]);
         assert_eq!(compacts(100), [false, false, true]);
@@ -190,7 +191,7 @@ mod tests {
     #[test]
     fn no_more_blob_files_are_copied_than_fit_into_the_free_space() {
         let files =
-            |free| share_to_copy(&[4 * MIB; 10], 0, free * MIB).map(|it| (it * 10.).floor());
+            |free| share_to_copy(&[4 * MIB; 10], 0, free * MIB).map(|share| (share * 10.).floor());
         assert_eq!(
             [5, 6, 24, 1_000].map(files),
             [None, Some(1.), Some(3.), Some(10.)]

@@ -83,7 +83,7 @@ fn settle(engine: &RocksEngine, room: Room) -> u64 {
 fn deleted_and_shortened_rows_free_their_space() {
     for (length, new) in LENGTHS
         .into_iter()
-        .flat_map(|it| [(it, None), (it, Some(&[1][..]))])
+        .flat_map(|length| [(length, None), (length, Some(&[1][..]))])
     {
         let directory = tempfile::tempdir().unwrap();
         let engine = open(directory.path());

@@ -26,7 +26,7 @@ pub(super) fn advice(cluster: &ClusterReport) -> Vec<String> {
     let is_known =
         |member: &&MemberStatus| member.reachable || !cluster.reports.contains_key(&member.node);
     let mut cut_off = cluster.regions();
-    let home = members.first().map_or("", |it| &it.region);
+    let home = members.first().map_or("", |member| &member.region);
     let is_near = |member: &&MemberStatus| cut_off.is_empty() || member.region == home;
     let is_foreign = |member: &MemberStatus| cluster.foreign.contains_key(&member.node);
     let known = members.iter().filter(is_known).filter(is_near);
@@ -34,12 +34,16 @@ pub(super) fn advice(cluster: &ClusterReport) -> Vec<String> {
     cut_off.retain(|region| region.state == RegionState::Unreachable);
     let is_cut_off = |node: u64| {
         let member = members.iter().find(|member| member.node == node);
-        member.is_some_and(|member| cut_off.iter().any(|it| it.name == member.region))
+        member.is_some_and(|member| cut_off.iter().any(|region| region.name == member.region))
     };
     let split = split_advice(viewer, &known);
     let is_split = split.is_some();
     let mut advice = bucket_advice(&cluster.health);
-    advice.extend(cut_off.iter().map(|it| cluster.region_advice(it, home)));
+    advice.extend(
+        cut_off
+            .iter()
+            .map(|region| cluster.region_advice(region, home)),
+    );
     advice.extend(split);
     advice.extend(foreign_advice(cluster));
     let served = match cluster.health.verdict {

@@ -148,7 +148,10 @@ impl fmt::Debug for KeyChange {
 impl SimOperation {
     /// Returns what it adds to a bounded counter, which is negative for a spend.
     pub(crate) fn stock_change(&self, subject: usize) -> i64 {
-        let changes = self.changes.iter().filter(|it| it.subject == subject);
+        let changes = self
+            .changes
+            .iter()
+            .filter(|change| change.subject == subject);
         let edits = changes.flat_map(|change| &change.edits);
         let amount = |edit: &FieldEdit| match edit.action {
             Action::Bounded(amount) => amount,
@@ -427,7 +430,7 @@ impl Ledger {
     pub(crate) fn holders_in(&self, dot: Dot, region: usize) -> usize {
         let holders = self.promises.get(&dot).into_iter().flat_map(BTreeMap::keys);
         holders
-            .filter(|&&it| region_of(&self.plan, it) == region)
+            .filter(|&&holder| region_of(&self.plan, holder) == region)
             .count()
     }
 

@@ -76,7 +76,7 @@ impl Simulation {
         self.schedule_timeout(node);
         if self
             .stack(node)
-            .is_some_and(|it| it.control.awaited_ring().is_some())
+            .is_some_and(|stack| stack.control.awaited_ring().is_some())
         {
             self.drain_control(node);
         }
@@ -145,7 +145,9 @@ impl Simulation {
         if let PeerRequest::Repair { .. } = request {
             self.coverage.count("a read started a repair");
         }
-        let stack = self.stack(from).filter(|it| it.confirmed.contains(&to));
+        let stack = self
+            .stack(from)
+            .filter(|stack| stack.confirmed.contains(&to));
         let instance = stack.map(|stack| stack.instance);
         let call = self.next_number();
         let to = self.index_of(to);

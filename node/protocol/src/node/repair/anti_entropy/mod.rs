@@ -404,8 +404,8 @@ impl AntiEntropy<'_> {
         let is_far_behind = |difference: &&Difference| {
             self.vnodes.get(&difference.vnode).is_some_and(|vnode| {
                 let whole = Difference::clone(difference).expanded(&**vnode.archives());
-                whole.is_some_and(|it| {
-                    vnode.clock().missing_from(&it.clock).len() >= self.config.far_behind
+                whole.is_some_and(|view| {
+                    vnode.clock().missing_from(&view.clock).len() >= self.config.far_behind
                 })
             })
         };

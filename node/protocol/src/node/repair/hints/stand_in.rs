@@ -65,10 +65,10 @@ impl StandIn<'_> {
         let mut dots = DotSet::default();
         let mut stamps = Vec::new();
         let durability = match kept {
-            Kept::Changes(it) if self.replication().are_dropped(&it.changes) => {
+            Kept::Changes(replicate) if self.replication().are_dropped(&replicate.changes) => {
                 return refused(Refusal::Dropped);
             }
-            Kept::Changes(it) if !it.archives.is_empty() => {
+            Kept::Changes(replicate) if !replicate.archives.is_empty() => {
                 return refused(Refusal::UnknownArchive);
             }
             Kept::Changes(replicate) => {

@@ -122,15 +122,18 @@ impl WatchReader<'_> {
     ) -> Result<Result<ChangedRows, PollAnswer>, SourceError> {
         let journal = self.state.journals.get(bucket);
         let limit = 2 * limits.rows_per_page;
-        let unknown =
-            journal.map_or_else(|| events.clone(), |it| events.intersection(it.unknown()));
+        let unknown = journal.map_or_else(
+            || events.clone(),
+            |journal| events.intersection(journal.unknown()),
+        );
         if let Some(journal) = journal.filter(|_| unknown.is_empty()) {
             return journal.read(events.clone(), limit, stage).map(Ok);
         }
-        let lacking = |dots: &DotSet| match journal.is_some_and(|it| it.wanted().covers(dots)) {
-            true => PollAnswer::Behind,
-            false => PollAnswer::Gap,
-        };
+        let lacking =
+            |dots: &DotSet| match journal.is_some_and(|journal| journal.wanted().covers(dots)) {
+                true => PollAnswer::Behind,
+                false => PollAnswer::Gap,
+            };
         let trimmed = unknown.intersection(self.state.log.unlogged().dots());
         if !trimmed.is_empty() {
             return Ok(Err(lacking(&trimmed)));
@@ -149,9 +152,9 @@ impl WatchReader<'_> {
             }
         }
         let events = unknown.up_to(logged.last().map(|event| event.dot));
-        let entries = logged.into_iter().map(|it| ChangedRow {
-            dot: it.dot,
-            row: it.row,
+        let entries = logged.into_iter().map(|event| ChangedRow {
+            dot: event.dot,
+            row: event.row,
         });
         Ok(Ok(ChangedRows {
             events,

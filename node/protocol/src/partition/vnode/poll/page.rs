@@ -68,7 +68,7 @@ impl<'a> PageReader<'a> {
         let watched = changed
             .entries
             .iter()
-            .filter(|it| self.poll.scope.contains(&it.row));
+            .filter(|entry| self.poll.scope.contains(&entry.row));
         for entry in watched {
             let scan = if entry.row.leaf() == Leaf::Cleared {
                 self.add_clear(entry.row.prefix())?
@@ -218,7 +218,9 @@ impl<'a> PageReader<'a> {
         limits: &Limits,
     ) -> Result<Option<Rows>, SourceError> {
         let selected = read_rows(self.source, selection, self.clears, limits)?.ok();
-        let rows = selected.filter(|it| it.until.is_none()).map(|it| it.rows);
+        let rows = selected
+            .filter(|selected| selected.until.is_none())
+            .map(|selected| selected.rows);
         if rows.is_none() {
             self.rows += self.limits.rows_cleared_singly;
         }
@@ -228,8 +230,10 @@ impl<'a> PageReader<'a> {
     fn count(&mut self, rows: Vec<KeyedRow>) -> Rows {
         self.rows += rows.len().max(1);
         self.bytes += rows.iter().map(KeyedRow::size).sum::<usize>();
-        let shown = rows.into_iter().filter(|it| it.key.leaf() != Leaf::Cleared);
-        shown.map(|it| (it.key, it.row)).collect()
+        let shown = rows
+            .into_iter()
+            .filter(|keyed| keyed.key.leaf() != Leaf::Cleared);
+        shown.map(|keyed| (keyed.key, keyed.row)).collect()
     }
 
     /// Returns the end of the update that has this row, if there is one.

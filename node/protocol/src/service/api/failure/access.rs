@@ -34,7 +34,9 @@ pub fn over_quota(who: &Role, quota: Quota, wait: Duration) -> Failure {
         (quota.bytes_per_second, "bytes"),
     ];
     let limits = limits.iter().filter(|(limit, _)| *limit > 0);
-    let limits: Vec<_> = limits.map(|(it, unit)| format!("{it} {unit}")).collect();
+    let limits: Vec<_> = limits
+        .map(|(limit, unit)| format!("{limit} {unit}"))
+        .collect();
     let wait_ms = u32::try_from(wait.as_millis() + 1).unwrap_or(u32::MAX);
     let message = format!(
         "{who} has used up its quota of {} per second at this node; nothing was done: try again in \

@@ -138,7 +138,7 @@ fn command(api: &ClientApi, wall_ms: u64, write: WriteRequest) -> Command {
 fn behind_the_gate_one_bucket_cannot_use_up_the_operation_ids_of_another() {
     let ids = |api: &ClientApi| {
         let increment = write("counts", Mutation::Increment(1));
-        [write("values", put()), increment].map(|it| command(api, 1, it).operation)
+        [write("values", put()), increment].map(|request| command(api, 1, request).operation)
     };
     let [given, same] = ids(&api_of(&cluster(3)));
     assert_eq!(given, same, "older nodes record it as it is");
@@ -161,7 +161,7 @@ fn both_operation_ids_are_looked_up_only_around_the_opening_of_the_gate() {
     assert_eq!(command(&closed, 1, retry).other_id, Some(after.operation));
     let later = command(&open, 5 + 30 * 60 * 1_000 + 1, first());
     let new_cluster = command(&api_of(&behind_gate(0)), 1, first());
-    let others = [before, later, new_cluster].map(|it| it.other_id);
+    let others = [before, later, new_cluster].map(|command| command.other_id);
     assert_eq!(others, [None; 3]);
 }
 

@@ -95,8 +95,9 @@ fn a_read_succeeds_after_thousands_of_restarts() {
     let mut delete = write("values", Mutation::Delete);
     delete.items[0].context = shown.context;
     let (operation, _) = accepted(&api(), &Request::Write(delete));
-    let covers = |it: &WriteOperation| it.command.targets[0].context.contains(dot(9, 1));
-    assert!(matches!(operation, ClientOperation::Write(it) if covers(&it)));
+    let covers =
+        |operation: &WriteOperation| operation.command.targets[0].context.contains(dot(9, 1));
+    assert!(matches!(operation, ClientOperation::Write(write) if covers(&write)));
 }
 
 #[test]

@@ -70,7 +70,11 @@ impl Buckets {
             Err(_unknown_or_dropped) if self.records.len() < MAX_BUCKETS => {}
             Err(_unknown_or_dropped) => check_count(self.len() + 1)?,
         }
-        match self.records.get(&record.id).filter(|it| it.name == name) {
+        match self
+            .records
+            .get(&record.id)
+            .filter(|known| known.name == name)
+        {
             Some(dropped) => {
                 record.life.generation = next_generation(dropped)?;
                 record.life.last_request = dropped.life.last_request;
@@ -109,7 +113,10 @@ impl Buckets {
             let known = known.to_owned();
             return Err(BucketError::SameHash { name, known });
         }
-        let names = records.values().chain([new]).map(|it| it.name.len());
+        let names = records
+            .values()
+            .chain([new])
+            .map(|record| record.name.len());
         let bytes = || names.map(|name| name + RECORD_BYTES).sum::<usize>();
         let fits = records.len() < MAX_BUCKETS || bytes() <= MAX_BYTES;
         fits.then_some(()).ok_or(BucketError::NoRoom)
@@ -223,15 +230,17 @@ impl Buckets {
         };
         match record {
             None => Err(BucketError::Unknown { name: name() }),
-            Some(it) if !it.extension.is_empty() => Err(BucketError::Newer { name: name() }),
-            Some(it) if it.life.is_dropped => Err(BucketError::Dropped { name: name() }),
+            Some(known) if !known.extension.is_empty() => Err(BucketError::Newer { name: name() }),
+            Some(known) if known.life.is_dropped => Err(BucketError::Dropped { name: name() }),
             Some(record) => Ok(record),
         }
     }
 
     /// All buckets by ascending id.
     pub fn iter(&self) -> impl Iterator<Item = &BucketRecord> {
-        self.records.values().filter(|it| !it.life.is_dropped)
+        self.records
+            .values()
+            .filter(|record| !record.life.is_dropped)
     }
 
     /// Returns the generations whose rows may be deleted.
@@ -262,7 +271,7 @@ impl Buckets {
         let records = self.records.values();
         let earlier = records
             .clone()
-            .fold(0, |all, it| all | it.life.earlier_counts);
+            .fold(0, |all, record| all | record.life.earlier_counts);
         let earlier = (1..8).filter(|n| earlier & (1 << n) != 0);
         let earlier = earlier.filter_map(|n| ReplicaCount::new(n).ok());
         let counts: BTreeSet<_> = records.map(|record| record.n).chain(earlier).collect();
@@ -319,9 +328,9 @@ fn strong_after(
             })
         }
         (before, strong) => Ok(strong.or_else(|| {
-            before.map(|it| StrongUse {
+            before.map(|strong| StrongUse {
                 is_current: false,
-                ..it
+                ..strong
             })
         })),
     }
@@ -356,7 +365,12 @@ impl TryFrom<Vec<BucketRecord>> for Buckets {
     type Error = BucketError;
 
     fn try_from(records: Vec<BucketRecord>) -> Result<Self, BucketError> {
-        check_count(records.iter().filter(|it| !it.life.is_dropped).count())?;
+        check_count(
+            records
+                .iter()
+                .filter(|record| !record.life.is_dropped)
+                .count(),
+        )?;
         for record in &records {
             validate_bucket_name(&record.name).map_err(BucketError::Name)?;
         }

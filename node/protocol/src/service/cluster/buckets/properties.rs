@@ -87,7 +87,8 @@ impl BucketProperties {
                 BucketSetting::R(r) => self.defaults.r = self.checked_quorum("r", r)?,
                 BucketSetting::W(w) => self.defaults.w = self.checked_quorum("w", w)?,
                 BucketSetting::Durability(durability) => {
-                    self.defaults.durability = Some(durability).filter(|&it| it != Durability::Wal);
+                    self.defaults.durability =
+                        Some(durability).filter(|&level| level != Durability::Wal);
                 }
                 BucketSetting::Ttl(ttl) => {
                     self.defaults.ttl_ms = ttl.map(|ttl| self.checked_ttl(ttl)).transpose()?;

@@ -153,7 +153,9 @@ impl BucketRecord {
             (sloppy != self.sloppy).then(|| format!("sloppy = {sloppy}")),
         ];
         let known: Vec<_> = self.life.defaults.settings().collect();
-        let others = defaults.settings().filter(|it| !known.contains(it));
+        let others = defaults
+            .settings()
+            .filter(|setting| !known.contains(setting));
         let others = others.map(|setting| Some(setting.to_string()));
         let changeable = changeable.into_iter().chain(others);
         let changeable = changeable.filter(|_| self.life.revision == 0);
@@ -195,7 +197,7 @@ impl BucketRecord {
     }
 
     pub(super) fn raised_term(&self) -> u32 {
-        self.life.strong.map_or(0, |it| it.raised_term)
+        self.life.strong.map_or(0, |strong| strong.raised_term)
     }
 
     pub(super) fn raise_term(&mut self, term: u32) {
@@ -208,7 +210,13 @@ impl BucketRecord {
     pub(super) fn is_rival_of(&self, other: &Self) -> bool {
         let is_live = !self.life.is_dropped && !other.life.is_dropped;
         let is_same_creation = self.stamp == other.stamp && self.name == other.name;
-        let properties = |it: &Self| (it.name.clone(), it.properties(), it.extension.clone());
+        let properties = |record: &Self| {
+            (
+                record.name.clone(),
+                record.properties(),
+                record.extension.clone(),
+            )
+        };
         is_live
             && self.life.generation == other.life.generation
             && !(is_same_creation && self.life.revision.max(other.life.revision) > 0)
@@ -219,9 +227,9 @@ impl BucketRecord {
     fn rank(&self) -> impl Ord {
         let life = Life {
             earlier_counts: 0,
-            strong: self.life.strong.map(|it| StrongUse {
+            strong: self.life.strong.map(|strong| StrongUse {
                 raised_term: 0,
-                ..it
+                ..strong
             }),
             ..self.life
         };

@@ -100,7 +100,9 @@ impl Exchange {
             access: true,
             ..Changed::default()
         };
-        self.change(now, changed, |it| change(&mut it.gate, &mut it.access))
+        self.change(now, changed, |state| {
+            change(&mut state.gate, &mut state.access);
+        })
     }
 
     fn change(

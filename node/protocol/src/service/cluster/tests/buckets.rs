@@ -70,7 +70,7 @@ proptest! {
         for id in (0..6).map(|generation| BucketId(first + generation)) {
             prop_assert!(all.dropped().contains(id) || !a.dropped().contains(id));
         }
-        prop_assert!(all.iter().all(|it| !all.dropped().contains(it.storage_id())));
+        prop_assert!(all.iter().all(|record| !all.dropped().contains(record.storage_id())));
         let bytes = rmp_serde::to_vec(&all).unwrap();
         prop_assert_eq!(rmp_serde::from_slice::<Buckets>(&bytes).unwrap(), all);
     }

@@ -176,5 +176,9 @@ fn too_many_creations_at_a_time_are_refused() {
         .collect();
     assert_eq!(cluster.failure(tickets[256]).kind, FailureKind::Overloaded);
     cluster.set_disk(1, Disk::Works);
-    assert!(tickets[..256].iter().all(|it| cluster.has_succeeded(*it)));
+    assert!(
+        tickets[..256]
+            .iter()
+            .all(|ticket| cluster.has_succeeded(*ticket))
+    );
 }
