@@ -9,6 +9,9 @@
 //! messages. A new field of a request is left out while it has its default
 //! (`skip_serializing_if`), so that old nodes accept the request. Old clients ignore new fields of
 //! a response. Decoding accepts any bytes without a panic, and refuses trailing ones.
+//!
+//! A node refuses fields of a request that it does not know. A client takes an unknown code of a
+//! failure for none.
 
 #![cfg_attr(
     not(test),

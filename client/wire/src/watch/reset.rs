@@ -1,4 +1,6 @@
 //! When a watch gives up its cursor and takes a new snapshot.
+//!
+//! It does so when all owners report a gap, or when none has continued the cursor for ten seconds.
 
 use std::time::Duration;
 

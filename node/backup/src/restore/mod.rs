@@ -1,4 +1,8 @@
 //! Restores a backup, or a part of it, by ordinary writes.
+//!
+//! It compares the contents of each key with the live ones (`key`). Into an empty bucket it sends
+//! *loads*: one operation for many keys of a vnode. Restores exclude each other (`claims`) and
+//! record their progress by *notes*, a set in reserved rows beside each bucket.
 
 mod claims;
 mod fields;

@@ -13,6 +13,9 @@
 //! archive. Nothing is forgotten by that, and no stored row or clock holds a name. A node that
 //! lacks an archive refuses what names it: with the rest alone, a delete would remove less there
 //! than at the other owners.
+//!
+//! The shares of counters are not folded in this way: a late increment of an ended actor carries
+//! that actor's running total, which would count the folded ones again.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;

@@ -5,6 +5,10 @@
 //! of this node's [`Replica`](crate::node::replica::Replica) and the replies of peers. Then it
 //! carries out what [`Coordinator::poll_effect`] returns. The operations in flight lie in a table,
 //! so none of them needs a task or a lock.
+//!
+//! Quorums are counted for each region and live layout. If a layout lacks owners in the
+//! coordinator's region, `local` counts as `each` there, since reads by that layout ask the other
+//! regions.
 
 mod admission;
 mod answer;

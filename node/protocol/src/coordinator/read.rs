@@ -4,6 +4,11 @@
 //!
 //! With several regions in its scope it asks `r` owners of each, and replaces an owner by one of
 //! the same region.
+//!
+//! Each owner reads the rows and its clock atomically: with a clock newer than the row, a new write
+//! would look deleted. Only one owner sends a value above 4 KiB; the others name its version
+//! (`large_values.rs`). One owner counts a collection alone, and reads a row that is not in its
+//! cache alone, if the clocks of the others show nothing new (`clocks_first.rs`).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;

@@ -16,18 +16,25 @@
 //!
 //! The committer has a thread. While that sleeps, the network thread may commit small writes in its
 //! place: see [`NetworkThread`](crate::shard::NetworkThread).
+//!
+//! If a batch cannot be written, nothing in it is acknowledged, and the vnodes restart from the
+//! store.
+//!
+//! The event loop answers reads from memory, and hands the others to reader threads. A read of many
+//! bytes uses a snapshot there, so no write makes it start again. The readers also read the rows
+//! that a write will change, unless they are in memory, because all writes wait while the committer
+//! waits for a disk.
 
 mod readers;
 mod shared_store;
 mod view;
 mod worker;
 
-use std::fmt;
-use std::io;
 use std::sync::atomic::{AtomicU16, AtomicUsize, Ordering};
 use std::sync::mpsc::{self, Sender};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::{self, JoinHandle, Thread};
+use std::{fmt, io};
 
 use crate::clock::Clock;
 use crate::http::{Metrics, SharedStatistics};

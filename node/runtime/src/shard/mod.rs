@@ -2,6 +2,9 @@
 //!
 //! The event loop of the first shard also drives what concerns the cluster. All other shards are
 //! *secondary*: they only serve requests.
+//!
+//! The shards share the socket and the store. A connection belongs to one shard, which hands each
+//! request to the committer of the shard that has the vnode. Other nodes do not see the shards.
 
 mod event;
 mod handler;

@@ -14,6 +14,21 @@
 //! A quorum is this node and a majority of every live list of owners. Votes wait for the sync in
 //! the background, so other buckets do not wait for a disk because of them.
 //!
+//! - The proposer applies a command to the proposal with the greatest **ballot**, and sends the
+//!   result while it syncs it. It does not wait before the next command. So a read or a write takes
+//!   one round trip, also on a cold key.
+//! - An owner votes if it knows no greater claim, has the same view of the owners, and has the
+//!   proposal on its disk.
+//! - The other owners take over if the proposer does not answer within 200 ms, or a second with
+//!   regions (`takeover.rs`).
+//! - The record of a write has its ballot and outcome. A retry gets that outcome if the ballot is
+//!   in the **lineage** of the current proposal; otherwise the first attempt has lost.
+//! - A new, emptied or restored vnode votes only after it has fetched what all other owners have,
+//!   and only if half of the owners still remember their votes (`maintenance.rs`).
+//! - A delete proposes a tombstone. A lease is a queue in one row (`leases.rs`).
+//!
+//! `tests/simulator/models/strong_keys/traces.txt` shows what goes wrong without each rule.
+//!
 //! Sources: Rystsov, `CASPaxos` (2018); Skrzypczak et al., `RMWPaxos` (TPDS 2020); Michael et al.,
 //! *Recovering Shared Objects Without Stable Storage* (DISC 2017).
 

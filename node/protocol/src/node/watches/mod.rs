@@ -8,6 +8,11 @@
 //!
 //! A watcher is a replica that only pulls. Its cursor is a clock, so any owner can continue it, and
 //! a node keeps nothing of it between two polls.
+//!
+//! An owner refuses a cursor that its clock does not cover. Otherwise it looks up the other dots of
+//! its clock in the [journal](crate::journal), and reads those keys as they are now. A snapshot
+//! notes the clock first, and the changes since then follow it. Every change of the agreed state
+//! ends a poll that waits, so that its rights are checked again.
 
 mod confirmation;
 mod copy;

@@ -2,6 +2,8 @@
 //!
 //! No entry depends on the record of its bucket. A node may have rows of a bucket before it has
 //! heard of it, and the cursor passes them only once.
+//!
+//! A backup first collects the clocks of enough owners, and reads only from one that covers them.
 
 use std::collections::BTreeMap;
 

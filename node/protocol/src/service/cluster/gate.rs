@@ -9,6 +9,9 @@
 //! To add a format, raise [`Gate::SUPPORTED`], give it a [`Feature`], and ask [`Gate::has`] before
 //! anything of it is stored or sent. Nodes hear of the gate at different times, so each must read
 //! the new format before it writes it.
+//!
+//! Nodes report what they support when they are asked, not in their member records, which the first
+//! release could not read then. Once the gate is open, states of an older format are not joined.
 
 use serde::{Deserialize, Serialize};
 

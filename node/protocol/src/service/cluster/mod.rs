@@ -13,6 +13,10 @@
 //!   init ──Init(plan)──> node A ──digest──> node B   (no state yet: "blank")
 //!                           └─────state───> node B   joined, and persisted by its shell
 //! ```
+//!
+//! Nodes take no state from a removed node. They keep what a later version has added to the record
+//! of a member or a bucket, and send it on. They leave requests for such a bucket to nodes that
+//! know the new properties.
 
 mod ballots;
 mod buckets;

@@ -10,6 +10,17 @@
 //! ```
 //!
 //! Events are only recorded when they arrive. [`Control::advance_ballots`] acts on them.
+//!
+//! 1. The node that was asked collects promises from a majority of the voters, and joins their
+//!    states. If one has accepted a proposal, it finishes that first.
+//! 2. It proposes all its waiting tasks together. When a majority has the proposal on disk, the
+//!    records enter the agreed state.
+//! 3. It pushes the state to all owners, and answers when a majority has stored it. `empty` and
+//!    `drop` also must not leave an uninformed majority of owners in any partition, region and live
+//!    layout. They check that with the promises, before they propose.
+//!
+//! A layout is forgotten only with the decision that ends the votes of its last owners. A voter
+//! whose accepted proposal gets no decision finishes it after a second.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,8 @@
 //! The requests of operators who look at the ring or change it, and the removal of retiring nodes.
+//!
+//! Before a node applies a plan, it asks all others for their condition and refuses what would lose
+//! writes. A node that is removed while it answers **retires**: it leaves like any other, and its
+//! peers remove it when it owns nothing and keeps no hints. A removed node is not waited for.
 
 use std::time::Duration;
 

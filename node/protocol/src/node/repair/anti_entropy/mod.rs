@@ -19,6 +19,8 @@
 //!
 //! One comparison with a peer is under way at a time, one pull for a vnode, and a few pulls for a
 //! node. A call that fails is forgotten: the next comparison starts over.
+//!
+//! All owners still compare clocks across the link, because trimming needs all of them.
 
 mod pull_order;
 
