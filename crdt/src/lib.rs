@@ -35,6 +35,7 @@ pub mod hlc;
 pub mod kinds;
 pub mod operation;
 pub mod row;
+pub mod window;
 
 pub use actor::Actor;
 pub use applications::Applications;

@@ -26,6 +26,7 @@ use crate::codec::{DecodeError, Decoder, Encoder};
 use crate::kinds::Edit;
 use crate::kinds::rules::{Description, Duplicates, RowLayout, Rules, Update, UpdateError};
 use crate::row::Row;
+use crate::window::End;
 
 /// The greatest number that was offered.
 pub const MAX: Rules = Rules {
@@ -98,7 +99,7 @@ fn describe(number: Option<i64>) -> Description {
     Ok(number.unwrap_or_default().to_string())
 }
 
-fn encode(number: i64) -> Bytes {
+pub(crate) fn encode(number: i64) -> Bytes {
     let mut encoder = Encoder::with_capacity(11);
     encoder.u8(FORMAT);
     encoder.signed(i128::from(number));
@@ -115,6 +116,20 @@ fn decode(bytes: &[u8]) -> Result<i64, DecodeError> {
 }
 
 const FORMAT: u8 = 1;
+
+/// Returns the end in the row of a [window](crate::window); `None` if the row has none that can be
+/// decoded.
+#[must_use]
+pub fn end(row: &Row) -> Option<End> {
+    let number = max(row).ok().flatten();
+    number.filter(|&number| number >= 0).map(End)
+}
+
+/// Returns the body of a version in the row of a window.
+#[must_use]
+pub fn encode_end(end: End) -> Bytes {
+    encode(end.0)
+}
 
 #[cfg(test)]
 mod tests {

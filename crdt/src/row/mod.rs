@@ -40,6 +40,8 @@ use crate::dot::Dot;
 use crate::dots::DotSet;
 use crate::hlc::Hlc;
 use crate::operation::OpId;
+use crate::window::{End, Window, WindowId};
+use versions::Entry;
 pub use versions::{Iter, Versions};
 
 /// What one event wrote into a row.
@@ -124,10 +126,10 @@ impl Row {
     pub fn join_filled(&mut self, here: &Context, other: &Self, there: &Context) {
         let seen_there = |dot| other.context.contains(dot) || there.contains(dot);
         self.versions
-            .retain(|dot, _| other.versions.contains_key(&dot) || !seen_there(dot));
-        for (&dot, version) in &other.versions {
+            .retain(|dot, _, _| other.versions.contains_key(&dot) || !seen_there(dot));
+        for entry @ &(dot, ..) in other.versions.entries() {
             if !self.context.contains(dot) && !here.contains(dot) {
-                self.versions.insert_missing(dot, version.clone());
+                self.versions.insert_missing(entry.clone());
             }
         }
         self.context.join(&other.context);
@@ -153,23 +155,59 @@ impl Row {
     #[must_use]
     pub fn map_bodies(&self, mut change: impl FnMut(&Bytes) -> Bytes) -> Self {
         let mut row = self.clone();
-        for version in row.versions.values_mut() {
+        for (_, version, _) in row.versions.entries_mut() {
             version.body = change(&version.body);
         }
         row
     }
 
-    /// Removes the versions that have expired at `now_ms` (milliseconds since the Unix epoch),
-    /// before a reader sees the row.
+    /// Returns the same row with all its versions in a window.
+    #[must_use]
+    pub fn in_window(mut self, window: Window) -> Self {
+        for (.., of_version) in self.versions.entries_mut() {
+            *of_version = Some(window);
+        }
+        self
+    }
+
+    /// Replaces the ends that the versions have noted by those that their windows have now.
+    /// `end_of` returns `None` for a window that it does not know.
+    pub fn set_ends(&mut self, end_of: impl Fn(WindowId) -> Option<End>) {
+        for (.., window) in self.versions.entries_mut() {
+            if let Some(window) = window {
+                window.end = end_of(window.id).unwrap_or(window.end);
+            }
+        }
+    }
+
+    /// Returns when each version expires, by itself or with its window; [`u64::MAX`] for never.
+    pub fn expiries_ms(&self) -> impl Iterator<Item = u64> + Clone {
+        let entries = self.versions.entries().iter();
+        entries.map(|(_, version, window)| expiry_ms(version, *window))
+    }
+
+    /// Removes the versions that have expired at `now_ms` (milliseconds since the Unix epoch), by
+    /// themselves or with their windows, before a reader sees the row.
     pub fn hide_expired(&mut self, now_ms: u64) {
         self.versions
-            .retain(|_, version| !version.is_expired(now_ms));
+            .retain(|_, version, window| now_ms < expiry_ms(version, window));
+    }
+
+    /// Returns a row with one of these versions, and without a context.
+    #[must_use]
+    pub fn only(&self, dot: Dot) -> Self {
+        let mut versions = self.versions.clone();
+        versions.retain(|other, _, _| other == dot);
+        Self {
+            versions,
+            context: Context::default(),
+        }
     }
 
     /// Removes the versions under these dots, which a clear in another row has removed
     /// ([`crate::kinds::cleared`]).
     pub fn hide(&mut self, gone: &DotSet) {
-        self.versions.retain(|dot, _| !gone.contains(dot));
+        self.versions.retain(|dot, _, _| !gone.contains(dot));
     }
 
     /// Removes the versions that have expired at `now_ms` and adds their dots to the context, so
@@ -177,7 +215,7 @@ impl Row {
     pub fn remove_expired(&mut self, now_ms: u64) -> bool {
         let before = self.versions.len();
         let context = &mut self.context;
-        self.versions.retain(|dot, version| {
+        self.versions.retain(|dot, version, _| {
             let is_expired = version.is_expired(now_ms);
             if is_expired {
                 context.insert(dot);
@@ -228,8 +266,8 @@ impl Row {
     ///
     /// ```text
     ///   u8 format = 1 | varint versions | each: dot, u64 hlc, u8 flags, [24 B op], [u64 expiry],
-    ///                 bytes body | context
-    ///   flags: 1 it has an operation id, 2 it expires
+    ///                 [u64 window, varint end], bytes body | context
+    ///   flags: 1 it has an operation id, 2 it expires, 4 it has a window
     /// ```
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
@@ -241,7 +279,7 @@ impl Row {
         let mut encoder = Encoder::with_capacity(bodies + SPARE_BYTES);
         encoder.u8(FORMAT);
         encoder.varint(self.versions.len() as u64);
-        for (dot, version) in &self.versions {
+        for (dot, version, window) in self.versions.entries() {
             dot.encode(&mut encoder);
             encoder.u64(version.hlc.to_bits());
             let has_operation = if version.op.is_some() {
@@ -254,12 +292,16 @@ impl Row {
             } else {
                 0
             };
-            encoder.u8(has_operation | expires);
+            let has_window = if window.is_some() { HAS_WINDOW } else { 0 };
+            encoder.u8(has_operation | expires | has_window);
             if let Some(op) = version.op {
                 op.encode(&mut encoder);
             }
             if let Some(expiry) = version.expires_ms {
                 encoder.u64(expiry);
+            }
+            if let Some(window) = window {
+                window.encode(&mut encoder);
             }
             encoder.bytes(&version.body);
         }
@@ -298,8 +340,7 @@ impl Row {
         let count = decoder.count("versions of a row")?;
         let mut versions = Versions::with_capacity(count);
         for _ in 0..count {
-            let (dot, version) = decode_version(&mut decoder, &mut body)?;
-            if !versions.push(dot, version) {
+            if !versions.push(decode_version(&mut decoder, &mut body)?) {
                 return Err(DecodeError::Invalid {
                     field: "order of versions",
                 });
@@ -311,14 +352,19 @@ impl Row {
     }
 }
 
+fn expiry_ms(version: &Version, window: Option<Window>) -> u64 {
+    let of_window = window.map_or(u64::MAX, |window| window.end.hidden_from_ms());
+    version.expires_ms.unwrap_or(u64::MAX).min(of_window)
+}
+
 fn decode_version(
     decoder: &mut Decoder<'_>,
     body: impl FnOnce(&[u8]) -> Bytes,
-) -> Result<(Dot, Version), DecodeError> {
+) -> Result<Entry, DecodeError> {
     let dot = Dot::decode(decoder)?;
     let hlc = Hlc::from_bits(decoder.u64("version's stamp")?);
     let flags = decoder.u8("version's flags")?;
-    if flags & !(HAS_OPERATION | EXPIRES) != 0 {
+    if flags & !(HAS_OPERATION | EXPIRES | HAS_WINDOW) != 0 {
         return Err(DecodeError::Invalid {
             field: "version's flags",
         });
@@ -333,6 +379,8 @@ fn decode_version(
     } else {
         Some(decoder.u64("version's expiry")?)
     };
+    let window = (flags & HAS_WINDOW != 0).then(|| Window::decode(decoder));
+    let window = window.transpose()?;
     let body = body(decoder.bytes("version's body")?);
     let version = Version {
         hlc,
@@ -340,7 +388,7 @@ fn decode_version(
         expires_ms,
         body,
     };
-    Ok((dot, version))
+    Ok((dot, version, window))
 }
 
 /// Room for a context and a checksum, so that the buffer of a row rarely has to grow.
@@ -348,6 +396,7 @@ const SPARE_BYTES: usize = 96;
 const FORMAT: u8 = 1;
 const HAS_OPERATION: u8 = 1;
 const EXPIRES: u8 = 2;
+const HAS_WINDOW: u8 = 4;
 
 #[cfg(test)]
 mod tests;

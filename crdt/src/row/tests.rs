@@ -151,8 +151,8 @@ proptest! {
         let fresh = dot(1, n);
         let sum = joined([&a, &delta(Some(fresh), &over)]);
         let mut expected = a.versions.clone();
-        expected.retain(|dot, _| !over.contains(&dot));
-        expected.insert_missing(fresh, version(fresh));
+        expected.retain(|dot, _, _| !over.contains(&dot));
+        expected.insert_missing((fresh, version(fresh), None));
         prop_assert_eq!(sum.versions, expected);
     }
 
