@@ -61,6 +61,9 @@
 //! | bounded-counter | [`Bucket::bounded_counter`] | both count, never below 0 | |
 //! | map | [`Bucket::map`] | as for the kind of the field | as for the kind |
 //!
+//! In a bucket with [`key_expiry`](NewBucket::key_expiry), a key of any kind but a bounded counter
+//! can expire as a whole, and be [extended](Bucket::extend).
+//!
 //! [`Client::typed`] reads and writes values of Rust types, as MessagePack or, with the feature
 //! `json`, as JSON. The handles of registers, sets and lists have a `typed` method for their
 //! contents, also in a map. [`Typed`] says which types can be elements of sets.
@@ -74,7 +77,8 @@
 //!
 //! [`Bucket::update`] and [`Typed::update`] read, change and write a value with its context, and
 //! start again if another write came first. [`only_if_current`](Write::only_if_current) writes
-//! nothing if the coordinator has something that the context does not cover. This is not
+//! nothing if the coordinator has something that the context does not cover, and
+//! [`only_if_unchanged`](Write::only_if_unchanged) also notices removals. Neither is
 //! compare-and-swap, which is impossible for keys that stay writable during network partitions.
 //!
 //! # Strong keys and leases
@@ -176,7 +180,9 @@
 //!   answers, also for writes.
 //! - A write is hedged only if its node is silent: it has answered nothing, neither reads nor
 //!   writes, for three times as long as writes usually take, and at least 50 ms. The write has the
-//!   same operation id at both nodes, so it counts once. The retry budget pays for it.
+//!   same operation id at both nodes, so it counts once. The retry budget pays for it. A write that
+//!   returns its value, or is [`only_if_unchanged`](Write::only_if_unchanged), waits a second
+//!   longer.
 //!
 //! With [`Profile::max_retries`] set to 0 there are no hedges.
 //!
@@ -239,7 +245,7 @@ pub use bucket::{
     Session, Set, Sketch, Value,
 };
 pub use call::Profile;
-pub use client::{AdminRequest, BucketSize, Client, ClientBuilder, NewBucket, Tls};
+pub use client::{AdminRequest, BucketSize, BucketTtl, Client, ClientBuilder, NewBucket, Tls};
 pub use context::{BadContextToken, Context};
 pub use error::{Error, ErrorKind, FailedAttempt};
 pub use notice::Notice;
@@ -258,8 +264,8 @@ pub use wire::trace::TraceParent;
 pub use wire::{
     AccessAudit, AccessCheck, AccessList, BadDuration, BadOperationId, Bucket as BucketProperties,
     BucketDetails, BucketPattern, BucketSetting, Confirmation, Durability, FailureCode, Grant,
-    Inspection, Key, KeyPart, Kind, LeaseHolder, MemberInfo, NodeStatus, OperationId, Outcome,
-    Quota, Right, Scope, Siblings, State, Status, parse_duration,
+    Inspection, Key, KeyExpiry, KeyPart, Kind, LeaseHolder, MemberInfo, NodeStatus, OperationId,
+    Outcome, Quota, Right, Scope, Siblings, State, Status, parse_duration,
 };
 
 /// Earlier names, which existing programs use.

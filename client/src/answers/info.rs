@@ -11,6 +11,7 @@ pub(crate) struct ReadInfo {
     pub(super) context: Context,
     pub(super) answered: u8,
     pub(super) node: NodeId,
+    pub(super) ttl_ms: Option<u64>,
 }
 
 /// How a write of one or several keys was applied.
@@ -23,6 +24,7 @@ pub(crate) struct WriteInfo {
     pub(crate) is_new: Option<bool>,
     pub(crate) node: NodeId,
     pub(crate) state: Option<State>,
+    pub(crate) ttl_ms: Option<u64>,
 }
 
 impl ReadInfo {
@@ -38,6 +40,13 @@ macro_rules! read_info {
         /// The context of the read. Pass it to a write that is based on this read.
         pub fn context(&self) -> &$crate::context::Context {
             &self.info.context
+        }
+
+        /// The time that the key has left, in a bucket with
+        /// [`key_expiry`](crate::NewBucket::key_expiry). `None` if it does not expire, or if the
+        /// read has found nothing.
+        pub fn ttl(&self) -> Option<std::time::Duration> {
+            self.info.ttl_ms.map(std::time::Duration::from_millis)
         }
 
         /// How many replicas the answer was joined from.

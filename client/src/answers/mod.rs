@@ -158,6 +158,7 @@ impl ReadAnswer {
         let info = ReadInfo {
             context,
             answered: response.answered,
+            ttl_ms: response.ttl_ms,
             node,
         };
         (response.state, info)

@@ -1,12 +1,13 @@
 //! The results of writes.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 
 use super::{WriteInfo, write_info};
 use crate::context::Context;
-use wire::State;
+use wire::{NO_TTL, State};
 
 /// The result of a write that reached enough replicas.
 #[derive(Debug, Clone)]
@@ -36,6 +37,23 @@ impl Written {
     /// could not be read in time, or if a stand-in coordinated.
     pub fn state(&self) -> Option<&State> {
         self.info.state.as_ref()
+    }
+
+    /// The time that the key has left after the write. It is known in a bucket with
+    /// [`key_expiry`](crate::NewBucket::key_expiry), if the write has asked for a time to live or
+    /// for the [state](Self::state), and the client may read. `None` too if the key does not expire
+    /// or exist.
+    pub fn ttl(&self) -> Option<Duration> {
+        let ttl_ms = self
+            .info
+            .ttl_ms
+            .filter(|ttl_ms| (1..NO_TTL).contains(ttl_ms));
+        ttl_ms.map(Duration::from_millis)
+    }
+
+    /// Whether the key exists after the write. It is known when the [`ttl`](Self::ttl) is.
+    pub fn exists(&self) -> Option<bool> {
+        self.info.ttl_ms.map(|ttl_ms| ttl_ms > 0)
     }
 
     /// The counter's value at the coordinator after the write, if there is a [state](Self::state).

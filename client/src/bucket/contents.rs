@@ -20,7 +20,8 @@ use wire::{
 ///
 /// Each piece is a change with its own expiry. Applied to an empty key of another bucket by
 /// [`Bucket::change_all`], the pieces create the same contents, including the parts that a read
-/// does not show, such as the registers of a sketch.
+/// does not show, such as the registers of a sketch. If the key expires as a whole,
+/// each page begins with the change that says when.
 ///
 /// ```no_run
 /// # async fn run(from: starling::Bucket, to: starling::Bucket) -> Result<(), starling::Error> {

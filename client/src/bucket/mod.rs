@@ -3,6 +3,7 @@
 
 mod any_kind;
 mod contents;
+mod expiry;
 mod handle;
 mod keys;
 mod kinds;

@@ -8,7 +8,7 @@
 //! when it answers nothing, neither reads nor writes, for several times as long as a write usually
 //! takes: its process is stopped, or the network to it is cut. A slow disk alone delays writes but
 //! not reads. The write keeps its operation id, so it counts once, and the retry budget pays for
-//! it.
+//! it. A write that needs one coordinator waits much longer.
 
 use std::ops::ControlFlow;
 use std::pin::Pin;
@@ -17,10 +17,11 @@ use std::time::Duration;
 
 use super::ClientCore;
 use super::progress::{AttemptError, CallProgress};
-use super::request::measured_access;
+use super::request::{as_write, measured_access};
 use super::run::{CallOptions, Route};
 use crate::admission::CallPermit;
 use crate::retry::{Access, AttemptTiming, RetryState};
+use crate::routing::needs_one_coordinator;
 use ring::NodeId;
 use wire::{Request, Response};
 
@@ -64,7 +65,16 @@ impl ClientCore {
         };
         let waited = match access {
             Access::Read => self.wait_while_fast(&mut first, nodes, retry).await,
-            Access::Write => self.wait_until_silent(&mut first, nodes, retry).await,
+            Access::Write => {
+                let is_patient = as_write(request).is_some_and(needs_one_coordinator);
+                let grace = if is_patient {
+                    GRACE_OF_COORDINATOR
+                } else {
+                    Duration::ZERO
+                };
+                self.wait_until_silent(&mut first, grace, nodes, retry)
+                    .await
+            }
         };
         let second_node = match waited {
             ControlFlow::Break(result) => return (node, result),
@@ -124,19 +134,22 @@ impl ClientCore {
                 return ControlFlow::Continue(second);
             }
         }
-        self.wait_until_silent(first, nodes, retry).await
+        self.wait_until_silent(first, Duration::ZERO, nodes, retry)
+            .await
     }
 
-    /// Waits for the answer for as long as the node answers anything at all.
+    /// Waits for the answer for as long as the node answers anything at all, and for `grace`
+    /// longer.
     async fn wait_until_silent(
         &self,
         first: &mut FirstAttempt,
+        grace: Duration,
         nodes: &[NodeId],
         retry: &mut RetryState,
     ) -> FirstWait {
         let mut since = first.begun;
         loop {
-            let silent_at = self.ranking().silent_at(first.node, since);
+            let silent_at = self.ranking().silent_at(first.node, since) + grace;
             let left = silent_at.saturating_sub(self.clock.now());
             if let Ok(result) = tokio::time::timeout(left, &mut first.result).await {
                 return ControlFlow::Break(result);
@@ -146,7 +159,7 @@ impl ClientCore {
                 // This process was stopped itself. Answers may have arrived that it has not read.
                 since = now;
             }
-            if self.ranking().silent_at(first.node, since) <= now {
+            if self.ranking().silent_at(first.node, since) + grace <= now {
                 break;
             }
         }
@@ -175,3 +188,6 @@ impl ClientCore {
 
 /// A timer that fires this much too late shows that this process was stopped.
 const TIMER_DELAY: Duration = Duration::from_millis(20);
+
+/// How much longer a silence must last for a write that needs one coordinator.
+const GRACE_OF_COORDINATOR: Duration = Duration::from_secs(1);

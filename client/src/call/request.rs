@@ -231,6 +231,7 @@ mod tests {
                 edits: vec![edit],
                 context: ByteBuf::new(),
                 only_if_current: false,
+                fingerprint: None,
             }],
             operation: OperationId {
                 client: (1, 1),

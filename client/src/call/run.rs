@@ -14,7 +14,7 @@ use crate::clock;
 use crate::error::{Error, ErrorKind};
 use crate::operation_id::is_of_idempotency_key;
 use crate::retry::{Access, Cause, Decision, RetryState, StopReason};
-use crate::routing::{ClusterMap, Ranking, has_write_affinity};
+use crate::routing::{ClusterMap, Ranking, has_write_affinity, needs_one_coordinator};
 use ring::{NodeId, NodeRole, PreferenceList, Ring};
 use wire::{FailureCode, FailureKind, OperationId, Request, Response};
 
@@ -271,9 +271,12 @@ impl ClientCore {
             _ if matches!(request, Request::Strong(_)) => {
                 ranking.order_for_write(now, true, &mut nodes);
             }
+            (_, Some(write)) if needs_one_coordinator(write) => {
+                nodes.sort_by_key(|&node| ranking.is_avoided(node));
+            }
             (_, Some(write)) => {
                 let has_affinity =
-                    has_write_affinity(&write.items) || is_of_idempotency_key(write.operation);
+                    has_write_affinity(write) || is_of_idempotency_key(write.operation);
                 ranking.prefer(now, if has_affinity { &[] } else { &near }, &mut nodes);
                 ranking.order_for_write(now, has_affinity, &mut nodes);
             }

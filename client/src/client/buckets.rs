@@ -12,7 +12,7 @@ use crate::retry::Access;
 use crate::target::OperationFuture;
 use wire::{
     Bucket as BucketProperties, BucketChange, BucketDetails, BucketSetting, Confirmation,
-    CreateBucket, Kind, Outcome, Request, Response, Sample, SampleRequest, Siblings,
+    CreateBucket, KeyExpiry, Kind, Outcome, Request, Response, Sample, SampleRequest, Siblings,
 };
 
 /// A bucket to create. Await it to create the bucket.
@@ -37,6 +37,16 @@ pub struct BucketSize {
     pub is_exact: bool,
 }
 
+/// How the data of a bucket expires.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BucketTtl {
+    /// The default time to live. `None` if writes do not expire unless they say so.
+    pub default: Option<Duration>,
+    /// How its keys expire as a whole. `None` if only values and elements do.
+    pub key_expiry: Option<KeyExpiry>,
+}
+
 /// Every change of a bucket needs the right `manage`, and a majority of the nodes that own data.
 impl Client {
     /// Creates a bucket, or confirms that it exists with the same properties. Once its defaults
@@ -50,6 +60,7 @@ impl Client {
             siblings: Siblings::default(),
             sloppy: false,
             settings: Vec::new(),
+            key_expiry: None,
         };
         NewBucket {
             client: self.clone(),
@@ -101,8 +112,26 @@ impl Client {
         let name = name.to_owned();
         let request = Request::ShowBucket { name };
         AdminRequest::new(self, request, Route::Any, |response| match response {
-            Response::BucketDetails(details) => Some(details),
+            Response::BucketDetails(details) | Response::ExpiringBucket(details, _) => {
+                Some(details)
+            }
             _ => None,
+        })
+    }
+
+    /// Asks a node how the data of a bucket expires. Any right on it is enough.
+    pub fn bucket_ttl(&self, name: &str) -> AdminRequest<BucketTtl> {
+        let name = name.to_owned();
+        AdminRequest::new(self, Request::ShowBucket { name }, Route::Any, |response| {
+            let (details, key_expiry) = match response {
+                Response::BucketDetails(details) => (details, None),
+                Response::ExpiringBucket(details, key_expiry) => (details, Some(key_expiry)),
+                _ => return None,
+            };
+            Some(BucketTtl {
+                default: details.ttl,
+                key_expiry,
+            })
         })
     }
 
@@ -182,6 +211,29 @@ impl NewBucket {
         self
     }
 
+    /// Lets its keys expire as a whole, whatever their kind. A time to live is then that of the
+    /// key, and can be [extended](crate::Bucket::extend). This cannot be changed later.
+    ///
+    /// ```no_run
+    /// # async fn run(client: starling::Client) -> Result<(), starling::Error> {
+    /// use starling::{KeyExpiry, Kind};
+    ///
+    /// let month = std::time::Duration::from_secs(30 * 24 * 3_600);
+    /// let carts = client.create_bucket("carts").kind(Kind::Map);
+    /// carts.key_expiry(KeyExpiry::Renewed).ttl(month).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn key_expiry(mut self, key_expiry: KeyExpiry) -> Self {
+        self.bucket.key_expiry = Some(key_expiry);
+        self
+    }
+
+    /// Sets the time to live of the writes that ask for none.
+    pub fn ttl(self, ttl: Duration) -> Self {
+        self.setting(BucketSetting::Ttl(Some(ttl)))
+    }
+
     /// Sets a default for its requests: r, w, the durability or the time to live.
     pub fn setting(mut self, setting: BucketSetting) -> Self {
         match setting {
@@ -247,6 +299,11 @@ impl IntoFuture for NewBucket {
 fn strong_creation(bucket: CreateBucket) -> Result<Request, Error> {
     let has_defaults =
         bucket.sloppy || bucket.siblings != Siblings::default() || !bucket.settings.is_empty();
+    if bucket.key_expiry.is_some() {
+        let message = "a strong key expires if its write has a time to live; nothing was created: \
+                       leave out the bucket's expiry of keys";
+        return Err(Error::local(ErrorKind::BadRequest, message));
+    }
     if has_defaults || bucket.kind != Kind::Value {
         let message = "a strong bucket holds values, and every request needs a majority and is \
                        synced; nothing was created: set only its n";

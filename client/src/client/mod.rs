@@ -24,7 +24,7 @@ use crate::target::SessionState;
 use wire::{ForeignNode, Key, OperationId};
 
 pub use admin::AdminRequest;
-pub use buckets::{BucketSize, NewBucket};
+pub use buckets::{BucketSize, BucketTtl, NewBucket};
 pub use builder::{ClientBuilder, Tls};
 
 /// A client of a cluster. Clones are cheap and share all state; dropping the last one closes the

@@ -11,7 +11,7 @@ use super::edits::{
 };
 use super::map_edits::MapEdits;
 use super::options::{sloppy_options, write_options};
-use super::send::{Draft, WriteOptions, send};
+use super::send::{Condition, Draft, WriteOptions, send};
 use crate::answers::{Batched, owned};
 use crate::context::Context;
 use crate::error::Error;
@@ -93,7 +93,14 @@ impl BatchItem<'_> {
     /// Writes the *whole batch* only if the coordinator has no value of this key that the context
     /// does not cover: see [`Write::only_if_current`](super::Write::only_if_current).
     pub fn only_if_current(&mut self) -> &mut Self {
-        self.draft.only_if_current = true;
+        self.draft.condition = Condition::Current;
+        self
+    }
+
+    /// Writes the *whole batch* only if this key shows what the read of the context has shown: see
+    /// [`Write::only_if_unchanged`](super::Write::only_if_unchanged).
+    pub fn only_if_unchanged(&mut self) -> &mut Self {
+        self.draft.condition = Condition::Unchanged;
         self
     }
 

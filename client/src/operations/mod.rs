@@ -11,6 +11,7 @@ mod read;
 mod scan;
 mod send;
 mod stream;
+mod ttl;
 mod update;
 mod write;
 
@@ -32,4 +33,5 @@ pub(crate) use edits::{EditTarget, insertion};
 pub(crate) use length::estimated_length;
 pub(crate) use options::read_options;
 pub(crate) use send::Draft;
+pub(crate) use ttl::{Ttl, ttl_ms};
 pub(crate) use write::{buffer, buffers};

@@ -30,19 +30,37 @@ macro_rules! read_options {
 /// [`WriteOptions`]: super::send::WriteOptions
 macro_rules! write_options {
     ($($options:ident).+, $($target:ident).+) => {
-        /// Sets a time to live of 1 ms to ten years for the written data. It starts when the
-        /// coordinator accepts the write, and the data expires at the same time at all replicas.
-        /// Values, registers, lists and most sets can expire; other kinds refuse this option, as do
-        /// sets in which a removal wins.
+        /// Sets a time to live of 1 ms to ten years. It starts when the coordinator accepts the
+        /// write, and ends at the same time at all replicas.
+        ///
+        /// In a bucket with [`key_expiry`](crate::NewBucket::key_expiry) it is that of the whole
+        /// key. In other buckets it is that of the written values, elements or items; counters,
+        /// maps and the other kinds refuse it there.
         pub fn ttl(mut self, ttl: std::time::Duration) -> Self {
-            self.$($options).+.ttl = Some(ttl);
+            self.$($options).+.ttl = $crate::operations::Ttl::Set(ttl);
             self
         }
 
-        /// Writes data that does not expire, although the bucket has a default time to live.
+        /// Sets the time to live of the key unless it has one, as the first request does in the
+        /// window of a rate limit. It needs a bucket with
+        /// [`key_expiry`](crate::NewBucket::key_expiry).
+        pub fn ttl_if_none(mut self, ttl: std::time::Duration) -> Self {
+            self.$($options).+.ttl = $crate::operations::Ttl::IfNone(ttl);
+            self
+        }
+
+        /// Sets a time to live for the elements, items or values that this write adds. They also
+        /// expire with their key. It needs a bucket with
+        /// [`key_expiry`](crate::NewBucket::key_expiry); in the others, use [`ttl`](Self::ttl).
+        pub fn element_ttl(mut self, ttl: std::time::Duration) -> Self {
+            self.$($options).+.element_ttl = Some(ttl);
+            self
+        }
+
+        /// Writes data that does not expire, although the bucket has a default time to live. If the
+        /// key expires as a whole, it no longer does.
         pub fn no_ttl(mut self) -> Self {
-            self.$($options).+.ttl = None;
-            self.$($options).+.never_expires = true;
+            self.$($options).+.ttl = $crate::operations::Ttl::Never;
             self
         }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde_bytes::ByteBuf;
 
 use super::edits::push_edit;
+use super::ttl::Ttl;
 use crate::answers::WriteInfo;
 use crate::call::{CallOptions, ClientCore, Profile, Route};
 use crate::context::Context;
@@ -14,8 +15,8 @@ use crate::retry::Access;
 use crate::target::KeyTarget;
 use ring::NodeId;
 use wire::{
-    Durability, Edit, Key, Kind, Mutation, OperationId, Outcome, Request, Response, WriteItem,
-    WriteRequest,
+    Durability, Edit, Expiry, Key, Kind, Mutation, NOTHING_SHOWN, OperationId, Outcome, Request,
+    Response, WriteItem, WriteRequest,
 };
 
 /// The changes of one key, before they are sent.
@@ -23,13 +24,25 @@ use wire::{
 pub(crate) struct Draft {
     pub(crate) edits: Vec<Edit>,
     pub(crate) context: Option<Context>,
-    pub(crate) only_if_current: bool,
+    pub(crate) condition: Condition,
     /// Whether the program has said that the changes are blind.
     pub(crate) is_blind: bool,
     /// Whether removals of the key apply to any kind. The kind is set before sending.
     pub(crate) is_of_any_kind: bool,
     /// Set if the changes cannot be sent.
     pub(crate) error: Option<Error>,
+}
+
+/// What must hold of a key for it to be written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Condition {
+    None,
+    /// The context covers all that it has.
+    Current,
+    /// It shows what the read of the context has shown.
+    Unchanged,
+    /// It has this fingerprint.
+    Fingerprint(u64),
 }
 
 /// The options of a write.
@@ -42,9 +55,8 @@ pub(crate) struct WriteOptions {
     pub(crate) durability: Option<Durability>,
     pub(crate) returns_value: bool,
     pub(crate) timeout: Option<Duration>,
-    pub(crate) ttl: Option<Duration>,
-    /// Without a `ttl`, the bucket's default does not apply.
-    pub(crate) never_expires: bool,
+    pub(crate) ttl: Ttl,
+    pub(crate) element_ttl: Option<Duration>,
     /// How long before this call the operation was first tried.
     pub(crate) tried_before: Duration,
 }
@@ -57,7 +69,7 @@ impl Draft {
         Self {
             edits,
             context: None,
-            only_if_current: false,
+            condition: Condition::None,
             is_blind: false,
             is_of_any_kind: false,
             error: None,
@@ -87,12 +99,18 @@ impl Draft {
 
     /// Returns whether this is a blind put without an explicit [`blind`](super::Write::blind).
     fn is_implicitly_blind(&self) -> bool {
-        let is_explicit = self.context.is_some() || self.only_if_current || self.is_blind;
+        let is_explicit =
+            self.context.is_some() || self.condition != Condition::None || self.is_blind;
         let is_put = |edit: &Edit| matches!(edit.mutation, Mutation::Put(_));
         !is_explicit && self.edits.iter().any(is_put)
     }
 
-    fn into_item(self, bucket: &str, key: &Key) -> Result<WriteItem, Error> {
+    fn into_item(
+        mut self,
+        bucket: &str,
+        key: &Key,
+        expiry: Option<Expiry>,
+    ) -> Result<WriteItem, Error> {
         if let Some(error) = self.error {
             return Err(error);
         }
@@ -100,12 +118,25 @@ impl Draft {
         if self.context.as_ref().is_some_and(is_foreign) {
             return Err(Error::local(ErrorKind::BadContext, FOREIGN_CONTEXT));
         }
+        let fingerprint = match (self.condition, &self.context) {
+            (Condition::None | Condition::Current, _) => None,
+            (Condition::Fingerprint(fingerprint), _) => Some(fingerprint),
+            (Condition::Unchanged, None) => Some(NOTHING_SHOWN),
+            (Condition::Unchanged, Some(context)) => {
+                let lacking = || Error::local(ErrorKind::BadContext, NO_FINGERPRINT);
+                Some(context.fingerprint().ok_or_else(lacking)?)
+            }
+        };
+        let has_expiry = self.edits.iter().any(|edit| edit.expiry().is_some());
+        self.edits
+            .extend(expiry.filter(|_| !has_expiry).map(Edit::of_expiry));
         let context = self.context.map(|context| context.token().clone());
         Ok(WriteItem {
             sort: key.sort.clone(),
             edits: self.edits,
             context: context.unwrap_or_default(),
-            only_if_current: self.only_if_current,
+            only_if_current: self.condition != Condition::None,
+            fingerprint,
         })
     }
 }
@@ -120,27 +151,9 @@ impl WriteOptions {
             durability: profile.default_durability(),
             returns_value: false,
             timeout: None,
-            ttl: None,
-            never_expires: false,
+            ttl: Ttl::Default,
+            element_ttl: None,
             tried_before: Duration::ZERO,
-        }
-    }
-
-    /// Returns the time to live in milliseconds. `endless` is a kind in the write that cannot
-    /// expire.
-    fn ttl_ms(&self, endless: Option<Kind>) -> Result<Option<u64>, Error> {
-        let Some(ttl) = self.ttl else {
-            return Ok(self.never_expires.then_some(wire::NO_TTL));
-        };
-        if let Some(kind) = endless {
-            let message = format!(
-                "a {kind} cannot expire; nothing was sent: write it without a time to live"
-            );
-            return Err(Error::local(ErrorKind::BadRequest, message));
-        }
-        match u64::try_from(ttl.as_millis()) {
-            Ok(ms) if ms > 0 && ms != wire::NO_TTL => Ok(Some(ms)),
-            _ => Err(Error::local(ErrorKind::BadRequest, BAD_TTL)),
         }
     }
 }
@@ -188,6 +201,7 @@ pub(crate) async fn send(
         is_new,
         node,
         state: response.state,
+        ttl_ms: response.ttl_ms,
     };
     Ok((contexts.collect(), info))
 }
@@ -208,13 +222,16 @@ fn request(
     if must_be_explicit && drafts.iter().any(|(_, draft)| draft.is_implicitly_blind()) {
         return Err(Error::local(ErrorKind::BadRequest, IMPLICITLY_BLIND));
     }
+    let (ttl_ms, expiry) = options.ttl.encode(options.element_ttl)?;
+    let mut edits = drafts.iter().flat_map(|(_, draft)| &draft.edits);
+    if options.ttl != Ttl::Default && edits.any(|edit| edit.expiry().is_some()) {
+        return Err(Error::local(ErrorKind::BadRequest, TWO_TTLS));
+    }
     let items = drafts.into_iter().map(|(sort, draft)| {
         let key = target.sibling(&sort);
-        draft.into_item(&target.bucket, &key)
+        draft.into_item(&target.bucket, &key, expiry)
     });
     let items = items.collect::<Result<Vec<_>, _>>()?;
-    let edits = items.iter().flat_map(|item| &item.edits);
-    let endless = edits.map(|edit| edit.kind).find(|kind| !kind.takes_ttl());
     let operation = options
         .operation
         .unwrap_or_else(|| target.client.next_operation());
@@ -224,7 +241,7 @@ fn request(
         items,
         operation,
         age_ms: u64::try_from(options.tried_before.as_millis()).unwrap_or(u64::MAX),
-        ttl_ms: options.ttl_ms(endless)?,
+        ttl_ms,
         w: options.w,
         durability: options.durability,
         return_value: options.returns_value,
@@ -260,5 +277,8 @@ const FOREIGN_CONTEXT: &str =
     "the context belongs to another key; nothing was written: pass the context of this key";
 const IMPLICITLY_BLIND: &str = "the put has neither a context nor `blind()`, and this client's \
      profile requires one of them; nothing was sent: pass the context of a read, or call `blind()`";
-const BAD_TTL: &str =
-    "a time to live must be 1 ms to 10 years; nothing was sent: choose another one, or none";
+const TWO_TTLS: &str =
+    "the write changes the time to live of its key twice; nothing was sent: leave out one";
+
+const NO_FINGERPRINT: &str = "the context does not tell what the key has shown; nothing was sent: \
+     pass that of a read of the whole key, from a cluster whose upgrade is finished";

@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde_bytes::ByteBuf;
 
 use super::options::{sloppy_options, write_options};
-use super::send::{Draft, WriteOptions, send};
+use super::send::{Condition, Draft, WriteOptions, send};
 use crate::answers::Written;
 use crate::context::Context;
 use crate::error::Error;
@@ -91,7 +91,30 @@ impl<M> Write<M> {
     /// leave siblings. But siblings become rare, because writers usually share a coordinator, which
     /// detects the conflict.
     pub fn only_if_current(mut self) -> Self {
-        self.draft.only_if_current = true;
+        self.draft.condition = Condition::Current;
+        self
+    }
+
+    /// Writes only if the key shows exactly what the read of the [`context`](Self::context) has
+    /// shown; without a context, only if it shows nothing. Otherwise nothing is written, and the
+    /// error is [`NotCurrent`](crate::ErrorKind::NotCurrent).
+    ///
+    /// Unlike [`only_if_current`](Self::only_if_current), this also notices a removal or an expiry.
+    /// A change of the key's time to live does not count. The context must come from a read of the
+    /// whole key.
+    ///
+    /// It sees every write that was acknowledged before, if the two quorums overlap. Of concurrent
+    /// writes at one coordinator only one succeeds. At different ones, as in a failover or in two
+    /// regions, several can.
+    pub fn only_if_unchanged(mut self) -> Self {
+        self.draft.condition = Condition::Unchanged;
+        self
+    }
+
+    /// Like [`only_if_unchanged`](Self::only_if_unchanged), for a program that has kept only the
+    /// [fingerprint](Context::fingerprint) of its read.
+    pub fn only_if_fingerprint(mut self, fingerprint: u64) -> Self {
+        self.draft.condition = Condition::Fingerprint(fingerprint);
         self
     }
 

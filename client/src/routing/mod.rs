@@ -15,7 +15,7 @@ use ring::{
 use wire::{AllRegions, Bucket as BucketProperties, Key, MemberAddress, Topology, WriteRequest};
 
 pub(crate) use ranking::Ranking;
-pub(crate) use write_affinity::has_write_affinity;
+pub(crate) use write_affinity::{has_write_affinity, needs_one_coordinator};
 
 /// A node of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -11,16 +11,27 @@
 //! - lists, since an item is placed between the items that the coordinator has seen;
 //! - sets in which a removal wins and flags in which disabling wins, since writes to these affect
 //!   only what the coordinator has seen;
-//! - conditional writes, since concurrent writers are detected only at a common coordinator.
+//! - conditional writes, since concurrent writers are detected only at a common coordinator;
+//! - writes that return their value, since a count is exact only at a common coordinator;
+//! - writes with a time to live, since two coordinators would each begin a life of the key.
+//!
+//! Most of them still go to a second owner after a short silence of the first. Those that promise
+//! an exact count or a single winner do not, since a busy node is often silent for that long.
 
-use wire::{Kind, WriteItem};
+use wire::{Kind, NO_TTL, WriteRequest};
 
-/// Returns whether a write of these items stays with its first owner for as long as that answers.
-pub(crate) fn has_write_affinity(items: &[WriteItem]) -> bool {
-    items.iter().any(|item| {
-        let mut kinds = item.edits.iter().map(|edit| edit.kind);
-        item.only_if_current || kinds.any(depends_on_coordinator)
-    })
+/// Returns whether a write stays with its first owner for as long as that answers.
+pub(crate) fn has_write_affinity(write: &WriteRequest) -> bool {
+    let mut edits = write.items.iter().flat_map(|item| &item.edits);
+    write.return_value
+        || write.ttl_ms.is_some_and(|ttl_ms| ttl_ms != NO_TTL)
+        || write.items.iter().any(|item| item.only_if_current)
+        || edits.any(|edit| edit.expiry().is_some() || depends_on_coordinator(edit.kind))
+}
+
+/// Returns whether a write leaves its first owner only if that seems to have failed.
+pub(crate) fn needs_one_coordinator(write: &WriteRequest) -> bool {
+    write.return_value || write.items.iter().any(|item| item.fingerprint.is_some())
 }
 
 fn depends_on_coordinator(kind: Kind) -> bool {
@@ -41,33 +52,51 @@ fn depends_on_coordinator(kind: Kind) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use serde_bytes::ByteBuf;
+    use super::{Kind, WriteRequest, has_write_affinity};
+    use wire::{Edit, Expiry, Mutation, OperationId, Scope, WriteItem};
 
-    use super::{Kind, WriteItem, has_write_affinity};
-    use wire::{Edit, Mutation};
-
-    fn item(only_if_current: bool, edits: &[(Kind, Mutation)]) -> WriteItem {
-        let edit = |(kind, mutation): &(Kind, Mutation)| Edit::of_key(*kind, mutation.clone());
-        WriteItem {
-            sort: ByteBuf::new(),
-            edits: edits.iter().map(edit).collect(),
-            context: ByteBuf::new(),
-            only_if_current,
-        }
+    fn increment(change: impl FnOnce(&mut WriteRequest)) -> WriteRequest {
+        let mut write = WriteRequest {
+            bucket: "b".to_owned(),
+            partition: b"k".to_vec().into(),
+            items: vec![WriteItem {
+                sort: Vec::new().into(),
+                edits: vec![Edit::of_key(Kind::Counter, Mutation::Increment(1))],
+                context: Vec::new().into(),
+                only_if_current: false,
+                fingerprint: None,
+            }],
+            operation: OperationId {
+                client: (0, 0),
+                sequence: 0,
+            },
+            age_ms: 0,
+            ttl_ms: None,
+            w: None,
+            durability: None,
+            return_value: false,
+            timeout_ms: 1,
+            sloppy: None,
+            pw: None,
+            scope: Scope::Local,
+        };
+        change(&mut write);
+        write
     }
 
     #[test]
-    fn affinity_depends_on_the_kind_and_on_conditions_alone() {
-        let bytes = || ByteBuf::from("x");
-        let put = (Kind::Value, Mutation::Put(bytes()));
-        let add = (Kind::Set, Mutation::Add(vec![bytes()]));
-        let remove = (Kind::Set, Mutation::Remove(vec![bytes()]));
-        let plain = item(false, &[put.clone(), add, remove]);
-        let conditional = item(true, std::slice::from_ref(&put));
-        let spend = (Kind::BoundedCounter, Mutation::Increment(-1));
-        let spending = item(false, &[put, spend]);
-        assert!(!has_write_affinity(std::slice::from_ref(&plain)));
-        assert!(has_write_affinity(&[plain.clone(), conditional]));
-        assert!(has_write_affinity(&[plain, spending]));
+    fn writes_whose_result_depends_on_the_coordinator_have_affinity() {
+        let spend = Edit::of_key(Kind::BoundedCounter, Mutation::Increment(-1));
+        let extend = Edit::of_expiry(Expiry::AtLeast(1));
+        assert!(!has_write_affinity(&increment(|_| ())));
+        for write in [
+            increment(|write| write.items[0].only_if_current = true),
+            increment(|write| write.items[0].edits.push(spend)),
+            increment(|write| write.items[0].edits.push(extend)),
+            increment(|write| write.return_value = true),
+            increment(|write| write.ttl_ms = Some(1)),
+        ] {
+            assert!(has_write_affinity(&write), "{write:?}");
+        }
     }
 }

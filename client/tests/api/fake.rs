@@ -345,6 +345,7 @@ pub(crate) fn written_all(contexts: &[&[u8]]) -> Action {
         repeated: false,
         stand_ins: 0,
         owners: 3,
+        ttl_ms: None,
     }))
 }
 
@@ -360,6 +361,7 @@ pub(crate) fn page(state: State, context: &[u8], next: Option<&[u8]>) -> Action 
         context,
         answered: 2,
         next: next.map(ByteBuf::from),
+        ttl_ms: None,
     }))
 }
 

@@ -75,6 +75,7 @@ async fn of_any_kind() -> (FakeCluster, Bucket) {
             sort: buffer("s"),
             state: state(scan.kind),
             context: buffer("c"),
+            ttl_ms: None,
         }];
         Action::Reply(Response::Scanned(ScanResponse {
             keys,

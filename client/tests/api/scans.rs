@@ -52,6 +52,7 @@ fn scanned(page: &Page) -> Action {
         state: State::Value(vec![sort.clone()]),
         context: ByteBuf::from([b"c", &sort[..]].concat()),
         sort,
+        ttl_ms: None,
     });
     Action::Reply(Response::Scanned(ScanResponse {
         keys: keys.collect(),

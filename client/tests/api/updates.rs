@@ -79,6 +79,7 @@ impl Store {
             repeated,
             stand_ins: 0,
             owners: 3,
+            ttl_ms: None,
         }))
     }
 }

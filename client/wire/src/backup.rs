@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
-use super::{BucketSetting, Content, Edit, Key, Kind, WatchStart, WriteRequest};
+use super::{BucketSetting, Content, Edit, Key, KeyExpiry, Kind, WatchStart, WriteRequest};
 
 /// A request of a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,6 +59,9 @@ pub struct BackupBucket {
     pub is_strong: bool,
     /// All its defaults.
     pub settings: Vec<BucketSetting>,
+    /// How its keys expire as a whole, if they do.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_expiry: Option<KeyExpiry>,
 }
 
 /// Some entries, and the cursor after them.

@@ -2,6 +2,8 @@
 //!
 //! A read is not always enough to copy a key: an estimate is not a sketch, and an element does not
 //! show its expiry. So the answer is a list of changes that can be applied to an empty key.
+//!
+//! If the key expires as a whole, each page begins with the change that says when.
 
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;

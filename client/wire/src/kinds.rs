@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use thiserror::Error;
 
+use super::expiry::Expiry;
+
 /// The kind of a bucket's keys, or of a field of a map.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Kind {
@@ -67,7 +69,7 @@ impl Kind {
             .map_or("", |(_, name)| name)
     }
 
-    /// Whether data of this kind can expire.
+    /// Whether what one write adds to this kind can expire by itself.
     #[must_use]
     pub fn takes_ttl(self) -> bool {
         match self {
@@ -134,7 +136,11 @@ impl Mutation {
             Self::Add(all) | Self::Remove(all) | Self::Insert { items: all, .. } => {
                 all.iter().map(|bytes| bytes.len()).sum()
             }
-            Self::Delete | Self::Increment(_) | Self::Offer(_) | Self::Switch(_) => 0,
+            Self::Delete
+            | Self::Increment(_)
+            | Self::Offer(_)
+            | Self::Switch(_)
+            | Self::Expire(_) => 0,
         }
     }
 
@@ -157,6 +163,21 @@ impl Edit {
             path: Vec::new(),
             kind,
             mutation,
+        }
+    }
+
+    /// Returns a change of the key's time to live.
+    #[must_use]
+    pub fn of_expiry(expiry: Expiry) -> Self {
+        Self::of_key(Kind::Value, Mutation::Expire(expiry))
+    }
+
+    /// Returns its change of the key's time to live, if it is one.
+    #[must_use]
+    pub fn expiry(&self) -> Option<Expiry> {
+        match self.mutation {
+            Mutation::Expire(expiry) => Some(expiry),
+            _ => None,
         }
     }
 
@@ -215,6 +236,10 @@ pub enum Mutation {
         /// The items, in order.
         items: Vec<ByteBuf>,
     },
+    /// In a bucket whose keys expire as a whole: changes the time to live of the key. The kind of
+    /// the edit does not matter. Beside this change, the time to live of the request is that of the
+    /// elements which the write adds.
+    Expire(Expiry),
 }
 
 #[cfg(test)]

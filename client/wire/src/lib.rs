@@ -25,7 +25,9 @@ mod buckets;
 mod codec;
 mod contents;
 mod duration;
+mod expiry;
 mod failure;
+mod fingerprint;
 mod forming;
 mod identity;
 mod key;
@@ -62,7 +64,9 @@ pub use codec::{
 };
 pub use contents::{Content, ContentsRequest, ContentsResponse};
 pub use duration::{BadDuration, parse_duration};
+pub use expiry::{Expiry, KeyExpiry, UnknownKeyExpiry};
 pub use failure::{DROPPED_BUCKET, Failure, FailureCode, FailureKind, Outcome};
+pub use fingerprint::{FINGERPRINTED, NOTHING_SHOWN, fingerprint_in};
 pub use forming::{ForeignNode, Forming};
 pub use identity::{ANONYMOUS, BadClientName, KeyId, MAX_CLIENT_NAME, Role, validate_client_name};
 pub use kinds::{Edit, Kind, Mutation, UnknownKind};
@@ -89,8 +93,8 @@ pub use ring::{AcceptedHarm, AppliedChange, RingNode, RingReport, RingRequest, R
 pub use session::{MAX_SEEN, SessionDone, SessionRequest, SessionResponse, SessionWork};
 pub use siblings::{Siblings, UnknownSiblings};
 pub use strong::{
-    LeaseAction, LeaseHolder, MAX_LEASE_MS, MAX_LEASE_NOTE, MIN_LEASE_MS, Precondition,
-    StrongAction, StrongRequest, StrongResponse,
+    LeaseAction, LeaseHolder, MAX_LEASE_MS, MAX_LEASE_NOTE, MAX_STRONG_TTL_MS, MIN_LEASE_MS,
+    Precondition, StrongAction, StrongRequest, StrongResponse,
 };
 pub use watch::{
     FollowerStep, KeyPart, MAX_KEEP_MS, MAX_WAIT_MS, MIN_KEEP_MS, PollFailure, ResetRule,

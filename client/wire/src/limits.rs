@@ -128,7 +128,11 @@ impl Mutation {
     pub fn check(&self) -> Result<(), LimitError> {
         match self {
             Self::Put(value) => at_most("the value has too many bytes", value.len(), MAX_VALUE),
-            Self::Delete | Self::Increment(_) | Self::Offer(_) | Self::Switch(_) => Ok(()),
+            Self::Delete
+            | Self::Increment(_)
+            | Self::Offer(_)
+            | Self::Switch(_)
+            | Self::Expire(_) => Ok(()),
             Self::Add(elements) | Self::Remove(elements) => check_elements(elements),
             Self::Insert {
                 after,
@@ -301,6 +305,7 @@ mod tests {
             edits: vec![Edit::of_key(Kind::Value, Mutation::Delete); edits],
             context: ByteBuf::new(),
             only_if_current: false,
+            fingerprint: None,
         }
     }
 

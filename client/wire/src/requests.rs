@@ -1,12 +1,14 @@
 //! The requests that clients send to nodes.
 
-use serde::{Deserialize, Serialize};
+use serde::ser::SerializeTuple;
+use serde::{Deserialize, Serialize, Serializer};
 use serde_bytes::ByteBuf;
 
 use super::access::AccessRequest;
 use super::backup::{BackupRequest, LoadRequest};
 use super::buckets::{BucketChange, BucketSetting, SampleRequest};
 use super::contents::ContentsRequest;
+use super::expiry::KeyExpiry;
 use super::kinds::{Edit, Kind};
 use super::restore::RestoreRequest;
 use super::ring::RingRequest;
@@ -343,10 +345,14 @@ pub struct WriteItem {
     pub context: ByteBuf,
     /// Whether to write only if the context covers everything that the coordinator has of the key.
     pub only_if_current: bool,
+    /// With `only_if_current`: the condition is instead that the key still has this
+    /// [fingerprint](super::fingerprint_in). Older nodes refuse it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fingerprint: Option<u64>,
 }
 
 /// Creates a bucket, or confirms one with the same properties.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct CreateBucket {
     /// 1 to 255 letters, digits, `.`, `_` and `-`.
     pub name: String,
@@ -360,8 +366,35 @@ pub struct CreateBucket {
     #[serde(default)]
     pub sloppy: bool,
     /// Its other defaults. Older nodes refuse the request if there are any.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default)]
     pub settings: Vec<BucketSetting>,
+    /// Lets its keys expire as a whole. It never changes. Older nodes refuse it.
+    #[serde(default)]
+    pub key_expiry: Option<KeyExpiry>,
+}
+
+/// Leaves out the last fields while they are empty, because older nodes do not accept them.
+impl Serialize for CreateBucket {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let length = match self.key_expiry {
+            Some(_) => 7,
+            None if self.settings.is_empty() => 5,
+            None => 6,
+        };
+        let mut fields = serializer.serialize_tuple(length)?;
+        fields.serialize_element(&self.name)?;
+        fields.serialize_element(&self.kind)?;
+        fields.serialize_element(&self.n)?;
+        fields.serialize_element(&self.siblings)?;
+        fields.serialize_element(&self.sloppy)?;
+        if length > 5 {
+            fields.serialize_element(&self.settings)?;
+        }
+        if length > 6 {
+            fields.serialize_element(&self.key_expiry)?;
+        }
+        fields.end()
+    }
 }
 
 /// Requests the rows of a key from every replica.

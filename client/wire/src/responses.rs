@@ -7,7 +7,7 @@ use super::backup::BackupResponse;
 use super::buckets::{BucketDetails, Sample};
 use super::{
     AccessAudit, AccessCheck, AccessList, Confirmation, ContentsResponse, Durability, Failure,
-    Forming, Key, Kind, MemberInfo, MemberView, NodeStatus, RestoreResponse, RingReport,
+    Forming, Key, KeyExpiry, Kind, MemberInfo, MemberView, NodeStatus, RestoreResponse, RingReport,
     SessionResponse, Siblings, StrongResponse, WatchResponse,
 };
 
@@ -70,6 +70,8 @@ pub enum Response {
     Time(u64),
     /// The answer to a request of a restore.
     Restore(RestoreResponse),
+    /// The details of a bucket whose keys expire as a whole.
+    ExpiringBucket(BucketDetails, KeyExpiry),
 }
 
 /// The state of a key.
@@ -83,6 +85,9 @@ pub struct ReadResponse {
     pub answered: u8,
     /// The cursor of the next page. `None` at the end, and if this is not a page.
     pub next: Option<ByteBuf>,
+    /// The milliseconds that the key has left, if it expires as a whole.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ttl_ms: Option<u64>,
 }
 
 /// The state of a key, by kind. A key that was never written or was deleted has an empty state.
@@ -150,6 +155,9 @@ pub struct ScannedKey {
     pub state: State,
     /// The context token for a write that is based on this state.
     pub context: ByteBuf,
+    /// The milliseconds that the key has left, if it expires as a whole.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ttl_ms: Option<u64>,
 }
 
 /// A page of a bucket's keys.
@@ -179,6 +187,11 @@ pub struct WriteResponse {
     /// How many owners the key has.
     #[serde(default)]
     pub owners: u8,
+    /// The milliseconds that the key has left: 0 if it does not exist, and
+    /// [`NO_TTL`](super::NO_TTL) if it does not expire. Only in a bucket whose keys expire as a
+    /// whole, after a write of one key that has asked for a time to live or for its state.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ttl_ms: Option<u64>,
 }
 
 /// A bucket's properties.

@@ -12,6 +12,9 @@ use super::requests::{Key, OperationId};
 pub const MIN_LEASE_MS: u32 = 1_000;
 /// The longest one: an hour.
 pub const MAX_LEASE_MS: u32 = 3_600_000;
+/// The longest time to live of a strong key, in milliseconds: a day.
+pub const MAX_STRONG_TTL_MS: u32 = 86_400_000;
+
 /// The longest note of a lease in bytes: 256.
 pub const MAX_LEASE_NOTE: usize = 256;
 
@@ -43,6 +46,9 @@ pub enum StrongAction {
         value: Option<ByteBuf>,
         /// The condition.
         condition: Precondition,
+        /// The time to live of the value, in milliseconds. Older nodes refuse it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        ttl_ms: Option<u32>,
     },
     /// Works on the lease.
     Lease(LeaseAction),
@@ -89,6 +95,9 @@ pub enum StrongResponse {
         value: Option<ByteBuf>,
         /// The version of the value; 0 without one.
         version: u64,
+        /// The milliseconds that the value has left, if it expires.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        ttl_ms: Option<u32>,
     },
     /// The outcome of a write.
     Written {

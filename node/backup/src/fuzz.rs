@@ -99,6 +99,7 @@ fn manifest() -> Vec<u8> {
         n: 3,
         is_strong: false,
         settings: Vec::new(),
+        key_expiry: None,
     };
     let chunk = Chunk {
         name: NAME.to_owned(),

@@ -26,7 +26,7 @@ mod partition;
 mod service;
 
 pub use base::{
-    archives, disk_space, event, keys, marks, messages, proposals, quorum, storage, time,
+    archives, disk_space, event, keys, marks, messages, proposals, quorum, storage, time, windows,
 };
 pub use node::{batch, lifecycle, repair, replica, shards, strong, watches};
 pub use partition::{journal, retries, vnode};

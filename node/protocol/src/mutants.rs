@@ -11,6 +11,24 @@
 pub enum Mutant {
     /// A restarted vnode continues under its last actor instead of a new one.
     ActorReused,
+    /// Extending a key writes its versions again.
+    ExtensionRewrites,
+    /// A version is shown while any window of its key is open.
+    VersionOutlivesWindow,
+    /// A window is named by its first end.
+    WindowNamedByEnd,
+    /// Opening a window removes the versions of those that have ended.
+    OpeningRemoves,
+    /// A delete leaves the versions of windows that have ended.
+    DeleteSparesHidden,
+    /// A delete removes the rows of the key's windows.
+    DeleteRemovesWindows,
+    /// A write after a delete inherits the end of the deleted key.
+    DeletedEndInherited,
+    /// A window is swept without a word from the other owners.
+    SweptUnheard,
+    /// A write to a key with windows hears no other owner.
+    WindowsUnheard,
     /// Acknowledgements leave before the batch is as durable as was asked.
     AckBeforeWrite,
     /// Reads pair a row with a clock that is newer than it.

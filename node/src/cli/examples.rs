@@ -183,6 +183,7 @@ pub const GROUPS: &[Group] = &[
         examples: &[
             "bucket create carts --kind map",
             "bucket create jobs --kind strong",
+            "bucket create logins --kind register --key-expiry fixed --ttl 30min",
             "bucket list",
             "bucket show carts",
             "bucket set sessions -w 3 --ttl 1d",
@@ -212,6 +213,8 @@ pub const GROUPS: &[Group] = &[
             "get users ada",
             "mget users ada eve",
             "delete users ada",
+            "expire logins 3f9a 30min --extend",
+            "persist logins 3f9a",
             "scan orders customer-7 --prefix 2026-11- --reverse --limit 10",
             "keys users --limit 100",
         ],

@@ -2,10 +2,15 @@
 
 use std::fmt;
 
+use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use starling::{BucketProperties, Client, Durability, Kind, NewBucket};
+use crate::text::milliseconds;
+use starling::{
+    BucketProperties, BucketTtl, Client, Durability, Error, ErrorKind, FailureCode, KeyExpiry,
+    Kind, NewBucket,
+};
 
 /// The properties of a bucket.
 #[derive(Debug, Serialize, ToSchema)]
@@ -27,11 +32,40 @@ pub struct BucketView {
     pub siblings: String,
     /// Whether writes use stand-ins by default.
     pub sloppy: bool,
+    /// The default time to live in milliseconds.
+    pub ttl_ms: Option<u64>,
+    /// `fixed` or `renewed` if its keys expire as a whole.
+    pub key_expiry: Option<&'static str>,
 }
 
 impl BucketView {
+    /// Asks the cluster for what its map lacks of these buckets. One that is dropped meanwhile is
+    /// left out.
+    ///
+    /// # Errors
+    /// When no node answers.
+    pub async fn load(client: &Client, buckets: Vec<BucketProperties>) -> Result<Vec<Self>, Error> {
+        let views = buckets.into_iter().map(|bucket| {
+            let request = client.bucket_ttl(&bucket.name);
+            async move {
+                match request.await {
+                    Ok(ttl) => Ok(Some(Self::of(&bucket, ttl))),
+                    Err(error) if error.kind() == ErrorKind::UnknownBucket => Ok(None),
+                    // An older node has no such defaults.
+                    Err(error) if error.code() == Some(&FailureCode::UNKNOWN_REQUEST) => {
+                        Ok(Some(Self::of(&bucket, BucketTtl::default())))
+                    }
+                    Err(error) => Err(error),
+                }
+            }
+        });
+        let views = stream::iter(Vec::from_iter(views)).buffered(REQUESTS_AT_ONCE);
+        let views: Vec<Option<Self>> = views.try_collect().await?;
+        Ok(views.into_iter().flatten().collect())
+    }
+
     /// Returns the view of a bucket.
-    pub fn of(bucket: &BucketProperties) -> Self {
+    pub fn of(bucket: &BucketProperties, ttl: BucketTtl) -> Self {
         Self {
             name: bucket.name.clone(),
             kind: BucketKind::of(bucket).to_string(),
@@ -50,6 +84,8 @@ impl BucketView {
             },
             siblings: bucket.siblings.to_string(),
             sloppy: bucket.sloppy,
+            ttl_ms: ttl.default.map(milliseconds),
+            key_expiry: ttl.key_expiry.map(KeyExpiry::name),
         }
     }
 }
@@ -108,3 +144,5 @@ impl fmt::Display for BucketKind {
 }
 
 const STRONG: &str = "strong";
+
+const REQUESTS_AT_ONCE: usize = 16;

@@ -65,6 +65,29 @@ pub fn seconds(duration: Duration) -> String {
     format!("{:.1} s", duration.as_secs_f64())
 }
 
+/// Returns a duration as the milliseconds of a JSON document.
+pub fn milliseconds(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Formats the time that a key has left: `29m 59s`, or `250ms` in its last second.
+pub fn format_ttl(ttl: Duration) -> String {
+    match ttl.as_secs() {
+        0 => format!("{}ms", ttl.as_millis()),
+        seconds => {
+            let units = [
+                (86_400, u64::MAX, "d"),
+                (3_600, 24, "h"),
+                (60, 60, "m"),
+                (1, 60, "s"),
+            ];
+            let amounts = units.map(|(size, wraps_at, unit)| (seconds / size % wraps_at, unit));
+            let shown = amounts.iter().filter(|(amount, _)| *amount > 0);
+            Vec::from_iter(shown.map(|(amount, unit)| format!("{amount}{unit}"))).join(" ")
+        }
+    }
+}
+
 /// Formats a name of a field as it appears in a path.
 pub fn name_text(name: &[u8]) -> String {
     let mut text = String::with_capacity(name.len());

@@ -249,6 +249,7 @@ pub fn write_as(bucket: &str, kind: Kind, key: &str, mutation: Mutation) -> Requ
         edits: vec![Edit::of_key(kind, mutation)],
         context: Vec::new().into(),
         only_if_current: false,
+        fingerprint: None,
     };
     Request::Write(WriteRequest {
         bucket: bucket.to_owned(),
@@ -308,5 +309,6 @@ fn bucket(name: &str, n: u8) -> Request {
         siblings: Siblings::default(),
         sloppy: false,
         settings: Vec::new(),
+        key_expiry: None,
     })
 }

@@ -178,6 +178,7 @@ fn create(name: &str) -> Request {
         siblings: Siblings::default(),
         sloppy: false,
         settings: Vec::new(),
+        key_expiry: None,
     })
 }
 

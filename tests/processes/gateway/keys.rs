@@ -89,7 +89,7 @@ async fn takes_any_bytes_and_refuses_bad_requests(
     ] {
         api.send(line, &[], "", status).await?;
     }
-    api.send("PUT b/keys/k", &[("if-match", "*")], "x", 400)
+    api.send("PUT b/keys/k", &[("if-none-match", "*")], "x", 412)
         .await?;
     api.send("PUT b/keys/k", &[], "x".repeat(2 << 20), 413)
         .await?;

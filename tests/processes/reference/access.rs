@@ -298,6 +298,7 @@ fn strong_requests(admin: &Client) -> Vec<Request> {
     let write = StrongAction::Write {
         value: None,
         condition: Precondition::None,
+        ttl_ms: None,
     };
     let actions = [
         StrongAction::Get,
@@ -356,6 +357,7 @@ fn bucket_requests(admin: &Client) -> [Request; 7] {
             siblings: Siblings::default(),
             sloppy: false,
             settings: Vec::new(),
+            key_expiry: None,
         }),
         Request::ShowBucket { name: name() },
         Request::Sample(SampleRequest {
@@ -466,6 +468,7 @@ fn writes(admin: &Client) -> [Request; 5] {
         edits: vec![Edit::of_key(Kind::Value, Mutation::Delete)],
         context: Default::default(),
         only_if_current,
+        fingerprint: None,
     };
     let write = |items, return_value| WriteRequest {
         bucket: "carts".to_owned(),

@@ -151,6 +151,11 @@ fn strong_keys() -> Vec<Row> {
         wire::MAX_LEASE_MS / 3_600_000
     );
     vec![
+        (
+            "time to live of a strong key",
+            format!("1 ms to {} h", wire::MAX_STRONG_TTL_MS / 3_600_000),
+            "`BadRequest`",
+        ),
         ("time to live of a lease", ttl, "`BadRequest`"),
         ("note of a lease", bytes(wire::MAX_LEASE_NOTE), ""),
         (

@@ -70,6 +70,7 @@ searches! {
     Node(CancelledTwice) counters 2 [Loss],
     Node(AddedSpendableAtOnce) stock 2042 [BoundedCounters Loss HotKeys],
     Node(ExpiredShown) expiry 128 [Expiry],
+    Node(VersionOutlivesWindow) windows 0 [KeyExpiry -ClockJumps -WrongClocks],
     Node(ReplyBeforePersist) agreed_state 1 [Commands],
     Node(CreatedWithoutBallot) buckets 278 [Commands Isolation -Wipes -OldDisks -ForeignNodes],
     Node(ChangedWithoutBallot) buckets 26 [Commands],

@@ -62,6 +62,16 @@ impl StrongCall<StrongWritten> {
         self.only_if(Precondition::Version(version))
     }
 
+    /// Lets the value expire after 1 ms to a day, unless another write replaces it before. The
+    /// time is counted like that of a lease: the key never goes early. It can go late, by up to its
+    /// time to live after a failure of its owners.
+    pub fn ttl(mut self, ttl: Duration) -> Self {
+        if let Ok(StrongAction::Write { ttl_ms, .. }) = &mut self.action {
+            *ttl_ms = Some(u32::try_from(ttl.as_millis()).unwrap_or(u32::MAX));
+        }
+        self
+    }
+
     pub(in crate::bucket) fn only_if(mut self, wanted: Precondition) -> Self {
         if let Ok(StrongAction::Write { condition, .. }) = &mut self.action {
             *condition = wanted;

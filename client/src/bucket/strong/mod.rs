@@ -50,6 +50,9 @@ pub struct Versioned<T = Bytes> {
     pub version: u64,
 }
 
+/// The value of a strong key, and the time that it has left.
+type WithTtl = (Versioned, Option<Duration>);
+
 /// A write to a strong key that was applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StrongWritten {
@@ -81,6 +84,24 @@ impl StrongBucket {
     /// Reads a key; `None` if it has no value.
     pub fn get(&self, key: impl Into<Key>) -> StrongCall<Option<Versioned>> {
         get(self.target(key), |_, value| Ok(value))
+    }
+
+    /// Reads a key like [`get`](Self::get), with the time that it has left if it
+    /// [expires](StrongCall::ttl).
+    pub fn get_with_ttl(&self, key: impl Into<Key>) -> StrongCall<Option<WithTtl>> {
+        StrongCall::new(self.target(key), Ok(StrongAction::Get), |_, response| {
+            let StrongResponse::Entry {
+                value,
+                version,
+                ttl_ms,
+            } = response
+            else {
+                return None;
+            };
+            let ttl = ttl_ms.map(|ttl_ms| Duration::from_millis(ttl_ms.into()));
+            let value = value.map(|value| Bytes::from(value.into_vec()));
+            Some(Ok(value.map(|value| (Versioned { value, version }, ttl))))
+        })
     }
 
     /// Writes a value, whatever the key holds.
@@ -183,7 +204,7 @@ pub(super) fn get<T: 'static>(
     decode: Decode<T>,
 ) -> StrongCall<Option<Versioned<T>>> {
     StrongCall::new(target, Ok(StrongAction::Get), move |target, response| {
-        let StrongResponse::Entry { value, version } = response else {
+        let StrongResponse::Entry { value, version, .. } = response else {
             return None;
         };
         let value = value.map(|value| decode(target, value.into_vec().into()));
@@ -222,6 +243,7 @@ pub(super) fn write(
     let action = value.map(|value| StrongAction::Write {
         value: value.map(|value| ByteBuf::from(Vec::from(value))),
         condition: Precondition::None,
+        ttl_ms: None,
     });
     StrongCall::new(target, action, |target, response| {
         let StrongResponse::Written {

@@ -68,7 +68,7 @@ async fn get(bucket: &KeyTarget, key: &Key) -> Result<Option<(ByteBuf, u64)>, Er
         .client
         .call(CallOptions::read(Route::Owners, None), request)
         .await?;
-    let Response::Strong(StrongResponse::Entry { value, version }) = reply.response else {
+    let Response::Strong(StrongResponse::Entry { value, version, .. }) = reply.response else {
         return Err(Error::unexpected(reply.node, Outcome::NotApplied));
     };
     Ok(value.map(|value| (value, version)))

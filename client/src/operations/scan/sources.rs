@@ -47,6 +47,7 @@ impl<T: 'static> Scan<Entry<T>> {
                     context: scanned.context,
                     answered,
                     next: None,
+                    ttl_ms: scanned.ttl_ms,
                 };
                 let read = finish(ReadAnswer {
                     target,

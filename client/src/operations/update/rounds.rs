@@ -246,6 +246,7 @@ impl<M: Modify> UpdateRounds<M> {
                 is_new: Some(false),
                 node: read.node(),
                 state: None,
+                ttl_ms: None,
             };
             let context = read.context().clone();
             let kept = self.modify.found(read, unused)?;

@@ -223,7 +223,7 @@ impl<'a> Attempt<'a> {
         let read = async |entry: &mut BackupEntry| {
             let contents = match has_failed.get() {
                 true => None,
-                false => run.strong.read(run.nodes, entry).await?,
+                false => run.strong.read(run.nodes, entry, run.time).await?,
             };
             let position = contents.is_none().then(|| entry.position.clone());
             has_failed.set(has_failed.get() || contents.is_none());

@@ -7,6 +7,8 @@ use std::time::Duration;
 use serde_bytes::ByteBuf;
 
 use super::owners::Nodes;
+use crate::clock::millis;
+use crate::cluster_time::ClusterTime;
 use crate::error::{Error, persist};
 use starling::wire::{BackupEntry, Content, Edit, Kind, Mutation};
 
@@ -31,11 +33,12 @@ impl StrongReads {
         &self,
         nodes: &Nodes<'_>,
         entry: &BackupEntry,
+        time: ClusterTime,
     ) -> Result<Option<Vec<Content>>, Error> {
         let Some(name) = self.name_of(nodes, entry.bucket).await? else {
             return Ok(Some(Vec::new()));
         };
-        let get = |_| nodes.client.strong(&name).get(&entry.key);
+        let get = |_| nodes.client.strong(&name).get_with_ttl(&entry.key);
         let found = if self.is_impatient.get() {
             get(Duration::ZERO)
                 .timeout(SHORT_WAIT)
@@ -48,9 +51,9 @@ impl StrongReads {
             self.is_impatient.set(true);
             return Ok(None);
         }
-        let contents = found?.map(|found| Content {
+        let contents = found?.map(|(found, ttl)| Content {
             edit: Edit::of_key(Kind::Value, Mutation::Put(ByteBuf::from(found.value))),
-            expires_ms: None,
+            expires_ms: ttl.map(|ttl| time.now_ms().saturating_add(millis(ttl))),
         });
         Ok(Some(contents.into_iter().collect()))
     }

@@ -5,11 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_bytes::ByteBuf;
 
 use starling::Kind;
-use starling::wire::{Content, Edit, Mutation};
+use starling::wire::{Content, Edit, Expiry, Mutation};
 
 /// The pieces of each field. A key that is no map has one field, with an empty path.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Fields(pub(super) BTreeMap<Field, Vec<Piece>>);
+pub(super) struct Fields {
+    pub(super) all: BTreeMap<Field, Vec<Piece>>,
+    /// When the key expires as a whole, [`u64::MAX`] for never. `None` in other buckets.
+    key_expires_ms: Option<u64>,
+}
 
 pub(super) type Field = (Vec<ByteBuf>, Kind);
 
@@ -30,6 +34,16 @@ impl Fields {
     ) -> Self {
         let mut fields = Self::default();
         for Content { edit, expires_ms } in contents {
+            // Each part of a key has its expiry, and they differ only until its next extension.
+            if let Some(expiry) = edit.expiry() {
+                let time_ms = if let Expiry::At(time_ms) = expiry {
+                    time_ms
+                } else {
+                    u64::MAX
+                };
+                fields.key_expires_ms = fields.key_expires_ms.max(Some(time_ms));
+                continue;
+            }
             let Edit {
                 path,
                 kind,
@@ -40,7 +54,7 @@ impl Fields {
             if is_foreign || expires_ms.is_some_and(|at_ms| at_ms <= now_ms) {
                 continue;
             }
-            let pieces = fields.0.entry((path, kind)).or_default();
+            let pieces = fields.all.entry((path, kind)).or_default();
             if kind == Kind::Value && shows_latest {
                 pieces.clear();
             }
@@ -62,7 +76,18 @@ impl Fields {
                 other => add(other),
             }
         }
+        if fields.is_empty() || fields.key_expires_ms.is_some_and(|at_ms| at_ms <= now_ms) {
+            return Self::default();
+        }
         fields
+    }
+
+    /// Returns the change that gives a key this expiry, if it expires as a whole.
+    pub(super) fn key_expiry(&self) -> Option<Edit> {
+        Some(Edit::of_expiry(match self.key_expires_ms? {
+            u64::MAX => Expiry::Never,
+            time_ms => Expiry::At(time_ms),
+        }))
     }
 
     /// Returns contents that equal no others.
@@ -71,13 +96,16 @@ impl Fields {
             mutation: Mutation::Delete,
             expires_ms: None,
         };
-        Self([((Vec::new(), kind), vec![piece])].into())
+        Self {
+            all: [((Vec::new(), kind), vec![piece])].into(),
+            key_expires_ms: None,
+        }
     }
 
     /// Returns whether each piece is also in one of two others, as in a key on its way between
     /// them.
     pub(super) fn is_between(&self, one: &Self, other: &Self) -> bool {
-        self.0.iter().all(|(field, own)| {
+        self.all.iter().all(|(field, own)| {
             let known = one.pieces(field).iter().chain(other.pieces(field));
             let known: BTreeSet<_> = known.map(Piece::content).collect();
             own.iter().all(|piece| known.contains(&piece.content()))
@@ -85,21 +113,22 @@ impl Fields {
     }
 
     pub(super) fn kinds(&self) -> impl Iterator<Item = Kind> {
-        self.0.keys().map(|&(_, kind)| kind)
+        self.all.keys().map(|&(_, kind)| kind)
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.all.is_empty()
     }
 
     pub(super) fn pieces(&self, field: &Field) -> &[Piece] {
-        self.0.get(field).map_or(&[], Vec::as_slice)
+        self.all.get(field).map_or(&[], Vec::as_slice)
     }
 
     pub(super) fn equals(&self, other: &Self) -> bool {
-        self.0.len() == other.0.len()
+        self.all.len() == other.all.len()
+            && self.key_expires_ms == other.key_expires_ms
             && self
-                .0
+                .all
                 .iter()
                 .all(|(field, own)| are_equal(field.1, own, other.pieces(field)))
     }

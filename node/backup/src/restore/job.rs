@@ -1,11 +1,14 @@
 //! Sends the reads and writes that a [`KeyRestore`] asks for.
 
+use std::time::Duration;
+
 use serde_bytes::ByteBuf;
 
 use super::key::{KeyRestore, RestoreStep, RestoreWrite};
 use super::notes::Note;
 use super::targets::TargetIndex;
 use super::{Event, Outcome, Reason, Restore};
+use crate::clock::millis;
 use crate::error::{Error, is_of_older_node, persist};
 use starling::wire::{
     Content, Edit, KeySurvey, Mutation, Part, ReadRequest, RestoreAction, RestoreResponse,
@@ -186,6 +189,7 @@ impl Job<'_> {
             edits: step.edits,
             context: context.unwrap_or_default(),
             only_if_current: step.only_if_missing,
+            fingerprint: None,
         };
         self.restore
             .load(self.index, &self.key, item, Vec::new(), step.expires_ms)
@@ -195,11 +199,12 @@ impl Job<'_> {
     /// Returns the value of a strong key, and its version.
     async fn read_strong(&self) -> Result<Option<(Content, u64)>, Error> {
         let bucket = self.restore.client.strong(self.name());
-        let found = persist(|_| bucket.get(&self.key)).await?;
-        Ok(found.map(|found| {
+        let found = persist(|_| bucket.get_with_ttl(&self.key)).await?;
+        let now_ms = self.restore.time.now_ms();
+        Ok(found.map(|(found, ttl)| {
             let content = Content {
                 edit: Edit::of_key(Kind::Value, Mutation::Put(ByteBuf::from(found.value))),
-                expires_ms: None,
+                expires_ms: ttl.map(|ttl| now_ms.saturating_add(millis(ttl))),
             };
             (content, found.version)
         }))
@@ -210,6 +215,8 @@ impl Job<'_> {
         let key = &self.key;
         let operation = self.restore.client.next_operation();
         self.restore.renew_claim(self.index).await?;
+        let left_ms = |at_ms: u64| at_ms.saturating_sub(self.restore.time.now_ms()).max(1);
+        let ttl = step.expires_ms.map(left_ms).map(Duration::from_millis);
         persist(|age| {
             let write = match (step.edits.first().map(|edit| &edit.mutation), version) {
                 (Some(Mutation::Put(value)), None) => bucket.create(key, &value[..]),
@@ -218,6 +225,7 @@ impl Job<'_> {
                 }
                 _ => bucket.delete(key).if_version(version.unwrap_or(0)),
             };
+            let write = ttl.into_iter().fold(write, |write, ttl| write.ttl(ttl));
             write.operation_id(operation).tried_before(age)
         })
         .await?;

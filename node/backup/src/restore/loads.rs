@@ -81,6 +81,7 @@ impl Load<'_> {
             edits,
             context: ByteBuf::new(),
             only_if_current: true,
+            fingerprint: None,
         };
         let others = keys.map(|(job, edits)| (job.key.clone(), edits)).collect();
         let _turn = restore.load_turns.acquire().await;

@@ -7,7 +7,7 @@ use serde_bytes::ByteBuf;
 use super::fields::{Field, Fields, Piece, are_equal};
 use protocol::mutant;
 use starling::Kind;
-use starling::wire::{Edit, MAX_ELEMENTS, MAX_VALUE, Mutation};
+use starling::wire::{Edit, MAX_EDITS, MAX_ELEMENTS, MAX_VALUE, Mutation};
 
 /// The writes for one key, in order.
 #[derive(Debug, Default)]
@@ -51,12 +51,26 @@ impl Plan {
             plan.delete(&(Vec::new(), kind), &[]);
             return plan;
         }
-        for field in saved.0.keys().chain(live.0.keys()).collect::<BTreeSet<_>>() {
+        for field in saved
+            .all
+            .keys()
+            .chain(live.all.keys())
+            .collect::<BTreeSet<_>>()
+        {
             let saved = saved.pieces(field);
             let live = live.pieces(field);
             if !are_equal(field.1, saved, live) {
                 plan.change_field(field, saved, live);
             }
+        }
+        if let Some(expiry) = saved.key_expiry() {
+            if plan.steps.is_empty() {
+                plan.steps.push(Step::default());
+            }
+            // Each write has it, so that an interrupted restore leaves no key that never expires.
+            plan.steps
+                .iter_mut()
+                .for_each(|step| step.edits.push(expiry.clone()));
         }
         plan
     }
@@ -209,7 +223,11 @@ impl Step {
                 last.is_of_same_field(edit) && matches!(edit.kind, Kind::Value | Kind::Counter);
             is_again || deletes(last, edit) || deletes(edit, last)
         });
-        !collides && self.pieces < MAX_ELEMENTS && self.bytes < MAX_VALUE
+        // One more edit may say when the key expires.
+        !collides
+            && self.edits.len() + 1 < MAX_EDITS
+            && self.pieces < MAX_ELEMENTS
+            && self.bytes < MAX_VALUE
     }
 
     fn add(&mut self, edit: Edit) {

@@ -8,7 +8,7 @@ use super::{Mode, RestoreOptions};
 use crate::error::{Error, persist};
 use crate::repository::{Manifest, Summary};
 use starling::wire::{BackupBucket, validate_bucket_name};
-use starling::{BucketDetails, BucketSetting, Client, ErrorKind, Siblings};
+use starling::{BucketDetails, BucketSetting, Client, ErrorKind, KeyExpiry, NewBucket, Siblings};
 
 /// A bucket of the backup, and the live one that it goes into.
 #[derive(Debug)]
@@ -75,6 +75,10 @@ pub(super) async fn check(
         };
         target.check_backups(backup, &options.mode)?;
         target.check_live(options)?;
+        if target.exists() {
+            let live = persist(|_| client.bucket_ttl(&target.name)).await?;
+            target.check_key_expiry(live.key_expiry)?;
+        }
         targets.push(target);
     }
     Ok(targets)
@@ -88,7 +92,14 @@ impl Target {
             Mode::Since(other) => (other, [other, backup], SINCE_ADVICE),
             _ => return Ok(()),
         };
-        let shape = |bucket: &BackupBucket| (bucket.kind, bucket.is_strong, bucket.n);
+        let shape = |bucket: &BackupBucket| {
+            (
+                bucket.kind,
+                bucket.is_strong,
+                bucket.key_expiry.is_some(),
+                bucket.n,
+            )
+        };
         let bucket = other.bucket(&self.saved.name);
         if !other.has_ring_of(backup) {
             let what = format!("backup {} is of another cluster", other.id);
@@ -105,6 +116,22 @@ impl Target {
         } else {
             Ok(())
         }
+    }
+
+    /// Checks that a time to live means the same in the live bucket as in the saved one.
+    fn check_key_expiry(&self, live: Option<KeyExpiry>) -> Result<(), Error> {
+        let has = match (self.saved.key_expiry, live) {
+            (Some(_), None) => "without",
+            (None, Some(_)) => "with",
+            (Some(_), Some(_)) | (None, None) => return Ok(()),
+        };
+        Err(refused(
+            &format!(
+                "bucket {} exists {has} --key-expiry, unlike the saved one",
+                self.name
+            ),
+            "drop it, or restore under another name with --bucket and --into",
+        ))
     }
 
     /// Checks the kind of the live bucket, and chooses its defaults.
@@ -195,6 +222,10 @@ impl Target {
             persist(|_| {
                 let new = client.create_bucket(name).kind(saved.kind).n(saved.n);
                 let new = if saved.is_strong { new.strong() } else { new };
+                let new = saved
+                    .key_expiry
+                    .into_iter()
+                    .fold(new, NewBucket::key_expiry);
                 saved
                     .settings
                     .iter()

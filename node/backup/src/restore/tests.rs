@@ -30,6 +30,7 @@ fn outcome(
         n: 3,
         is_strong: false,
         settings: Vec::new(),
+        key_expiry: None,
     });
     let mut restore = KeyRestore::new(&bucket, saved, Vec::new(), rules, 0);
     loop {

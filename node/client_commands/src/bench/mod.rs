@@ -235,7 +235,10 @@ async fn prepare_bucket(client: &Client, options: &BenchOptions) -> anyhow::Resu
         return Err(UsageError(message.to_owned()).into());
     }
     let name = options.bucket.clone();
-    let name = name.unwrap_or_else(|| format!("bench-{kind}"));
+    let name = name.unwrap_or_else(|| match options.workload {
+        Workload::RateLimit => "bench-limits".to_owned(),
+        _ => format!("bench-{kind}"),
+    });
     let topology = client.topology();
     let existing = topology.bucket(&name);
     let suits = existing.is_some_and(|bucket| {
@@ -245,6 +248,9 @@ async fn prepare_bucket(client: &Client, options: &BenchOptions) -> anyhow::Resu
         let mut create = kind.create(client, &name);
         if let Some(n) = options.n {
             create = create.n(n);
+        }
+        if options.workload == Workload::RateLimit {
+            create = create.key_expiry(starling::KeyExpiry::Fixed);
         }
         create.await?;
     }

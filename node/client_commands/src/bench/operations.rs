@@ -1,6 +1,7 @@
 //! The operations of the workloads, run through the client library as an application would.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use super::worker::Benchmark;
 use super::workload::{Workload, ycsb};
@@ -45,6 +46,7 @@ impl OperationRunner<'_> {
             | Workload::Get
             | Workload::Mixed
             | Workload::Counter
+            | Workload::RateLimit
             | Workload::SetAdd
             | Workload::SetRemove
             | Workload::MapUpdate
@@ -71,6 +73,10 @@ impl OperationRunner<'_> {
     ) -> Result<OperationResult, Error> {
         match self.benchmark.workload {
             Workload::Counter => self.send(self.bucket.counter(key).add(1)).await,
+            Workload::RateLimit => {
+                let count = self.bucket.counter(key).add(1).return_value();
+                self.send(count.ttl_if_none(Duration::from_secs(60))).await
+            }
             Workload::SetAdd => {
                 let element = element(self.new_number());
                 self.send(self.bucket.set(key).add(element)).await
@@ -196,6 +202,7 @@ impl OperationRunner<'_> {
             | Workload::Get
             | Workload::Mixed
             | Workload::Counter
+            | Workload::RateLimit
             | Workload::SetAdd
             | Workload::SetRemove
             | Workload::SetContains

@@ -103,7 +103,7 @@ fn is_own(edit: &Edit) -> bool {
             Mutation::Put(value) => is_own_value(value),
             Mutation::Insert { items, .. } => items.iter().all(|item| is_own_value(item)),
             Mutation::Add(elements) => elements.iter().all(|name| is_named(name, ELEMENT)),
-            Mutation::Increment(_) => true,
+            Mutation::Increment(_) | Mutation::Expire(_) => true,
             Mutation::Offer(_) | Mutation::Switch(_) | Mutation::Delete | Mutation::Remove(_) => {
                 false
             }

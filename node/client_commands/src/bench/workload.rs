@@ -17,6 +17,8 @@ pub(super) enum Workload {
     Mixed,
     /// Increment counters.
     Counter,
+    /// Increment counters that expire after a minute, and return their values.
+    RateLimit,
     /// Add elements to sets.
     #[value(alias = "set")]
     SetAdd,
@@ -89,7 +91,7 @@ impl Workload {
             Self::Put | Self::Get | Self::Mixed | Self::Scan | Self::Queue | Self::Watch => {
                 Kind::Value
             }
-            Self::Counter => Kind::Counter,
+            Self::Counter | Self::RateLimit => Kind::Counter,
             Self::SetAdd
             | Self::SetRemove
             | Self::SetContains
@@ -111,7 +113,7 @@ impl Workload {
             }
             Self::Lock => ("holder", "lock"),
             Self::Watch => ("get", "watch"),
-            Self::Counter | Self::MapIncrement => ("read", "incr"),
+            Self::Counter | Self::RateLimit | Self::MapIncrement => ("read", "incr"),
             Self::SetAdd | Self::SetContains => ("contains", "sadd"),
             Self::SetRemove => ("contains", "srem"),
             Self::MapUpdate | Self::MapGet => ("read", "set"),
@@ -149,6 +151,7 @@ impl Workload {
             Self::Mixed | Self::Queue => percentile < reads,
             Self::Put
             | Self::Counter
+            | Self::RateLimit
             | Self::SetAdd
             | Self::SetRemove
             | Self::MapUpdate
@@ -189,6 +192,7 @@ impl Workload {
             | Self::Get
             | Self::Mixed
             | Self::Counter
+            | Self::RateLimit
             | Self::HllAdd
             | Self::ListPush
             | Self::StrongPut

@@ -20,8 +20,8 @@ pub struct DefaultOptions {
     /// Durability of a write at each replica. A new bucket has 'wal'.
     #[arg(long, value_enum, value_name = "LEVEL")]
     durability: Option<DurabilityName>,
-    /// Time to live of what is written from now on, for values, registers, lists, `set` and
-    /// `grow-set`. A new bucket has 'never'.
+    /// Time to live of what is written from now on: of whole keys with --key-expiry, and otherwise
+    /// of values, registers, lists, `set` and `grow-set`. A new bucket has 'never'.
     #[arg(long, value_name = "DURATION|never", value_parser = parse_ttl)]
     ttl: Option<BucketSetting>,
     /// How many concurrent values (siblings) a key may have. A new bucket has 64. The maximum is

@@ -15,8 +15,8 @@ use super::output::Output;
 use defaults::DefaultOptions;
 use ring::{NodeId, ReplicaCount};
 use starling::{
-    AdminRequest, BucketDetails, BucketProperties, BucketSetting, Client, Confirmation, NewBucket,
-    Siblings,
+    AdminRequest, BucketDetails, BucketProperties, BucketSetting, BucketTtl, Client, Confirmation,
+    KeyExpiry, NewBucket, Siblings,
 };
 use views::bucket::{BucketKind, BucketView};
 use views::report::ClusterReport;
@@ -36,6 +36,11 @@ pub enum BucketCommand {
         /// later.
         #[arg(long, value_name = "COUNT")]
         n: Option<u8>,
+        /// Let keys of any kind expire as a whole. With 'fixed', the default --ttl counts from the
+        /// write that creates a key; with 'renewed', each write starts it again. It cannot be
+        /// changed later.
+        #[arg(long, value_name = "fixed|renewed")]
+        key_expiry: Option<KeyExpiry>,
         /// Its defaults.
         #[command(flatten)]
         defaults: DefaultOptions,
@@ -94,11 +99,15 @@ impl BucketCommand {
                 name,
                 kind,
                 n,
+                key_expiry,
                 defaults,
             } => {
                 let mut bucket = kind.create(client, &name);
                 if let Some(n) = n {
                     bucket = bucket.n(n);
+                }
+                if let Some(key_expiry) = key_expiry {
+                    bucket = bucket.key_expiry(key_expiry);
                 }
                 let settings = defaults.settings();
                 let bucket = settings
@@ -109,12 +118,21 @@ impl BucketCommand {
                 note_kept_defaults(client, &bucket.name, &settings, output).await;
                 note_weaknesses(client, &bucket, output);
                 note_missing_voters(client, &bucket, output).await;
-                show::list(&[bucket], output)
+                // It exists now, whatever a node says that has not heard of it yet.
+                let mut ttl = BucketTtl::default();
+                ttl.key_expiry = key_expiry;
+                for setting in settings {
+                    if let BucketSetting::Ttl(default) = setting {
+                        ttl.default = default;
+                    }
+                }
+                let ttl = client.bucket_ttl(&name).await.unwrap_or(ttl);
+                show::list(&[BucketView::of(&bucket, ttl)], output)
             }
             Self::List => {
                 client.refresh().await?;
                 let buckets: Vec<_> = client.topology().buckets().cloned().collect();
-                show::list(&buckets, output)
+                show::list(&BucketView::load(client, buckets).await?, output)
             }
             Self::Show { name } => show::details(client, &name, output).await,
             Self::Set {
@@ -304,7 +322,7 @@ fn note_weaknesses(client: &Client, bucket: &BucketProperties, output: Output) {
             "each key has only {owners} of its {n} replicas until more nodes join the ring"
         ));
     }
-    let r = usize::from(BucketView::of(bucket).r);
+    let r = usize::from(BucketView::of(bucket, BucketTtl::default()).r);
     let w = usize::from(bucket.w);
     if r.max(w) > owners {
         output.note(format_args!(

@@ -1,10 +1,12 @@
 //! Prints buckets: a table of all, or the details and the size of one.
 
+use std::time::Duration;
+
 use bytesize::ByteSize;
 use serde_json::json;
 
 use crate::output::{Output, TableCell};
-use starling::{BucketProperties, BucketSize, Client};
+use starling::{BucketSize, Client};
 use views::bucket::BucketView;
 use views::clock::wall;
 use views::text::{format_age, group_digits};
@@ -13,25 +15,20 @@ use views::text::{format_age, group_digits};
 pub(super) async fn details(client: &Client, name: &str, output: Output) -> anyhow::Result<()> {
     let details = client.bucket_details(name).await?;
     let size = client.bucket_size(name).await;
-    let bucket = &details.properties;
+    let bucket = &BucketView::of(&details.properties, client.bucket_ttl(name).await?);
     if output.is_json() {
         let size = size.as_ref().ok();
-        let mut value = json!(BucketView::of(bucket));
+        let mut value = json!(bucket);
         value["v"] = json!(1);
-        value["ttl_ms"] = json!(details.ttl.map(|ttl| ttl.as_millis()));
         value["since_ms"] = json!(details.since_ms);
         value["keys"] = json!(size.map(|size| size.keys));
         value["bytes"] = json!(size.map(|size| size.bytes));
         value["exact"] = json!(size.is_some_and(|size| size.is_exact));
         output.json(&value)?;
     } else {
-        let ttl = details
-            .ttl
-            .map(|ttl| humantime::format_duration(ttl).to_string());
         let now_ms = u64::try_from(wall().as_millis()).unwrap_or(u64::MAX);
         let age = format_age(now_ms.saturating_sub(details.since_ms));
         let others = [
-            ("ttl", ttl.unwrap_or_else(|| "never".to_owned())),
             ("age", format!("{age} since it was created or emptied")),
             (
                 "size",
@@ -62,9 +59,8 @@ pub(super) fn describe(size: &BucketSize) -> String {
 }
 
 /// Prints a table of buckets.
-pub(super) fn list(buckets: &[BucketProperties], output: Output) -> anyhow::Result<()> {
+pub(super) fn list(buckets: &[BucketView], output: Output) -> anyhow::Result<()> {
     if output.is_json() {
-        let buckets: Vec<_> = buckets.iter().map(BucketView::of).collect();
         output.json(&json!({ "v": 1, "buckets": buckets }))?;
     } else if buckets.is_empty() {
         output.note(
@@ -78,21 +74,23 @@ pub(super) fn list(buckets: &[BucketProperties], output: Output) -> anyhow::Resu
     Ok(())
 }
 
-fn cells(bucket: &BucketProperties) -> [String; HEADINGS.len()] {
-    let bucket = BucketView::of(bucket);
+fn cells(bucket: &BucketView) -> [String; HEADINGS.len()] {
+    let ttl = |ttl_ms| humantime::format_duration(Duration::from_millis(ttl_ms)).to_string();
     [
-        bucket.name,
-        bucket.kind,
+        bucket.name.clone(),
+        bucket.kind.clone(),
         bucket.n.to_string(),
         bucket.r.to_string(),
         bucket.w.to_string(),
         bucket.durability.to_owned(),
-        bucket.siblings,
+        bucket.siblings.clone(),
         if bucket.sloppy { "yes" } else { "no" }.to_owned(),
+        bucket.ttl_ms.map_or_else(|| "never".to_owned(), ttl),
+        bucket.key_expiry.unwrap_or("no").to_owned(),
     ]
 }
 
-const HEADINGS: [&str; 8] = [
+const HEADINGS: [&str; 10] = [
     "NAME",
     "KIND",
     "N",
@@ -101,4 +99,6 @@ const HEADINGS: [&str; 8] = [
     "DURABILITY",
     "SIBLINGS",
     "SLOPPY",
+    "TTL",
+    "KEY-EXPIRY",
 ];

@@ -9,6 +9,7 @@
 
 mod count;
 mod counter;
+mod expire;
 mod field_change;
 mod flag;
 mod hll;
@@ -38,6 +39,7 @@ use super::connect::RequestOptions;
 use super::exit::Exit;
 use super::output::Output;
 use counter::CounterCommand;
+use expire::ExpireCommand;
 use flag::FlagCommand;
 use hll::SketchCommand;
 use list::ListCommand;
@@ -58,6 +60,8 @@ use value::ValueCommand;
 pub enum DataCommand {
     #[command(flatten)]
     Value(ValueCommand),
+    #[command(flatten)]
+    Expire(ExpireCommand),
     #[command(flatten)]
     Counter(CounterCommand),
     #[command(flatten)]
@@ -137,6 +141,7 @@ impl DataCommand {
     async fn dispatch(self, env: &CommandEnv) -> anyhow::Result<Exit> {
         match self {
             Self::Value(command) => command.run(env).await,
+            Self::Expire(command) => command.run(env).await,
             Self::Counter(command) => command.run(env).await,
             Self::Set(command) => command.run(env).await,
             Self::Register(command) => command.run(env).await,

@@ -64,10 +64,22 @@ pub struct WriteOptions {
     /// write only if the coordinator has nothing.
     #[arg(long)]
     if_current: bool,
-    /// Time to live of values, registers, list items, and elements of `set` and `grow-set`: 1ms to
-    /// 10years. Other kinds refuse it.
+    /// Write only if the key shows exactly what the read of --context has shown, so also not after
+    /// a delete or an expiry. Without --context, write only if it shows nothing.
+    #[arg(long, conflicts_with = "if_current")]
+    if_unchanged: bool,
+    /// Time to live, 1ms to 10years: of the whole key in a bucket with --key-expiry. Elsewhere of
+    /// the written value, register, list items, or elements of `set` and `grow-set`. A strong key
+    /// takes up to 1day.
     #[arg(long, value_name = "DURATION", value_parser = starling::parse_duration)]
-    ttl: Option<Duration>,
+    pub(super) ttl: Option<Duration>,
+    /// Time to live of the key, unless it has one. Needs a bucket with --key-expiry.
+    #[arg(long, value_name = "DURATION", value_parser = starling::parse_duration)]
+    #[arg(conflicts_with_all = ["ttl", "no_ttl"])]
+    ttl_if_none: Option<Duration>,
+    /// Time to live of only the elements that this write adds. Needs a bucket with --key-expiry.
+    #[arg(long, value_name = "DURATION", value_parser = starling::parse_duration)]
+    element_ttl: Option<Duration>,
     /// Write data that does not expire, although the bucket has a default time to live.
     #[arg(long, conflicts_with = "ttl")]
     no_ttl: bool,
@@ -176,7 +188,7 @@ impl ReadOptions {
 
 impl WriteOptions {
     /// Returns the options that mean nothing for a strong key, and whether each is given.
-    pub(super) fn weak_options(&self) -> [(&'static str, bool); 10] {
+    pub(super) fn weak_options(&self) -> [(&'static str, bool); 12] {
         [
             ("-w", self.w.is_some()),
             ("--pw", self.pw.is_some()),
@@ -184,7 +196,9 @@ impl WriteOptions {
             ("--durability", self.durability.is_some()),
             ("--context", self.context.is_some()),
             ("--if-current", self.if_current),
-            ("--ttl", self.ttl.is_some()),
+            ("--if-unchanged", self.if_unchanged),
+            ("--ttl-if-none", self.ttl_if_none.is_some()),
+            ("--element-ttl", self.element_ttl.is_some()),
             ("--no-ttl", self.no_ttl),
             ("--return-value", self.return_value),
             ("--show-context", self.show_context),
@@ -215,8 +229,16 @@ impl WriteOptions {
         if self.if_current {
             write = write.only_if_current();
         }
+        if self.if_unchanged {
+            write = write.only_if_unchanged();
+        }
+        if let Some(ttl) = self.element_ttl {
+            write = write.element_ttl(ttl);
+        }
         if let Some(ttl) = self.ttl {
             write = write.ttl(ttl);
+        } else if let Some(ttl) = self.ttl_if_none {
+            write = write.ttl_if_none(ttl);
         } else if self.no_ttl {
             write = write.no_ttl();
         }

@@ -3,11 +3,12 @@
 use serde_json::{Value, json};
 
 use super::options::ReadOptions;
-use super::render::{print_state, state_json};
+use super::render::{note_ttl, print_state, state_json};
 use super::target::{TargetArgs, TargetHandle};
 use super::{CommandEnv, kinds};
 use crate::exit::Exit;
 use starling::{FieldState, Found, Kind};
+use views::text::milliseconds;
 
 /// Reads a key or field of one of the `allowed` kinds, and prints it.
 pub(super) async fn run(
@@ -75,6 +76,7 @@ fn print<T>(
         output.json(&answer(target, Some((kind, state)), found))?;
     } else {
         print_state(state, output)?;
+        note_ttl(found.ttl(), output);
         if options.show_context {
             output.note(format_args!("context: {}", found.context().to_token()));
         }
@@ -87,6 +89,7 @@ fn answer<T>(target: &TargetArgs, state: Option<(Kind, &FieldState)>, found: &Fo
     all["kind"] = json!(state.map(|(kind, _)| kind.name()));
     all["state"] = json!(state.map(|(_, state)| state_json(state)));
     all["context"] = json!(found.context().to_token());
+    all["ttl_ms"] = json!(found.ttl().map(milliseconds));
     all["answered"] = json!(found.answered());
     all["node"] = json!(found.node().to_string());
     all

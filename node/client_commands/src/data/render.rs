@@ -1,6 +1,7 @@
 //! Formats the contents of keys and fields, as text and as JSON.
 
 use std::io;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
@@ -9,7 +10,7 @@ use crate::terminal::Content;
 use crate::text::bytes_json;
 use starling::{FieldState, Kind, ListItem, MapState};
 use views::bytes::hex;
-use views::text::{escape, name_text};
+use views::text::{escape, format_ttl, name_text};
 
 /// A field of a map in the printed tree.
 struct TreeField {
@@ -19,6 +20,13 @@ struct TreeField {
     kind: Kind,
     /// Its content. Empty for a map, whose fields follow.
     lines: Vec<Vec<u8>>,
+}
+
+/// Notes the time that a key has left, if it expires.
+pub(super) fn note_ttl(ttl: Option<Duration>, output: Output) {
+    if let Some(ttl) = ttl {
+        output.note(format_args!("expires in {}", format_ttl(ttl)));
+    }
 }
 
 /// Prints a state. On a terminal, only a single value may take several lines.

@@ -4,11 +4,12 @@ use serde_json::json;
 
 use super::options::{ReadOptions, WriteOptions};
 use super::read::exit_of;
-use super::render::{print_state, state_json};
+use super::render::{note_ttl, print_state, state_json};
 use super::target::TargetArgs;
 use super::{CommandEnv, kind_of};
 use crate::exit::{ConditionFailed, Exit, UsageError};
 use starling::{BucketProperties, ErrorKind, FieldState, StrongCall, StrongWritten};
+use views::text::milliseconds;
 
 /// Returns whether a command names a strong bucket.
 pub(super) async fn is_meant(env: &CommandEnv, target: &TargetArgs) -> bool {
@@ -28,9 +29,13 @@ pub(super) async fn get(
     refuse(env, target, &options.weak_options())?;
     let found = timed(
         env,
-        env.client.strong(&target.key.bucket).get(target.key.key()),
+        env.client
+            .strong(&target.key.bucket)
+            .get_with_ttl(target.key.key()),
     )
     .await?;
+    let (found, ttl) = found.unzip();
+    let ttl = ttl.flatten();
     let (value, version) = found.map(|found| (found.value, found.version)).unzip();
     let state = FieldState::Value(value.into_iter().collect());
     let output = env.output;
@@ -40,9 +45,11 @@ pub(super) async fn get(
         answer["state"] = state_json(&state);
         // As text, because JavaScript would round it.
         answer["version"] = json!(version.map(|version| version.to_string()));
+        answer["ttl_ms"] = json!(ttl.map(milliseconds));
         output.json(&answer)?;
     } else {
         print_state(&state, output)?;
+        note_ttl(ttl, output);
         output.note(version.map_or_else(
             || "there is no value".to_owned(),
             |version| format!("version: {version}"),
@@ -61,6 +68,9 @@ pub(super) async fn write(
     refuse(env, target, &options.weak_options())?;
     if let Some(version) = if_version {
         write = write.if_version(version);
+    }
+    if let Some(ttl) = options.ttl {
+        write = write.ttl(ttl);
     }
     if let Some(operation) = options.operation {
         write = write.operation_id(operation);
@@ -113,10 +123,16 @@ fn refuse(
         .chain(&common)
         .find(|(_, is_given)| *is_given)
     {
-        Some((name, _)) => Err(UsageError(format!(
-            "{name} does not apply to a strong key, which has one value and a version, never \
-             expires, and always needs a majority; nothing was sent: leave it out"
-        ))),
+        Some((name, _)) => {
+            let advice = match *name {
+                "--if-unchanged" | "--if-current" => "use --if-version",
+                _ => "leave it out",
+            };
+            Err(UsageError(format!(
+                "{name} does not apply to a strong key, which has one value and a version, and \
+                 always needs a majority; nothing was sent: {advice}"
+            )))
+        }
         None => Ok(()),
     }
 }

@@ -15,7 +15,7 @@ use crate::terminal::Content;
 use crate::text::{bytes_json, read_value};
 use starling::wire::State;
 use starling::{Error, FieldState, Found, Key};
-use views::text::escape;
+use views::text::{escape, milliseconds};
 
 /// Commands on values, and on any kind of key.
 #[derive(Debug, Clone, Subcommand)]
@@ -171,6 +171,7 @@ fn print_one(env: &CommandEnv, key: &str, found: &Found<State>) -> anyhow::Resul
             "v": 1,
             "key": bytes_json(key.as_bytes()),
             "state": state_json(&state),
+            "ttl_ms": found.ttl().map(milliseconds),
             "context": found.context().to_token(),
         }))?;
     } else {

@@ -4,10 +4,11 @@ use serde_json::json;
 
 use super::CommandEnv;
 use super::options::WriteOptions;
-use super::render::{print_state, state_json};
+use super::render::{note_ttl, print_state, state_json};
 use super::target::TargetArgs;
 use crate::exit::Exit;
 use starling::{FieldState, Write, Written};
+use views::text::milliseconds;
 
 /// Applies the options to a write, runs it, and prints the result.
 pub(super) async fn run<M>(
@@ -39,11 +40,13 @@ fn print(
         answer["node"] = json!(written.node().to_string());
         answer["context"] = json!(written.context().to_token());
         answer["state"] = json!(state.as_ref().map(state_json));
+        answer["ttl_ms"] = json!(written.ttl().map(milliseconds));
         output.json(&answer)?;
         return Ok(());
     }
     if let Some(state) = &state {
         print_state(state, output)?;
+        note_ttl(written.ttl(), output);
     } else if options.return_value {
         output.note("the write succeeded, but the key's state could not be returned: read the key");
     }

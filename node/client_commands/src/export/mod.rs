@@ -44,7 +44,8 @@ pub struct ExportOptions {
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
     /// Format of the file. By default it follows from the file's extension, and standard output
-    /// gets JSON lines. A table cannot hold siblings, maps, sketches, or bytes that are not text.
+    /// gets JSON lines. A table cannot hold siblings, maps, sketches, sets and lists that expire
+    /// as a whole, or bytes that are not text.
     #[arg(long, value_enum)]
     format: Option<Format>,
     /// Replicas that must answer.

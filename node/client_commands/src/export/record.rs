@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   {"key":"ada","kind":"register","value":"London","expires":"2026-12-24T18:00:00.000Z"}
+//!   {"key":"ip-7","kind":"counter","value":3,"key_expires":"2026-12-24T18:00:00.000Z"}
 //!   {"key":"post-42","kind":"set","elements":["kv","rust"]}
 //!   {"key":"c7","sort":"2026-11-21","kind":"value","value":{"hex":"ff00"}}
 //!   {"key":"ada","kind":"map","fields":[{"name":["city"],"kind":"register","value":"London"}]}
@@ -29,6 +30,8 @@ pub(crate) struct ExportRecord {
     pub(crate) edits: Vec<Edit>,
     /// When the contents expire, in milliseconds since the Unix epoch; `None` if never.
     pub(crate) expires_ms: Option<u64>,
+    /// When the whole key expires, if it does.
+    pub(crate) key_expires_ms: Option<u64>,
     /// Whether this is a sibling of the value in the previous record.
     pub(crate) is_sibling: bool,
 }
@@ -46,6 +49,8 @@ struct JsonRecord {
     fields: Vec<JsonField>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     expires: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    key_expires: Option<String>,
     #[serde(default, skip_serializing_if = "is_false")]
     beside: bool,
 }
@@ -81,6 +86,26 @@ enum JsonScalar {
 }
 
 impl ExportRecord {
+    /// Returns when its contents expire, by themselves or with their key.
+    pub(crate) fn gone_at_ms(&self) -> Option<u64> {
+        self.expires_ms.into_iter().chain(self.key_expires_ms).min()
+    }
+
+    /// Returns whether it needs a bucket whose keys expire as a whole.
+    pub(crate) fn expires_as_whole(&self) -> bool {
+        let mut kinds = self.edits.iter().map(|edit| edit.kind);
+        self.key_expires_ms.is_some()
+            || (self.expires_ms.is_some() && kinds.any(|kind| !kind.takes_ttl()))
+    }
+
+    /// Returns whether its kind has parts that can expire one by one.
+    pub(crate) fn has_elements(&self) -> bool {
+        matches!(
+            self.kind,
+            Kind::Set | Kind::GrowSet | Kind::List | Kind::Map
+        )
+    }
+
     /// Formats the record as a line of JSON.
     pub(crate) fn to_json(&self) -> serde_json::Result<String> {
         let is_map = self.kind == Kind::Map;
@@ -110,6 +135,7 @@ impl ExportRecord {
             },
             fields,
             expires: self.expires_ms.map(format_time),
+            key_expires: self.key_expires_ms.map(format_time),
             beside: self.is_sibling,
         })
     }
@@ -142,6 +168,7 @@ impl ExportRecord {
             kind,
             edits,
             expires_ms: line.expires.as_deref().map(parse_time).transpose()?,
+            key_expires_ms: line.key_expires.as_deref().map(parse_time).transpose()?,
             is_sibling: line.beside,
         })
     }
@@ -179,8 +206,8 @@ impl JsonContents {
                 Mutation::Switch(is_on) => contents.value = Some(JsonScalar::Switch(*is_on)),
                 Mutation::Add(elements) => contents.elements = Some(all(elements)),
                 Mutation::Insert { items, .. } => contents.items = Some(all(items)),
-                // An export contains no removals.
-                Mutation::Delete | Mutation::Remove(_) => {}
+                // An export contains no removals, and the key's expiry belongs to its record.
+                Mutation::Delete | Mutation::Remove(_) | Mutation::Expire(_) => {}
             }
         }
         contents

@@ -2,7 +2,7 @@
 //! change, and its contents expire together.
 
 use super::record::ExportRecord;
-use starling::wire::{Content, Edit, Mutation};
+use starling::wire::{Content, Edit, Expiry, Mutation};
 use starling::{Key, Kind};
 
 /// Builds the records of one key.
@@ -16,6 +16,8 @@ pub(super) struct RecordBuilder {
     size: usize,
     /// Whether the key has had a value. All further values are siblings.
     has_value: bool,
+    /// When the whole key expires, as the last page has said.
+    key_expires_ms: Option<u64>,
 }
 
 impl RecordBuilder {
@@ -26,6 +28,7 @@ impl RecordBuilder {
             current: None,
             size: 0,
             has_value: false,
+            key_expires_ms: None,
         }
     }
 
@@ -33,8 +36,14 @@ impl RecordBuilder {
     pub(super) fn add(&mut self, contents: Vec<Content>) -> Vec<ExportRecord> {
         let mut complete = Vec::new();
         for Content { edit, expires_ms } in contents {
-            for edit in split(edit) {
-                complete.extend(self.add_edit(edit, expires_ms));
+            match edit.expiry() {
+                Some(Expiry::At(time_ms)) => self.key_expires_ms = Some(time_ms),
+                Some(_) => self.key_expires_ms = None,
+                None => {
+                    for edit in split(edit) {
+                        complete.extend(self.add_edit(edit, expires_ms));
+                    }
+                }
             }
         }
         complete
@@ -63,6 +72,7 @@ impl RecordBuilder {
             kind: self.kind,
             edits: vec![edit],
             expires_ms,
+            key_expires_ms: self.key_expires_ms,
             is_sibling: is_value && self.has_value,
         };
         self.has_value |= is_value;

@@ -64,6 +64,15 @@ pub(super) fn record_rows(record: &ExportRecord, format: TableFormat) -> anyhow:
             record.key
         );
     }
+    // An import would take the one time in a row for that of the element.
+    if record.key_expires_ms.is_some() && record.has_elements() {
+        bail!(
+            "the {} {} expires as a whole, which a table cannot represent; the keys before it \
+             were exported: use --format jsonl",
+            record.kind,
+            record.key
+        );
+    }
     let text = |bytes: &[u8]| {
         let text = String::from_utf8(bytes.to_vec());
         text.with_context(|| {
@@ -87,13 +96,13 @@ pub(super) fn record_rows(record: &ExportRecord, format: TableFormat) -> anyhow:
                     values.push(text(one)?);
                 }
             }
-            // An export contains no removals.
-            Mutation::Delete | Mutation::Remove(_) => {}
+            // An export contains no removals, and the key's expiry belongs to its record.
+            Mutation::Delete | Mutation::Remove(_) | Mutation::Expire(_) => {}
         }
     }
     let key = text(&record.key.partition)?;
     let sort = text(&record.key.sort)?;
-    let expires = record.expires_ms.map(format_time).unwrap_or_default();
+    let expires = record.gone_at_ms().map(format_time).unwrap_or_default();
     let kind = record.kind.name().to_owned();
     let row = |value| {
         [

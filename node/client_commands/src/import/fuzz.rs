@@ -86,7 +86,7 @@ fn plan(kind: u8, value: u8) -> ImportPlan {
         w: None,
         durability: None,
         ttl: None,
-        has_default_ttl: false,
+        bucket_ttl: starling::BucketTtl::default(),
         is_strong: false,
     }
 }

@@ -42,7 +42,7 @@ pub use crate::format::Format;
 pub use plan::{ImportPlan, KeySpec, ValueSpec};
 pub use run::{Import, ImportSummary};
 pub use source::SourceFile;
-use starling::{Client, Kind};
+use starling::{BucketTtl, Client, Kind};
 use views::bucket::BucketKind;
 use views::text::{group_digits, per_second, seconds};
 
@@ -135,7 +135,9 @@ pub async fn run(client: &Client, options: ImportOptions, output: Output) -> any
     let bucket = options.bucket.clone();
     let max_errors = options.max_errors;
     let mut import = options.into_import(source, kind)?;
-    import.plan.has_default_ttl = existing.is_some() && has_default_ttl(client, &bucket).await?;
+    if existing.is_some() {
+        import.plan.bucket_ttl = bucket_ttl(client, &bucket).await?;
+    }
     let progress_file = import.progress.clone();
     let prepared = import.prepare(client).await?;
     if existing.is_none() {
@@ -151,11 +153,11 @@ pub async fn run(client: &Client, options: ImportOptions, output: Output) -> any
     printed.map(|()| Exit::Done)
 }
 
-async fn has_default_ttl(client: &Client, bucket: &str) -> anyhow::Result<bool> {
-    match client.bucket_details(bucket).await {
-        Ok(details) => Ok(details.ttl.is_some()),
+async fn bucket_ttl(client: &Client, bucket: &str) -> anyhow::Result<BucketTtl> {
+    match client.bucket_ttl(bucket).await {
+        Ok(ttl) => Ok(ttl),
         // An older node knows neither the request nor such defaults.
-        Err(error) if error.kind() == starling::ErrorKind::BadRequest => Ok(false),
+        Err(error) if error.kind() == starling::ErrorKind::BadRequest => Ok(BucketTtl::default()),
         Err(error) => Err(error.into()),
     }
 }
@@ -235,7 +237,7 @@ impl ImportOptions {
                 w: self.w,
                 durability: self.durability.map(Into::into),
                 ttl: self.ttl,
-                has_default_ttl: false,
+                bucket_ttl: BucketTtl::default(),
                 is_strong,
             },
             concurrency: self.concurrency,

@@ -14,7 +14,7 @@ use crate::exit::UsageError;
 use crate::export::{COLUMNS, ESCAPED, ExportRecord, parse_time, unescape};
 use ring::ClusterId;
 use starling::wire::{Edit, Mutation};
-use starling::{Durability, Key, Kind};
+use starling::{BucketTtl, Durability, Key, Kind};
 
 /// How records become writes.
 #[derive(Debug, Clone)]
@@ -35,8 +35,8 @@ pub struct ImportPlan {
     pub durability: Option<Durability>,
     /// Time to live of the imported data.
     pub ttl: Option<Duration>,
-    /// Whether the bucket has a default time to live, which must not apply.
-    pub has_default_ttl: bool,
+    /// How the data of the bucket expires. Its default must not apply.
+    pub bucket_ttl: BucketTtl,
     /// Whether the bucket holds strong keys.
     pub is_strong: bool,
 }
@@ -164,8 +164,8 @@ impl ImportPlan {
         let value: &str = match &self.value {
             ValueSpec::Exported => {
                 let record = convert_exported(record, self.kind)?;
-                if self.is_strong && (record.is_sibling || record.expires_ms.is_some()) {
-                    return Err("a strong key can neither expire nor have siblings".to_owned());
+                if self.is_strong && record.is_sibling {
+                    return Err("a strong key cannot have siblings".to_owned());
                 }
                 return Ok(record);
             }
@@ -183,7 +183,13 @@ impl ImportPlan {
             edits: vec![Edit::of_key(self.kind, mutation(self.kind, value, number)?)],
             expires_ms: None,
             is_sibling: false,
+            key_expires_ms: None,
         })
+    }
+
+    /// Whether the file may have keys that expire as a whole, which the bucket could not keep so.
+    pub(super) fn may_lose_expiry(&self) -> bool {
+        self.value == ValueSpec::Exported && !self.is_strong && self.bucket_ttl.key_expiry.is_none()
     }
 
     /// Whether the records of one key must be written in the order of the file.
@@ -260,6 +266,7 @@ fn convert_exported(record: &Record, kind: Kind) -> Result<ExportRecord, String>
                 )],
                 expires_ms: expires.map(parse_time).transpose()?,
                 is_sibling: false,
+                key_expires_ms: None,
             }
         }
     };
@@ -297,7 +304,7 @@ mod tests {
             w: None,
             durability: None,
             ttl: None,
-            has_default_ttl: false,
+            bucket_ttl: starling::BucketTtl::default(),
             is_strong: false,
         }
     }

@@ -22,8 +22,14 @@ pub(super) fn count(source: &SourceFile, plan: &ImportPlan) -> anyhow::Result<u6
     let mut first_error = None;
     while let Some(entry) = records.next()? {
         count += 1;
-        if !has_valid {
+        if !has_valid || plan.may_lose_expiry() {
             match entry.record.and_then(|record| plan.convert(&record)) {
+                Ok(record) if plan.may_lose_expiry() && record.expires_as_whole() => bail!(
+                    "{}:{}: the key expires as a whole; nothing was imported: first create a \
+                     bucket for it with `starling bucket create --key-expiry`",
+                    source.file.display(),
+                    entry.line
+                ),
                 Ok(_) => has_valid = true,
                 Err(why) => {
                     first_error.get_or_insert((entry.line, why));

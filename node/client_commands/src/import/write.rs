@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use super::plan::ImportPlan;
 use crate::export::ExportRecord;
-use starling::wire::{Mutation, Outcome};
+use starling::wire::{Edit, Expiry, Mutation, Outcome};
 use starling::{Bucket, Error, ErrorKind, Kind, OperationId, OuterRetries, StrongBucket};
 use views::clock::wall;
+use views::text::milliseconds;
 
 /// The write of one record.
 #[derive(Debug)]
@@ -45,12 +46,19 @@ impl WriteOutcome {
 impl RecordWrite {
     /// Writes the record, and retries after transient errors.
     pub(super) async fn run(mut self) -> Result<WriteOutcome, Error> {
-        let expiry = self.record.expires_ms.map(Duration::from_millis);
-        let left = expiry.map(|expiry| expiry.saturating_sub(wall()));
+        let expiry = self.record.gone_at_ms();
+        let left = expiry.map(time_left);
         if left.is_some_and(|left| left.is_zero()) {
             return Ok(WriteOutcome::Expired);
         }
-        let ttl = self.plan.ttl.or(left);
+        let ttl = match self.key_expiry() {
+            Some(expiry) => {
+                let own = self.record.expires_ms.filter(|_| self.has_own_expiry());
+                self.record.edits.push(Edit::of_expiry(expiry));
+                own.map(time_left)
+            }
+            None => self.plan.ttl.or(left),
+        };
         let mut retries = OuterRetries::resume(self.tried_before);
         let mut has_position = false;
         loop {
@@ -64,6 +72,23 @@ impl RecordWrite {
                 outcome => return outcome,
             }
         }
+    }
+
+    /// Returns the expiry of the record's key, if the keys of the bucket expire as a whole.
+    fn key_expiry(&self) -> Option<Expiry> {
+        self.plan.bucket_ttl.key_expiry?;
+        let record = &self.record;
+        let of_contents = record.expires_ms.filter(|_| !self.has_own_expiry());
+        let exported = record.key_expires_ms.or(of_contents);
+        Some(match self.plan.ttl {
+            Some(ttl) => Expiry::After(milliseconds(ttl)),
+            None => exported.map_or(Expiry::Never, Expiry::At),
+        })
+    }
+
+    /// Returns whether the expiry of the record's contents is not that of its whole key.
+    fn has_own_expiry(&self) -> bool {
+        self.record.has_elements() || self.record.key_expires_ms.is_some()
     }
 
     /// Sends the write once.
@@ -90,6 +115,7 @@ impl RecordWrite {
             } else {
                 strong.create(key, value)
             };
+            let write = ttl.into_iter().fold(write, |write, ttl| write.ttl(ttl));
             return match write.operation_id(self.operation).tried_before(age).await {
                 Err(error) if error.kind() == ErrorKind::NotCurrent => {
                     let is_equal = strong
@@ -117,14 +143,20 @@ impl RecordWrite {
         if let Some(durability) = plan.durability {
             write = write.durability(durability);
         }
-        if let Some(ttl) = ttl {
-            write = write.ttl(ttl);
-        } else if plan.has_default_ttl {
-            write = write.no_ttl();
-        }
+        write = match (ttl, plan.bucket_ttl.key_expiry) {
+            (Some(ttl), Some(_)) => write.element_ttl(ttl),
+            (Some(ttl), None) => write.ttl(ttl),
+            (None, None) if plan.bucket_ttl.default.is_some() => write.no_ttl(),
+            (None, _) => write,
+        };
         let write = write.operation_id(self.operation).tried_before(age);
         Ok(WriteOutcome::of(write.await?.is_repeated()))
     }
+}
+
+/// Returns the time until an expiry, which is in milliseconds since the Unix epoch.
+fn time_left(expires_ms: u64) -> Duration {
+    Duration::from_millis(expires_ms).saturating_sub(wall())
 }
 
 /// Whether the operation id was already used for a different change.

@@ -10,7 +10,7 @@ use super::BucketPath;
 use super::write::Durability;
 use crate::problem::Problem;
 use crate::state::Shared;
-use starling::BucketSetting;
+use starling::{BucketSetting, BucketTtl};
 use views::bucket::BucketView;
 use views::status::{ClusterStatus, Summary};
 
@@ -21,14 +21,6 @@ pub(super) struct Status {
     status: ClusterStatus,
     /// A paragraph for each problem.
     advice: Vec<String>,
-}
-
-/// The properties of a bucket, with its default time to live.
-#[derive(Debug, Serialize, ToSchema)]
-pub(super) struct BucketDetails {
-    #[serde(flatten)]
-    properties: BucketView,
-    ttl_ms: Option<u64>,
 }
 
 /// The buckets on which the gateway has a right.
@@ -53,6 +45,8 @@ pub(super) struct NewBucket {
     durability: Option<Durability>,
     /// The default time to live, such as `7d`.
     ttl: Option<String>,
+    /// `fixed` or `renewed` lets its keys expire as a whole.
+    key_expiry: Option<String>,
     /// As for `starling bucket create --siblings`.
     siblings: Option<String>,
     sloppy: Option<bool>,
@@ -85,12 +79,8 @@ pub(super) async fn get_status(State(gateway): Shared) -> Result<Json<Status>, P
 )]
 pub(super) async fn list_buckets(State(gateway): Shared) -> Result<Json<Buckets>, Problem> {
     gateway.client.refresh().await?;
-    let buckets = gateway
-        .client
-        .topology()
-        .buckets()
-        .map(BucketView::of)
-        .collect();
+    let buckets = gateway.client.topology().buckets().cloned().collect();
+    let buckets = BucketView::load(&gateway.client, buckets).await?;
     Ok(Json(Buckets { buckets }))
 }
 
@@ -99,19 +89,15 @@ pub(super) async fn list_buckets(State(gateway): Shared) -> Result<Json<Buckets>
     get,
     path = "/v1/buckets/{bucket}",
     params(BucketPath),
-    responses((status = 200, description = "The bucket.", body = BucketDetails)),
+    responses((status = 200, description = "The bucket.", body = BucketView)),
 )]
 pub(super) async fn get_bucket(
     State(gateway): Shared,
     Path(path): Path<BucketPath>,
-) -> Result<Json<BucketDetails>, Problem> {
+) -> Result<Json<BucketView>, Problem> {
     let details = gateway.client.bucket_details(&path.bucket).await?;
-    Ok(Json(BucketDetails {
-        properties: BucketView::of(&details.properties),
-        ttl_ms: details
-            .ttl
-            .map(|ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX)),
-    }))
+    let ttl = gateway.client.bucket_ttl(&path.bucket).await?;
+    Ok(Json(BucketView::of(&details.properties, ttl)))
 }
 
 /// Creates a bucket, or confirms one with the same properties.
@@ -133,11 +119,17 @@ pub(super) async fn create_bucket(
         Some("strong") => new.strong(),
         Some(kind) => new.kind(kind.parse().map_err(Problem::bad_request)?),
     };
+    let key_expiry = wanted.key_expiry.as_deref().map(str::parse).transpose();
+    let key_expiry = key_expiry.map_err(Problem::bad_request)?;
+    let new = key_expiry
+        .into_iter()
+        .fold(new, starling::NewBucket::key_expiry);
     let ttl = wanted
         .ttl
         .as_deref()
         .map(starling::parse_duration)
         .transpose();
+    let ttl = ttl.map_err(Problem::bad_request)?;
     let siblings = wanted.siblings.as_deref().map(str::parse).transpose();
     let settings = [
         wanted.r.map(|r| BucketSetting::R(Some(r))),
@@ -145,8 +137,7 @@ pub(super) async fn create_bucket(
         wanted
             .durability
             .map(|durability| BucketSetting::Durability(durability.into())),
-        ttl.map_err(Problem::bad_request)?
-            .map(|ttl| BucketSetting::Ttl(Some(ttl))),
+        ttl.map(|ttl| BucketSetting::Ttl(Some(ttl))),
         siblings
             .map_err(Problem::bad_request)?
             .map(BucketSetting::Siblings),
@@ -161,5 +152,10 @@ pub(super) async fn create_bucket(
         .into_iter()
         .fold(new, starling::NewBucket::n)
         .await?;
-    Ok(Json(BucketView::of(&created)))
+    // It exists now, whatever a node says that has not heard of it yet.
+    let mut asked = BucketTtl::default();
+    asked.default = ttl;
+    asked.key_expiry = key_expiry;
+    let ttl = gateway.client.bucket_ttl(&created.name).await;
+    Ok(Json(BucketView::of(&created, ttl.unwrap_or(asked))))
 }

@@ -7,8 +7,9 @@ use utoipa::ToSchema;
 use crate::forms::{Encoding, decode};
 use crate::problem::Problem;
 use starling::Kind;
-use starling::wire::{Edit, Mutation};
+use starling::wire::{Edit, Expiry, Mutation};
 use views::bytes::JsonBytes;
+use views::text::milliseconds;
 
 /// Changes of one key, which are applied together or not at all.
 #[derive(Debug, Deserialize, ToSchema)]
@@ -39,11 +40,14 @@ pub(super) struct Change {
     after: Option<String>,
     /// For `insert`: the position of the item behind, or "" at the end of the list.
     before: Option<String>,
+    /// For `expire`, `expire_if_none` and `extend`: the time to live, such as `30m`.
+    ttl: Option<String>,
 }
 
 /// `put`: values and registers. `increment`: counters; a bounded one spends a negative number.
 /// `add`: sets and sketches. `remove`: sets. `offer`: maxima and minima. `enable`, `disable`:
-/// flags. `append`, `insert`, `remove_items`: lists.
+/// flags. `append`, `insert`, `remove_items`: lists. `expire`, `expire_if_none`, `extend`,
+/// `persist`: the time to live of a key that expires as a whole.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 enum Operation {
@@ -58,6 +62,10 @@ enum Operation {
     Append,
     Insert,
     RemoveItems,
+    Expire,
+    ExpireIfNone,
+    Extend,
+    Persist,
 }
 
 /// An integer of 64 bits. JavaScript must send large ones as strings.
@@ -89,13 +97,14 @@ impl Change {
             after,
             before,
             op,
+            ttl,
             ..
         } = self;
         if value.is_some()
             || values.is_some()
             || number.is_some()
             || positions.is_some()
-            || after.or(before).is_some()
+            || after.or(before).or(ttl).is_some()
         {
             return Err(Problem::bad_request(
                 "a change has a property that its op does not use",
@@ -126,6 +135,12 @@ impl Change {
                 .ok()
                 .ok_or_else(|| Problem::bad_request("`number` is not a 64-bit integer")),
         };
+        let mut ttl_ms = || {
+            let text = self.ttl.take().ok_or_else(|| missing("ttl"))?;
+            starling::parse_duration(&text)
+                .map(milliseconds)
+                .map_err(Problem::bad_request)
+        };
         let position = |text: String| Encoding::Hex.decode(&text).map(ByteBuf::from);
         // With only one neighbour, the item would land anywhere on the other side.
         let neighbour = |text: Option<String>, name| {
@@ -141,6 +156,10 @@ impl Change {
                 Mutation::Put(decode(&value)?.into())
             }
             Operation::Delete => Mutation::Delete,
+            Operation::Expire => Mutation::Expire(Expiry::After(ttl_ms()?)),
+            Operation::ExpireIfNone => Mutation::Expire(Expiry::IfNone(ttl_ms()?)),
+            Operation::Extend => Mutation::Expire(Expiry::AtLeast(ttl_ms()?)),
+            Operation::Persist => Mutation::Expire(Expiry::Never),
             Operation::Increment => Mutation::Increment(number()?),
             Operation::Offer => Mutation::Offer(number()?),
             Operation::Add => Mutation::Add(values()?),

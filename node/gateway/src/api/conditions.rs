@@ -1,9 +1,12 @@
-//! `ETag`, `If-Match` and `If-None-Match`, which only strong keys have.
+//! `ETag`, `If-Match` and `If-None-Match`. An `ETag` is the version of a strong key, and the
+//! fingerprint of any other.
 
 use axum::http::{HeaderMap, StatusCode};
 
 use super::header;
 use crate::problem::Problem;
+use starling::Context;
+use starling::wire::NOTHING_SHOWN;
 
 /// The conditions of a request.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -20,23 +23,43 @@ pub(super) enum Tags {
 }
 
 impl Conditions {
-    /// Refuses conditions unless the bucket is strong.
-    pub(super) fn of(headers: &HeaderMap, is_strong: bool) -> Result<Self, Problem> {
-        let conditions = Self {
+    pub(super) fn of(headers: &HeaderMap) -> Result<Self, Problem> {
+        Ok(Self {
             matches: header(headers, "if-match")?
                 .map(|value| Tags::parse(value, false))
                 .transpose()?,
             none_matches: header(headers, "if-none-match")?
                 .map(|value| Tags::parse(value, true))
                 .transpose()?,
-        };
-        if !is_strong && conditions != Self::default() {
-            return Err(Problem::bad_request(
-                "only a strong bucket can check If-Match and If-None-Match: send the header \
-                 Starling-Context instead",
-            ));
+        })
+    }
+
+    /// Returns the tag of a key that is not strong, from the context of its read. `None` if the key
+    /// does not exist, or if the cluster has no fingerprints and there is no condition.
+    pub(super) fn tag_in(&self, context: &Context) -> Result<Option<u64>, Problem> {
+        match context.fingerprint() {
+            None if *self != Self::default() => Err(Problem::bad_request(
+                "only a strong bucket can check If-Match and If-None-Match before the upgrade of \
+                 the cluster is finished: send the header Starling-Context instead",
+            )),
+            fingerprint => Ok(fingerprint.filter(|&tag| tag != NOTHING_SHOWN)),
         }
-        Ok(conditions)
+    }
+
+    /// Returns the tag that a write demands, if that is known without a read; `Some(None)` if the
+    /// key must not exist. A retry needs such conditions: it would read the result of its first
+    /// try.
+    pub(super) fn fixed_tag(&self, may_be_retry: bool) -> Result<Option<Option<u64>>, Problem> {
+        match (&self.matches, &self.none_matches) {
+            (Some(Tags::Versions(one)), None) if one.len() == 1 && one != &[NOTHING_SHOWN] => {
+                Ok(Some(one.first().copied()))
+            }
+            (None, Some(Tags::Any)) => Ok(Some(None)),
+            _ if may_be_retry => Err(Problem::bad_request(
+                "with Idempotency-Key, a condition is If-Match with one ETag, or If-None-Match: *",
+            )),
+            _ => Ok(None),
+        }
     }
 
     /// Checks `If-Match`, and returns whether `If-None-Match` holds.

@@ -120,3 +120,4 @@ fn header<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a str>, Pro
 }
 
 const CONTEXT: &str = "starling-context";
+const TTL: &str = "starling-ttl-ms";

@@ -153,7 +153,8 @@ pub(super) async fn scan(
     let (entries, next) = options
         .page(scan, |entry| {
             let context = entry.read.context().to_token();
-            Entry::new(&entry.key, entry.read.into_value(), Some(context))
+            let ttl = entry.read.ttl();
+            Entry::new(&entry.key, entry.read.into_value(), Some(context), ttl)
         })
         .await?;
     Ok(Json(ScanPage { entries, next }))

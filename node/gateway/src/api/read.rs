@@ -1,20 +1,23 @@
 //! Reads one key, as JSON or as its bytes.
 
+use std::time::Duration;
+
 use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
-use axum::response::{IntoResponse, Response};
+use axum::response::{AppendHeaders, IntoResponse, Response};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use utoipa::{IntoParams, ToSchema};
 
 use super::conditions::{Conditions, etag};
-use super::{CONTEXT, KeyPath};
+use super::{CONTEXT, KeyPath, TTL};
 use crate::forms::{Contents, Encoding, Scope};
 use crate::problem::Problem;
 use crate::state::{Gateway, Shared};
 use starling::{Key, State as Held};
 use views::bytes::JsonBytes;
+use views::text::milliseconds;
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -43,6 +46,10 @@ pub(super) struct Entry {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     version: Option<String>,
+    /// The milliseconds that the key has left, if it expires as a whole.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    ttl_ms: Option<u64>,
 }
 
 /// The bytes of a value.
@@ -51,13 +58,19 @@ pub(super) struct Entry {
 pub(super) struct RawValue(#[expect(dead_code, reason = "it only describes a body")] Vec<u8>);
 
 impl Entry {
-    pub(super) fn new(key: &Key, state: Held, context: Option<String>) -> Self {
+    pub(super) fn new(
+        key: &Key,
+        state: Held,
+        context: Option<String>,
+        ttl: Option<Duration>,
+    ) -> Self {
         Self {
             key: JsonBytes::of(&key.partition),
             sort: JsonBytes::of(&key.sort),
             contents: state.into(),
             context,
             version: None,
+            ttl_ms: ttl.map(milliseconds),
         }
     }
 }
@@ -80,9 +93,9 @@ impl Entry {
             status = 200,
             description = "The key.",
             body = Entry,
-            headers(("Starling-Context" = String), ("ETag" = String)),
+            headers(("Starling-Context" = String), ("ETag" = String), ("Starling-TTL-Ms" = u64)),
         ),
-        (status = 304, description = "The strong key still has this version."),
+        (status = 304, description = "The key still has this ETag."),
     ),
 )]
 pub(super) async fn get_key(
@@ -96,11 +109,11 @@ pub(super) async fn get_key(
         &path,
         &options,
         &headers,
-        |key, state, context, version| {
+        |key, state, context, version, ttl| {
             let version = version.map(|version| version.to_string());
             Ok(Json(Entry {
                 version,
-                ..Entry::new(key, state, context)
+                ..Entry::new(key, state, context, ttl)
             })
             .into_response())
         },
@@ -126,9 +139,9 @@ pub(super) async fn get_key(
             description = "The value.",
             body = inline(RawValue),
             content_type = "application/octet-stream",
-            headers(("Starling-Context" = String), ("ETag" = String)),
+            headers(("Starling-Context" = String), ("ETag" = String), ("Starling-TTL-Ms" = u64)),
         ),
-        (status = 304, description = "The strong key still has this version."),
+        (status = 304, description = "The key still has this ETag."),
     ),
 )]
 pub(super) async fn get_raw(
@@ -142,7 +155,7 @@ pub(super) async fn get_raw(
         &path,
         &options,
         &headers,
-        |_, state, _, _| match state {
+        |_, state, _, _, _| match state {
             Held::Register(Some(value)) => Ok(value.into_vec().into_response()),
             Held::Value(mut values) if values.len() == 1 => {
                 Ok(values.remove(0).into_vec().into_response())
@@ -170,14 +183,20 @@ async fn read(
     path: &KeyPath,
     options: &ReadOptions,
     headers: &HeaderMap,
-    show: impl FnOnce(&Key, Held, Option<String>, Option<u64>) -> Result<Response, Problem>,
+    show: impl FnOnce(
+        &Key,
+        Held,
+        Option<String>,
+        Option<u64>,
+        Option<Duration>,
+    ) -> Result<Response, Problem>,
 ) -> Result<Response, Problem> {
     let key = options
         .encoding
         .unwrap_or_default()
         .key(&path.key, options.sort.as_deref())?;
     let bucket = gateway.bucket(&path.bucket).await?;
-    let conditions = Conditions::of(headers, bucket.is_strong())?;
+    let conditions = Conditions::of(headers)?;
     let absent = || Problem::new(StatusCode::NOT_FOUND, "not_found", "the key does not exist");
     if bucket.is_strong() {
         if options.r.is_some() {
@@ -185,18 +204,18 @@ async fn read(
                 "a strong key is always read by a majority: leave out r",
             ));
         }
-        let found = gateway
+        let (found, ttl) = gateway
             .client
             .strong(&path.bucket)
-            .get(&key)
+            .get_with_ttl(&key)
             .await?
             .ok_or_else(absent)?;
-        let tag = [("etag", etag(found.version))];
+        let tag = tag_and_ttl(Some(found.version), ttl);
         if !conditions.check(Some(found.version))? {
             return Ok((StatusCode::NOT_MODIFIED, tag).into_response());
         }
         let state = Held::Value(vec![ByteBuf::from(found.value)]);
-        return Ok((tag, show(&key, state, None, Some(found.version))?).into_response());
+        return Ok((tag, show(&key, state, None, Some(found.version), ttl)?).into_response());
     }
     let mut query = gateway.client.bucket(&path.bucket).state(&key, bucket.kind);
     if let Some(scope) = options.scope {
@@ -208,11 +227,23 @@ async fn read(
         .fold(query, |query, r| query.r(r))
         .await?;
     let context = found.context().to_token();
+    let tag = conditions.tag_in(found.context())?;
+    let ttl = found.ttl();
     let response = match found.into_value() {
         Held::Value(values) if values.is_empty() => absent().into_response(),
         Held::Register(None) | Held::Number(None) => absent().into_response(),
+        _ if !conditions.check(tag)? => StatusCode::NOT_MODIFIED.into_response(),
         // No context comes with a refusal: a write with it would replace siblings unseen.
-        state => show(&key, state, Some(context.clone()), None)?,
+        state => show(&key, state, Some(context.clone()), None, ttl)?,
     };
-    Ok(([(CONTEXT, context)], response).into_response())
+    Ok(([(CONTEXT, context)], tag_and_ttl(tag, ttl), response).into_response())
+}
+
+fn tag_and_ttl(
+    tag: Option<u64>,
+    ttl: Option<Duration>,
+) -> AppendHeaders<Vec<(&'static str, String)>> {
+    let tag = tag.map(|tag| ("etag", etag(tag)));
+    let ttl = ttl.map(|ttl| (TTL, milliseconds(ttl).to_string()));
+    AppendHeaders(tag.into_iter().chain(ttl).collect())
 }

@@ -1,5 +1,7 @@
 //! Writes one key.
 
+use std::time::Duration;
+
 use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
@@ -9,14 +11,15 @@ use serde_bytes::ByteBuf;
 use utoipa::{IntoParams, ToSchema};
 
 use super::changes::Changes;
-use super::conditions::{self, Conditions, Tags, etag};
+use super::conditions::{self, Conditions, etag};
 use super::read::RawValue;
 use super::{CONTEXT, KeyPath, header};
 use crate::forms::{Encoding, Scope};
 use crate::problem::Problem;
 use crate::state::{Gateway, Shared};
-use starling::wire::{Edit, Mutation};
-use starling::{BucketProperties, Context, Key, Kind};
+use starling::wire::{Edit, Mutation, NOTHING_SHOWN};
+use starling::{BucketProperties, Context, Key, Kind, Plain, Write};
+use views::text::milliseconds;
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -30,8 +33,11 @@ pub(super) struct WriteOptions {
     w: Option<u8>,
     scope: Option<Scope>,
     durability: Option<Durability>,
-    /// The time to live, such as `90s` or `7d`; `never` overrides the default of the bucket.
+    /// The time to live, such as `90s` or `7d`; `never` overrides the default of the bucket. In a
+    /// bucket with `key_expiry` it is that of the whole key.
     ttl: Option<String>,
+    /// In a bucket with `key_expiry`: the time to live of only the elements that are added.
+    element_ttl: Option<String>,
 }
 
 /// What a write survives at each replica: nothing, `kill -9`, or a power loss.
@@ -56,6 +62,14 @@ pub(super) struct Written {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     version: Option<String>,
+    /// After a write with a time to live in a bucket with `key_expiry`: whether the key exists.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    exists: Option<bool>,
+    /// The milliseconds that it has left then, if it expires.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    ttl_ms: Option<u64>,
 }
 
 /// A write whose changes are not known yet.
@@ -201,15 +215,24 @@ impl<'a> Writing<'a> {
     }
 
     async fn send(&self, edits: Vec<Edit>) -> Result<Response, Problem> {
-        let conditions = Conditions::of(self.headers, self.bucket.is_strong())?;
+        let conditions = Conditions::of(self.headers)?;
         if self.bucket.is_strong() {
             return self.send_strong(&edits, &conditions).await;
         }
+        let puts_value =
+            |edit: &Edit| edit.kind == Kind::Value && matches!(edit.mutation, Mutation::Put(_));
+        let needs_context = edits.iter().any(puts_value);
         let mut write = self
             .gateway
             .client
             .bucket(&self.bucket.name)
             .change_all(&self.key, edits);
+        if conditions != Conditions::default() {
+            write = self.conditional(write, &conditions, needs_context).await?;
+        }
+        if let Some(ttl) = &self.options.element_ttl {
+            write = write.element_ttl(duration(ttl)?);
+        }
         if let Some(token) = header(self.headers, CONTEXT)? {
             let bad = |error| Problem::new(StatusCode::BAD_REQUEST, "bad_context", error);
             write = write.context(&Context::from_token(token).map_err(bad)?);
@@ -229,7 +252,7 @@ impl<'a> Writing<'a> {
         let written = match self.options.ttl.as_deref() {
             None => write,
             Some("never") => write.no_ttl(),
-            Some(ttl) => write.ttl(starling::parse_duration(ttl).map_err(Problem::bad_request)?),
+            Some(ttl) => write.ttl(duration(ttl)?),
         }
         .await?;
         let context = written.context().to_token();
@@ -237,8 +260,35 @@ impl<'a> Writing<'a> {
             repeated: written.is_repeated(),
             context: Some(context.clone()),
             version: None,
+            exists: written.exists(),
+            ttl_ms: written.ttl().map(milliseconds),
         };
         Ok(([(CONTEXT, context)], Json(body)).into_response())
+    }
+
+    /// Lets a write of a key that is not strong demand the fingerprint that the conditions allow.
+    /// With `needs_context` it replaces the values that have this fingerprint.
+    async fn conditional(
+        &self,
+        write: Write<Plain>,
+        conditions: &Conditions,
+        needs_context: bool,
+    ) -> Result<Write<Plain>, Problem> {
+        let bucket = self.gateway.client.bucket(&self.bucket.name);
+        let found = bucket.state(&self.key, self.bucket.kind).await?;
+        let tag = conditions.tag_in(found.context())?;
+        let may_be_retry = self.headers.contains_key(IDEMPOTENCY_KEY);
+        let required = match conditions.fixed_tag(may_be_retry)? {
+            Some(required) => required,
+            None if conditions.check(tag)? => tag,
+            None => return Err(conditions::failed()),
+        };
+        let write = write.only_if_fingerprint(required.unwrap_or(NOTHING_SHOWN));
+        Ok(if needs_context {
+            write.context(found.context())
+        } else {
+            write
+        })
     }
 
     async fn send_strong(
@@ -247,15 +297,19 @@ impl<'a> Writing<'a> {
         conditions: &Conditions,
     ) -> Result<Response, Problem> {
         let WriteOptions {
-            w, durability, ttl, ..
+            w,
+            durability,
+            ttl,
+            element_ttl,
+            ..
         } = self.options;
         if w.is_some()
             || durability.is_some()
-            || ttl.is_some()
+            || element_ttl.is_some()
             || self.headers.contains_key(CONTEXT)
         {
             return Err(Problem::bad_request(
-                "a strong key takes no w, durability, ttl or context: use If-Match",
+                "a strong key takes no w, durability, element_ttl or context: use If-Match",
             ));
         }
         let value = match edits {
@@ -287,6 +341,12 @@ impl<'a> Writing<'a> {
             .flatten()
             .into_iter()
             .fold(write, |write, version| write.if_version(version));
+        let ttl = ttl
+            .as_deref()
+            .filter(|&ttl| ttl != "never")
+            .map(duration)
+            .transpose()?;
+        let write = ttl.into_iter().fold(write, |write, ttl| write.ttl(ttl));
         let written = name
             .into_iter()
             .fold(write, |write, key| write.idempotency_key(key))
@@ -294,8 +354,8 @@ impl<'a> Writing<'a> {
         let version = value.map(|_| written.version());
         let body = Written {
             repeated: written.is_repeated(),
-            context: None,
             version: version.map(|version| version.to_string()),
+            ..Written::default()
         };
         Ok((
             AppendHeaders(version.map(|version| ("etag", etag(version)))),
@@ -311,28 +371,25 @@ impl<'a> Writing<'a> {
         is_put: bool,
         may_be_retry: bool,
     ) -> Result<Option<Option<u64>>, Problem> {
+        if *conditions == Conditions::default() {
+            return Ok(None);
+        }
+        // A delete cannot demand that a strong key is missing.
+        let fixed = conditions.fixed_tag(may_be_retry)?;
+        if let Some(required) = fixed.filter(|required| is_put || required.is_some()) {
+            return Ok(Some(required));
+        }
         let bucket = self.gateway.client.strong(&self.bucket.name);
-        Ok(match (&conditions.matches, &conditions.none_matches) {
-            (None, None) => None,
-            (Some(Tags::Versions(one)), None) if one.len() == 1 => Some(one.first().copied()),
-            (None, Some(Tags::Any)) if is_put => Some(None),
-            // A retry would read the result of its first try.
-            _ if may_be_retry => {
-                return Err(Problem::bad_request(
-                    "with Idempotency-Key, a condition is If-Match with one ETag, or \
-                     If-None-Match: *",
-                ));
-            }
-            _ => {
-                let version = bucket.get(&self.key).await?.map(|found| found.version);
-                conditions
-                    .check(version)?
-                    .then_some(())
-                    .ok_or_else(conditions::failed)?;
-                Some(version)
-            }
-        })
+        let version = bucket.get(&self.key).await?.map(|found| found.version);
+        let holds = conditions.check(version)?;
+        holds
+            .then_some(Some(version))
+            .ok_or_else(conditions::failed)
     }
+}
+
+fn duration(text: &str) -> Result<Duration, Problem> {
+    starling::parse_duration(text).map_err(Problem::bad_request)
 }
 
 impl From<Durability> for starling::Durability {

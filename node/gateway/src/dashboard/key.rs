@@ -12,7 +12,7 @@ use views::Style;
 use views::bucket::BucketKind;
 use views::bytes::JsonBytes;
 use views::clock::wall;
-use views::text::{excerpt, format_age, path_text};
+use views::text::{excerpt, format_age, format_ttl, path_text};
 
 pub(super) async fn show(
     gateway: &Gateway,
@@ -25,8 +25,12 @@ pub(super) async fn show(
         bucket, replicas, ..
     } = &inspection;
     let state = if bucket.is_strong() {
-        let found = gateway.client.strong(&bucket.name).get(key).await;
-        found.map(|found| State::Register(found.map(|found| found.value.to_vec().into())))
+        let found = gateway.client.strong(&bucket.name).get_with_ttl(key).await;
+        found.map(|found| {
+            let (found, ttl) = found.unzip();
+            let value = found.map(|found| found.value.to_vec().into());
+            (ttl.flatten(), State::Register(value))
+        })
     } else {
         // With the replicas that answer, so that the page also works below the quorum.
         let answering = replicas
@@ -42,7 +46,7 @@ pub(super) async fn show(
             .state(key, bucket.kind)
             .r(r)
             .await
-            .map(|read| read.into_value())
+            .map(|read| (read.ttl(), read.into_value()))
     };
     Ok(html! {
         section.card {
@@ -58,7 +62,10 @@ pub(super) async fn show(
                 }
             }
             @match state {
-                Ok(state) => (contents(&state.into())),
+                Ok((ttl, state)) => {
+                    (contents(&state.into()))
+                    @if let Some(ttl) = ttl { p.muted { "Expires in " (format_ttl(ttl)) } }
+                },
                 Err(error) => p.banner { (prose(&error.to_string())) },
             }
         }

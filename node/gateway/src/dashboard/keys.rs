@@ -14,7 +14,7 @@ use crate::state::{Gateway, Shared};
 use starling::{ClusterMap, Key};
 use views::bucket::BucketKind;
 use views::bytes::hex;
-use views::text::excerpt;
+use views::text::{excerpt, format_ttl};
 
 /// What the parameters of a page choose.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -135,9 +135,16 @@ fn buckets(map: &ClusterMap) -> Markup {
 async fn listing(gateway: &Gateway, bucket: &str, cursor: Option<&str>) -> Result<Markup, Problem> {
     let (mut keys, cursor) = list_keys(gateway.client.bucket(bucket).keys(), cursor, 60).await?;
     keys.sort();
+    let ttl = gateway.client.bucket_ttl(bucket).await.unwrap_or_default();
     Ok(html! {
         section.card {
             h2 { "Some keys of " (bucket) }
+            @if let Some(default) = ttl.default {
+                p.muted {
+                    "Default time to live: " (format_ttl(default))
+                    @if let Some(key_expiry) = ttl.key_expiry { ", of whole keys, " (key_expiry) }
+                }
+            }
             @if keys.is_empty() { p.muted { "No keys were found." } }
             ul.names {
                 @for key in &keys {

@@ -8,9 +8,10 @@ use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::kinds::map::Path;
 use crdt::kinds::rules::{Duplicates, RowLayout, Update};
+use crdt::window::End;
 use crdt::{Actor, Context, Dot, OpId};
 use ring::NodeId;
-use wire::Siblings;
+use wire::{Expiry, Siblings};
 
 /// A client's write. The server has checked it and decoded its contexts. All of it is applied in
 /// one atomic batch.
@@ -26,8 +27,8 @@ pub struct Command {
     pub digest: u32,
     /// Milliseconds since the first try.
     pub age_ms: u64,
-    /// The time to live of what is written, in milliseconds, from the first try on; `None` for
-    /// ever.
+    /// The time to live of the versions that are written, in milliseconds, from the first try on;
+    /// `None` for ever.
     pub ttl_ms: Option<u64>,
     /// The rows to answer with, as this vnode shows them right after the write.
     pub read_back: Option<Box<Selection>>,
@@ -62,10 +63,34 @@ pub struct Target {
     pub follows_removal: bool,
     /// Write only if the context covers everything that the key shows here.
     pub only_if_current: bool,
+    /// With `only_if_current`: the key must instead show exactly what a read has shown.
+    pub fingerprint: Option<Fingerprint>,
+    /// What becomes of the key's time to live. `None` unless keys of its bucket expire as a whole.
+    pub expiry: Option<TargetExpiry>,
     /// What becomes of values that were written concurrently.
     pub siblings: Siblings,
     /// The changes, in order.
     pub edits: Vec<FieldEdit>,
+}
+
+/// What a read has shown of a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Fingerprint {
+    /// The hash of the versions.
+    pub hash: u64,
+    /// The leaf of their rows. `None` for a map.
+    pub leaf: Option<Leaf>,
+}
+
+/// The time to live that a write gives a key. [`Expiry::Default`] stands for no change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TargetExpiry {
+    /// If the write creates the key.
+    pub if_new: Expiry,
+    /// If the key shows something.
+    pub if_present: Expiry,
+    /// The client wants to know the result.
+    pub is_reported: bool,
 }
 
 /// A change of one field of a map, or of the key itself if the path is empty.
@@ -112,6 +137,8 @@ impl Command {
             only_if_current: false,
             siblings: Siblings::default(),
             edits: vec![edit],
+            expiry: None,
+            fingerprint: None,
         };
         Self {
             targets: vec![target],
@@ -129,8 +156,19 @@ impl Command {
     /// remove-wins set and turning off a flag that prefers off.
     #[must_use]
     pub fn grows(&self) -> bool {
-        let mut edits = self.targets.iter().flat_map(|target| &target.edits);
-        edits.any(|edit| edit.action.grows())
+        self.targets.iter().any(Target::grows)
+    }
+
+    /// Do its keys expire as a whole?
+    pub(crate) fn has_windows(&self) -> bool {
+        self.targets.iter().any(|target| target.expiry.is_some())
+    }
+
+    /// Must its vnode have all that was acknowledged before? Otherwise it could join a window that
+    /// has ended, overlook one, or miss the removal that a fingerprint is to notice.
+    pub(crate) fn needs_recent_state(&self) -> bool {
+        let mut targets = self.targets.iter();
+        targets.any(|target| target.expiry.is_some() || target.fingerprint.is_some())
     }
 
     /// Does it remove what the owners have, and not what a context names?
@@ -192,6 +230,11 @@ impl Target {
     pub fn size(&self) -> usize {
         let payloads = self.edits.iter().map(|edit| edit.action.size());
         self.prefix.as_bytes().len() + payloads.sum::<usize>()
+    }
+
+    /// Does it write versions?
+    pub(crate) fn grows(&self) -> bool {
+        self.edits.iter().any(|edit| edit.action.grows())
     }
 
     /// Is it certain that a put overwrites the version with this dot?
@@ -297,6 +340,8 @@ pub struct Written {
     pub repeated: bool,
     /// The rows of [`Command::read_back`]. `None` too if they cannot be read.
     pub rows: Option<Box<RowsRead>>,
+    /// The end of the first key, if that is [reported](TargetExpiry::is_reported) and exists.
+    pub end: Option<End>,
 }
 
 /// What a coordinator sends to the other owners.
@@ -350,7 +395,8 @@ pub enum Rejected {
     },
     /// The key shows something here that the context does not cover.
     NotCurrent,
-    /// The owners differ in a way that a removal cannot bridge here. It would leave something.
+    /// The owners differ in a way that the write cannot bridge here. A removal would leave
+    /// something.
     OwnersDiffer,
     /// The kind has no such change.
     NotOfKind,

@@ -81,6 +81,7 @@ impl Event {
             || self.operation.is_some_and(is_put)
             || is_proposal
             || is_subscription
+            || self.row.window().is_some()
     }
 
     /// Whether it grows the store. Removals and housekeeping do not.

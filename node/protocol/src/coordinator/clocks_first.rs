@@ -56,6 +56,7 @@ impl ClocksFirst {
         let request = ReadRows {
             selection: Selection::nothing_of(operation.selection.bucket()),
             whole_clock: true,
+            with_windows: false,
             ..operation.request(None)
         };
         for peer in awaited.iter() {

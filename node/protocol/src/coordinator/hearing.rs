@@ -1,4 +1,5 @@
-//! The round before a removal, in which the coordinator hears what other owners have.
+//! The round before a removal, in which the coordinator hears what other owners have. Writes to
+//! keys that expire as a whole have it too, and so do those that demand a fingerprint.
 //!
 //! ```text
 //!   the clocks of w owners ──> the write, which covers all of them
@@ -62,8 +63,11 @@ impl Hearing {
         let command = &operation.command;
         let required = required(operation);
         mutant!(DeleteCoversOnlyRowsHere => if !command.removes_blindly() { return false });
+        mutant!(WindowsUnheard => if command.has_windows() && !command.removes_blindly() {
+            return false;
+        });
         let mut ranges = command.targets_of_ranges().peekable();
-        if ranges.peek().is_none() && !command.removes_blindly() {
+        if ranges.peek().is_none() && !command.removes_blindly() && !command.needs_recent_state() {
             return false;
         }
         let needs_others = owners.count(Quorum::Read(required), |node| node == here) < required;
@@ -151,6 +155,7 @@ impl Hearing {
             durable: None,
             bodies_up_to: None,
             archive: None,
+            with_windows: false,
         };
         out.read(now, self.ticket, owner, clock, self.operation.deadline);
     }
@@ -206,7 +211,10 @@ impl Hearing {
         self.sought_until = None;
         let command = &self.operation.command;
         let mut pulls = Vec::new();
-        if command.grows() || command.targets_of_ranges().next().is_some() {
+        if command.grows()
+            || command.needs_recent_state()
+            || command.targets_of_ranges().next().is_some()
+        {
             // The best owner comes last, and so is pulled from first.
             let owners = self.reachable.iter().rev().copied();
             pulls.extend(owners.filter(|&owner| !self.lacking_of(owner).is_empty()));

@@ -34,6 +34,7 @@ impl Inspect {
                 durable: None,
                 bodies_up_to: None,
                 archive: None,
+                with_windows: false,
             };
             out.read(now, ticket, owner, read, operation.deadline);
         }

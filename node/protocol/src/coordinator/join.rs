@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::base::keys::RowKey;
 use crate::base::messages::{KeyedRow, RowsRead};
+use crate::base::windows::apply_windows;
 use crate::partition::vnode::clears::Clears;
 use crdt::kinds::Leaf;
 use crdt::{Context, Row};
@@ -84,6 +85,7 @@ impl Joined {
         let mut rows: BTreeMap<RowKey, Row> = rows.collect();
         let context = context_of_reader(&self.seen, &rows);
         rows.retain(|_, row| !row.versions().is_empty());
+        apply_windows(&mut rows);
         JoinedRows {
             rows,
             bases: self.seen,
@@ -116,10 +118,11 @@ pub(crate) fn join_listings(replies: impl Iterator<Item = RowsRead>) -> BTreeMap
     let mut joined: BTreeMap<RowKey, Row> = BTreeMap::new();
     for keyed in replies.flat_map(|reply| reply.rows) {
         let row = joined.entry(keyed.key).or_default();
-        for (&dot, version) in keyed.row.versions() {
-            row.join(&Row::write(dot, version.clone(), Context::default()));
+        for &dot in keyed.row.versions().keys() {
+            row.join(&keyed.row.only(dot));
         }
     }
+    apply_windows(&mut joined);
     joined
 }
 

@@ -3,6 +3,9 @@
 //! While the owners of a key change, a new owner may not have heard of the newest layout, or lack
 //! the increments that a write builds on. It is asked again after a short while. Then it pulls what
 //! it lacks from here, and acknowledges that.
+//!
+//! The increments of a busy counter also overtake each other. A client would just repeat such a
+//! write, but then gets a later value. So a write that returns its value asks again too.
 
 use std::time::Duration;
 

@@ -124,7 +124,8 @@ impl Confirmation {
         // No owner shows an expired version, and each removes it in its own time.
         let is_expired = |expires_ms: Option<u64>| expires_ms.is_some_and(|at| at <= wall_ms);
         let rows_shown = rows.rows.iter();
-        let rows_shown = rows_shown.filter(|keyed| keyed.key.leaf() != Leaf::Cleared);
+        let rows_shown = rows_shown
+            .filter(|keyed| keyed.key.leaf() != Leaf::Cleared && keyed.key.window().is_none());
         let mut versions = rows_shown.flat_map(|keyed| keyed.row.versions());
         rows.clock.dots().covers(&self.seen)
             && versions.all(|(&dot, version)| {

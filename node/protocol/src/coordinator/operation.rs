@@ -12,6 +12,7 @@ use crate::base::quorum::Quorum;
 use crate::base::time::Time;
 use crate::partition::vnode::{Command, Rejected};
 use crdt::dots::DotSet;
+use crdt::window::End;
 use crdt::{Context, Row};
 use ring::{NodeId, VnodeId};
 use wire::{Durability, Scope, StrongResponse};
@@ -126,6 +127,8 @@ pub struct ReadOperation {
     /// The selection may have many rows, or its row is not in memory. So it pays to compare clocks
     /// before peers read theirs.
     pub is_costly: bool,
+    /// The keys of the bucket expire as a whole.
+    pub with_windows: bool,
     /// The key that read repair pulls where replicas differ. `None` leaves that to anti-entropy.
     pub repair: Option<KeyPrefix>,
     /// The events of the vnode that the session has seen. The answer must include them.
@@ -148,6 +151,7 @@ impl ReadOperation {
             scope: Some(Scope::Local),
             local: false,
             is_costly: false,
+            with_windows: false,
             repair: None,
             session: None,
             monotonic: None,
@@ -176,6 +180,7 @@ impl ReadOperation {
             durable: self.monotonic,
             bodies_up_to,
             archive: None,
+            with_windows: self.with_windows,
         }
     }
 }
@@ -282,6 +287,8 @@ pub struct WriteDone {
     /// The rows that the client asked for, as this node's replica showed them right after the
     /// write. `None` too if it could not read them.
     pub rows: Option<BTreeMap<RowKey, Row>>,
+    /// The end of the first key, if the client asked for it and the key exists.
+    pub end: Option<End>,
     /// The operation had been entered before, so this was a retry.
     pub repeated: bool,
     /// The events that the session has seen after this write. Empty outside of a session.

@@ -34,11 +34,12 @@ pub(crate) fn dots_of(sending: &Sending) -> DotSet {
     }
 }
 
-/// Returns whether the write depends on what its coordinator has: it checks a condition, or removes
-/// rows that it does not name. A stand-in has almost nothing.
+/// Returns whether the write depends on what its coordinator has: it checks a condition, needs a
+/// window, or removes rows that it does not name. A stand-in has almost nothing.
 pub(crate) fn needs_owner(operation: &WriteOperation) -> bool {
     let command = &operation.command;
     command.targets.iter().any(|target| target.only_if_current)
+        || command.has_windows()
         || command.targets_of_ranges().next().is_some()
 }
 

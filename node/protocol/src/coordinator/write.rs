@@ -23,6 +23,7 @@ use crate::node::batch::{Held, Input, WriteError};
 use crate::partition::vnode::{Command, Sending, Written};
 use crdt::Context;
 use crdt::dots::DotSet;
+use crdt::window::End;
 use ring::{LayoutId, NodeId};
 
 /// A write in flight.
@@ -36,8 +37,8 @@ pub(crate) struct Write {
     /// The owners in all live layouts beside this node.
     other_owners: Vec<NodeId>,
     relays: Option<Box<Relays>>,
-    /// Owners that do not know yet that they are, or lack what the write builds on. `None` while
-    /// the owners of the key do not change.
+    /// Owners that do not know yet that they are, or lack what the write builds on. `None` if
+    /// they are not asked again.
     late_owners: Option<LateOwners>,
     /// This node owns nothing of the key and enters the write as a stand-in.
     stands_in: bool,
@@ -63,6 +64,7 @@ struct Entered {
     dots: DotSet,
     repeated: bool,
     rows: Option<Box<RowsRead>>,
+    end: Option<End>,
 }
 
 impl Write {
@@ -114,7 +116,8 @@ impl Write {
             owners: count(owners.read().len()),
             other_owners: all.into_iter().filter(is_other).collect(),
             relays: relays.filter(|_| !stands_in),
-            late_owners: owners.are_changing().then(LateOwners::default),
+            late_owners: (owners.are_changing() || operation.command.read_back.is_some())
+                .then(LateOwners::default),
             stands_in,
             tally,
             stand_ins: StandIns::new(stand_ins),
@@ -194,6 +197,7 @@ impl Write {
             contexts,
             repeated,
             rows,
+            end,
         } = match result {
             Ok(written) => written,
             Err(WriteError::Rejected(rejected)) => {
@@ -215,6 +219,7 @@ impl Write {
             dots,
             repeated,
             rows,
+            end,
         });
         if self.stands_in {
             self.stand_ins.ack(self.here);
@@ -389,6 +394,7 @@ impl Write {
             stand_ins,
             owners: self.owners,
             rows,
+            end: entered.end,
             repeated: entered.repeated,
             seen: self.operation.session.take().unwrap_or_default(),
         }))

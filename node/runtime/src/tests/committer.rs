@@ -262,6 +262,7 @@ fn vnodes_restart_when_another_shard_has_reopened_the_store() {
         durable: None,
         bodies_up_to: None,
         archive: None,
+        with_windows: false,
     };
     let shown = |store: &SharedStore| {
         let read = views.read(&read, &Limits::default(), &*store.borrow());

@@ -127,6 +127,7 @@ impl Case {
             durable: None,
             bodies_up_to: None,
             archive: None,
+            with_windows: false,
         };
         let until = Time::NEVER;
         let input = Input::Read {

@@ -46,6 +46,7 @@ fn pairs_of_row_and_clock_are_never_torn() {
         durable: None,
         bodies_up_to: None,
         archive: None,
+        with_windows: false,
     };
     let stopped = Arc::clone(&stop);
     let reader = thread::spawn(move || read_until(&stopped, &read, &views, &engine));
@@ -168,6 +169,7 @@ fn a_listing_that_meets_a_write_is_neither_repeated_nor_left_to_the_committer() 
         durable: None,
         bodies_up_to: None,
         archive: None,
+        with_windows: false,
     };
     let scans = AtomicUsize::new(0);
     let store = Disturbed { views, scans };

@@ -102,6 +102,7 @@ fn use_everything(cluster: &mut StepCluster, node: NodeId, sequence: u64) {
     let put = StrongAction::Write {
         value: Some(b"v".to_vec().into()),
         condition: Precondition::None,
+        ttl_ms: None,
     };
     cluster.send_strong(node, "name", sequence + 1, put);
     let acquire = StrongAction::Lease(LeaseAction::Acquire {

@@ -130,6 +130,7 @@ fn strong_put() -> StrongAction {
     StrongAction::Write {
         value: Some(b"v".to_vec().into()),
         condition: Precondition::None,
+        ttl_ms: None,
     }
 }
 
@@ -344,6 +345,7 @@ fn reads(cluster: &StepCluster) -> [PeerRequest; 6] {
             durable: None,
             bodies_up_to: Some(9),
             archive: None,
+            with_windows: false,
         })
     })
 }

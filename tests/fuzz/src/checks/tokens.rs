@@ -99,10 +99,13 @@ impl Fixture {
         let Some((dots, _)) = opened.ok().filter(|_| !token.is_empty()) else {
             return;
         };
-        assert_eq!(
-            self.tokens.seal_dots(self.scope, &dots).as_deref(),
-            Some(token)
-        );
+        let mut plain = token[..token.len() - 8].to_vec();
+        if wire::fingerprint_in(token).is_some() {
+            plain.drain(1..9);
+            plain[0] &= !wire::FINGERPRINTED;
+        }
+        plain.extend(authenticator(&plain));
+        assert_eq!(self.tokens.seal_dots(self.scope, &dots), Some(plain));
         assert!(self.tokens.open(&changed(token), &[self.scope]).is_err());
         let mut put = write(Kind::Value, 1);
         put.items[0].context = token.to_vec().into();

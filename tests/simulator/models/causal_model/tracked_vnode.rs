@@ -240,6 +240,7 @@ impl TrackedVnode {
             durable: None,
             bodies_up_to: None,
             archive: None,
+            with_windows: false,
         };
         let read = self
             .vnode

@@ -18,6 +18,9 @@ use wire::{LeaseAction, LeaseTurn, LeaseWaiter, Precondition, StrongAction, Stro
 const ALL: [NodeId; 4] = [NodeId(1), NodeId(2), NodeId(3), NodeId(4)];
 const KEY: &str = "k";
 const TTL_MS: u32 = 3_000;
+/// A key that expires. The history does not know it.
+const NAME: &str = "name";
+const RESERVED_MS: u32 = 20_000;
 
 pub struct Player {
     cluster: StepCluster,
@@ -114,6 +117,23 @@ impl Player {
             ["ok"] => return require(self.has_succeeded, "the attempt has failed"),
             ["fails"] => return require(!self.has_succeeded, "the attempt has succeeded"),
             ["granted"] => return require(self.is_granted, "the lease is not free"),
+            ["reserve", at] => {
+                let action = StrongAction::Write {
+                    value: Some(b"taken".to_vec().into()),
+                    condition: Precondition::Absent,
+                    ttl_ms: Some(RESERVED_MS),
+                };
+                self.sequence += 1;
+                let ticket = cluster.send_strong(node(at), NAME, self.sequence, action);
+                let answer = cluster.await_strong(ticket);
+                self.has_succeeded = matches!(
+                    answer,
+                    Ok(StrongResponse::Written {
+                        is_applied: true,
+                        ..
+                    })
+                );
+            }
             ["vacant"] => {
                 return require(
                     ALL.iter().all(|&at| self.is_vacant(at)),
@@ -144,7 +164,11 @@ impl Player {
     fn begin(&mut self, verb: &str, at: &str) -> Result<(), String> {
         self.sequence += 1;
         let value = Some(self.sequence.to_string().into_bytes().into());
-        let write = |value, condition| StrongAction::Write { value, condition };
+        let write = |value, condition| StrongAction::Write {
+            value,
+            condition,
+            ttl_ms: None,
+        };
         let acquire = |wait_ms| {
             StrongAction::Lease(LeaseAction::Acquire {
                 ttl_ms: TTL_MS,

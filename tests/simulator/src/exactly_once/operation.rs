@@ -34,6 +34,8 @@ impl RetriedOperation {
             only_if_current: false,
             siblings: Siblings::default(),
             edits,
+            expiry: None,
+            fingerprint: None,
         };
         let operation = OpId {
             client: 1,

@@ -66,8 +66,11 @@ impl<'a> Register<'a> {
     /// Returns the key after an operation; `None` if the answer does not fit.
     fn after(self, operation: &'a Operation) -> Option<Self> {
         let answer = operation.answer.as_ref().map(|(answer, _)| answer);
-        let StrongAction::Write { value, condition } = &operation.action else {
-            let Some(StrongResponse::Entry { value, version }) = answer else {
+        let StrongAction::Write {
+            value, condition, ..
+        } = &operation.action
+        else {
+            let Some(StrongResponse::Entry { value, version, .. }) = answer else {
                 return None;
             };
             let is_equal = value.as_ref().map(|value| &value[..]) == self.value;

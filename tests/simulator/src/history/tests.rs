@@ -6,7 +6,14 @@ use wire::{Precondition, StrongAction, StrongResponse};
 fn put(history: &mut History, value: u8) -> usize {
     let value = Some(vec![value].into());
     let condition = Precondition::None;
-    history.call(0, StrongAction::Write { value, condition })
+    history.call(
+        0,
+        StrongAction::Write {
+            value,
+            condition,
+            ttl_ms: None,
+        },
+    )
 }
 
 fn written(history: &mut History, put: usize, version: u64) {
@@ -22,7 +29,14 @@ fn read(history: &mut History, value: u8, version: u64) {
     let get = history.call(0, StrongAction::Get);
     let value = Some(vec![value].into());
     assert_eq!(
-        history.answer(get, StrongResponse::Entry { value, version }),
+        history.answer(
+            get,
+            StrongResponse::Entry {
+                value,
+                version,
+                ttl_ms: None,
+            }
+        ),
         Ok(())
     );
 }

@@ -36,6 +36,7 @@
 //! | `strong_keys` | the history of a strong key is linearizable | the end of the faults |
 //! | `trimming` | every owner still has what was trimmed, after any crash | every start |
 //! | `watches` | a watcher's copy equals what reads show | every page |
+//! | `windows` | a key lives as long as its clients were told, and no longer | every answer |
 //!
 //! Each one catches a deliberate bug: `simulation/mutants.rs` has the pairs.
 
@@ -73,10 +74,12 @@ mod stock;
 mod strong_keys;
 mod trimming;
 mod watches;
+mod windows;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::sim::backups::Backup;
+use crate::sim::expiring_clients::ExpiringOperation;
 use crate::sim::ledger::{Acked, Ledger, SimOperation, TestKey};
 use crate::sim::probes::Probe;
 use crate::sim::queue::Instant;
@@ -133,6 +136,8 @@ pub(crate) enum Observation<'a> {
     Acknowledged(&'a Acked, &'a WriteDone),
     /// A client heard this state as the answer to its read.
     Heard(&'a SimOperation, &'a State),
+    /// A read of a key that expires as a whole has shown these additions.
+    ExpiringRead(&'a ExpiringOperation, &'a BTreeSet<u32>),
     /// A client heard that its read or write has failed.
     Refused(&'a Failure),
     /// A client heard that its session is lost.
@@ -318,7 +323,8 @@ pub(crate) const TABLE: &[(&str, Check)] = table![
     formings,
     progress,
     status,
-    watches
+    watches,
+    windows
 ];
 
 /// Returns the names of all invariants.

@@ -93,6 +93,7 @@ impl Simulation {
             edits: self.edits(change),
             context: change.token.clone().into(),
             only_if_current: false,
+            fingerprint: None,
         }
     }
 

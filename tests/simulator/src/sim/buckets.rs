@@ -12,12 +12,12 @@ use super::plan::Plan;
 use super::queue::SECOND;
 use super::restores::copy_of;
 use super::simulation::{CLUSTER, SimEvent, Simulation};
-use super::{bits, leases, probes, strong_clients};
+use super::{bits, expiring_clients, leases, probes, strong_clients};
 use protocol::cluster::{BucketProperties, BucketRecord, ClusterState};
 use protocol::keys::{KeyPrefix, RowKey, data_range};
 use protocol::storage::{Source, Table};
 use ring::{BucketId, ReplicaCount, Token, VnodeId};
-use wire::{AccessRequest, BucketChange, CreateBucket, Key, Kind, OperationId, Request};
+use wire::{AccessRequest, BucketChange, CreateBucket, Key, KeyExpiry, Kind, OperationId, Request};
 
 impl Simulation {
     /// Records the generations that a node knows, and which of them are dropped.
@@ -168,7 +168,11 @@ pub(crate) fn program_buckets(plan: &Plan) -> Vec<(String, BucketProperties)> {
     );
     let copies = plan.buckets.iter().filter(|_| plan.has(Feature::Restores));
     let copies = copies.map(|&(kind, n)| (copy_of(kind), BucketProperties::new(kind, n)));
+    let mut expiring = BucketProperties::new(Kind::Map, plan.n);
+    expiring.defaults.key_expiry = Some(KeyExpiry::Fixed);
+    let expiring = (expiring_clients::BUCKET.to_owned(), expiring);
     of_ledger
+        .chain(plan.has(Feature::KeyExpiry).then_some(expiring))
         .chain(copies)
         .chain(plan.has(Feature::LastingFaults).then_some(probes))
         .chain(strong.filter(|_| plan.has_votes()))
@@ -188,6 +192,7 @@ pub(crate) fn creation(name: String, properties: BucketProperties) -> Request {
         siblings: properties.siblings,
         sloppy: properties.sloppy,
         settings: Vec::new(),
+        key_expiry: properties.defaults.key_expiry,
     })
 }
 

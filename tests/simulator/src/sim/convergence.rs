@@ -6,7 +6,7 @@ use super::queue::{Instant, MS, SECOND};
 use super::simulation::{RunPhase, Simulation};
 use super::trace::Trace;
 use crate::invariants::convergence::{
-    is_converged, is_settled, no_expired_versions, no_tombstones,
+    is_converged, is_settled, no_expired_versions, no_tombstones, no_windows,
 };
 use crate::invariants::{Observation, RestingNode, Violation};
 use protocol::repair::hints::Hints;
@@ -165,6 +165,9 @@ impl Simulation {
                     no_expired_versions(resting, vnode.id())?;
                 }
             }
+        }
+        if self.plan.has(Feature::KeyExpiry) && !self.plan.has_wrong_clocks() {
+            resting.iter().try_for_each(no_windows)?;
         }
         if self.plan.has(Feature::ShortRetryWindow) {
             resting.iter().try_for_each(no_tombstones)?;

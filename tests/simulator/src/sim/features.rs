@@ -45,6 +45,8 @@ features! {
     BlindWrites 25,
     /// Some writes have a time to live.
     Expiry 20,
+    /// Clients add to keys that expire as a whole, extend them, and delete them.
+    KeyExpiry 25 "a key that expires was read",
     /// Some writes are sloppy.
     SloppyWrites 50 "a stand-in acknowledged a write",
     /// Clients use sessions.

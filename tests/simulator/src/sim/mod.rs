@@ -29,6 +29,7 @@
 //! | `clients`, `generator`, `api` | clients: their operations, retries and contexts |
 //! | `sessions`, `monotonic` | what sessions have seen, and the results of monotonic reads |
 //! | `strong_clients`, `leases`, `voters` | strong keys and leases, and their faults |
+//! | `expiring_clients` | keys that expire as a whole |
 //! | `watchers`, `backups`, `restores`, `snapshots` | copies of buckets, and what they must hold |
 //! | `operators`, `buckets`, `access` | commands, generations of buckets, access rules |
 //! | `nemesis`, `damage` | fault injection; damaged and lost rows |
@@ -55,6 +56,7 @@ mod coverage;
 mod damage;
 mod deadlines;
 pub mod disk;
+pub(crate) mod expiring_clients;
 mod features;
 mod formings;
 mod generator;

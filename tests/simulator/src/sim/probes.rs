@@ -97,6 +97,7 @@ impl Probe {
                 action: StrongAction::Write {
                     value: Some(Vec::new().into()),
                     condition: Precondition::None,
+                    ttl_ms: None,
                 },
                 operation,
                 age_ms: 0,
@@ -124,6 +125,7 @@ impl Probe {
                 edits: vec![Edit::of_key(KIND, Mutation::Put(vec![1].into()))],
                 context: Vec::new().into(),
                 only_if_current: false,
+                fingerprint: None,
             }],
             operation,
             age_ms: 0,

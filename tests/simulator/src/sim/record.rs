@@ -226,6 +226,7 @@ impl Simulation {
             let is_removal = change.delta.versions().is_empty();
             self.coverage.count(match (is_share, is_removal) {
                 _ if change.event.row.subscribed_bucket().is_some() => "a subscription changed",
+                _ if change.event.row.window().is_some() => "the row of a window changed",
                 _ if strong == Some(StrongRow::Term) => "a term was claimed",
                 (_, true) if strong.is_some() => "a tombstone was purged",
                 _ if strong.is_some() => "a proposal was made",

@@ -19,6 +19,7 @@ use wire::{FailureCode, Request, Response};
 pub(crate) enum Caller {
     Client(usize),
     Strong(usize),
+    Expiring(usize),
     Lease(usize),
     Watcher(usize),
     /// Without a request of its feed, it reads a strong key.
@@ -96,6 +97,7 @@ impl Simulation {
         match caller {
             Caller::Client(client) => self.wake_client(client),
             Caller::Strong(client) => self.wake_strong_client(client),
+            Caller::Expiring(client) => self.wake_expiring_client(client),
             Caller::Lease(client) => self.wake_contender(client),
             Caller::Watcher(watcher) => self.wake_watcher(watcher),
             Caller::Backup(_) => self.wake_backup(),
@@ -248,6 +250,9 @@ impl Simulation {
             Caller::Client(client) => self.end_attempt(client, reply),
             Caller::Strong(client) => {
                 self.end_strong_attempt(client, reply.map(|reply| reply.response))
+            }
+            Caller::Expiring(client) => {
+                self.end_expiring_attempt(client, reply.map(|reply| reply.response))
             }
             Caller::Lease(client) => {
                 self.end_lease_request(client, reply.map(|reply| reply.response))

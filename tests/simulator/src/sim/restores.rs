@@ -114,6 +114,7 @@ impl Job {
                 edits: write.edits.clone(),
                 context: context.unwrap_or_default(),
                 only_if_current: write.only_if_missing,
+                fingerprint: None,
             }],
             operation: self.operation(),
             age_ms: (now - began).div_ceil(MS),
@@ -313,5 +314,6 @@ pub(crate) fn described(subject: &TestKey) -> Arc<BackupBucket> {
         n: subject.vnode.n.into(),
         is_strong: false,
         settings: Vec::new(),
+        key_expiry: None,
     })
 }

@@ -9,6 +9,7 @@ use super::backups::Backups;
 use super::clients::{Attempt, Client};
 use super::control::ControlMessage;
 use super::coverage::{Coverage, FullSyncs};
+use super::expiring_clients::ExpiringClients;
 use super::features::{Feature, random_for};
 use super::leases::Contender;
 use super::ledger::Ledger;
@@ -50,6 +51,7 @@ pub(crate) struct Simulation {
     pub(crate) recovering: BTreeSet<usize>,
     pub(crate) clients: Vec<Client>,
     pub(crate) strong: StrongClients,
+    pub(crate) expiring: ExpiringClients,
     pub(crate) contenders: Vec<Contender>,
     pub(crate) watchers: Vec<Watcher>,
     pub(crate) backups: Backups,
@@ -182,6 +184,7 @@ impl Simulation {
             removing: None,
             recovering: (0..plan.nodes).collect(),
             strong: StrongClients::default(),
+            expiring: ExpiringClients::default(),
             contenders: Vec::new(),
             watchers: Vec::new(),
             backups: Backups::default(),
@@ -221,6 +224,7 @@ impl Simulation {
         self.start_watchers();
         self.start_backups();
         self.start_strong_clients();
+        self.start_expiring_clients();
         self.start_contenders();
         self.queue.at(SECOND, SimEvent::ProgramStarts);
         for (feature, mean) in self.ledger.plan.recurring() {

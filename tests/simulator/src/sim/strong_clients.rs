@@ -141,7 +141,11 @@ impl Simulation {
             7 => (None, known),
             _ => (None, Precondition::None),
         };
-        StrongAction::Write { value, condition }
+        StrongAction::Write {
+            value,
+            condition,
+            ttl_ms: None,
+        }
     }
 
     /// Handles the response to an attempt, or the end of the wait for it.

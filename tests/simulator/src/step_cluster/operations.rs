@@ -99,6 +99,7 @@ impl StepCluster {
             durable: None,
             bodies_up_to: None,
             archive: None,
+            with_windows: false,
         };
         let ticket = 0;
         let until = Time::NEVER;

@@ -3,12 +3,11 @@
 use serde_bytes::ByteBuf;
 
 use super::encoded;
-use crate::decode;
 use crate::{
     Durability, Edit, Failure, FailureKind, Field, Item, Key, KeysRequest, KeysResponse, Kind,
     Mutation, NodeStatus, OperationId, Outcome, Overdue, Page, Part, ReadRequest, Reason, Request,
     Response, RingNode, RingReport, RingRequest, RoleChange, ScanRequest, ScanResponse, ScannedKey,
-    State, Status, WriteItem, WriteRequest, WriteResponse,
+    State, Status, WriteItem, WriteRequest, WriteResponse, decode,
 };
 
 fn hex(bytes: &[u8]) -> String {
@@ -54,6 +53,7 @@ pub(super) fn write_request() -> Request {
             ],
             context: ByteBuf::from(b"\x01\xff"),
             only_if_current: true,
+            fingerprint: None,
         }],
         operation: OperationId {
             client: (1, 2),
@@ -79,6 +79,7 @@ fn write_response() -> Response {
         repeated: true,
         stand_ins: 1,
         owners: 3,
+        ttl_ms: None,
     })
 }
 
@@ -137,6 +138,7 @@ fn scan_response() -> Response {
             sort: ByteBuf::from(b"s"),
             state,
             context: ByteBuf::from(b"c"),
+            ttl_ms: None,
         }],
         next: Some(ByteBuf::from(b"n")),
         answered: 2,

@@ -97,6 +97,7 @@ fn a_message_above_the_limit_is_refused_by_both_sides() {
         context: ByteBuf::new(),
         answered: 1,
         next: None,
+        ttl_ms: None,
     });
     let mut buffer = BytesMut::from(&b"before"[..]);
     assert!(matches!(
@@ -153,6 +154,7 @@ fn a_map_with_the_deepest_allowed_nesting_is_decoded() {
             sort: ByteBuf::new(),
             state: nested(MAX_DEPTH),
             context: ByteBuf::new(),
+            ttl_ms: None,
         }],
         next: None,
         answered: 1,
@@ -208,6 +210,7 @@ fn item() -> impl Strategy<Value = WriteItem> {
             edits,
             context,
             only_if_current,
+            fingerprint: None,
         },
     )
 }
@@ -272,7 +275,8 @@ proptest! {
         answered in any::<u8>(),
         next in option::of(bytes()),
     ) {
-        let response = Response::Read(ReadResponse { state, context, answered, next });
+        let read = ReadResponse { state, context, answered, next, ttl_ms: None };
+        let response = Response::Read(read);
         prop_assert_eq!(decode(&encoded(&response)), Ok(response));
     }
 

@@ -36,6 +36,7 @@ use crdt::codec::{DecodeError, Decoder, Encoder};
 use crdt::kinds::Leaf;
 use crdt::kinds::cleared::ClearScope;
 use crdt::kinds::map::{self, Path};
+use crdt::window::WindowId;
 pub use dropped::DroppedBuckets;
 pub(crate) use journals::{
     entry_key, entry_range, journal_key, journal_range, last_number, subscription_key,
@@ -82,6 +83,27 @@ impl KeyPrefix {
         skip_prefix(&mut decoder)?;
         decoder.finish()?;
         Ok(Self(bytes.to_vec()))
+    }
+
+    /// The prefix with which a row key, or a bound of a range, begins.
+    #[must_use]
+    pub fn at_start_of(bytes: &[u8]) -> Option<Self> {
+        let mut decoder = Decoder::new(bytes);
+        skip_prefix(&mut decoder).ok()?;
+        let prefix = bytes.get(..bytes.len() - decoder.rest().len())?;
+        Some(Self(prefix.to_vec()))
+    }
+
+    /// The key of the row of a window ([`crate::windows`]).
+    #[must_use]
+    pub fn window(&self, id: WindowId) -> RowKey {
+        self.row(Leaf::Max, &id.get().to_be_bytes())
+    }
+
+    /// The range of the rows of all windows. A maximum has no part, and so lies before it.
+    pub(crate) fn window_range(&self) -> Bounds {
+        let (maximum, to) = self.leaf_range(&Path::root(), Leaf::Max);
+        (successor(&maximum), to)
     }
 
     /// The key of a row outside of maps.
@@ -323,7 +345,29 @@ impl RowKey {
         }
         let mut decoder = Decoder::new(self.part());
         let actor = Actor::decode(&mut decoder).ok()?;
-        decoder.finish().ok().map(|()| actor)
+        (decoder.rest().is_empty() || self.window_of_share().is_some()).then_some(actor)
+    }
+
+    /// The window whose end the row holds, if it holds one.
+    #[must_use]
+    pub fn window(&self) -> Option<WindowId> {
+        let id = window_in(self.part())?;
+        (self.leaf() == Leaf::Max && !self.is_in_field()).then_some(id)
+    }
+
+    /// The window in which a share counts, if the row holds such a share.
+    #[must_use]
+    pub fn window_of_share(&self) -> Option<WindowId> {
+        let id = window_in(self.part().get(Actor::LENGTH..)?)?;
+        (self.leaf() == Leaf::Share).then_some(id)
+    }
+
+    /// The key of the same share within a window, if there is one.
+    #[must_use]
+    pub fn in_window(mut self, id: Option<WindowId>) -> Self {
+        self.bytes
+            .extend(id.into_iter().flat_map(|id| id.get().to_be_bytes()));
+        self
     }
 
     /// The range that is cleared, if the row records a clear.
@@ -340,7 +384,7 @@ impl RowKey {
         }
     }
 
-    /// The key of another actor's share of the same counter.
+    /// The key of another actor's share of the same counter, without a window.
     #[must_use]
     pub fn share_of(&self, actor: Actor) -> Self {
         let mut encoder = Encoder::with_capacity(self.leaf + 1 + Actor::LENGTH);
@@ -412,6 +456,16 @@ pub(crate) fn token_of(key: &[u8]) -> Option<Token> {
 /// Returns the bucket of a row key, or of the beginning of one.
 pub(crate) fn bucket_of(key: &[u8]) -> Option<BucketId> {
     Some(BucketId(u64::from_be_bytes(*key.get(9..)?.first_chunk()?)))
+}
+
+/// Returns whether a row key may be that of a window, without decoding it.
+pub(crate) fn ends_like_window(key: &[u8]) -> bool {
+    let end = key.last_chunk::<{ 2 + size_of::<WindowId>() }>();
+    end.is_some_and(|end| end.starts_with(&[END_OF_SORT, Leaf::Max.code()]))
+}
+
+fn window_in(bytes: &[u8]) -> Option<WindowId> {
+    WindowId::new(u64::from_be_bytes(bytes.try_into().ok()?))
 }
 
 fn skip_prefix(decoder: &mut Decoder<'_>) -> Result<(), DecodeError> {

@@ -1,4 +1,5 @@
-//! Finds the tombstones and leases among the rows of strong keys, which a purge has to look at.
+//! Finds the tombstones, leases and values that expire among the rows of strong keys, which a purge
+//! has to look at.
 //!
 //! ```text
 //!   "vacant" | row key

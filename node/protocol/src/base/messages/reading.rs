@@ -1,6 +1,7 @@
 //! Read requests between replicas, and their answers.
 
-use serde::{Deserialize, Serialize};
+use serde::ser::SerializeTuple;
+use serde::{Deserialize, Serialize, Serializer};
 use serde_bytes::ByteBuf;
 
 use crate::base::keys::{KeyPrefix, RowKey, bucket_of, token_of};
@@ -63,6 +64,19 @@ impl Selection {
         matches!(self, Self::Range(range) if range.from == range.to)
     }
 
+    /// Returns the key of the rows. `None` if they may belong to several.
+    #[must_use]
+    pub fn key(&self) -> Option<KeyPrefix> {
+        match self {
+            Self::Key(prefix) => Some(prefix.clone()),
+            Self::Row(key) => Some(key.prefix()),
+            Self::Keys { .. } => None,
+            Self::Range(range) | Self::Sample(range) | Self::Names { range, .. } => {
+                KeyPrefix::at_start_of(&range.from).filter(|key| range.to[..] <= key.end()[..])
+            }
+        }
+    }
+
     /// Returns the bucket of the rows. `None` for a range that spans buckets.
     #[must_use]
     pub fn bucket(&self) -> Option<BucketId> {
@@ -94,7 +108,7 @@ pub struct Range {
 }
 
 /// Reads rows of a vnode.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct ReadRows {
     /// The vnode.
     pub vnode: VnodeId,
@@ -110,8 +124,32 @@ pub struct ReadRows {
     #[serde(default)]
     pub bodies_up_to: Option<u32>,
     /// The name of an archive that the sender has, and that the answer may leave out.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub archive: Option<u64>,
+    /// Add the rows of the key's windows ([`crate::windows`]). Only sent behind the gate.
+    #[serde(default)]
+    pub with_windows: bool,
+}
+
+/// Leaves out the last fields while they are empty, because earlier releases do not accept them.
+impl Serialize for ReadRows {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let has_archive = self.with_windows || self.archive.is_some();
+        let length = 5 + usize::from(has_archive) + usize::from(self.with_windows);
+        let mut fields = serializer.serialize_tuple(length)?;
+        fields.serialize_element(&self.vnode)?;
+        fields.serialize_element(&self.selection)?;
+        fields.serialize_element(&self.whole_clock)?;
+        fields.serialize_element(&self.durable)?;
+        fields.serialize_element(&self.bodies_up_to)?;
+        if has_archive {
+            fields.serialize_element(&self.archive)?;
+        }
+        if self.with_windows {
+            fields.serialize_element(&self.with_windows)?;
+        }
+        fields.end()
+    }
 }
 
 /// Rows and the clock that belongs to them, read atomically.

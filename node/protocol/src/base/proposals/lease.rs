@@ -7,7 +7,7 @@ use wire::LeaseHolder;
 
 /// The most clients that hold or wait for one lease.
 pub const MAX_CONTENDERS: usize = 128;
-/// The most leases of one partition that are held at the same time.
+/// The most leases that are held, and strong keys that expire, in one partition at the same time.
 pub const MAX_LEASES: usize = 100_000;
 
 /// The contenders of a lease, in the order of their arrival.

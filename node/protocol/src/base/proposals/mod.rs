@@ -4,8 +4,9 @@
 //!   term row    one for each vnode; a version is a claim
 //!               u8 format = 1 | varint term
 //!   key row     one for each value and each lease; a version is a proposal
-//!               u8 format = 1 | u8 content: 0 none, 1 value, 2 lease | u64 ballot | varint version
-//!               | lineage | the value, or the queue of the lease
+//!               u8 format = 1 | u8 content: 0 none, 1 value, 2 lease, 3 value that expires
+//!               | u64 ballot | varint version | lineage | the value, or the queue of the lease
+//!               | [varint time to live]
 //! ```
 
 mod lease;
@@ -76,6 +77,8 @@ pub(crate) enum Content {
     #[default]
     None,
     Value(Bytes),
+    /// A value with a time to live in milliseconds, which is counted like that of a lease.
+    Expiring(Bytes, u32),
     /// A queue that is not empty.
     Lease(Queue),
 }
@@ -175,7 +178,7 @@ impl Top {
 impl Proposal {
     pub(crate) fn value(&self) -> Option<&Bytes> {
         match &self.content {
-            Content::Value(value) => Some(value),
+            Content::Value(value) | Content::Expiring(value, _) => Some(value),
             Content::None | Content::Lease(_) => None,
         }
     }
@@ -187,6 +190,7 @@ impl Proposal {
             Content::None => NONE,
             Content::Value(_) => VALUE,
             Content::Lease(_) => LEASE,
+            Content::Expiring(..) => EXPIRING,
         });
         encoder.u64(self.ballot.0);
         encoder.varint(self.version);
@@ -194,6 +198,10 @@ impl Proposal {
         match &self.content {
             Content::None => {}
             Content::Value(value) => encoder.bytes(value),
+            Content::Expiring(value, ttl_ms) => {
+                encoder.bytes(value);
+                encoder.varint((*ttl_ms).into());
+            }
             Content::Lease(queue) => queue.encode(&mut encoder),
         }
         encoder.finish().into()
@@ -211,6 +219,10 @@ impl Proposal {
             content: match content {
                 NONE => Content::None,
                 VALUE => Content::Value(body.slice_ref(decoder.bytes(field)?)),
+                EXPIRING => {
+                    let value = body.slice_ref(decoder.bytes(field)?);
+                    Content::Expiring(value, decode_u32(&mut decoder, field)?)
+                }
                 LEASE => Content::Lease(Queue::decode(&mut decoder)?),
                 _ => return Err(DecodeError::Invalid { field }),
             },
@@ -220,10 +232,15 @@ impl Proposal {
     }
 }
 
-/// Returns whether an encoded proposal has a value, without decoding it.
+/// Returns whether an encoded proposal has a value that does not expire, without decoding it.
 #[must_use]
 pub fn has_value(body: &[u8]) -> bool {
     body.starts_with(&[FORMAT, VALUE])
+}
+
+/// Returns whether an encoded proposal has a value that expires, without decoding it.
+pub(crate) fn is_expiring(body: &[u8]) -> bool {
+    body.starts_with(&[FORMAT, EXPIRING])
 }
 
 fn decode_u32(decoder: &mut Decoder<'_>, field: &'static str) -> Result<u32, DecodeError> {
@@ -234,3 +251,4 @@ const FORMAT: u8 = 1;
 const NONE: u8 = 0;
 const VALUE: u8 = 1;
 const LEASE: u8 = 2;
+const EXPIRING: u8 = 3;

@@ -162,6 +162,7 @@ mod tests {
             durable: None,
             bodies_up_to: None,
             archive: None,
+            with_windows: false,
         }));
         assert!(!read.is_overdue(at(49)) && read.is_overdue(at(50)));
         assert!(read.refused().is_some());

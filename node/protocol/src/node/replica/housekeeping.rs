@@ -328,6 +328,11 @@ fn clean(
             .journal_writer()
             .expire_journals(hlc, passed_ms, stage)?,
     );
+    let windows = vnode
+        .window_sweeper()
+        .sweep(hlc, passed_ms, limits, stage)?;
+    let has_more_windows = windows.has_more();
+    made.extend(windows.made);
     let mut expired = 0;
     let mut swept = 0;
     vnode.age_records(now, limits);
@@ -346,6 +351,7 @@ fn clean(
         is_changed,
         has_more: purged.has_more
             || trimmed.has_more
+            || has_more_windows
             || cut > 0
             || vnode.full_sync().lacks_contexts(),
         is_marked,

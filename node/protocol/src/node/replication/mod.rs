@@ -60,13 +60,18 @@ impl Replication<'_> {
             return Ok(Err(WriteError::Refused(Refusal::Overloaded)));
         }
         let hlc = self.hlc.stamp(batch.now.wall_ms);
+        let passed_ms = command.has_windows().then(|| self.hlc.passed_ms());
         let written =
             self.vnodes
                 .change(id, &self.config.limits, batch, |vnode, limits, stage| {
+                    if let Some(passed_ms) = passed_ms {
+                        vnode.set_passed_ms(passed_ms);
+                    }
                     let mut written = vnode.write(hlc, command, limits, stage)?;
                     if let Ok(written) = &mut written {
                         vnode.shorten_contexts(command, written, stage)?;
                         written.rows = vnode.read_back(command, limits, stage);
+                        written.end = vnode.reported_end(command, hlc.milliseconds(), stage)?;
                     }
                     Ok(written)
                 })?;

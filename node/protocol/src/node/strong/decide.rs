@@ -71,13 +71,24 @@ impl Owner<'_, '_> {
             is_new: must_propose_again(top_term, number),
             decision: None,
         };
+        let ttl_left_ms = self.expire_value(&row, &mut draft);
         let answer = match &job.command.action {
-            StrongAction::Get => Ok(draft.entry()),
-            StrongAction::Write { value, condition } => {
+            StrongAction::Get => Ok(draft.entry(ttl_left_ms)),
+            StrongAction::Write {
+                value,
+                condition,
+                ttl_ms,
+            } => {
                 let command = &job.command;
                 let record =
                     self.read(|vnode, stage| vnode.strong_rows().record(command.operation, stage))?;
-                self.write(command, record, value.as_ref(), *condition, &mut draft)
+                self.write(
+                    command,
+                    record,
+                    content_of(value.as_ref(), *ttl_ms),
+                    *condition,
+                    &mut draft,
+                )
             }
             StrongAction::Lease(action) => self.lease(&job.command, action, &mut draft),
         };
@@ -87,7 +98,10 @@ impl Owner<'_, '_> {
                 Err(error) => return Ok(Attempt::Refused(error)),
             };
         if matches!(job.command.action, StrongAction::Lease(_)) {
-            self.note_lease(job, &row, &draft.proposal.content);
+            self.note_lease(job, &row, &draft.proposal);
+        } else if draft.is_new {
+            let now = self.now();
+            self.state.leases.observe(&row, &draft.proposal, now);
         }
         let id = job.command.operation;
         let digest = job.command.digest;
@@ -108,12 +122,34 @@ impl Owner<'_, '_> {
         Ok(Attempt::Round(Box::new(round), answer))
     }
 
+    /// Turns a value whose time to live has passed into a tombstone, so that nobody is told that it
+    /// is gone before that is decided. Returns the milliseconds that a value has left.
+    fn expire_value(&mut self, row: &RowKey, draft: &mut Draft) -> Option<u32> {
+        let Content::Expiring(..) = draft.proposal.content else {
+            return None;
+        };
+        let now = self.now();
+        self.state.leases.observe(row, &draft.proposal, now);
+        let expiry = self.state.leases.next_expiry(row);
+        if now < expiry {
+            return Some(
+                u32::try_from(expiry.since(now).as_millis())
+                    .unwrap_or(u32::MAX)
+                    .max(1),
+            );
+        }
+        draft.proposal.content = Content::None;
+        draft.proposal.version = 0;
+        draft.is_new = true;
+        None
+    }
+
     /// Decides a write, unless its record says that an earlier attempt has.
     fn write(
         &self,
         command: &StrongCommand,
         record: Option<Record>,
-        value: Option<&ByteBuf>,
+        content: Content,
         condition: Precondition,
         draft: &mut Draft,
     ) -> Result<StrongResponse, StrongError> {
@@ -128,7 +164,7 @@ impl Owner<'_, '_> {
             return Err(StrongError::OperationReused);
         }
         mutant!(StrongRetryApplied => {
-            return Ok(written(draft.write(value, condition), Try::First));
+            return Ok(written(draft.write(content, condition), Try::First));
         });
         let mut decisions = record.into_iter().flat_map(|record| record.decisions);
         if let Some(first) =
@@ -142,7 +178,12 @@ impl Owner<'_, '_> {
         {
             return Err(StrongError::TooManyRecords(limits.records));
         }
-        let decision = draft.write(value, condition);
+        if matches!(content, Content::Expiring(..))
+            && !self.state.leases.has_room_for(&command.row())
+        {
+            return Err(StrongError::Refused(Refusal::Overloaded));
+        }
+        let decision = draft.write(content, condition);
         if !limits.room.takes(decision.version != 0) {
             return Err(StrongError::DiskFull);
         }
@@ -160,10 +201,10 @@ impl Owner<'_, '_> {
         let now = self.now();
         let leases = &mut self.state.leases;
         mutant!(ForeignReadingsKept => if draft.is_new {
-            leases.observe(&row, &Content::None, now);
-            leases.observe(&row, &draft.proposal.content, crate::base::time::Time::default());
+            leases.observe(&row, &Proposal::default(), now);
+            leases.observe(&row, &draft.proposal, crate::base::time::Time::default());
         });
-        leases.observe(&row, &draft.proposal.content, now);
+        leases.observe(&row, &draft.proposal, now);
         if matches!(action, LeaseAction::Acquire { .. }) && !leases.has_room_for(&row) {
             return Err(StrongError::Refused(Refusal::Overloaded));
         }
@@ -186,11 +227,11 @@ impl Owner<'_, '_> {
 
     /// Notes a lease's next proposal. Wakes the waiter whose turn it is, and tells a new waiter
     /// when a contender may expire.
-    fn note_lease(&mut self, job: &mut Job, row: &RowKey, content: &Content) {
+    fn note_lease(&mut self, job: &mut Job, row: &RowKey, proposal: &Proposal) {
         let now = self.now();
-        self.state.leases.observe(row, content, now);
+        self.state.leases.observe(row, proposal, now);
         job.wakes_at = self.state.leases.next_expiry(row);
-        let Content::Lease(queue) = content else {
+        let Content::Lease(queue) = &proposal.content else {
             return;
         };
         let jobs = self.state.jobs.values_mut();
@@ -201,22 +242,26 @@ impl Owner<'_, '_> {
 }
 
 impl Draft {
-    fn entry(&self) -> StrongResponse {
+    fn entry(&self, ttl_ms: Option<u32>) -> StrongResponse {
         let value = self.proposal.value().map(|value| ByteBuf::from(&value[..]));
         StrongResponse::Entry {
             value,
             version: self.proposal.version,
+            ttl_ms,
         }
     }
 
-    fn write(&mut self, value: Option<&ByteBuf>, condition: Precondition) -> Decision {
+    fn write(&mut self, content: Content, condition: Precondition) -> Decision {
         let proposal = &mut self.proposal;
         let is_applied = condition.holds_for(proposal.version);
         if is_applied {
-            proposal.version = value.map_or(0, |_| next_version(proposal.version, proposal.ballot));
-            proposal.content = value.map_or(Content::None, |value| {
-                Content::Value(Bytes::copy_from_slice(value))
-            });
+            proposal.version = match content {
+                Content::None => 0,
+                Content::Value(_) | Content::Expiring(..) | Content::Lease(_) => {
+                    next_version(proposal.version, proposal.ballot)
+                }
+            };
+            proposal.content = content;
         }
         let decision = Decision {
             ballot: proposal.ballot,
@@ -240,7 +285,7 @@ impl Draft {
         let ballot = self.proposal.ballot;
         let mut queue = match std::mem::take(&mut self.proposal.content) {
             Content::Lease(queue) => queue,
-            Content::None | Content::Value(_) => Queue::default(),
+            Content::None | Content::Value(_) | Content::Expiring(..) => Queue::default(),
         };
         let first_before = queue.first();
 
@@ -289,6 +334,15 @@ impl Draft {
             self.proposal.content = Content::Lease(queue);
         }
         Ok(StrongResponse::Lease { holder, is_own })
+    }
+}
+
+/// Returns what a write gives its key.
+fn content_of(value: Option<&ByteBuf>, ttl_ms: Option<u32>) -> Content {
+    match (value.map(|value| Bytes::copy_from_slice(value)), ttl_ms) {
+        (Some(value), Some(ttl_ms)) => Content::Expiring(value, ttl_ms),
+        (Some(value), None) => Content::Value(value),
+        (None, _) => Content::None,
     }
 }
 

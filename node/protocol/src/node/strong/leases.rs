@@ -6,6 +6,8 @@
 //!
 //! The proposer records an expiry as soon as it is due. If there is no proposer, or one that has
 //! restarted since the renewal, another owner takes over a little later and does so.
+//!
+//! A value that expires is timed in the same way. Its version takes the place of the renewal.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,7 +16,8 @@ use super::maintenance::ENTRIES_PER_STEP;
 use super::partition::{Halt, Next, Owner};
 use super::takeover::ATTEMPT;
 use crate::base::keys::{RowKey, StrongRow, successor};
-use crate::base::proposals::{Contender, Content, MAX_LEASES};
+use crate::base::messages::Vote;
+use crate::base::proposals::{Content, MAX_LEASES, Proposal, is_expiring};
 use crate::base::time::Time;
 use crate::mutants::mutant;
 use crdt::OpId;
@@ -61,10 +64,6 @@ impl Default for Scan {
 }
 
 impl Sighting {
-    fn is_of(&self, contender: &Contender) -> bool {
-        (self.id, self.renewal) == (contender.id, contender.renewal)
-    }
-
     fn expires_at(&self) -> Time {
         mutant!(LeaseNeverExpires => return Time::NEVER);
         self.since.after(self.ttl)
@@ -72,27 +71,29 @@ impl Sighting {
 }
 
 impl Leases {
-    /// Notes the content of a lease's top proposal.
-    pub(super) fn observe(&mut self, row: &RowKey, content: &Content, now: Time) {
-        let before = self.known.remove(row).unwrap_or_default();
-        self.timers.remove(&(before.timer, row.clone()));
-        let contenders = match content {
-            Content::Lease(queue) => queue.0.as_slice(),
-            Content::None | Content::Value(_) => &[],
-        };
-        let sighting = |contender: &Contender| {
-            let seen = before
-                .sightings
-                .iter()
-                .find(|sighting| sighting.is_of(contender));
+    /// Notes the top proposal of a row.
+    pub(super) fn observe(&mut self, row: &RowKey, top: &Proposal, now: Time) {
+        let before = self.known.remove(row);
+        if let Some(before) = &before {
+            self.timers.remove(&(before.timer, row.clone()));
+        }
+        let sighting = |id, renewal, ttl_ms: u32| {
+            let mut seen = before.iter().flat_map(|before| &before.sightings);
+            let seen = seen.find(|sighting| (sighting.id, sighting.renewal) == (id, renewal));
             seen.copied().unwrap_or_else(|| Sighting {
-                id: contender.id,
-                renewal: contender.renewal,
-                ttl: Duration::from_millis(contender.ttl_ms.into()),
+                id,
+                renewal,
+                ttl: Duration::from_millis(ttl_ms.into()),
                 since: now,
             })
         };
-        let sightings: Vec<_> = contenders.iter().map(sighting).collect();
+        let sightings: Vec<_> = match &top.content {
+            Content::Lease(queue) => (queue.0.iter())
+                .map(|contender| sighting(contender.id, contender.renewal, contender.ttl_ms))
+                .collect(),
+            Content::Expiring(_, ttl_ms) => vec![sighting(NO_CONTENDER, top.version, *ttl_ms)],
+            Content::None | Content::Value(_) => Vec::new(),
+        };
         let expiry = sightings.iter().map(Sighting::expires_at).min();
         if expiry.is_none_or(|at| now < at) {
             self.overdue.remove(row);
@@ -122,7 +123,12 @@ impl Leases {
         self.timers.first().map_or(Time::NEVER, |&(at, _)| at)
     }
 
-    /// May a proposer give out this lease?
+    /// Is something in this row being timed?
+    pub(super) fn contains(&self, row: &RowKey) -> bool {
+        self.known.contains_key(row)
+    }
+
+    /// May a proposer give out this lease, or let this key expire?
     pub(super) fn has_room_for(&self, row: &RowKey) -> bool {
         self.known.len() < MAX_LEASES || self.known.contains_key(row)
     }
@@ -159,16 +165,31 @@ impl Leases {
 }
 
 impl Owner<'_, '_> {
-    /// Notes what is stored in a row, if that is a lease.
+    /// Notes what is stored in a row.
     pub(super) fn observe_lease(&mut self, row: &RowKey) -> Result<(), Halt> {
-        if row.strong() != Some(StrongRow::Lease) {
-            return Ok(());
-        }
         let is_dropped = self.vnodes.dropped().has_key(row.as_bytes());
         let top = self.read(|vnode, stage| vnode.strong_rows().top(row, stage))?;
-        let content = top.filter(|_| !is_dropped).map(|top| top.proposal.content);
+        let proposal = top.filter(|_| !is_dropped).map(|top| top.proposal);
         let now = self.now();
-        (self.state.leases).observe(row, &content.unwrap_or_default(), now);
+        (self.state.leases).observe(row, &proposal.unwrap_or_default(), now);
+        Ok(())
+    }
+
+    /// Notes the row of a vote, unless it is certain that nothing in it expires.
+    pub(super) fn observe_vote(&mut self, vote: &Vote) -> Result<(), Halt> {
+        let changes = vote.delta.iter().flat_map(|delta| &delta.changes);
+        let mut versions = changes.flat_map(|change| change.delta.versions().values());
+        let may_expire = match vote.row.strong() {
+            Some(StrongRow::Lease) => true,
+            Some(StrongRow::Value) => {
+                self.state.leases.contains(&vote.row)
+                    || versions.any(|version| is_expiring(&version.body))
+            }
+            Some(StrongRow::Term) | None => false,
+        };
+        if may_expire {
+            self.observe_lease(&vote.row)?;
+        }
         Ok(())
     }
 
@@ -197,7 +218,11 @@ impl Owner<'_, '_> {
             } else if due.is_some() {
                 leases.postpone(&row, now.after(ATTEMPT));
                 if is_proposer {
-                    self.add_maintenance_job(row.prefix(), StrongAction::Lease(LeaseAction::Show));
+                    let read = match row.strong() {
+                        Some(StrongRow::Lease) => StrongAction::Lease(LeaseAction::Show),
+                        _ => StrongAction::Get,
+                    };
+                    self.add_maintenance_job(row.prefix(), read);
                 } else {
                     leases.overdue.insert(row);
                 }
@@ -242,3 +267,9 @@ impl Owner<'_, '_> {
         Ok(())
     }
 }
+
+/// Stands for the contender in the sighting of a value.
+const NO_CONTENDER: OpId = OpId {
+    client: 0,
+    sequence: 0,
+};

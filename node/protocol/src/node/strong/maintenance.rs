@@ -284,7 +284,7 @@ impl Owner<'_, '_> {
             match top.proposal.content {
                 Content::Value(_) => self.batch.stage.delete(Table::Meta, entry.clone()),
                 // One that was never chosen may have come without a vote.
-                Content::Lease(_) => self.observe_lease(&row)?,
+                Content::Lease(_) | Content::Expiring(..) => self.observe_lease(&row)?,
                 Content::None => {
                     if self.has_outlived_retries(top.dot) && pass.settled.includes(&top) {
                         self.remove(&row)?;

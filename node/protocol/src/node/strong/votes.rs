@@ -103,7 +103,7 @@ impl Owner<'_, '_> {
         }
         self.hear(from, vote.term);
         stored?;
-        self.observe_lease(&vote.row)?;
+        self.observe_vote(vote)?;
         if !self.is_ready() || !self.state.view.is(vote.view) {
             return Ok(Some(StrongReply::Abstained));
         }

@@ -17,6 +17,7 @@
 
 use crate::base::keys::RowKey;
 use crate::base::storage::{SourceError, Stage};
+use crate::base::windows::is_hidden;
 use crate::mutants::mutant;
 use crate::partition::owners::Clocks;
 use crate::partition::retries::Record;
@@ -33,6 +34,8 @@ pub(crate) struct DuplicateIncrement {
     dot: Dot,
     /// The application that counts.
     counting: Dot,
+    /// The share of that one.
+    counting_row: RowKey,
     amount: i64,
 }
 
@@ -61,7 +64,8 @@ pub(crate) fn duplicate_increments(record: &Record) -> Vec<DuplicateIncrement> {
             continue;
         };
         duplicates.extend(applications.map(|dot| DuplicateIncrement {
-            row: increment.row.share_of(dot.actor),
+            row: record.share_of(increment, dot),
+            counting_row: record.share_of(increment, counting),
             dot,
             counting,
             amount: increment.amount,
@@ -82,6 +86,7 @@ impl DuplicateIncrement {
     /// Decides what is to be done now.
     pub(crate) fn cancel(
         &self,
+        now_ms: u64,
         clocks: Clocks<'_>,
         stage: &Stage<'_>,
     ) -> Result<Cancellation, SourceError> {
@@ -94,6 +99,11 @@ impl DuplicateIncrement {
         let is_here = share.added().upto >= self.dot.counter;
         if !is_here || !may_cancel(self.dot, self.counting, clocks) {
             return Ok(Cancellation::Wait);
+        }
+        // A retry that has opened the next window is all that readers see of the increment.
+        let is_elsewhere = self.row.window_of_share() != self.counting_row.window_of_share();
+        if is_elsewhere && is_hidden(&self.counting_row, now_ms, stage)? {
+            return Ok(Cancellation::Done);
         }
         let (mut share, over) = self.cancelled_in(&current)?;
         share.cancel(self.dot.counter, amount);

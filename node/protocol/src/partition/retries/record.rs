@@ -4,7 +4,7 @@
 //!   u8 format = 2 | varint digest | u64 hlc | spans
 //!   | varint increments | each: varint place, bytes row key, zigzag amount
 //!   format 6: the same | varint taken back | each: dot
-//!   | set of the dots of items | each: u64 hash of its row
+//!   | set of the dots of items and of increments in windows | each: u64 hash of its row, or window
 //!   | set of the dots that were written over others | each: set of dots, not empty
 //!   format 7: format 2 | varint decisions | each: u64 ballot, u8 applied, varint version
 //! ```
@@ -20,6 +20,7 @@ use crate::mutants::mutant;
 use crdt::codec::{DecodeError, Decoder, Encoder};
 use crdt::dots::DotSet;
 use crdt::kinds::rules::RowLayout;
+use crdt::window::WindowId;
 use crdt::{Applications, Dot, Hlc};
 
 /// What is known of one operation.
@@ -38,6 +39,7 @@ pub(crate) struct Record {
     pub(crate) taken_back: BTreeSet<Dot>,
     /// For each inserted list item a hash of its row. The row depends on what the client had read
     /// of the list, so two applications may insert an item into different rows.
+    /// For each increment in a window, that window.
     items: BTreeMap<Dot, u64>,
     /// The versions of other operations that each application overwrote unseen
     /// ([`Event::covers`]).
@@ -93,11 +95,15 @@ impl Record {
             }
             Effect::Removal => {}
             Effect::Proposed(decision) => self.insert_decision(decision),
-            Effect::Increment(amount) => self.insert(Increment {
-                place: event.dot.counter - event.first,
-                row: event.row.clone(),
-                amount,
-            }),
+            Effect::Increment(amount) => {
+                let window = event.row.window_of_share();
+                self.items.extend(window.map(|id| (event.dot, id.get())));
+                self.insert(Increment {
+                    place: event.dot.counter - event.first,
+                    row: event.row.clone(),
+                    amount,
+                });
+            }
             Effect::TakenBack(application) => {
                 self.taken_back.insert(application.dot);
             }
@@ -140,6 +146,12 @@ impl Record {
     /// although its client had not seen them ([`Event::covers`]).
     pub(super) fn covered_by(&self, dot: Dot) -> Option<&DotSet> {
         self.covers.get(&dot)
+    }
+
+    /// Returns the share that has the application of an increment with this dot.
+    pub(crate) fn share_of(&self, increment: &Increment, dot: Dot) -> RowKey {
+        let window = self.items.get(&dot).copied().and_then(WindowId::new);
+        increment.row.share_of(dot.actor).in_window(window)
     }
 
     /// Returns the aliases of a version in a row, itself included: the dots at its place of every

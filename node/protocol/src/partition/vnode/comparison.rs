@@ -187,6 +187,7 @@ impl Vnode {
             && self.missing_causes.is_empty()
             && self.state.records.is_idle()
             && self.clears().is_empty()
+            && self.state.rows.windows.is_idle()
             && !self.state.has_uneven_rights()
             && !self.copies_journals()
     }

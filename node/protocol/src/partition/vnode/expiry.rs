@@ -14,12 +14,15 @@
 //! Watchers learn only of events. So in a bucket with a journal, an event removes what has expired.
 //! The vnode remembers the rows that expire next, and the sweep finds the others. While it may
 //! find any, it goes through as many vnodes at a time as its bound allows.
+//!
+//! Keys that expire as a whole are removed by events too. The sweep only finds them (`windows`).
 
 use std::collections::BTreeSet;
 
-use crate::base::keys::{ALL_BUCKETS, Bounds, RowKey};
-use crate::base::messages::Change;
+use crate::base::keys::{ALL_BUCKETS, Bounds, RowKey, ends_like_window};
+use crate::base::messages::{Change, KeyedRow};
 use crate::base::storage::{SourceError, Stage, Table, decode_row};
+use crate::base::windows::is_in_window;
 use crate::mutants::mutant;
 use crate::partition::journal::Journals;
 use crate::partition::vnode::clears::Clears;
@@ -60,10 +63,15 @@ impl Default for ExpirySweep {
 impl ExpirySweep {
     /// Records whether a row that is read or written has versions that expire.
     pub(super) fn observe(&mut self, row: &Row) {
-        if row.versions().values().any(|v| v.expires_ms.is_some()) {
-            self.has_found = true;
-            self.is_needed = true;
+        if is_in_window(row) || row.versions().values().any(|v| v.expires_ms.is_some()) {
+            self.expect_more();
         }
+    }
+
+    /// Notes that something in the vnode expires.
+    pub(super) fn expect_more(&mut self) {
+        self.has_found = true;
+        self.is_needed = true;
     }
 
     /// Remembers when a row of a watched bucket expires. Returns that time.
@@ -93,7 +101,8 @@ impl ExpirySweep {
         self.is_needed = true;
     }
 
-    /// Sweeps the next `rows` of a range. Returns how many rows lost a version.
+    /// Sweeps the next `rows` of a range. Returns how many rows lost a version, and the rows that
+    /// have to do with windows.
     fn step(
         &mut self,
         (start, end): Bounds,
@@ -101,7 +110,8 @@ impl ExpirySweep {
         now_ms: u64,
         rows: usize,
         stage: &mut Stage<'_>,
-    ) -> Result<usize, SourceError> {
+    ) -> Result<(usize, Vec<KeyedRow>), SourceError> {
+        let mut of_windows = Vec::new();
         let from = self.next.clone().max(start);
         let step = stage.step(Table::Data, &from, &end, rows)?;
         self.next = Vec::new();
@@ -117,6 +127,16 @@ impl ExpirySweep {
             }
             let mut row = decode_row(key, stored)?;
             self.observe(&row);
+            if !row.versions().is_empty()
+                && (is_in_window(&row) || ends_like_window(key) && row_key()?.window().is_some())
+            {
+                self.expect_more();
+                let key = row_key()?;
+                of_windows.push(KeyedRow {
+                    key,
+                    row: row.clone(),
+                });
+            }
             if journals.has_row(key)
                 && let Some(at_ms) = self.expect(&row_key()?, &row)
             {
@@ -138,7 +158,7 @@ impl ExpirySweep {
             self.is_needed = std::mem::take(&mut self.has_found);
             self.sweeps_wanted = self.sweeps_wanted.saturating_sub(1);
         }
-        Ok(changed)
+        Ok((changed, of_windows))
     }
 
     /// Returns when the next row of a watched bucket is known to expire.
@@ -170,7 +190,8 @@ impl Vnode {
     }
 
     /// Removes expired versions from the next rows. `now_ms` is a time that has passed by every
-    /// clock. The next call continues where this one ended. Returns how many rows lost a version.
+    /// clock. The next call continues where this one ended. Returns how many rows lost a version,
+    /// or are about to.
     ///
     /// # Errors
     /// When the store cannot be read. Nothing has changed, and the next call reads there again.
@@ -184,13 +205,14 @@ impl Vnode {
         let rows = limits.rows_at_once;
         let expiry = &mut self.state.rows.expiry;
         let clears = &self.state.rows.clears;
-        expiry.step(
-            range,
-            (&self.state.clock, clears, &self.state.journals),
-            now_ms,
-            rows,
-            stage,
-        )
+        let parts = (&self.state.clock, &**clears, &self.state.journals);
+        let (mut changed, of_windows) = expiry.step(range, parts, now_ms, rows, stage)?;
+        self.set_passed_ms(now_ms);
+        let mut sweeper = self.window_sweeper();
+        for keyed in &of_windows {
+            changed += usize::from(sweeper.inspect(keyed, stage)?);
+        }
+        Ok(changed)
     }
 }
 

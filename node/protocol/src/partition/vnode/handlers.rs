@@ -10,6 +10,7 @@ use crate::partition::vnode::journals::JournalWriter;
 use crate::partition::vnode::poll::WatchReader;
 use crate::partition::vnode::strong::StrongRows;
 use crate::partition::vnode::trim::Trimmer;
+use crate::partition::vnode::windows::WindowSweeper;
 use crate::partition::vnode::write::Writer;
 
 impl Vnode {
@@ -71,6 +72,13 @@ impl Vnode {
 
     pub(crate) fn journal_writer(&mut self) -> JournalWriter<'_> {
         JournalWriter {
+            state: &mut self.state,
+        }
+    }
+
+    pub(crate) fn window_sweeper(&mut self) -> WindowSweeper<'_> {
+        WindowSweeper {
+            is_complete: self.may_be_compared(),
             state: &mut self.state,
         }
     }

@@ -43,6 +43,7 @@ mod state;
 mod strong;
 mod summary;
 mod trim;
+mod windows;
 mod write;
 #[cfg(feature = "mutants")]
 pub(crate) mod wrong;
@@ -50,6 +51,7 @@ pub(crate) mod wrong;
 pub use crate::base::command::{
     Action, Command, FieldEdit, Heard, PartUpdate, Rejected, Sending, Target, Written,
 };
+pub use crate::base::command::{Fingerprint, TargetExpiry};
 use crate::base::messages::{Page, Pull, PullKey, Pulled, Sync};
 use crate::base::proposals::Voting;
 use crate::base::storage::{SourceError, Stage};

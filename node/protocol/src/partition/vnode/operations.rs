@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use crate::base::messages::Change;
 use crate::base::storage::{SourceError, Stage};
 use crate::base::time::Time;
+use crate::base::windows::is_hidden;
 use crate::mutants::mutant;
 use crate::partition::journal::Journal;
 use crate::partition::retries::{Cancellation, Increment, Record, duplicate_increments};
@@ -71,7 +72,7 @@ impl Vnode {
     ) -> Result<bool, SourceError> {
         let mut is_done = true;
         for duplicate in duplicate_increments(record) {
-            match duplicate.cancel(self.state.clocks(), stage)? {
+            match duplicate.cancel(hlc.milliseconds(), self.state.clocks(), stage)? {
                 Cancellation::Done => {}
                 Cancellation::Wait => is_done = false,
                 Cancellation::Write { row, share, over } => {
@@ -104,11 +105,13 @@ impl Vnode {
         self.state.records.next_sweep(limits.retry_window)
     }
 
-    /// Returns when something of a watched bucket is due, in milliseconds since the Unix epoch.
+    /// Returns when a window or something of a watched bucket is due, in milliseconds since the
+    /// Unix epoch.
     pub(crate) fn next_sweep_ms(&self) -> Option<u64> {
         let journals = self.state.journals.iter().map(Journal::next_due_ms);
         journals
             .chain(self.state.rows.expiry.next_expiry_ms())
+            .chain(self.state.rows.windows.next_due_ms())
             .min()
     }
 
@@ -150,6 +153,7 @@ impl State {
     /// its rows. A cancellation waits for every owner, and a backup must not.
     pub(super) fn counted_twice(
         &self,
+        now_ms: u64,
         stage: &Stage<'_>,
     ) -> Result<BTreeMap<Vec<u8>, i64>, SourceError> {
         let mut sums: BTreeMap<Vec<u8>, i64> = BTreeMap::new();
@@ -158,16 +162,21 @@ impl State {
             let Some(record) = self.records.get(id, stage)? else {
                 continue;
             };
-            for Increment { place, row, amount } in &record.increments {
-                let here = record
+            for increment @ Increment { place, row, amount } in &record.increments {
+                let mut here = record
                     .applied
                     .at_offset(*place)
                     .filter(|&dot| self.clock.contains(dot));
-                for dot in here.skip(1) {
+                let first = here.next();
+                for dot in here {
                     let counts = if row.leaf() == Leaf::Share {
-                        let key = row.share_of(dot.actor);
+                        let key = record.share_of(increment, dot);
                         let share = share_of(&key, &stage.row(&key)?)?;
-                        share.added().upto >= dot.counter && !share.is_settled(dot.counter)
+                        let counting = first.map(|first| record.share_of(increment, first));
+                        share.added().upto >= dot.counter
+                            && !share.is_settled(dot.counter)
+                            && !is_hidden(&key, now_ms, stage)?
+                            && !counting.map_or(Ok(false), |key| is_hidden(&key, now_ms, stage))?
                     } else {
                         !record.taken_back.contains(&dot)
                     };

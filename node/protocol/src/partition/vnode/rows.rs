@@ -1,13 +1,20 @@
 //! The rows of a vnode: which keys are its own, what readers see of a row, how a row is stored.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use crate::base::archives::Archives;
-use crate::base::keys::{Bounds, RowKey, data_range};
-use crate::base::storage::{SourceError, Stage};
+use crate::base::fingerprint::shows_something;
+use crate::base::keys::{Bounds, KeyPrefix, RowKey, data_range};
+use crate::base::messages::KeyedRow;
+use crate::base::storage::{Source, SourceError, Stage, Table, decode_keyed};
+use crate::base::windows::Windows;
 use crate::mutants::mutant;
 use crate::partition::vnode::clears::Clears;
 use crate::partition::vnode::expiry::ExpirySweep;
+use crate::partition::vnode::windows::WindowQueue;
+use crdt::kinds::Leaf;
+use crdt::window::Window;
 use crdt::{Clock, Row};
 use ring::{QBits, VnodeId};
 
@@ -21,6 +28,7 @@ pub(crate) struct Rows {
     /// The rest of the node has not been told of them yet.
     pub(super) are_archives_new: bool,
     pub(super) expiry: ExpirySweep,
+    pub(super) windows: WindowQueue,
 }
 
 impl Rows {
@@ -32,6 +40,7 @@ impl Rows {
             are_archives_new: archives != Archives::default(),
             archives: Arc::new(archives),
             expiry: ExpirySweep::default(),
+            windows: WindowQueue::default(),
         }
     }
 
@@ -64,6 +73,49 @@ impl Rows {
     pub(crate) fn without_cleared(&self, key: &RowKey, mut row: Row, clock: &Clock) -> Row {
         self.clears.remove(key, &mut row, clock);
         row
+    }
+
+    /// Visits the rows of a key as a reader would see them at `now_ms`.
+    pub(super) fn visit_shown(
+        &self,
+        key: &KeyPrefix,
+        windows: &Windows,
+        now_ms: u64,
+        stage: &Stage<'_>,
+        mut visit: impl FnMut(&RowKey, &Row) -> ControlFlow<()>,
+    ) -> Result<(), SourceError> {
+        stage.try_scan(
+            Table::Data,
+            key.as_bytes(),
+            &key.end(),
+            &mut |key, stored| {
+                let KeyedRow { key, mut row } = decode_keyed(key, stored)?;
+                if key.leaf() == Leaf::Cleared || key.window().is_some() {
+                    return Ok(ControlFlow::Continue(()));
+                }
+                self.clears.hide(&key, &mut row);
+                windows.apply(&mut row);
+                row.hide_expired(now_ms);
+                Ok(visit(&key, &row))
+            },
+        )
+    }
+
+    /// Returns the window of a version that a key shows at `now_ms`; `None` if it shows none.
+    pub(super) fn shown_window(
+        &self,
+        key: &KeyPrefix,
+        windows: &Windows,
+        now_ms: u64,
+        stage: &Stage<'_>,
+    ) -> Result<Option<Window>, SourceError> {
+        let mut shown = None;
+        self.visit_shown(key, windows, now_ms, stage, |key, row| {
+            let first = row.versions().windows().next().map(|(_, window)| window);
+            shown = first.filter(|_| shows_something(key, row));
+            shown.map_or(ControlFlow::Continue(()), |_| ControlFlow::Break(()))
+        })?;
+        Ok(shown)
     }
 
     /// Stages a row that may show new versions, without those that a clear has removed. If the row

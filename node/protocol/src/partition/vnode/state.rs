@@ -84,7 +84,9 @@ impl State {
     pub(crate) fn put_row(&mut self, key: &RowKey, row: &mut Row, stage: &mut Stage<'_>) {
         self.rows.put(key, row, &self.clock, stage);
         self.counters.handle_row(key);
-        if self.journals.has_row(key.as_bytes()) {
+        if key.window().is_some() {
+            self.expect_window(key, row);
+        } else if self.journals.has_row(key.as_bytes()) {
             self.rows.expiry.expect(key, row);
         } else if let Some(bucket) = key.subscribed_bucket() {
             mutant!(SubscriptionNotSpread => if !wrong::is_by(row, self.actor) { return });

@@ -12,6 +12,7 @@ use crate::partition::vnode::{Limits, State, Vnode};
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::kinds::counter::Share;
+use crdt::window::Window;
 use crdt::{Context, Dot, Hlc, Row, Version};
 
 impl Vnode {
@@ -63,6 +64,7 @@ impl Vnode {
             durable: None,
             bodies_up_to: None,
             archive: None,
+            with_windows: command.has_windows(),
         };
         self.read(&read, limits, stage).ok()?.ok().map(Box::new)
     }
@@ -217,6 +219,7 @@ impl Writer<'_> {
             },
             repeated: true,
             rows: None,
+            end: None,
         })
     }
 
@@ -254,7 +257,8 @@ impl Writer<'_> {
                 context.insert(event.dot);
                 context.join(&Context::of(plan.beside));
             }
-            let delta = delta(plan.body, &event, plan.context, command.remaining_ttl_ms());
+            let ttl_ms = command.remaining_ttl_ms();
+            let delta = delta(plan.body, &event, plan.context, ttl_ms, plan.window);
             if is_recorded || self.state.records.may_have_aliases(&event.row) {
                 // The plan does not show cleared versions, but these may have aliases here, too.
                 changed_rows.push((event.row.clone(), stage.row(&event.row)?));
@@ -287,6 +291,7 @@ impl Writer<'_> {
             contexts,
             repeated: false,
             rows: None,
+            end: None,
         })
     }
 }
@@ -300,8 +305,17 @@ struct Earlier {
 }
 
 /// Returns the delta of an event. Its version expires `ttl_ms` after its stamp.
-fn delta(body: Body, event: &Event, context: Context, ttl_ms: Option<u64>) -> Row {
+fn delta(
+    body: Body,
+    event: &Event,
+    context: Context,
+    ttl_ms: Option<u64>,
+    window: Option<Window>,
+) -> Row {
     let hlc = event.hlc;
+    // What a clear or a reset has removed must not come back when they expire.
+    let is_removal = event.row.leaf() == Leaf::Cleared || matches!(body, Body::Reset(_));
+    let may_expire = !is_removal && event.row.window().is_none();
     let body = match body {
         Body::None => return Row::delete(context),
         Body::Bytes(body) | Body::Reset(body) | Body::Rights(body, _) => body,
@@ -310,15 +324,18 @@ fn delta(body: Body, event: &Event, context: Context, ttl_ms: Option<u64>) -> Ro
             share.encode()
         }
     };
-    // A clear does not expire: what it removed must not come back.
-    let ttl_ms = ttl_ms.filter(|_| event.row.leaf() != Leaf::Cleared);
+    let ttl_ms = ttl_ms.filter(|_| may_expire);
     let version = Version {
         hlc,
         op: event.operation.map(|operation| operation.id),
         expires_ms: ttl_ms.map(|ttl| hlc.milliseconds().saturating_add(ttl)),
         body,
     };
-    Row::write(event.dot, version, context)
+    let delta = Row::write(event.dot, version, context);
+    match window.filter(|_| may_expire) {
+        Some(window) => delta.in_window(window),
+        None => delta,
+    }
 }
 
 /// Decodes the share of a counter in a row.

@@ -100,6 +100,8 @@ pub(super) enum Answer {
         /// What the context of the answer speaks for. `None` for a page: it has seen a part of its
         /// key, and no context can say so.
         subject: Option<Subject>,
+        /// The whole key is read, so its context gets a fingerprint.
+        is_whole: bool,
     },
     /// A page of a map's fields.
     Fields(Box<FieldPage>),
@@ -114,6 +116,8 @@ pub(super) enum Answer {
         query: StateQuery,
         /// What the contexts of the answer speak for.
         subjects: Vec<Subject>,
+        /// The answer tells the time to live of the key.
+        reports_ttl: bool,
     },
     /// The rows of every owner.
     Inspect(Box<InspectedKey>),
@@ -121,8 +125,8 @@ pub(super) enum Answer {
     Contents(StateQuery),
     /// The result of an operation on a strong key or a lease.
     Strong(Work),
-    /// The change that would create a strong key elsewhere.
-    StrongContents,
+    /// The change that would create a strong key elsewhere, as it is at this moment.
+    StrongContents(Moment),
     /// The changes since a cursor.
     Watch(Watched),
     /// The changes of all buckets in a vnode.
@@ -177,6 +181,8 @@ pub(super) struct ScanPage {
     /// The most keys that the page may have.
     pub(super) limit: usize,
     pub(super) reverse: bool,
+    /// Each key has a single row.
+    pub(super) is_one_row: bool,
 }
 
 /// What a sample counts.

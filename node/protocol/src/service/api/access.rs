@@ -93,6 +93,7 @@ impl ClientApi {
             | Response::AccessList(_)
             | Response::AccessCheck(_)
             | Response::AccessAudit(_)
+            | Response::ExpiringBucket(..)
             | Response::Confirmed(_) => {}
         }
     }

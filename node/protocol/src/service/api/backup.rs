@@ -12,6 +12,7 @@ use serde_bytes::ByteBuf;
 use super::accepted::{Accepted, Answer};
 use super::client_api::ClientApi;
 use super::contents::changes_of_field;
+use super::expiry::expiry_content;
 use super::failure::{self, Work};
 use super::kinds::{StateQuery, kind_of, visible_rows};
 use super::location::deadline;
@@ -180,6 +181,7 @@ fn describe(bucket: &BucketRecord) -> BackupBucket {
         kind: bucket.kind,
         n: bucket.n.into(),
         is_strong: bucket.is_strong(),
+        key_expiry: defaults.key_expiry,
         settings: settings
             .into_iter()
             .filter(|_| !bucket.is_strong())
@@ -259,5 +261,9 @@ fn contents(
         },
         expires_ms,
     };
-    Ok(changes.into_iter().map(content).collect())
+    let expiry = expiry_content(&visible).filter(|_| !changes.is_empty());
+    Ok(expiry
+        .into_iter()
+        .chain(changes.into_iter().map(content))
+        .collect())
 }

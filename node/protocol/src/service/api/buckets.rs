@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::accepted::{Accepted, NodeTask};
 use super::client_api::{ClientApi, describe_bucket};
 use super::failure;
-use crate::service::cluster::{BucketError, BucketProperties, BucketRecord};
+use crate::service::cluster::{BucketError, BucketProperties, BucketRecord, Defaults};
 use ring::ReplicaCount;
 use wire::{
     BucketChange, BucketDetails, BucketSetting, CreateBucket, Failure, Kind, Response, Siblings,
@@ -17,6 +17,10 @@ impl ClientApi {
         let properties = BucketProperties {
             siblings: create.siblings,
             sloppy: create.sloppy,
+            defaults: Defaults {
+                key_expiry: create.key_expiry,
+                ..Defaults::default()
+            },
             ..BucketProperties::new(create.kind, n)
         };
         let properties = properties.with(&create.settings);
@@ -67,11 +71,15 @@ impl ClientApi {
     pub(super) fn show_bucket(&self, name: &str) -> Result<Response, Failure> {
         let cluster = self.cluster()?;
         let record = cluster.bucket(name)?;
-        Ok(Response::BucketDetails(BucketDetails {
+        let details = BucketDetails {
             properties: describe_bucket(record, cluster.ring.layout()),
             ttl: record.life.defaults.ttl_ms.map(Duration::from_millis),
             since_ms: record.stamp.wall_ms,
-        }))
+        };
+        Ok(match record.life.defaults.key_expiry {
+            Some(key_expiry) => Response::ExpiringBucket(details, key_expiry),
+            None => Response::BucketDetails(details),
+        })
     }
 
     /// Refuses to promise more siblings than this node lets a put leave.

@@ -6,19 +6,20 @@ use rustc_hash::FxHashMap;
 use serde_bytes::ByteBuf;
 
 use super::failure;
+use super::kinds::{VisibleRow, fingerprint_of};
 use super::token::{SealedDots, TokenKey};
 use crate::base::archives::Archives;
 use crate::base::messages::ExpandsArchives;
 use crate::coordinator;
 use crate::partition::vnode::Limits;
 use crate::service::access::{AccessRules, Policy};
-use crate::service::cluster::{Alarm, BucketRecord, Buckets, ClusterState, Gate};
+use crate::service::cluster::{Alarm, BucketRecord, Buckets, ClusterState, Feature, Gate};
 use crdt::dots::DotSet;
 use ring::{
     Layout, LayoutId, MemberMap, MemberState, NodeId, Region, ReplicaCount, Ring, RingState, Roles,
     VnodeId,
 };
-use wire::{AllRegions, Bucket, Durability, Failure, MemberAddress, Topology};
+use wire::{AllRegions, Bucket, Durability, Failure, Kind, MemberAddress, Topology};
 
 /// Checks the requests of clients to one node, and makes the responses.
 #[derive(Debug)]
@@ -260,6 +261,13 @@ impl ClusterView {
             || node.to_string(),
             |member| member.name.as_str().to_owned(),
         )
+    }
+
+    /// Returns the fingerprint for the context of a whole key, once all nodes accept such tokens.
+    pub(super) fn fingerprint(&self, kind: Kind, rows: &[VisibleRow<'_>]) -> Option<u64> {
+        self.gate
+            .has(Feature::KeyExpiry)
+            .then(|| fingerprint_of(kind, rows))
     }
 }
 

@@ -9,6 +9,7 @@ use serde_bytes::ByteBuf;
 
 use super::accepted::{Accepted, Answer};
 use super::client_api::ClientApi;
+use super::expiry::expiry_content;
 use super::failure::{self, Work};
 use super::kinds::{
     StateQuery, VisibleRow, damaged, is_reset, kind_entry, kind_of, present, visible_rows,
@@ -56,6 +57,7 @@ impl ClientApi {
         let deadline = deadline(now, contents.timeout_ms)?;
         let operation = ReadOperation {
             scope: Some(contents.scope),
+            with_windows: location.bucket.has_key_expiry(),
             ..ReadOperation::new(vnode, selection, r, deadline)
         };
         let query = StateQuery::new(contents.kind, location.bucket.siblings, now);
@@ -134,6 +136,9 @@ fn changes(query: StateQuery, rows: &BTreeMap<RowKey, Row>) -> Result<Vec<Conten
             };
             add(&mut contents, Content { edit, expires_ms });
         }
+    }
+    if !contents.is_empty() {
+        contents.splice(..0, expiry_content(&visible));
     }
     Ok(contents)
 }

@@ -105,9 +105,14 @@ impl ClientApi {
             .and_then(|seal| self.seal_seen(seal, &result));
         let lacking = result.lacking_region();
         let response = match (&format.answer, result) {
-            (Answer::Read { query, subject }, OperationResult::Read(done)) => {
-                self.read_response(*query, *subject, done)
-            }
+            (
+                Answer::Read {
+                    query,
+                    subject,
+                    is_whole,
+                },
+                OperationResult::Read(done),
+            ) => self.read_response(*query, *subject, *is_whole, done),
             (Answer::Fields(page), OperationResult::Read(done)) => self.fields_response(page, done),
             (Answer::Scan(page), OperationResult::Read(done)) => self.scan_response(page, done),
             (Answer::Keys(listing), OperationResult::Read(done)) => self
@@ -115,9 +120,14 @@ impl ClientApi {
                 .and_then(|cluster| keys(cluster, *listing, done)),
             (Answer::Sample(query), OperationResult::Read(done)) => sample(*query, done),
             (Answer::Contents(query), OperationResult::Read(done)) => contents(*query, done),
-            (Answer::Write { query, subjects }, OperationResult::Written(done)) => {
-                self.write_response(*query, subjects, done)
-            }
+            (
+                Answer::Write {
+                    query,
+                    subjects,
+                    reports_ttl,
+                },
+                OperationResult::Written(done),
+            ) => self.write_response(*query, subjects, *reports_ttl && format.may_read, done),
             (Answer::Inspect(key), OperationResult::Inspected(replies)) => {
                 self.inspect_response(key, &replies)
             }
@@ -134,7 +144,9 @@ impl ClientApi {
                 self.restore_response(*now, answer, done)
             }
             (Answer::NotesWritten, OperationResult::Written(done)) => notes_written(done),
-            (Answer::StrongContents, OperationResult::Strong(done)) => strong::contents(done),
+            (Answer::StrongContents(now), OperationResult::Strong(done)) => {
+                strong::contents(*now, done)
+            }
             _ => Err(failure::unshowable(
                 "the node mixed up two requests, which is a bug",
             )),

@@ -18,8 +18,9 @@
 use serde_bytes::ByteBuf;
 
 use super::client_api::ClientApi;
+use super::expiry::ttl_of;
 use super::failure::{self, Work};
-use super::kinds::{Detail, StateQuery, state};
+use super::kinds::{Detail, StateQuery, state, visible_rows};
 use super::selection::FieldCursor;
 use crate::base::keys::{KeyPrefix, RowKey, successor};
 use crate::base::marks::in_maps;
@@ -118,7 +119,7 @@ impl FieldPage {
         let now_ms = self.query.now_ms;
         let shows = |(key, row): &(&RowKey, &Row)| {
             let is_reset = key.leaf() == Leaf::Share && !in_maps::is_marked(row);
-            !is_reset && row.versions().values().any(|v| !v.is_expired(now_ms))
+            !is_reset && row.expiries_ms().any(|at_ms| now_ms < at_ms)
         };
         let mut showing = done.rows.iter().filter(shows);
         let (row, is_ahead) = if self.range.reverse {
@@ -145,6 +146,7 @@ impl ClientApi {
         done: Result<ReadDone, OperationError>,
     ) -> Result<Response, Failure> {
         let mut done = done.map_err(|error| failure::of_operation(error, Work::Read))?;
+        let now_ms = page.query.now_ms;
         let mut next = None;
         let cut = page.cut_field(&done)?;
         // The page has room for this field alone, and cuts it.
@@ -192,6 +194,7 @@ impl ClientApi {
             context: ByteBuf::new(),
             answered: done.answered,
             next,
+            ttl_ms: ttl_of(&visible_rows(now_ms, done.rows.iter()), now_ms),
         }))
     }
 }

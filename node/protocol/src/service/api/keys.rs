@@ -111,7 +111,7 @@ pub(super) fn keys(
     done: Result<ReadDone, OperationError>,
 ) -> Result<Response, Failure> {
     let done = done.map_err(|error| failure::of_operation(error, Work::Read))?;
-    let is_visible = |row: &Row| row.versions().values().any(|v| !v.is_expired(now_ms));
+    let is_visible = |row: &Row| row.expiries_ms().any(|at_ms| now_ms < at_ms);
     let rows = done
         .rows
         .iter()

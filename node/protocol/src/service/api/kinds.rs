@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_bytes::ByteBuf;
 
 use super::failure;
+use crate::base::fingerprint;
 use crate::base::keys::RowKey;
 use crate::base::time::Moment;
 use crate::mutants::mutant;
@@ -18,7 +19,7 @@ use crdt::codec::DecodeError;
 use crdt::kinds::flag::{self, Wins};
 use crdt::kinds::hll::{self, Block};
 use crdt::kinds::{Leaf, bounded, counter, extremum, list, value};
-use wire::{Failure, Field, Item, Kind, Siblings, State};
+use wire::{Failure, Field, Item, Kind, NOTHING_SHOWN, Siblings, State};
 
 /// What the server knows of a kind.
 pub(super) struct KindEntry {
@@ -173,8 +174,7 @@ pub(super) fn visible_rows<'a>(
 ) -> Vec<VisibleRow<'a>> {
     let visible = rows.map(|(key, row)| {
         mutant!(ExpiredShown => return (key, Cow::Borrowed(row)));
-        let mut versions = row.versions().values();
-        if !versions.any(|version| version.is_expired(now_ms)) {
+        if row.expiries_ms().all(|at_ms| now_ms < at_ms) {
             return (key, Cow::Borrowed(row));
         }
         let mut row = row.clone();
@@ -184,6 +184,17 @@ pub(super) fn visible_rows<'a>(
     visible
         .filter(|(_, row)| !row.versions().is_empty())
         .collect()
+}
+
+/// Returns the fingerprint of a key of this kind.
+pub(super) fn fingerprint_of(kind: Kind, rows: &[VisibleRow<'_>]) -> u64 {
+    let leaf = kind_entry(kind).leaf;
+    let of_kind = rows
+        .iter()
+        .filter(|(key, _)| leaf.is_none_or(|leaf| key.leaf() == leaf));
+    of_kind.fold(NOTHING_SHOWN, |hash, (key, row)| {
+        fingerprint::with_row(hash, key, row)
+    })
 }
 
 /// Returns the number of elements or items.

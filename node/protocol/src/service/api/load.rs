@@ -7,8 +7,9 @@ use serde_bytes::ByteBuf;
 
 use super::accepted::Accepted;
 use super::client_api::ClientApi;
+use super::expiry::Lifetimes;
 use super::failure;
-use super::write::{check_ttl, digest_of, edits, op_id};
+use super::write::{digest_of, edits, op_id};
 use crate::base::time::Moment;
 use crate::coordinator::ClientOperation;
 use crate::partition::vnode::Target;
@@ -22,7 +23,7 @@ impl ClientApi {
         first.sloppy = Some(false);
         let bucket = first.bucket.clone();
         let id = op_id(first.operation);
-        let ttl_ms = first.ttl_ms.filter(|&ttl| ttl != wire::NO_TTL);
+        let ttl_ms = first.ttl_ms;
         let only_if_current = first.items.iter().any(|item| item.only_if_current);
         let mut accepted = self.accept_write(now, first)?;
         let Accepted::Operation {
@@ -34,7 +35,7 @@ impl ClientApi {
         };
         let command = &mut write.command;
         command.digest = digest_of(&(command.digest, &others))?;
-        for (key, changes) in others {
+        for (key, mut changes) in others {
             let location = self.locate_anywhere(&bucket, &key)?;
             if location.vnode != write.vnode {
                 return Err(failure::bad_request(
@@ -42,12 +43,16 @@ impl ClientApi {
                       written: send one load for each",
                 ));
             }
-            check_ttl(ttl_ms, &changes)?;
+            let lifetimes = Lifetimes::take(location.bucket, ttl_ms, &mut changes, now.wall_ms)?;
+            if lifetimes.of_versions_ms != command.ttl_ms {
+                return Err(failure::mixed_ttls());
+            }
             let item = WriteItem {
                 sort: key.sort,
                 edits: changes,
                 context: ByteBuf::new(),
                 only_if_current: false,
+                fingerprint: None,
             };
             command.targets.push(Target {
                 edits: edits(&location, item, id)?,
@@ -56,6 +61,8 @@ impl ClientApi {
                 has_context: false,
                 follows_removal: false,
                 only_if_current,
+                fingerprint: None,
+                expiry: lifetimes.of_key,
                 siblings: location.bucket.siblings,
             });
         }

@@ -6,9 +6,10 @@ use serde_bytes::ByteBuf;
 
 use super::accepted::{Accepted, Answer};
 use super::client_api::ClientApi;
+use super::expiry::ttl_of;
 use super::failure::{self, Work};
 use super::fields::FieldPage;
-use super::kinds::{Detail, StateQuery, state};
+use super::kinds::{Detail, StateQuery, state, visible_rows};
 use super::location::{KeyLocation, deadline, path};
 use super::selection::Field;
 use super::token::Subject;
@@ -56,13 +57,19 @@ impl ClientApi {
                     Part::Whole => Some(location.subject(&read.key, &path, None)),
                     Part::Page(_) | Part::Count(_) | Part::Estimate => None,
                 };
-                Answer::Read { query, subject }
+                let is_whole = *part == Part::Whole && read.path.is_empty();
+                Answer::Read {
+                    query,
+                    subject,
+                    is_whole,
+                }
             }
         };
         let vnode = location.vnode;
         let r = quorum(&location, read)?;
         let operation = ReadOperation {
             local: read.local,
+            with_windows: location.bucket.has_key_expiry(),
             scope: Some(read.scope),
             is_costly: matches!(read.part, Part::Count(_)),
             // The samples of two replicas have different rows, which says nothing of the replicas.
@@ -80,11 +87,17 @@ impl ClientApi {
         &self,
         query: StateQuery,
         subject: Option<Subject>,
+        is_whole: bool,
         done: Result<ReadDone, OperationError>,
     ) -> Result<Response, Failure> {
         let done = done.map_err(|error| failure::of_operation(error, Work::Read))?;
-        let tokens = &self.cluster()?.tokens;
-        let seal = |subject| tokens.seal_read(subject, &done.context, &done.rows);
+        let cluster = self.cluster()?;
+        let visible = visible_rows(query.now_ms, done.rows.iter());
+        let fingerprint = cluster
+            .fingerprint(query.kind, &visible)
+            .filter(|_| is_whole);
+        let tokens = &cluster.tokens;
+        let seal = |subject| tokens.seal_read(subject, &done.context, &done.rows, fingerprint);
         let token = subject.map(|subject| seal(subject).ok_or_else(failure::context_too_large));
         let next = done.until.and_then(|until| part_of(&until));
         let mut state = state(query, &done.rows)?;
@@ -96,6 +109,7 @@ impl ClientApi {
             context: ByteBuf::from(token.transpose()?.unwrap_or_default()),
             answered: done.answered,
             next,
+            ttl_ms: ttl_of(&visible, query.now_ms),
         }))
     }
 }

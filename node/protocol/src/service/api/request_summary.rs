@@ -160,7 +160,12 @@ pub fn describe_change(request: &Request) -> String {
     let text = match request {
         Request::CreateBucket(new) => {
             let settings = describe_settings(&new.settings);
-            format!("{} kind={} n={}{settings}", new.name, new.kind, new.n)
+            let expiry = new.key_expiry.map(|expiry| format!(" key_expiry={expiry}"));
+            let expiry = expiry.unwrap_or_default();
+            format!(
+                "{} kind={} n={}{expiry}{settings}",
+                new.name, new.kind, new.n
+            )
         }
         Request::CreateStrongBucket { name, n } => format!("{name} kind=strong n={n}"),
         Request::ChangeBucket { name, change } => match change {

@@ -7,11 +7,12 @@ use serde_bytes::ByteBuf;
 
 use super::accepted::{Accepted, Answer, RestoreAnswer};
 use super::client_api::ClientApi;
+use super::expiry::check_ttl;
 use super::failure::{self, Work};
 use super::kinds::visible_rows;
 use super::location::{KeyLocation, deadline};
 use super::selection::ROWS_PER_PAGE;
-use super::write::{check_ttl, digest_of, op_id};
+use super::write::{digest_of, op_id};
 use crate::base::keys::{KeyPrefix, RESERVED_BUCKET, successor};
 use crate::base::messages::{Range, Selection};
 use crate::base::time::{Moment, Time};
@@ -147,6 +148,7 @@ fn read(
     let r = location.quorum("r", None)?;
     let operation = ReadOperation {
         scope: Some(Scope::Local),
+        with_windows: location.bucket.has_key_expiry(),
         ..ReadOperation::new(location.vnode, Selection::Range(range), r, deadline)
     };
     Ok(Accepted::operation(
@@ -186,6 +188,8 @@ fn write_notes(
         only_if_current: false,
         siblings: Siblings::default(),
         edits: edits.map(edit).collect(),
+        expiry: None,
+        fingerprint: None,
     };
     let tokens = &location.cluster.tokens;
     let generation = location.bucket.storage_id();

@@ -6,8 +6,9 @@ use serde_bytes::ByteBuf;
 
 use super::accepted::{Accepted, Answer, ScanPage};
 use super::client_api::ClientApi;
+use super::expiry::ttl_of;
 use super::failure::{self, Work};
-use super::kinds::{StateQuery, is_one_row, is_something, state};
+use super::kinds::{StateQuery, is_one_row, is_something, state, visible_rows};
 use super::location::deadline;
 use super::selection::keys_of_scan;
 use crate::base::keys::{KeyPrefix, RowKey};
@@ -36,6 +37,7 @@ impl ClientApi {
         let deadline = deadline(now, scan.timeout_ms)?;
         let operation = ReadOperation {
             scope: Some(scan.scope),
+            with_windows: location.bucket.has_key_expiry(),
             ..ReadOperation::new(vnode, selection, r, deadline)
         };
         let page = ScanPage {
@@ -44,6 +46,7 @@ impl ClientApi {
             partition: scan.partition.clone(),
             limit: usize::try_from(scan.page.limit).unwrap_or(usize::MAX),
             reverse: scan.page.reverse,
+            is_one_row: is_one_row(scan.kind) && !location.bucket.has_key_expiry(),
         };
         Ok(Accepted::operation(
             ClientOperation::Read(operation),
@@ -71,7 +74,7 @@ impl ClientApi {
         if let Some(until) = &done.until {
             let cut = RowKey::decode(until).map(|key| key.prefix());
             let cut = cut.map_err(|error| failure::unshowable(&error.to_string()))?;
-            if is_one_row(page.query.kind) {
+            if page.is_one_row {
                 next = Some(ByteBuf::from(cut.keys().1));
             } else {
                 if by_key.last().is_some_and(|(prefix, _)| *prefix == cut) {
@@ -85,7 +88,9 @@ impl ClientApi {
             by_key.truncate(page.limit);
             next = last_sort_key(&by_key);
         }
-        let tokens = &self.cluster()?.tokens;
+        let cluster = self.cluster()?;
+        let tokens = &cluster.tokens;
+        let now_ms = page.query.now_ms;
         let mut keys = Vec::with_capacity(by_key.len());
         for (prefix, rows) in by_key {
             let key = Key {
@@ -93,13 +98,17 @@ impl ClientApi {
                 sort: ByteBuf::from(prefix.keys().1),
             };
             let subject = tokens.scope(page.bucket, &key, None);
-            let token = tokens.seal_read(subject, &context_of_reader(&done.bases, &rows), &rows);
+            let visible = visible_rows(now_ms, rows.iter());
+            let fingerprint = cluster.fingerprint(page.query.kind, &visible);
+            let context = context_of_reader(&done.bases, &rows);
+            let token = tokens.seal_read(subject, &context, &rows, fingerprint);
             let state = state(page.query, &rows)?;
-            if is_something(&state) {
+            if !visible.is_empty() && is_something(&state) {
                 keys.push(ScannedKey {
                     sort: key.sort,
                     state,
                     context: ByteBuf::from(token.ok_or_else(failure::context_too_large)?),
+                    ttl_ms: ttl_of(&visible, now_ms),
                 });
             }
         }

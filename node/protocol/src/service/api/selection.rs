@@ -146,10 +146,11 @@ pub(super) fn keys_of_scan(location: &KeyLocation<'_>, scan: &ScanRequest) -> Ra
         false => prefix(sort).end(),
         true => start(sort),
     });
-    let rows = if is_one_row(scan.kind) {
-        page.limit
-    } else {
-        ROWS_PER_PAGE
+    let rows = match (is_one_row(scan.kind), location.bucket.has_key_expiry()) {
+        (true, false) => page.limit,
+        // A key usually has one window, and the first key must fit with all of them.
+        (true, true) => 2 * page.limit + WINDOWS_OF_ONE_KEY,
+        (false, _) => ROWS_PER_PAGE,
     };
     rest_of_page(from, to, next, page.reverse, rows)
 }
@@ -196,6 +197,9 @@ fn sample(range: (Vec<u8>, Vec<u8>)) -> Range {
 const NO_ELEMENTS: &str = "only a set has elements; nothing was read";
 const BAD_CURSOR: &str = "the cursor does not belong to a page of fields; nothing was read: start \
                           again with the first page";
+
+/// More windows than the sweep leaves to a key.
+const WINDOWS_OF_ONE_KEY: u32 = 256;
 
 const NAME: u8 = 0;
 const ROW: u8 = 1;

@@ -11,10 +11,11 @@ use crate::base::keys::KeyPrefix;
 use crate::base::messages::StrongCommand;
 use crate::base::time::Moment;
 use crate::coordinator::{ClientOperation, OperationError, StrongOperation};
+use crate::service::cluster::Feature;
 use wire::{
     Content, ContentsRequest, ContentsResponse, Edit, Failure, Kind, LeaseAction, MAX_LEASE_MS,
-    MIN_LEASE_MS, Mutation, OperationId, Precondition, Response, StrongAction, StrongRequest,
-    StrongResponse,
+    MAX_STRONG_TTL_MS, MIN_LEASE_MS, Mutation, OperationId, Precondition, Response, StrongAction,
+    StrongRequest, StrongResponse,
 };
 
 impl ClientApi {
@@ -54,7 +55,7 @@ impl ClientApi {
         };
         Ok(Accepted::operation(
             self.strong_operation(now, get)?,
-            Answer::StrongContents,
+            Answer::StrongContents(now),
         ))
     }
 
@@ -75,6 +76,22 @@ impl ClientApi {
                 "a lease of {ttl_ms} ms is out of range; nothing was done: allow 1 second to 1 hour"
             )));
         }
+        if let StrongAction::Write {
+            value,
+            ttl_ms: Some(ttl_ms),
+            ..
+        } = &request.action
+        {
+            if !location.cluster.gate.has(Feature::KeyExpiry) {
+                return Err(failure::gate_closed("cannot let strong keys expire"));
+            }
+            if value.is_none() || !(1..=MAX_STRONG_TTL_MS).contains(ttl_ms) {
+                return Err(failure::bad_request(
+                    &"a strong key takes a time to live of 1 ms to 1 day, and only with a value; \
+                      nothing was written: choose another one, or none",
+                ));
+            }
+        }
         let tokens = &location.cluster.tokens;
         let command = StrongCommand {
             vnode: location.vnode,
@@ -92,14 +109,17 @@ impl ClientApi {
 }
 
 /// Returns a strong key as the change that would create it.
-pub(super) fn contents(done: Result<StrongResponse, OperationError>) -> Result<Response, Failure> {
-    let value = match done.map_err(|error| failure::of_operation(error, Work::Read))? {
-        StrongResponse::Entry { value, .. } => value,
-        _ => None,
+pub(super) fn contents(
+    now: Moment,
+    done: Result<StrongResponse, OperationError>,
+) -> Result<Response, Failure> {
+    let (value, ttl_ms) = match done.map_err(|error| failure::of_operation(error, Work::Read))? {
+        StrongResponse::Entry { value, ttl_ms, .. } => (value, ttl_ms),
+        _ => (None, None),
     };
     let put = |value| Content {
         edit: Edit::of_key(Kind::Value, Mutation::Put(value)),
-        expires_ms: None,
+        expires_ms: ttl_ms.map(|ttl_ms| now.wall_ms.saturating_add(ttl_ms.into())),
     };
     Ok(Response::Contents(ContentsResponse {
         contents: value.map(put).into_iter().collect(),
@@ -110,7 +130,12 @@ pub(super) fn contents(done: Result<StrongResponse, OperationError>) -> Result<R
 
 /// Returns a hash of a write, by which a vnode notices that its id is used for another one.
 fn digest(prefix: &KeyPrefix, action: &StrongAction) -> u32 {
-    let StrongAction::Write { value, condition } = action else {
+    let StrongAction::Write {
+        value,
+        condition,
+        ttl_ms,
+    } = action
+    else {
         return 0;
     };
     let (kind, version) = match *condition {
@@ -123,5 +148,7 @@ fn digest(prefix: &KeyPrefix, action: &StrongAction) -> u32 {
     hasher.update(&[kind, value.is_some().into()]);
     hasher.update(&version.to_be_bytes());
     hasher.update(value.as_ref().map_or(&[], |value| value));
+    // A restore that repeats a write has less time left by then, so the amount does not count.
+    hasher.update(if ttl_ms.is_some() { b"expires" } else { b"" });
     u32::try_from(hasher.digest() >> u32::BITS).unwrap_or_default()
 }

@@ -10,7 +10,8 @@
 //! ```
 //!
 //! Version 2 has the name of an archive before the dots, which leave that archive out
-//! ([`crate::archives`]).
+//! ([`crate::archives`]). The token of a whole key may have a [fingerprint](wire::fingerprint_in)
+//! before its subject.
 //!
 //! A token is bound to one cluster and one key. For another key it would claim events that the
 //! client has not seen, and a write would remove values that the client has not read. A token from
@@ -33,7 +34,7 @@ use crdt::codec::{DecodeError, Decoder, Encoder};
 use crdt::dots::DotSet;
 use crdt::{Context, OpId, Row};
 use ring::{BucketId, ClusterId, NodeId};
-use wire::{Key, MAX_CONTEXT};
+use wire::{FINGERPRINTED, Key, MAX_CONTEXT};
 
 /// Makes and opens the tokens of one cluster.
 #[derive(Debug, Clone)]
@@ -117,12 +118,19 @@ impl TokenKey {
     /// Returns the token of these dots. `None` if it would be larger than [`MAX_CONTEXT`].
     #[must_use]
     pub fn seal_dots(&self, subject: Subject, dots: &SealedDots) -> Option<Vec<u8>> {
-        let mut encoder = Encoder::with_capacity(64);
-        encoder.u8(if dots.archive.is_some() {
-            WITH_ARCHIVE
-        } else {
-            VERSION
-        });
+        self.seal_with(subject, dots, None)
+    }
+
+    fn seal_with(
+        &self,
+        subject: Subject,
+        dots: &SealedDots,
+        fingerprint: Option<u64>,
+    ) -> Option<Vec<u8>> {
+        let mut encoder = Encoder::with_capacity(96);
+        let version = dots.archive.map_or(VERSION, |_| WITH_ARCHIVE);
+        encoder.u8(fingerprint.map_or(version, |_| version | FINGERPRINTED));
+        fingerprint.inspect(|&hash| encoder.u64(hash));
         encoder.u64(subject.0);
         dots.encode(&mut encoder);
         let mut token = encoder.finish();
@@ -141,8 +149,12 @@ impl TokenKey {
         subject: Subject,
         context: &Context,
         rows: &BTreeMap<RowKey, Row>,
+        fingerprint: Option<u64>,
     ) -> Option<Vec<u8>> {
-        let shorter = || self.seal(subject, &context_of_reader(&Context::default(), rows));
+        let shorter = || {
+            let context = context_of_reader(&Context::default(), rows);
+            self.seal_with(subject, &SealedDots::of(context.dots()), fingerprint)
+        };
         let mut dots = SealedDots::of(context.dots());
         if dots.archive.is_some() {
             // A stand-in has no archives. With these dots its put still replaces what was read.
@@ -152,7 +164,7 @@ impl TokenKey {
                 .for_each(|&dot| dots.rest.insert(dot));
         }
         mutant!(TokenWithoutBases => dots.archive = None);
-        self.seal_dots(subject, &dots).or_else(shorter)
+        self.seal_with(subject, &dots, fingerprint).or_else(shorter)
     }
 
     /// Returns the token after a write at `node`. If the context is too large for a token, only the
@@ -184,13 +196,19 @@ impl TokenKey {
         if token.len() > MAX_CONTEXT {
             return Err(BadToken::TooLarge { size: token.len() });
         }
-        let has_archive = match token.first() {
-            Some(&VERSION) | None => false,
-            Some(&WITH_ARCHIVE) => true,
-            Some(&found) => return Err(BadToken::UnknownVersion { found }),
+        let first = token.first().copied().unwrap_or_default();
+        let has_archive = match first & !FINGERPRINTED {
+            VERSION => false,
+            WITH_ARCHIVE => true,
+            _ => return Err(BadToken::UnknownVersion { found: first }),
+        };
+        let head = if first & FINGERPRINTED == 0 {
+            1
+        } else {
+            1 + size_of::<u64>()
         };
         let (signed, authenticator) = token.split_last_chunk::<8>().ok_or(BadToken::Truncated)?;
-        let mut decoder = Decoder::new(signed.get(1..).ok_or(BadToken::Truncated)?);
+        let mut decoder = Decoder::new(signed.get(head..).ok_or(BadToken::Truncated)?);
         let found = Subject(decoder.u64("scope").map_err(|_short| BadToken::Truncated)?);
         let is_allowed = allowed.contains(&found);
         // Compared as one number: the time does not show how many bytes are right.

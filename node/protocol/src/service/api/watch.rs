@@ -162,7 +162,7 @@ impl ClientApi {
         let cursor = cursor.ok_or_else(|| failure::unshowable("a cursor cannot be encrypted"))?;
         Ok(Response::Watch(WatchResponse::Page(WatchPage {
             is_caught_up: page.position.is_caught_up(),
-            events: events_of(tokens, watched, &page),
+            events: events_of(self.cluster()?, watched, &page),
             cursor: ByteBuf::from(cursor),
         })))
     }

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use serde_bytes::ByteBuf;
 
 use super::accepted::Watched;
+use super::client_api::ClusterView;
 use super::failure::{self, Work};
 use super::kinds::{StateQuery, exists, kind_entry, kind_of, state, visible_rows};
-use super::token::TokenKey;
+use crate::base::fingerprint::shows_something;
 use crate::base::keys::{KeyPrefix, RowKey};
 use crate::base::messages::{ChangePage, KeyUpdate, Refusal};
 use crate::coordinator::{OperationError, context_of_reader};
@@ -17,18 +18,24 @@ use wire::{Failure, Key, KeyPart, Kind, State, WatchEvent};
 type Rows = BTreeMap<RowKey, Row>;
 
 /// Returns the events of a page.
-pub(super) fn events_of(tokens: &TokenKey, watched: Watched, page: &ChangePage) -> Vec<WatchEvent> {
+pub(super) fn events_of(
+    cluster: &ClusterView,
+    watched: Watched,
+    page: &ChangePage,
+) -> Vec<WatchEvent> {
     let query = StateQuery {
         now_ms: page.read_ms,
         ..watched.query
     };
+    let tokens = &cluster.tokens;
     let bases = Context::of(page.position.shown.bases());
     let whole = |key: Key, rows: &Rows| {
         let Some(state) = present(query, rows)? else {
             return Ok(Some(WatchEvent::Removed(key)));
         };
         let scope = tokens.scope(watched.bucket, &key, None);
-        let context = tokens.seal_read(scope, &context_of_reader(&bases, rows), rows);
+        let fingerprint = cluster.fingerprint(query.kind, &visible_rows(query.now_ms, rows.iter()));
+        let context = tokens.seal_read(scope, &context_of_reader(&bases, rows), rows, fingerprint);
         Ok(Some(WatchEvent::Changed {
             key,
             state,
@@ -122,6 +129,7 @@ fn present(query: StateQuery, rows: &Rows) -> Result<Option<State>, Failure> {
 
 /// Returns when the last version expires. `None` if one does not.
 fn last_expiry(rows: &Rows) -> Option<u64> {
-    let mut versions = rows.values().flat_map(|row| row.versions().values());
-    versions.try_fold(0, |last, version| Some(version.expires_ms?.max(last)))
+    let shown = rows.iter().filter(|(key, row)| shows_something(key, row));
+    let last_ms = shown.flat_map(|(_, row)| row.expiries_ms()).max();
+    last_ms.filter(|&at_ms| at_ms != u64::MAX)
 }

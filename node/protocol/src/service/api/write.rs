@@ -1,6 +1,7 @@
 //! Writes: from a client's request to a command for the vnode, with everything checked on the way.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::io;
 
 use bytes::Bytes;
@@ -10,6 +11,7 @@ use xxhash_rust::xxh3::{Xxh3Default, xxh3_64};
 
 use super::accepted::{Accepted, Answer};
 use super::client_api::{ClientApi, ClusterView};
+use super::expiry::{Lifetimes, reported_ttl};
 use super::failure::{self, Work};
 use super::kinds::{KindEntry, StateQuery, kind_entry, state};
 use super::location::{KeyLocation, deadline, path};
@@ -18,7 +20,7 @@ use super::token::{SealedDots, Subject};
 use crate::base::messages::Selection;
 use crate::base::time::Moment;
 use crate::coordinator::{ClientOperation, OperationError, WriteDone, WriteOperation};
-use crate::partition::vnode::{Action, Command, FieldEdit, Target};
+use crate::partition::vnode::{Action, Command, FieldEdit, Fingerprint, Target};
 use crate::service::cluster::Feature;
 use crdt::kinds::list::Position;
 use crdt::kinds::map::Path;
@@ -26,7 +28,7 @@ use crdt::kinds::rules::Update;
 use crdt::kinds::{Leaf, hll};
 use crdt::{Actor, Context, Dot, OpId};
 use wire::{
-    Edit, Failure, Key, Kind, MAX_TTL_MS, Mutation, NO_TTL, OperationId, Part, Response, WriteItem,
+    Edit, Failure, Key, Kind, Mutation, NO_TTL, OperationId, Part, Response, WriteItem,
     WriteRequest, WriteResponse,
 };
 
@@ -47,7 +49,8 @@ impl ClientApi {
         // A stand-in here would not make up for an owner in another region.
         let needs_others = !write.scope.is_local() && location.cluster.ring.has_regions();
         let sloppy = write.sloppy.unwrap_or(location.bucket.sloppy) && !needs_others;
-        if !sloppy {
+        // A stand-in knows no window.
+        if !sloppy || location.bucket.has_key_expiry() {
             // A node that owns nothing may take a sloppy write if it reaches no owner. Only the
             // coordinator knows that.
             self.check_owner(&location)?;
@@ -58,8 +61,11 @@ impl ClientApi {
         let returns_value = write.return_value && write.items.len() == 1;
         let mut targets = Vec::with_capacity(write.items.len());
         let mut subjects = Vec::with_capacity(write.items.len());
-        for item in write.items {
-            check_ttl(asked_ttl(write.ttl_ms), &item.edits)?;
+        let mut ttls_ms = BTreeSet::new();
+        for mut item in write.items {
+            let lifetimes =
+                Lifetimes::take(location.bucket, write.ttl_ms, &mut item.edits, now.wall_ms)?;
+            ttls_ms.insert(lifetimes.of_versions_ms);
             let (dots, subject) = open_context(&location, &write.partition, &item)?;
             let context = self.context_of(&location, dots, &item)?;
             subjects.push(subject);
@@ -69,10 +75,16 @@ impl ClientApi {
                 has_context: !item.context.is_empty(),
                 follows_removal: false,
                 only_if_current: item.only_if_current,
+                fingerprint: fingerprint(&location, &item)?,
+                expiry: lifetimes.of_key,
                 siblings: location.bucket.siblings,
                 edits: edits(&location, item, operation)?,
             });
         }
+        if ttls_ms.len() > 1 {
+            return Err(failure::mixed_ttls());
+        }
+        let reports_ttl = report_expiry(&mut targets, returns_value);
         let kind = location.bucket.kind;
         let defaults = location.bucket.life.defaults;
         let read_back = returns_value.then(|| whole_key(&location));
@@ -91,7 +103,7 @@ impl ClientApi {
                 other_id,
                 digest,
                 age_ms: write.age_ms,
-                ttl_ms: asked_ttl(write.ttl_ms.or(defaults.ttl_ms)),
+                ttl_ms: ttls_ms.pop_first().flatten(),
                 read_back: read_back.transpose()?.map(Box::new),
                 heard: None,
             },
@@ -99,7 +111,11 @@ impl ClientApi {
         let query = StateQuery::new(kind, location.bucket.siblings, now);
         Ok(Accepted::operation(
             ClientOperation::Write(operation),
-            Answer::Write { query, subjects },
+            Answer::Write {
+                query,
+                subjects,
+                reports_ttl,
+            },
         ))
     }
 
@@ -149,6 +165,7 @@ impl ClientApi {
         &self,
         query: StateQuery,
         subjects: &[Subject],
+        reports_ttl: bool,
         done: Result<WriteDone, OperationError>,
     ) -> Result<Response, Failure> {
         let done = done.map_err(|error| failure::of_operation(error, Work::Write))?;
@@ -164,8 +181,40 @@ impl ClientApi {
             repeated: done.repeated,
             stand_ins: done.stand_ins,
             owners: done.owners,
+            ttl_ms: reports_ttl.then(|| reported_ttl(done.end, query.now_ms)),
         }))
     }
+}
+
+/// Lets the answer to a write of one key tell its time to live, if the write asks for one or for
+/// the key's state. Returns whether it does.
+fn report_expiry(targets: &mut [Target], returns_value: bool) -> bool {
+    let is_single = targets.len() == 1;
+    let mut is_reported = false;
+    for expiry in targets
+        .iter_mut()
+        .filter_map(|target| target.expiry.as_mut())
+    {
+        is_reported = is_single && (expiry.is_reported || returns_value);
+        expiry.is_reported = is_reported;
+    }
+    is_reported
+}
+
+/// Returns the fingerprint that a write demands.
+fn fingerprint(
+    location: &KeyLocation<'_>,
+    item: &WriteItem,
+) -> Result<Option<Fingerprint>, Failure> {
+    if item.fingerprint.is_some() && !item.only_if_current {
+        return Err(failure::bad_request(
+            &"the write has a fingerprint and no condition; nothing was written: add one",
+        ));
+    }
+    let leaf = || kind_entry(location.bucket.kind).leaf;
+    Ok(item
+        .fingerprint
+        .map(|hash| Fingerprint { hash, leaf: leaf() }))
 }
 
 /// Selects all rows of a key.
@@ -286,7 +335,13 @@ fn action(edit: Edit, operation: OpId, index: usize, bucket: &str) -> Result<Act
             let items = all_bytes(items).into_iter().map(Update::Insert);
             Action::Update(leaf, positions.into_iter().zip(items).collect())
         }
-        (Mutation::Delete | Mutation::Increment(_) | Mutation::Insert { .. }, _) => {
+        (
+            Mutation::Delete
+            | Mutation::Increment(_)
+            | Mutation::Insert { .. }
+            | Mutation::Expire(_),
+            _,
+        ) => {
             return Err(wrong());
         }
     };
@@ -371,25 +426,6 @@ fn maker(operation: OpId, index: usize) -> Dot {
 /// Returns a time to live, unless it stands for none.
 fn asked_ttl(ttl_ms: Option<u64>) -> Option<u64> {
     ttl_ms.filter(|&ttl| ttl != NO_TTL)
-}
-
-pub(super) fn check_ttl(ttl_ms: Option<u64>, edits: &[Edit]) -> Result<(), Failure> {
-    let Some(ttl) = ttl_ms else {
-        return Ok(());
-    };
-    if !(1..=MAX_TTL_MS).contains(&ttl) {
-        return Err(failure::bad_request(&format_args!(
-            "a time to live of {ttl} ms is out of range; nothing was written: allow 1 ms to \
-             10 years"
-        )));
-    }
-    match edits.iter().find(|edit| !edit.kind.takes_ttl()) {
-        Some(edit) => Err(failure::bad_request(&format_args!(
-            "a {} has no time to live; nothing was written: write it without one",
-            edit.kind
-        ))),
-        None => Ok(()),
-    }
 }
 
 /// Returns a hash of the request, by which a vnode notices that an operation id is used for two

@@ -47,6 +47,8 @@ pub enum Feature {
     Regions,
     /// Changes of buckets that are decided by ballots.
     BucketBallots,
+    /// Keys that expire as a whole, strong ones too, and context tokens with a fingerprint.
+    KeyExpiry,
 }
 
 impl Gate {
@@ -79,7 +81,7 @@ impl Gate {
             | Feature::Watches
             | Feature::Traces
             | Feature::Regions => 3,
-            Feature::BucketBallots => 4,
+            Feature::BucketBallots | Feature::KeyExpiry => 4,
         };
         self.format >= since
     }

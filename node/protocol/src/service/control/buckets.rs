@@ -40,6 +40,9 @@ impl BucketTask {
     fn feature(&self) -> Feature {
         match self {
             Self::Create(properties) if properties.is_strong => Feature::StrongKeys,
+            Self::Create(properties) if properties.defaults.key_expiry.is_some() => {
+                Feature::KeyExpiry
+            }
             Self::Create(_) | Self::Change(_) => Feature::BucketChanges,
         }
     }
@@ -66,6 +69,9 @@ impl Control {
             _ if is_gate_open => self.consult(now, ticket, name, task, self.owners()),
             BucketTask::Create(properties) if properties.is_strong => {
                 self.fail(ticket, failure::gate_closed("cannot have strong buckets"));
+            }
+            BucketTask::Create(properties) if properties.defaults.key_expiry.is_some() => {
+                self.fail(ticket, failure::gate_closed("cannot let whole keys expire"));
             }
             BucketTask::Create(properties) if properties.defaults == Defaults::default() => {
                 self.create_bucket(now, ticket, &name, properties);

@@ -66,7 +66,7 @@ pub(super) async fn import(
             w: None,
             durability: None,
             ttl: None,
-            has_default_ttl: false,
+            bucket_ttl: starling::BucketTtl::default(),
             is_strong: false,
         };
         import_into(client, &file, plan, steps).await?;

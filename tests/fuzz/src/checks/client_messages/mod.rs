@@ -133,6 +133,7 @@ pub(super) fn write(kind: Kind, sequence: u64) -> WriteRequest {
         edits,
         context: Default::default(),
         only_if_current: false,
+        fingerprint: None,
     };
     WriteRequest {
         bucket: kind.name().to_owned(),

@@ -60,6 +60,14 @@ pub fn seeds() -> Vec<Vec<u8>> {
     if let Some(Response::Topology(mut topology)) = server.ask(&Request::Topology) {
         responses.extend(topology.buckets.pop().map(Response::Bucket));
     }
+    let expiring = responses.iter().find_map(|response| match response {
+        Response::BucketDetails(details) => Some(Response::ExpiringBucket(
+            details.clone(),
+            wire::KeyExpiry::Renewed,
+        )),
+        _ => None,
+    });
+    responses.extend(expiring);
     assert_every_request(&requests);
     assert_every_response(&responses);
     let responses = responses.iter().map(encoded);
@@ -113,6 +121,7 @@ fn requests_about_the_cluster() -> Vec<Request> {
             siblings: Siblings::default(),
             sloppy: false,
             settings: vec![BucketSetting::W(Some(1))],
+            key_expiry: None,
         }),
         Request::ChangeBucket {
             name: "new".to_owned(),
@@ -131,6 +140,7 @@ fn strong_requests() -> Vec<Request> {
     let put = |condition| StrongAction::Write {
         value: Some(b"v".to_vec().into()),
         condition,
+        ttl_ms: None,
     };
     let acquire = LeaseAction::Acquire {
         ttl_ms: 5_000,
@@ -312,6 +322,7 @@ fn assert_every_response(responses: &[Response]) {
             | Response::Written(_)
             | Response::Topology(_)
             | Response::Bucket(_)
+            | Response::ExpiringBucket(..)
             | Response::Status(_)
             | Response::MemberInfo(_)
             | Response::Vnodes(_)

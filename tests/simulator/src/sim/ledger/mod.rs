@@ -12,6 +12,7 @@ use bytes::Bytes;
 
 use crate::history::History;
 use crate::invariants::{Observation, TABLE, Violation};
+use crate::sim::expiring_clients::ExpiringOperation;
 use crate::sim::monotonic::MonotonicResult;
 use crate::sim::plan::Plan;
 use crate::sim::queue::Instant;
@@ -50,6 +51,8 @@ pub(crate) struct Ledger {
     pub(crate) revocations: Vec<Revocation>,
     /// What clients were told about strong keys and the lease.
     pub(crate) history: History,
+    /// The operations on keys that expire as a whole, in the order in which they began.
+    pub(crate) expiring: Vec<ExpiringOperation>,
     /// The first violation that has not ended the run yet.
     violation: RefCell<Option<Violation>>,
     /// The operations of all clients, ordered by their start.
@@ -214,7 +217,9 @@ impl LedgerEntry {
             None => self.event.row == *row,
             Some((from, to)) => {
                 let range = &from[..]..&to[..];
-                range.contains(&row.as_bytes()) && !cleared::is_exempt(row.leaf())
+                range.contains(&row.as_bytes())
+                    && !cleared::is_exempt(row.leaf())
+                    && row.window().is_none()
             }
         }
     }
@@ -263,6 +268,7 @@ impl Ledger {
             granted: None,
             revocations: Vec::new(),
             history: History::default(),
+            expiring: Vec::new(),
             deleted: BTreeMap::new(),
             created: Vec::new(),
             defaults: Vec::new(),

@@ -208,6 +208,7 @@ fn reads() -> Vec<PeerRequest> {
             durable: Some(Durability::Wal),
             bodies_up_to: Some(4_096),
             archive: None,
+            with_windows: false,
         })
     };
     selections.map(read).to_vec()

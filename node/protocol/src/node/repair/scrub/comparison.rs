@@ -166,6 +166,7 @@ impl Task {
                 durable: None,
                 bodies_up_to: None,
                 archive: None,
+                with_windows: false,
             }),
         }
     }

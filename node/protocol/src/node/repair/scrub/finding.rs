@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::base::keys::RowKey;
 use crate::base::messages::{Examined, KeyedRow};
 use crate::mutants::mutant;
-use crdt::{Context, Dot, Row};
+use crdt::{Dot, Row};
 
 /// What the rows of all owners at equal clocks show.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -55,8 +55,9 @@ impl Finding {
         match lacking[..] {
             [] if are_equal => {}
             [0] if are_equal && rows.len() >= FEWEST_OWNERS => {
-                let restored = Row::write(dot, first.clone(), Context::default());
-                self.restored.push((key.clone(), restored));
+                let restored = rows.iter().flatten().map(|row| row.only(dot));
+                let restored = restored.filter(|row| !row.is_empty()).take(1);
+                self.restored.extend(restored.map(|row| (key.clone(), row)));
             }
             [there] if there > 0 && are_equal && rows.len() >= FEWEST_OWNERS => {
                 self.lacking_there += 1;

@@ -52,7 +52,8 @@ struct Clear {
 
 impl Clear {
     fn covers(&self, key: &RowKey) -> bool {
-        (&self.from[..]..&self.to[..]).contains(&key.as_bytes()) && !cleared::is_exempt(key.leaf())
+        let is_exempt = cleared::is_exempt(key.leaf()) || key.window().is_some();
+        (&self.from[..]..&self.to[..]).contains(&key.as_bytes()) && !is_exempt
     }
 }
 

@@ -188,7 +188,12 @@ impl Planner<'_> {
             room = left;
             for (key, stored) in step.entries.iter() {
                 let KeyedRow { key, row } = decode_keyed(key, stored)?;
-                if key.leaf() != Leaf::Cleared {
+                mutant!(DeleteRemovesWindows => if key.window().is_some() {
+                    self.erase(target, key, row)?;
+                    continue;
+                });
+                // A concurrent write that survives the delete still needs the end of its window.
+                if key.leaf() != Leaf::Cleared && key.window().is_none() {
                     self.erase(target, key, row)?;
                 }
             }
@@ -202,6 +207,7 @@ impl Planner<'_> {
 
     /// Plans the removal of one row of a whole.
     fn erase(&mut self, target: &Target, key: RowKey, mut row: Row) -> Result<(), SourceError> {
+        mutant!(DeleteSparesHidden => row.hide(&self.windows.ended(&row, self.now_ms)));
         self.vnode
             .rows
             .clears
@@ -229,7 +235,7 @@ impl Planner<'_> {
     }
 
     /// Does one of the owners that were heard lack a version of this row?
-    fn is_lacking_there(&self, row: &Row) -> bool {
+    pub(super) fn is_lacking_there(&self, row: &Row) -> bool {
         self.disagreement.as_ref().is_some_and(|disagreement| {
             let mut shown = row.versions().keys();
             shown.any(|&dot| disagreement.lacking_there.contains(dot))

@@ -36,8 +36,11 @@ impl<'a> Disagreement<'a> {
         })
     }
 
-    /// Must a blind removal be left to an owner that has more?
+    /// Must the command be left to an owner that has more?
     pub(super) fn prevents(&self, command: &Command) -> bool {
+        if command.needs_recent_state() {
+            return !self.lacking_here.is_empty();
+        }
         if self.lacking_here.is_empty() || !command.removes_blindly() {
             return false;
         }

@@ -9,20 +9,22 @@
 
 mod bounded;
 mod clear;
+mod conditions;
 mod disagreement;
 mod size;
+mod windows;
+#[cfg(feature = "mutants")]
+mod wrong;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
 use crate::base::command::{Action, Command, FieldEdit, Heard, PENDING, Rejected, Target};
 use crate::base::event::Effect;
 use crate::base::keys::RowKey;
-use crate::base::messages::KeyedRow;
-use crate::base::storage::{Source, SourceError, Stage, Table, decode_keyed, versions_of};
+use crate::base::storage::{Source, SourceError, Stage, versions_of};
 use crate::mutants::mutant;
 use crate::partition::retries::{Retry, RetrySiblings};
 use crate::partition::vnode::Limits;
@@ -33,8 +35,10 @@ use crdt::kinds::counter::Share;
 use crdt::kinds::map::Path;
 use crdt::kinds::rules::{Duplicates, Update, UpdateError};
 use crdt::kinds::{Edit, Leaf};
+use crdt::window::Window;
 use crdt::{Context, Hlc, Row, Version};
 use disagreement::Disagreement;
+use windows::KeyWindows;
 use wire::Siblings;
 
 /// The change of one row.
@@ -50,6 +54,8 @@ pub(crate) struct Plan {
     /// Older versions that a retry leaves standing. The context of the answer covers them, so that
     /// the client's next write overwrites them, too.
     pub(super) beside: DotSet,
+    /// The window of the version that it writes.
+    pub(super) window: Option<Window>,
 }
 
 /// The version that a change writes.
@@ -79,8 +85,11 @@ pub(crate) struct Planner<'a> {
     heard: Option<&'a Heard>,
     /// `None` unless the command removes something while the owners differ.
     disagreement: Option<Disagreement<'a>>,
-    /// The index of the target at hand.
+    /// The time by the wall clock.
+    now_ms: u64,
+    /// The index of the target at hand, and the windows of its key.
     target: usize,
+    windows: KeyWindows,
     plans: Vec<Plan>,
     /// Where the plan of a row is in `plans`, but for the first one: most commands have no other.
     places: BTreeMap<RowKey, usize>,
@@ -138,7 +147,9 @@ impl<'a> Planner<'a> {
             retry: None,
             heard: None,
             disagreement: None,
+            now_ms: 0,
             target: 0,
+            windows: KeyWindows::default(),
             plans: Vec::with_capacity(1),
             places: BTreeMap::new(),
             rewritten_bytes: 0,
@@ -147,6 +158,7 @@ impl<'a> Planner<'a> {
 
     /// Returns the changes of a command. `now_ms` is the time by the wall clock.
     pub(super) fn plan(mut self, now_ms: u64, command: &'a Command) -> Checked<Vec<Plan>> {
+        self.now_ms = now_ms;
         self.retry = Retry::of(command, now_ms);
         self.heard = command.heard.as_deref();
         self.disagreement = Disagreement::of(command, &self.vnode.clock);
@@ -156,13 +168,19 @@ impl<'a> Planner<'a> {
         }
         for (index, target) in command.targets.iter().enumerate() {
             self.target = index;
-            if target.only_if_current && !self.is_current(now_ms, target)? {
+            if let Some(expiry) = target.expiry {
+                self.windows = self.choose_windows(command, target, expiry)?;
+            }
+            if target.only_if_current && !self.is_current(target)? {
                 return Ok(Err(Rejected::NotCurrent));
             }
             for edit in &target.edits {
                 if let Err(rejected) = self.edit(target, edit)?.and_then(|()| self.check_size()) {
                     return Ok(Err(rejected));
                 }
+            }
+            if target.expiry.is_some() {
+                self.write_windows(&target.prefix)?;
             }
         }
         self.plans.sort_by_key(Plan::depends_on_rows);
@@ -204,7 +222,11 @@ impl<'a> Planner<'a> {
         match target.siblings {
             Siblings::Keep(at_most) => {
                 let limit = self.limits.siblings.min(usize::from(at_most.get()));
-                let staying = current.versions().keys();
+                let ended = self.windows.ended(&current, self.now_ms);
+                let staying = current
+                    .versions()
+                    .keys()
+                    .filter(|&&dot| !ended.contains(dot));
                 let staying = staying.filter(|&&dot| dot != PENDING && !context.contains(dot));
                 if staying.count() >= limit {
                     return Ok(Err(Rejected::TooManySiblings { limit }));
@@ -225,7 +247,11 @@ impl<'a> Planner<'a> {
     }
 
     fn increment(&mut self, target: &Target, path: &Path, amount: i64) -> Checked<()> {
-        let key = target.prefix.share(path, self.vnode.actor);
+        let window = self.windows.joined.map(|window| window.id);
+        let key = target
+            .prefix
+            .share(path, self.vnode.actor)
+            .in_window(window);
         let planned = self.place_of(&key).map(|place| &self.plans[place].body);
         let before = match planned {
             Some(Body::Added(_, before)) => *before,
@@ -258,8 +284,13 @@ impl<'a> Planner<'a> {
         let row = self.row(key)?;
         let apply = key.leaf().rules().apply;
         let mut compared = Cow::Borrowed(&row);
-        if target.follows_removal && [Leaf::Max, Leaf::Min, Leaf::Sketch].contains(&key.leaf()) {
-            compared.to_mut().hide(target.context.dots());
+        if [Leaf::Max, Leaf::Min, Leaf::Sketch].contains(&key.leaf()) {
+            if target.follows_removal {
+                compared.to_mut().hide(target.context.dots());
+            }
+            if target.expiry.is_some() {
+                compared.to_mut().hide(&self.windows.elsewhere(&row));
+            }
         }
         let made = match apply(&compared, update) {
             Ok(None) if !self.vnode.owners.hold_durably(&row) => apply(&planned(&row), update),
@@ -356,6 +387,7 @@ impl<'a> Planner<'a> {
             body,
             context,
             beside: DotSet::default(),
+            window: self.windows.joined,
         });
     }
 
@@ -366,28 +398,6 @@ impl<'a> Planner<'a> {
         } else {
             self.places.get(row).copied()
         }
-    }
-
-    /// Does the client's context cover all versions that the key shows here?
-    fn is_current(&self, now_ms: u64, target: &Target) -> Result<bool, SourceError> {
-        let (from, to) = target.prefix.field_range(&Path::root());
-        let mut is_current = true;
-        let table = Table::Data;
-        self.stage.try_scan(table, &from, &to, &mut |key, stored| {
-            let KeyedRow { key, mut row } = decode_keyed(key, stored)?;
-            self.vnode.rows.clears.hide(&key, &mut row);
-            row.hide_expired(now_ms);
-            let mut versions = row.versions().keys();
-            // Readers do not see the rows of clears.
-            is_current =
-                key.leaf() == Leaf::Cleared || versions.all(|&dot| target.context.contains(dot));
-            Ok(if is_current {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            })
-        })?;
-        Ok(is_current)
     }
 }
 

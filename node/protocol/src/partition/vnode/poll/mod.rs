@@ -68,7 +68,7 @@ impl WatchReader<'_> {
                 StrongRows { state: self.state }
                     .promised(|_| true, stage)?
                     .term,
-                self.state.counted_twice(stage)?,
+                self.state.counted_twice(now_ms, stage)?,
             )
         } else {
             Default::default()

@@ -8,6 +8,7 @@ use serde_bytes::ByteBuf;
 use crate::base::keys::{Bounds, KeyPrefix, RowKey, StrongRow, successor};
 use crate::base::messages::{ChangedRows, KeyUpdate, KeyedRow, Poll, Range, Selection, Shape};
 use crate::base::storage::{Budget, Source, SourceError, Stage, Table, decode_keyed};
+use crate::base::windows::{Windows, is_in_window};
 use crate::mutants::mutant;
 use crate::partition::vnode::clears::Clears;
 use crate::partition::vnode::{Limits, read_rows};
@@ -70,7 +71,8 @@ impl<'a> PageReader<'a> {
             .iter()
             .filter(|entry| self.poll.scope.contains(&entry.row));
         for entry in watched {
-            let scan = if entry.row.leaf() == Leaf::Cleared {
+            // The end of a window hides or shows all rows of its key.
+            let scan = if entry.row.leaf() == Leaf::Cleared || entry.row.window().is_some() {
                 self.add_clear(entry.row.prefix())?
             } else {
                 self.add(&entry.row).map(|()| None)?
@@ -109,13 +111,13 @@ impl<'a> PageReader<'a> {
 
     fn add_scanned(&mut self, KeyedRow { key, mut row }: KeyedRow) -> Result<(), SourceError> {
         self.clears.hide(&key, &mut row);
-        if row.versions().is_empty() || key.leaf() == Leaf::Cleared {
+        if row.versions().is_empty() || key.leaf() == Leaf::Cleared || key.window().is_some() {
             return Ok(());
         }
         let keyed = KeyedRow { key, row };
         if self.poll.shape == Shape::Row(keyed.key.leaf()) && keyed.size() <= PAGE_BYTES {
             let prefix = keyed.key.prefix();
-            let rows = self.count(vec![keyed]);
+            let rows = self.count(vec![keyed])?;
             self.updates.push(KeyUpdate::Whole(prefix, rows));
             return Ok(());
         }
@@ -123,7 +125,7 @@ impl<'a> PageReader<'a> {
             && !matches!(keyed.key.leaf().rules().rows, RowLayout::Parts);
         if self.poll.shape == Shape::Parts && is_part && keyed.size() <= PAGE_BYTES {
             let key = keyed.key.clone();
-            let rows = self.count(vec![keyed]);
+            let rows = self.count(vec![keyed])?;
             self.updates.push(KeyUpdate::Part(key, rows));
             return Ok(());
         }
@@ -159,7 +161,7 @@ impl<'a> PageReader<'a> {
         Ok(())
     }
 
-    /// Adds a key in which a clear has removed rows that no event names. Returns its range if it is
+    /// Adds a key in which rows have changed that no event names. Returns its range if it is
     /// still large: concurrent writes survive a clear.
     fn add_clear(&mut self, key: KeyPrefix) -> Result<Option<Bounds>, SourceError> {
         mutant!(ClearTakenForDelete => return Ok({
@@ -171,9 +173,42 @@ impl<'a> PageReader<'a> {
         {
             return Ok(None);
         }
-        let rows = (key.as_bytes().to_vec(), key.end());
+        let (from, to) = (key.as_bytes().to_vec(), key.end());
         self.updates.push(KeyUpdate::Cleared(key));
-        Ok(Some(rows))
+        if self.poll.shape != Shape::Parts {
+            return Ok(Some((from, to)));
+        }
+        // A scan would end the page, and a backup would take one page for each small key.
+        let Some(rows) = self.read_small(&from, &to)? else {
+            return Ok(Some((from, to)));
+        };
+        let rows = Vec::from_iter(rows);
+        let is_same_part = |(a, _): &(RowKey, Row), (b, _): &(RowKey, Row)| {
+            a.head() == b.head() && a.leaf().rules().rows.presence().is_none()
+        };
+        for part in rows.chunk_by(is_same_part) {
+            let rows = part.iter().cloned().collect();
+            self.updates.extend(
+                part.first()
+                    .map(|(key, _)| KeyUpdate::Part(key.clone(), rows)),
+            );
+        }
+        self.sent.insert(from, to);
+        Ok(None)
+    }
+
+    /// Reads all rows of a key. `None` if it is too large to be sent whole.
+    fn read_small(&mut self, from: &[u8], to: &[u8]) -> Result<Option<Rows>, SourceError> {
+        let small = range(
+            from,
+            to,
+            u32::try_from(self.limits.rows_cleared_singly).ok(),
+        );
+        let limits = Limits {
+            message_bytes: PAGE_BYTES,
+            ..self.limits.clone()
+        };
+        self.read(&small, &limits)
     }
 
     /// Adds all of a key. False if it is to be sent in parts.
@@ -182,21 +217,12 @@ impl<'a> PageReader<'a> {
         let to = key.end();
         let rows = match shape {
             Shape::Parts => return Ok(false),
-            Shape::Strong => Some(self.count(Vec::new())),
+            Shape::Strong => Some(self.count(Vec::new())?),
             Shape::Row(leaf) => self.read(&Selection::Row(key.row(leaf, &[])), self.limits)?,
             Shape::Sum => self.read(&range(&from, &to, None), self.limits)?,
             Shape::Collection if self.large.contains(&key) => return Ok(false),
             Shape::Collection => {
-                let small = range(
-                    &from,
-                    &to,
-                    u32::try_from(self.limits.rows_cleared_singly).ok(),
-                );
-                let limits = Limits {
-                    message_bytes: PAGE_BYTES,
-                    ..self.limits.clone()
-                };
-                let Some(rows) = self.read(&small, &limits)? else {
+                let Some(rows) = self.read_small(&from, &to)? else {
                     self.large.insert(key);
                     return Ok(false);
                 };
@@ -224,16 +250,23 @@ impl<'a> PageReader<'a> {
         if rows.is_none() {
             self.rows += self.limits.rows_cleared_singly;
         }
-        Ok(rows.map(|rows| self.count(rows)))
+        rows.map(|rows| self.count(rows)).transpose()
     }
 
-    fn count(&mut self, rows: Vec<KeyedRow>) -> Rows {
+    /// Counts rows of one key towards the page, and returns them as a watcher sees them.
+    fn count(&mut self, mut rows: Vec<KeyedRow>) -> Result<Rows, SourceError> {
         self.rows += rows.len().max(1);
         self.bytes += rows.iter().map(KeyedRow::size).sum::<usize>();
-        let shown = rows
+        rows.retain(|keyed| keyed.key.leaf() != Leaf::Cleared && keyed.key.window().is_none());
+        if let Some(first) = rows.iter().find(|keyed| is_in_window(&keyed.row)) {
+            let windows = Windows::read(self.source, &first.key.prefix())?;
+            rows.iter_mut()
+                .for_each(|keyed| windows.apply(&mut keyed.row));
+        }
+        Ok(rows
             .into_iter()
-            .filter(|keyed| keyed.key.leaf() != Leaf::Cleared);
-        shown.map(|keyed| (keyed.key, keyed.row)).collect()
+            .map(|keyed| (keyed.key, keyed.row))
+            .collect())
     }
 
     /// Returns the end of the update that has this row, if there is one.

@@ -7,9 +7,10 @@ use serde_bytes::ByteBuf;
 use crate::base::keys::KeyPrefix;
 use crate::base::messages::{KeyedRow, Range};
 use crate::base::storage::{Budget, Source, SourceError, Table, decode_keyed};
+use crate::base::windows::{Windows, is_in_window, window_rows};
 use crate::partition::vnode::Limits;
 use crate::partition::vnode::clears::Clears;
-use crate::partition::vnode::read::{Selected, without_bodies};
+use crate::partition::vnode::read::{Selected, sort, without_bodies};
 use crate::partition::vnode::write::share_of;
 use crdt::kinds::Leaf;
 use ring::BucketId;
@@ -17,7 +18,7 @@ use ring::BucketId;
 /// Reads for each key of a bucket the first row that shows a version, and further rows that expire
 /// later. The reader's clock may be ahead: then the first row has expired for it, and the key is
 /// still there. Rows of other buckets lie in between and are read, too, so a step is limited by
-/// what it reads, and may find no key.
+/// what it reads, and may find no key. The rows of windows come along.
 pub(super) fn read(
     source: &dyn Source,
     bucket: BucketId,
@@ -29,24 +30,41 @@ pub(super) fn read(
     let limit = range.limit.unwrap_or(ROWS_PER_STEP).min(ROWS_PER_STEP);
     let mut budget = Budget::step(limit as usize).within(limits.message_bytes);
     let mut last: Option<(KeyPrefix, u64)> = None;
+    let mut windows: Option<(KeyPrefix, Windows)> = None;
     let from = &range.from;
     let to = &range.to;
     let until = source.pass(Table::Data, from, to, &mut budget, &mut |key, stored| {
         let mut row = decode_keyed(key, stored)?;
+        if row.key.bucket() != Some(bucket) || row.key.leaf() == Leaf::Cleared {
+            return Ok(ControlFlow::Continue(()));
+        }
         clears.hide(&row.key, &mut row.row);
+        if row.key.window().is_some() {
+            selected.rows.push(row);
+            return Ok(ControlFlow::Continue(()));
+        }
+        if is_in_window(&row.row) {
+            if !windows.as_ref().is_some_and(|(key, _)| row.key.is_of(key)) {
+                // They may lie beyond this step.
+                let rows = window_rows(source, &row.key.prefix())?;
+                windows = Some((row.key.prefix(), Windows::of(&rows)));
+                selected.rows.extend(rows);
+            }
+            windows
+                .iter()
+                .for_each(|(_, windows)| windows.apply(&mut row.row));
+        }
         // A strong key and a lease of the same name are listed separately.
         let is_same = |prefix| row.key.is_of(prefix) && row.key.strong().is_none();
         let latest = last.as_ref().filter(|(prefix, _)| is_same(prefix));
         let latest = latest.map(|&(_, expiry)| expiry);
-        if let Some(expiry) = expiry_of(&row)?.filter(|&expiry| Some(expiry) > latest)
-            && row.key.bucket() == Some(bucket)
-            && row.key.leaf() != Leaf::Cleared
-        {
+        if let Some(expiry) = expiry_of(&row)?.filter(|&expiry| Some(expiry) > latest) {
             last = Some((row.key.prefix(), expiry));
             selected.rows.push(without_bodies(&row));
         }
         Ok(ControlFlow::Continue(()))
     })?;
+    sort(&mut selected.rows);
     selected.until = until.map(ByteBuf::from);
     Ok(selected)
 }
@@ -57,10 +75,7 @@ pub(super) fn expiry_of(KeyedRow { key, row }: &KeyedRow) -> Result<Option<u64>,
     if key.leaf() == Leaf::Share && share_of(key, row)?.is_reset() {
         return Ok(None);
     }
-    let versions = row.versions().values();
-    Ok(versions
-        .map(|version| version.expires_ms.unwrap_or(u64::MAX))
-        .max())
+    Ok(row.expiries_ms().max())
 }
 
 /// Rows that one step reads.

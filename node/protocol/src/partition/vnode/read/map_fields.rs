@@ -14,6 +14,7 @@ use crate::base::keys::{Bounds, RowKey};
 use crate::base::marks::{fields, samples};
 use crate::base::messages::{KeyedRow, Range};
 use crate::base::storage::{Budget, Source, SourceError, Table, decode_row};
+use crate::base::windows::{Windows, is_in_window};
 use crate::partition::vnode::Limits;
 use crate::partition::vnode::clears::Clears;
 use crate::partition::vnode::read::keys::expiry_of;
@@ -43,6 +44,7 @@ pub(super) fn read(
         budget: Budget::whole(MAX_ROWS),
         bytes: 0,
         beyond: None,
+        windows: None,
     };
     let mut found = scan(Order::Hashes(&range.from), samples::MARKS);
     found.run()?;
@@ -110,6 +112,8 @@ struct NameScan<'a> {
     bytes: usize,
     /// The hash of the first name that was one too many.
     beyond: Option<u64>,
+    /// The windows of the key, once a version has named one.
+    windows: Option<Windows>,
 }
 
 /// What is known of one name.
@@ -195,8 +199,19 @@ impl NameScan<'_> {
         self.budget.spend(key.as_bytes(), &stored);
         let mut row = decode_row(key.as_bytes(), &stored)?;
         self.clears.hide(&key, &mut row);
+        if self.windows.is_none() && is_in_window(&row) {
+            self.windows = Some(Windows::read(self.source, &key.prefix())?);
+        }
+        let mut latest_ms = u64::MAX;
+        if let Some(windows) = &self.windows {
+            windows.apply(&mut row);
+            let ends = windows.iter().map(|window| window.end.hidden_from_ms());
+            latest_ms = ends.max().unwrap_or(latest_ms);
+        }
         let keyed = KeyedRow { key, row };
-        let expiry = expiry_if_there(&keyed)?;
+        // Nothing outlives the key, so a row that expires with it settles its name.
+        let expiry =
+            expiry_if_there(&keyed)?.map(|at_ms| if at_ms >= latest_ms { u64::MAX } else { at_ms });
         if let Some(name) = &mut self.name {
             name.read.spend(keyed.key.as_bytes(), &stored);
             if expiry > name.expiry {

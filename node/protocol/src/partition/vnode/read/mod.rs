@@ -14,6 +14,7 @@ use crate::base::messages::{KeyedRow, Range, ReadRows, Refusal, RowsRead, Select
 use crate::base::storage::{
     Budget, KeyRange, Source, SourceError, Stage, Table, decode_keyed, decode_row,
 };
+use crate::base::windows::window_rows;
 use crate::mutants::mutant;
 use crate::partition::vnode::clears::Clears;
 use crate::partition::vnode::{Limits, Vnode};
@@ -126,6 +127,23 @@ fn without_bodies(keyed: &KeyedRow) -> KeyedRow {
 /// # Errors
 /// As for [`read_rows`].
 pub fn select(
+    source: &dyn Source,
+    read: &ReadRows,
+    clears: &Clears,
+    limits: &Limits,
+) -> Result<Result<Selected, Refusal>, SourceError> {
+    let mut selected = select_rows(source, read, clears, limits)?;
+    // A range over several keys has the windows of all that it does not cut.
+    if let (Ok(Selected { rows, .. }), true) = (&mut selected, read.with_windows)
+        && let Some(key) = read.selection.key()
+    {
+        rows.extend(window_rows(source, &key)?);
+        sort(rows);
+    }
+    Ok(selected)
+}
+
+fn select_rows(
     source: &dyn Source,
     read: &ReadRows,
     clears: &Clears,
@@ -311,10 +329,15 @@ fn add_clears(
         }
     }
     if !is_sorted {
-        rows.sort_by(|a, b| a.key.cmp(&b.key));
-        rows.dedup_by(|a, b| a.key == b.key);
+        sort(rows);
     }
     Ok(())
+}
+
+/// Sorts rows by their keys, and keeps each once.
+fn sort(rows: &mut Vec<KeyedRow>) {
+    rows.sort_by(|a, b| a.key.cmp(&b.key));
+    rows.dedup_by(|a, b| a.key == b.key);
 }
 
 /// Rows without any version left that one page passes over.

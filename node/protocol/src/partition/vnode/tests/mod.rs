@@ -321,6 +321,8 @@ fn batch(op: u64, changed: Vec<(KeyPrefix, Vec<FieldEdit>)>) -> Command {
         only_if_current: false,
         siblings: Siblings::default(),
         edits,
+        expiry: None,
+        fingerprint: None,
     });
     Command {
         targets: targets.collect(),

@@ -184,7 +184,17 @@ pub(super) fn name_of(mutation: &Mutation) -> &'static str {
         Mutation::Offer(_) => "offer",
         Mutation::Switch(_) => "switch",
         Mutation::Insert { .. } => "insert",
+        Mutation::Expire(_) => "expire",
     }
+}
+
+/// The time to live of a request would be that of some of its keys, and that of the elements of
+/// others.
+pub(super) fn mixed_ttls() -> Failure {
+    bad_request(
+        &"some keys of the write change their time to live, and the others would take that of the \
+          elements; nothing was written: change it for all of them, or write them separately",
+    )
 }
 
 /// The kind does not support the mutation.

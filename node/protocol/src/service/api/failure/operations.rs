@@ -206,8 +206,8 @@ pub(super) fn of_rejected(rejected: Rejected) -> Failure {
         Rejected::NotWhole { waits_for } => not_fully_synced(waits_for),
         Rejected::NotCurrent => refused(
             FailureKind::NotCurrent,
-            "the key has changes that the context does not cover; nothing was written: read it, \
-             and decide again",
+            "the key has changes that the context does not cover, or something that was read is \
+             gone; nothing was written: read it, and decide again",
         ),
         Rejected::OwnersDiffer => refused(FailureKind::Unavailable, OWNERS_DIFFER),
         Rejected::StillCopying => still_copying(),

@@ -16,6 +16,7 @@ use crate::base::messages::{KeyedRow, RowsRead, Selection};
 use crate::base::time::Moment;
 use crate::coordinator::{ClientOperation, OperationError, ReadOperation};
 use crdt::dots::DotSet;
+use crdt::kinds::extremum;
 use crdt::{Actor, Dot, Row, Version};
 use ring::NodeId;
 use wire::{Failure, InspectRequest, Inspection, ReplicaState, Response, RowState, VersionState};
@@ -264,8 +265,10 @@ fn show_row(keyed: &KeyedRow, space: &mut usize, cut: &mut bool) -> RowState {
 
 fn show_versions(key: &RowKey, row: &Row, space: &mut usize, cut: &mut bool) -> Vec<VersionState> {
     let shown = row.versions().iter().map(|(&dot, version)| {
+        let end = key.window().and_then(|_| extremum::end(&row.only(dot)));
         let mut body = match key.strong() {
             Some(_) => text::proposal(version),
+            None if key.window().is_some() => text::window(end),
             None => text::body(key.leaf(), dot, version),
         };
         *cut |= body.len() > *space;
@@ -275,7 +278,7 @@ fn show_versions(key: &RowKey, row: &Row, space: &mut usize, cut: &mut bool) -> 
             dot: dot.to_string(),
             hlc_ms: version.hlc.milliseconds(),
             operation: version.op.map(|op| op.to_string()).unwrap_or_default(),
-            expires_ms: version.expires_ms,
+            expires_ms: version.expires_ms.or_else(|| end?.time_ms()),
             body: ByteBuf::from(body),
         }
     });

@@ -343,6 +343,7 @@ fn a_new_bucket_needs_a_valid_name_and_n() {
             siblings: Siblings::default(),
             sloppy: false,
             settings: Vec::new(),
+            key_expiry: None,
         })
     };
     let made = accept(&api(), &bucket("tags", 2));

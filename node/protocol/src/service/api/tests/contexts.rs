@@ -80,6 +80,7 @@ fn a_write_builds_on_the_context_of_a_read() {
         owners: 3,
         rows: None,
         repeated: false,
+        end: None,
     };
     let Response::Written(written) = api().respond(&format, OperationResult::Written(Ok(done)))
     else {
@@ -150,6 +151,7 @@ fn a_token_of_one_element_removes_no_other() {
         owners: 3,
         rows: None,
         repeated: false,
+        end: None,
     };
     let Response::Written(written) = api().respond(&format, OperationResult::Written(Ok(done)))
     else {

@@ -146,6 +146,7 @@ fn write_edits(bucket: &str, edits: Vec<Edit>) -> WriteRequest {
         edits,
         context: ByteBuf::new(),
         only_if_current: false,
+        fingerprint: None,
     };
     WriteRequest {
         bucket: bucket.to_owned(),

@@ -352,6 +352,7 @@ fn a_response_that_is_too_large_is_replaced_by_a_smaller_one() {
         context: context.clone(),
         answered: 2,
         next: None,
+        ttl_ms: None,
     });
     let decoded: Response = wire::decode(&encode_response(&huge)).unwrap();
     assert!(matches!(decoded, Response::Failed(f) if f.kind == FailureKind::TooLarge));
@@ -363,6 +364,7 @@ fn a_response_that_is_too_large_is_replaced_by_a_smaller_one() {
         repeated: false,
         stand_ins: 0,
         owners: 3,
+        ttl_ms: None,
     };
     let decoded: Response =
         wire::decode(&encode_response(&Response::Written(written.clone()))).unwrap();

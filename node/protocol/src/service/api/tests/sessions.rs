@@ -102,6 +102,7 @@ fn a_session_token_carries_what_was_seen_into_the_next_operation() {
         rows: None,
         repeated: false,
         seen: dots(&[dot(1, 2)]),
+        end: None,
     };
     let written = api.respond(&format, OperationResult::Written(Ok(done)));
     assert!(matches!(written, Response::InSession(_)), "{written:?}");

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::BucketError;
 use ring::ReplicaCount;
-use wire::{BucketSetting, Durability, Kind, MAX_TTL_MS, Siblings};
+use wire::{BucketSetting, Durability, KeyExpiry, Kind, MAX_TTL_MS, Siblings};
 
 /// The properties of a bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,6 +37,10 @@ pub struct Defaults {
     pub durability: Option<Durability>,
     /// The time to live of writes. `None` if they do not expire.
     pub ttl_ms: Option<u64>,
+    /// How keys expire as a whole, if they do. Unlike the others, it never changes. Format 4 has
+    /// added this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_expiry: Option<KeyExpiry>,
 }
 
 impl BucketProperties {
@@ -82,6 +86,11 @@ impl BucketProperties {
                           owners, and is synced; nothing was changed";
             return Err(unsuitable(reason.to_owned()));
         }
+        if self.kind == Kind::BoundedCounter && self.defaults.key_expiry.is_some() {
+            let reason =
+                "a bounded counter cannot expire; nothing was created: leave out --key-expiry";
+            return Err(unsuitable(reason.to_owned()));
+        }
         for &setting in settings {
             match setting {
                 BucketSetting::R(r) => self.defaults.r = self.checked_quorum("r", r)?,
@@ -112,9 +121,15 @@ impl BucketProperties {
     }
 
     fn checked_ttl(&self, ttl: Duration) -> Result<u64, BucketError> {
-        if !self.kind.takes_ttl() {
+        if !self.kind.takes_ttl() && self.defaults.key_expiry.is_none() {
+            let advice = if self.kind == Kind::BoundedCounter {
+                "leave it out"
+            } else {
+                "create one with --key-expiry (`key_expiry` in a program), whose keys \
+                 expire as a whole"
+            };
             return Err(unsuitable(format!(
-                "a bucket of kind {} cannot have a time to live; nothing was changed: leave it out",
+                "this bucket of kind {} cannot have a time to live; nothing was changed: {advice}",
                 self.kind
             )));
         }
@@ -156,6 +171,9 @@ fn unsuitable(reason: String) -> BucketError {
 /// Shows those that are set, each after a comma.
 impl fmt::Display for Defaults {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(key_expiry) = self.key_expiry {
+            write!(f, ", key-expiry={key_expiry}")?;
+        }
         self.settings()
             .try_for_each(|setting| write!(f, ", {setting}"))
     }

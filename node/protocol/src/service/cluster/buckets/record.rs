@@ -120,6 +120,12 @@ impl BucketRecord {
         self.life.strong.is_some_and(|strong| strong.is_current)
     }
 
+    /// Returns whether its keys expire as a whole.
+    #[must_use]
+    pub fn has_key_expiry(&self) -> bool {
+        self.life.defaults.key_expiry.is_some()
+    }
+
     /// Returns the name of its kind, as operators write it.
     #[must_use]
     pub fn kind_name(&self) -> &'static str {
@@ -147,6 +153,12 @@ impl BucketRecord {
         let fixed = [
             (kind != self.kind_name()).then(|| format!("kind {kind}")),
             (n != self.n).then(|| format!("n = {n}")),
+            (defaults.key_expiry != self.life.defaults.key_expiry).then(|| {
+                match defaults.key_expiry {
+                    Some(key_expiry) => format!("key-expiry={key_expiry}"),
+                    None => "keys that do not expire as a whole".to_owned(),
+                }
+            }),
         ];
         let changeable = [
             (siblings != self.siblings).then(|| format!("siblings = {siblings}")),

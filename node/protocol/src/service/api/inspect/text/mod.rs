@@ -4,12 +4,19 @@ use crate::base::keys::{RowKey, StrongRow};
 use crate::base::proposals::{Content, Proposal};
 use crdt::kinds::Leaf;
 use crdt::kinds::rules::Description;
+use crdt::window::End;
 use crdt::{Context, Dot, Row, Version};
 
 /// Returns the part of a row's key.
 pub(super) fn part(key: &RowKey) -> Vec<u8> {
     if key.strong().is_some() {
         return Vec::new();
+    }
+    if let Some(id) = key.window() {
+        return format!("{id:016x}").into_bytes();
+    }
+    if let Some((actor, id)) = key.actor().zip(key.window_of_share()) {
+        return format!("{actor} in {id:016x}").into_bytes();
     }
     match key.leaf().rules().describe_part {
         Some(say) => text(say(key.part())),
@@ -30,8 +37,19 @@ pub(super) fn name(key: &RowKey) -> &'static str {
     match key.strong() {
         Some(StrongRow::Lease) => "lease",
         Some(StrongRow::Value | StrongRow::Term) => "strong",
+        None if key.window().is_some() => "window",
         None => key.leaf().name(),
     }
+}
+
+/// Describes a version in the row of a window. Its time is shown as its expiry.
+pub(super) fn window(end: Option<End>) -> Vec<u8> {
+    let text = match end {
+        Some(end) if end.is_closed() => "closed",
+        Some(_) => "open",
+        None => "an end that cannot be decoded",
+    };
+    text.as_bytes().to_vec()
 }
 
 /// Describes a proposal for a strong key. Of several, the one with the greatest ballot may count.
@@ -48,6 +66,9 @@ pub(super) fn proposal(version: &Version) -> Vec<u8> {
     let (what, rest) = match &content {
         Content::None => ("nothing".to_owned(), &[][..]),
         Content::Value(value) => (format!("version {version}: "), &value[..]),
+        Content::Expiring(value, ttl_ms) => {
+            (format!("version {version}, for {ttl_ms} ms: "), &value[..])
+        }
         Content::Lease(queue) => (
             format!("token {version}, {} in the queue, first: ", queue.0.len()),
             queue

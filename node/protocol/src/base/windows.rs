@@ -1,0 +1,116 @@
+//! The rows of windows ([`crdt::window`]), and how readers apply them to the other rows of a key.
+//!
+//! ```text
+//!   window row    key | max | window u64               its end
+//!   share         key | path | share | actor | window   each window counts from zero
+//! ```
+//!
+//! An owner that lacks a version may have its extension. So every owner sends the window rows with
+//! what it reads, and they are applied after the join.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+
+use crate::base::keys::{KeyPrefix, RowKey};
+use crate::base::messages::KeyedRow;
+use crate::base::storage::{Source, SourceError, Stage, Table, decode_keyed};
+use crate::mutants::mutant;
+use crdt::Row;
+use crdt::kinds::{Leaf, extremum};
+use crdt::window::{End, Window, WindowId};
+
+/// The ends of the windows of one key.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Windows(BTreeMap<WindowId, End>);
+
+impl Windows {
+    /// Reads the windows of a key.
+    pub(crate) fn read(source: &dyn Source, key: &KeyPrefix) -> Result<Self, SourceError> {
+        Ok(Self::of(&window_rows(source, key)?))
+    }
+
+    /// Returns the windows with these rows.
+    pub(crate) fn of(rows: &[KeyedRow]) -> Self {
+        let mut windows = Self::default();
+        for KeyedRow { key, row } in rows {
+            windows.observe(key, row);
+        }
+        windows
+    }
+
+    fn observe(&mut self, key: &RowKey, row: &Row) {
+        self.0.extend(key.window().zip(extremum::end(row)));
+    }
+
+    /// Returns the end that the window of a version has now.
+    pub(crate) fn end_of(&self, window: Window) -> End {
+        self.0.get(&window.id).copied().unwrap_or(window.end)
+    }
+
+    pub(crate) fn contains(&self, id: WindowId) -> bool {
+        self.0.contains_key(&id)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Window> + Clone {
+        self.0.iter().map(|(&id, &end)| Window { id, end })
+    }
+
+    /// Gives the versions of a row the ends that their windows have now.
+    pub(crate) fn apply(&self, row: &mut Row) {
+        mutant!(VersionOutlivesWindow => return row.set_ends(|_| self.0.values().max().copied()));
+        row.set_ends(|id| self.0.get(&id).copied());
+    }
+}
+
+/// Reads the rows of a key's windows.
+pub(crate) fn window_rows(
+    source: &dyn Source,
+    key: &KeyPrefix,
+) -> Result<Vec<KeyedRow>, SourceError> {
+    let (from, to) = key.window_range();
+    let mut rows = Vec::new();
+    source.try_scan(Table::Data, &from, &to, &mut |key, stored| {
+        rows.push(decode_keyed(key, stored)?);
+        Ok(ControlFlow::Continue(()))
+    })?;
+    Ok(rows)
+}
+
+/// Applies the window rows among joined rows to the others. They stay without their versions,
+/// which readers must not see.
+pub fn apply_windows(rows: &mut BTreeMap<RowKey, Row>) {
+    let mut by_key: BTreeMap<KeyPrefix, Windows> = BTreeMap::new();
+    for (key, row) in rows.iter_mut().filter(|(key, _)| key.window().is_some()) {
+        let windows = by_key.entry(key.prefix()).or_default();
+        windows.observe(key, &std::mem::take(row));
+    }
+    for (prefix, windows) in by_key {
+        let of_key = rows.range_mut(prefix.row(Leaf::ALL[0], &[])..);
+        for (_, row) in of_key.take_while(|(key, _)| key.is_of(&prefix)) {
+            windows.apply(row);
+        }
+    }
+}
+
+/// Returns whether a version of a row names a window.
+pub(crate) fn is_in_window(row: &Row) -> bool {
+    row.versions().windows().next().is_some()
+}
+
+/// Returns whether a share counts in a window that has ended at `now_ms`, or is gone.
+pub(crate) fn is_hidden(
+    share: &RowKey,
+    now_ms: u64,
+    stage: &Stage<'_>,
+) -> Result<bool, SourceError> {
+    let Some(id) = share.window_of_share() else {
+        return Ok(false);
+    };
+    let end = extremum::end(&stage.row(&share.prefix().window(id))?);
+    Ok(end.is_none_or(|end| end.has_passed(now_ms)))
+}
+
+/// Returns the end that comes last, if there are any.
+pub(crate) fn last_end(ends: impl Iterator<Item = End>) -> Option<End> {
+    ends.max_by_key(|end| end.hidden_from_ms())
+}

@@ -1,0 +1,184 @@
+//! Plans in which window a write takes place, and how the ends of the key's windows change
+//! ([`crdt::window`]).
+//!
+//! | the key | the write |
+//! |---|---|
+//! | shows something | joins the open window that ends last |
+//! | was deleted, and its window is still open | joins that, and gives it the end of a new key |
+//! | has no open window | opens one |
+//!
+//! A change of the time to live writes only the rows of the open windows, so it cannot bring a
+//! deleted version back. Nothing here removes a version or a window: a key that looks expired may
+//! have been extended on the other side of a cut. Only the sweep removes them (`vnode/windows`).
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::base::command::{Command, Target, TargetExpiry};
+use crate::base::keys::KeyPrefix;
+use crate::base::storage::{SourceError, versions_of};
+use crate::base::windows::Windows;
+use crate::mutants::mutant;
+use crate::partition::vnode::plan::{Body, Planner};
+use crdt::dots::DotSet;
+use crdt::kinds::extremum;
+use crdt::window::{End, Window, WindowId};
+use crdt::{OpId, Row};
+use wire::Expiry;
+
+/// The windows of the key that is being planned.
+#[derive(Debug, Default)]
+pub(super) struct KeyWindows {
+    /// As they are before the write.
+    pub(super) before: Windows,
+    /// The one that gets the new versions.
+    pub(super) joined: Option<Window>,
+    /// The ends to write.
+    changed: Vec<Window>,
+}
+
+impl KeyWindows {
+    /// Returns the versions of a row that lie in another window than the new ones.
+    pub(super) fn elsewhere(&self, row: &Row) -> DotSet {
+        let joined = self.joined.map(|window| window.id);
+        let others = row.versions().windows();
+        let others = others.filter(|(_, window)| Some(window.id) != joined);
+        others.map(|(dot, _)| dot).collect()
+    }
+
+    /// Returns the versions of a row whose windows have ended.
+    pub(super) fn ended(&self, row: &Row, now_ms: u64) -> DotSet {
+        let ended = row.versions().windows();
+        let ended = ended.filter(|&(_, window)| self.before.end_of(window).has_passed(now_ms));
+        ended.map(|(dot, _)| dot).collect()
+    }
+}
+
+impl Planner<'_> {
+    /// Decides what a write does with the windows of its key.
+    pub(super) fn choose_windows(
+        &self,
+        command: &Command,
+        target: &Target,
+        expiry: TargetExpiry,
+    ) -> Result<KeyWindows, SourceError> {
+        let mut windows = KeyWindows {
+            before: Windows::read(self.stage, &target.prefix)?,
+            ..KeyWindows::default()
+        };
+        if !target.grows() && expiry.if_present == Expiry::Default {
+            return Ok(windows);
+        }
+        let now_ms = self.now_ms;
+        let rows = &self.vnode.rows;
+        let shown = rows.shown_window(&target.prefix, &windows.before, now_ms, self.stage)?;
+        // The row of this window was lost, or is still on its way.
+        let orphan = shown.filter(|window| !windows.before.contains(window.id));
+        let (ended, mut open): (Vec<Window>, Vec<Window>) =
+            (windows.before.iter().chain(orphan)).partition(|window| window.end.has_passed(now_ms));
+        let began_ms = now_ms.saturating_sub(command.age_ms);
+        if shown.is_some() {
+            let last = open.iter().filter_map(|window| window.end.time_ms()).max();
+            for window in &mut open {
+                let end = changed_end(window.end, last, expiry.if_present, began_ms);
+                // The other owners must acknowledge an end that stays, if they lack it.
+                let is_unconfirmed = || -> Result<bool, SourceError> {
+                    let row = self.stage.row(&target.prefix.window(window.id))?;
+                    Ok(self.is_lacking_there(&row))
+                };
+                let is_asked = expiry.if_present != Expiry::Default;
+                if end != window.end || Some(*window) == orphan || (is_asked && is_unconfirmed()?) {
+                    window.end = end;
+                    windows.changed.push(*window);
+                }
+            }
+        } else if target.grows() {
+            let end = first_end(expiry.if_new, began_ms);
+            for window in &mut open {
+                mutant!(DeletedEndInherited => continue);
+                // "Unset" would lose against the old end if another owner closes the window.
+                window.end = if end == End::UNSET { End::NEVER } else { end };
+            }
+            if open.is_empty() {
+                let id = new_id(command.operation, end, &windows.before);
+                open.push(Window { id, end });
+            }
+            windows.changed.extend(&open);
+            // A reader whose clock is behind must not see the old window beside the new one.
+            let is_due = |window: &Window| rows.windows.may_close(window.end);
+            let closed = ended.into_iter().filter(is_due).map(|window| Window {
+                end: window.end.closed(),
+                ..window
+            });
+            windows.changed.extend(closed);
+        }
+        windows.joined = open
+            .into_iter()
+            .max_by_key(|window| window.end.hidden_from_ms());
+        Ok(windows)
+    }
+
+    /// Plans the rows of the windows whose ends change.
+    pub(super) fn write_windows(&mut self, key: &KeyPrefix) -> Result<(), SourceError> {
+        mutant!(ExtensionRewrites => self.rewrite_versions(key)?);
+        mutant!(OpeningRemoves => self.remove_ended(key)?);
+        for window in std::mem::take(&mut self.windows).changed {
+            let key = key.window(window.id);
+            let row = self.stage.row(&key)?;
+            let replaced = versions_of(&row);
+            self.push(
+                key,
+                row,
+                Body::Bytes(extremum::encode_end(window.end)),
+                replaced,
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns whether the write changes the end of a window.
+    #[cfg(feature = "mutants")]
+    pub(super) fn changes_end(&self) -> bool {
+        !self.windows.changed.is_empty()
+    }
+}
+
+/// Returns the end of a new key. The write was first tried at `began_ms`.
+fn first_end(expiry: Expiry, began_ms: u64) -> End {
+    match expiry {
+        Expiry::Default => End::UNSET,
+        Expiry::After(ttl_ms) | Expiry::IfNone(ttl_ms) | Expiry::AtLeast(ttl_ms) => {
+            End::at(began_ms.saturating_add(ttl_ms))
+        }
+        Expiry::At(time_ms) => End::at(time_ms),
+        Expiry::Never => End::NEVER,
+    }
+}
+
+/// Returns the next end of an open window. `last_ms` is the latest time among all open ones.
+fn changed_end(end: End, last_ms: Option<u64>, expiry: Expiry, began_ms: u64) -> End {
+    let asked = first_end(expiry, began_ms);
+    match (expiry, end.time_ms()) {
+        (Expiry::Default, _) | (Expiry::IfNone(_), Some(_)) | (Expiry::AtLeast(_), None) => end,
+        (Expiry::AtLeast(_), Some(time_ms)) => asked.max(End::at(last_ms.unwrap_or(time_ms))),
+        (Expiry::After(_) | Expiry::IfNone(_) | Expiry::At(_) | Expiry::Never, _) => asked,
+    }
+}
+
+/// Returns the name of a new window. It follows from the operation, so that two coordinators which
+/// apply one write open the same window.
+#[cfg_attr(
+    not(feature = "mutants"),
+    expect(unused_variables, reason = "only the deliberate bug uses the end")
+)]
+fn new_id(operation: OpId, end: End, known: &Windows) -> WindowId {
+    mutant!(WindowNamedByEnd => return WindowId::MIN.saturating_add(end.hidden_from_ms()));
+    let named = [operation.client, operation.sequence.into()].map(u128::to_be_bytes);
+    let mut hash = xxh3_64(named.as_flattened());
+    loop {
+        // An idempotency key may be used again when its record has expired.
+        match WindowId::new(hash).filter(|&id| !known.contains(id)) {
+            Some(id) => return id,
+            None => hash = hash.wrapping_add(1),
+        }
+    }
+}

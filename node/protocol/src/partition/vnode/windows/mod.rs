@@ -1,0 +1,160 @@
+//! The windows of a vnode's keys ([`crdt::window`]), from their end to their removal.
+//!
+//! ```text
+//!   its end has passed ──> closed ──┤──> its versions are removed ──┤──> its row is removed
+//!   it has no end and no versions ──────────────────────────────────┤──> its row is removed
+//!   a version has no window row ────────────────────────────────────┤──> the row is written
+//! ```
+//!
+//! Each `┤` is a **barrier**: every owner holds durably all that this vnode had before it, and this
+//! vnode has all that they had by then. An owner that knows a window as closed neither joins nor
+//! extends it. So after the first barrier, every extension and every version is here, also from
+//! another region. The second one keeps the row until no owner has a version that needs it.
+//!
+//! Every step is an event, and may be taken twice. The first owner takes them at once, and the
+//! others if it has not done so some seconds later. The vnode remembers the windows that end next,
+//! and the sweep for expired versions finds the others.
+//!
+//! No barrier is passed while an owner is down. A rate limiter would then pile up windows that each
+//! request has to read. So a key keeps only its oldest and its newest closed windows: those are the
+//! ones that the missing owner may know, and may have extended.
+
+mod sweep;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::base::command::Command;
+use crate::base::keys::RowKey;
+use crate::base::storage::{SourceError, Stage};
+use crate::base::windows::{Windows, last_end};
+use crate::partition::vnode::{State, Vnode};
+use crdt::Row;
+use crdt::dots::DotSet;
+use crdt::kinds::extremum;
+use crdt::window::End;
+use ring::NodeId;
+pub(crate) use sweep::WindowSweeper;
+
+/// The windows that a vnode is going to look at, by the keys of their rows.
+#[derive(Debug, Default)]
+pub(super) struct WindowQueue {
+    /// A time that has passed by every wall clock.
+    passed_ms: u64,
+    /// Those that end next, each with its time. Some were extended since.
+    due: BTreeSet<(u64, RowKey)>,
+    /// Those that wait for `barrier`.
+    waiting: BTreeMap<RowKey, Step>,
+    barrier: DotSet,
+    /// Those that need a later barrier.
+    next: BTreeMap<RowKey, Step>,
+}
+
+/// What is to be done with a window after a barrier.
+#[derive(Debug)]
+enum Step {
+    /// To remove its versions, from this row on.
+    RemoveVersions(Vec<u8>),
+    RemoveRow,
+    /// To write its row with the end that a version has noted.
+    WriteRow(End),
+}
+
+impl WindowQueue {
+    /// May a window with this end be closed? A wrong clock must not close it for all owners.
+    pub(super) fn may_close(&self, end: End) -> bool {
+        let has_passed = |time_ms| time_ms <= self.passed_ms.saturating_add(STAMPS_AHEAD_MS);
+        !end.is_closed() && end.time_ms().is_some_and(has_passed)
+    }
+
+    /// Returns when the next window is known to end.
+    pub(super) fn next_due_ms(&self) -> Option<u64> {
+        self.due.first().map(|&(at_ms, _)| at_ms)
+    }
+
+    /// Does no window wait for a barrier?
+    pub(super) fn is_idle(&self) -> bool {
+        self.waiting.is_empty() && self.next.is_empty()
+    }
+
+    /// Lets a window wait for the next barrier. False if it waits already, or too many others do:
+    /// then the sweep finds it again.
+    fn enqueue(&mut self, key: &RowKey, step: Step) -> bool {
+        let is_known = self.waiting.contains_key(key) || self.next.contains_key(key);
+        let is_taken = !is_known && self.waiting.len() + self.next.len() < MAX_WAITING;
+        if is_taken {
+            self.next.insert(key.clone(), step);
+        }
+        is_taken
+    }
+}
+
+impl State {
+    /// Remembers when the row of a window has to be looked at.
+    pub(super) fn expect_window(&mut self, key: &RowKey, row: &Row) {
+        self.rows.expiry.expect_more();
+        let Some(at_ms) = extremum::end(row).and_then(|end| self.turn_ms(key, end)) else {
+            return;
+        };
+        let due = &mut self.rows.windows.due;
+        due.insert((at_ms, key.clone()));
+        if due.len() > MAX_DUE {
+            due.pop_last();
+            if self.journals.has_row(key.as_bytes()) {
+                self.rows.expiry.search_watched();
+            }
+        }
+    }
+
+    /// Returns when it is this owner's turn to sweep a window; `None` if that does not end.
+    fn turn_ms(&self, key: &RowKey, end: End) -> Option<u64> {
+        let is_first = self.counters.first_owner == Some(NodeId(self.actor.node));
+        let is_awaited = !end.is_closed() && self.journals.has_row(key.as_bytes());
+        let delay_ms = if is_first || is_awaited {
+            0
+        } else {
+            OTHERS_WAIT_MS
+        };
+        Some(end.time_ms()?.saturating_add(delay_ms))
+    }
+}
+
+impl Vnode {
+    /// Notes a time that has passed by every wall clock.
+    pub(crate) fn set_passed_ms(&mut self, passed_ms: u64) {
+        self.state.rows.windows.passed_ms = passed_ms;
+    }
+
+    /// Returns the end of a command's first key, if its client wants it and the key exists.
+    pub(crate) fn reported_end(
+        &self,
+        command: &Command,
+        now_ms: u64,
+        stage: &Stage<'_>,
+    ) -> Result<Option<End>, SourceError> {
+        let first = command.targets.first();
+        let Some(target) =
+            first.filter(|target| target.expiry.is_some_and(|expiry| expiry.is_reported))
+        else {
+            return Ok(None);
+        };
+        let windows = Windows::read(stage, &target.prefix)?;
+        let shown = self
+            .state
+            .rows
+            .shown_window(&target.prefix, &windows, now_ms, stage)?;
+        Ok(
+            shown
+                .and_then(|shown| last_end(windows.iter().chain([shown]).map(|window| window.end))),
+        )
+    }
+}
+
+/// The most windows whose end a vnode remembers, and the most that wait for barriers.
+const MAX_DUE: usize = 512;
+const MAX_WAITING: usize = 2_048;
+
+/// How long the other owners leave a window to the first one.
+const OTHERS_WAIT_MS: u64 = 15_000;
+
+/// How far the stamp of a write may be ahead of the cluster's time.
+const STAMPS_AHEAD_MS: u64 = 1_000;

@@ -1,0 +1,358 @@
+//! Finds the windows that have ended, closes them, and removes them.
+
+use std::ops::ControlFlow;
+
+use super::{Step, WindowQueue};
+use crate::base::fingerprint::shows_something;
+use crate::base::keys::{KeyPrefix, RowKey};
+use crate::base::messages::{Change, KeyedRow};
+use crate::base::storage::{SourceError, Stage, Table, decode_keyed};
+use crate::base::windows::Windows;
+use crate::mutants::mutant;
+use crate::partition::vnode::{Limits, State};
+use crdt::dots::DotSet;
+use crdt::kinds::extremum;
+use crdt::window::{End, Window, WindowId};
+use crdt::{Context, Hlc, Row};
+
+/// Sweeps the windows of a vnode.
+pub(crate) struct WindowSweeper<'a> {
+    pub(in crate::partition::vnode) state: &'a mut State,
+    /// The rows say what the clock says.
+    pub(in crate::partition::vnode) is_complete: bool,
+}
+
+/// What one call of [`WindowSweeper::sweep`] has done.
+#[derive(Debug)]
+pub(crate) struct Swept {
+    hlc: Hlc,
+    /// How many more rows it may read.
+    rows_left: usize,
+    /// The events that it has made.
+    pub(crate) made: Vec<Change>,
+}
+
+/// How far the removal of a window's versions has come.
+enum Removal {
+    Done,
+    /// It continues at this row.
+    Until(Vec<u8>),
+    /// A version has to stay for now.
+    Blocked,
+}
+
+impl Swept {
+    /// Has it stopped at its limit?
+    pub(crate) fn has_more(&self) -> bool {
+        self.rows_left == 0
+    }
+
+    fn spend(&mut self, rows: usize) {
+        self.rows_left = self.rows_left.saturating_sub(rows.max(1));
+    }
+}
+
+impl WindowSweeper<'_> {
+    /// Looks at a row that the sweep for expired versions has found: that of a window, or one with
+    /// versions in windows. Returns whether that has brought new work.
+    pub(in crate::partition::vnode) fn inspect(
+        &mut self,
+        KeyedRow { key, row }: &KeyedRow,
+        stage: &Stage<'_>,
+    ) -> Result<bool, SourceError> {
+        let mut has_work = false;
+        for (_, Window { id, end }) in row.versions().windows() {
+            let of_window = key.prefix().window(id);
+            if stage.row(&of_window)?.versions().is_empty() && shows_something(key, row) {
+                has_work |= self.queue().enqueue(&of_window, Step::WriteRow(end));
+            }
+        }
+        let Some(end) = key.window().and_then(|_| extremum::end(row)) else {
+            return Ok(has_work);
+        };
+        let passed_ms = self.queue().passed_ms;
+        Ok(match self.state.turn_ms(key, end) {
+            None => !self.has_versions(key, stage)? && self.queue().enqueue(key, Step::RemoveRow),
+            Some(at_ms) if at_ms <= passed_ms && end.is_closed() => {
+                self.queue().enqueue(key, Step::RemoveVersions(Vec::new()))
+            }
+            Some(at_ms) => {
+                self.state.expect_window(key, row);
+                at_ms <= passed_ms && self.is_complete
+            }
+        })
+    }
+
+    /// Takes the next steps that are due. `passed_ms` has passed by every wall clock.
+    pub(crate) fn sweep(
+        &mut self,
+        hlc: Hlc,
+        passed_ms: u64,
+        limits: &Limits,
+        stage: &mut Stage<'_>,
+    ) -> Result<Swept, SourceError> {
+        let mut swept = Swept {
+            hlc,
+            rows_left: limits.rows_at_once.clamp(1, MAX_ROWS),
+            made: Vec::new(),
+        };
+        self.queue().passed_ms = passed_ms;
+        if !self.is_complete {
+            return Ok(swept);
+        }
+        while !swept.has_more()
+            && self
+                .queue()
+                .next_due_ms()
+                .is_some_and(|at_ms| at_ms <= passed_ms)
+            && let Some((_, key)) = self.queue().due.pop_first()
+        {
+            self.close(&key, &mut swept, stage)?;
+        }
+        if !self.queue().waiting.is_empty() && self.has_passed_barrier() {
+            while !swept.has_more()
+                && let Some((key, step)) = self.queue().waiting.pop_first()
+            {
+                self.take_step(key, step, &mut swept, stage)?;
+            }
+        }
+        let queue = &mut self.state.rows.windows;
+        if queue.waiting.is_empty() && !queue.next.is_empty() {
+            queue.waiting = std::mem::take(&mut queue.next);
+            queue.barrier = self.state.clock.dots().clone();
+        }
+        Ok(swept)
+    }
+
+    fn queue(&mut self) -> &mut WindowQueue {
+        &mut self.state.rows.windows
+    }
+
+    fn has_passed_barrier(&self) -> bool {
+        mutant!(SweptUnheard => return true);
+        let owners = &self.state.owners;
+        owners.are_known()
+            && owners.are_covered_by(&self.state.clock)
+            && owners
+                .durable_everywhere()
+                .covers(&self.state.rows.windows.barrier)
+    }
+
+    /// Closes a window whose turn has come, and lets it wait for a barrier.
+    fn close(
+        &mut self,
+        key: &RowKey,
+        swept: &mut Swept,
+        stage: &mut Stage<'_>,
+    ) -> Result<(), SourceError> {
+        swept.spend(1);
+        let row = self.state.rows.get(key, &self.state.clock, stage)?;
+        let passed_ms = self.queue().passed_ms;
+        let is_due = |&end: &End| {
+            self.state
+                .turn_ms(key, end)
+                .is_some_and(|at_ms| at_ms <= passed_ms)
+        };
+        match extremum::end(&row).filter(is_due) {
+            Some(end) if end.is_closed() => {
+                self.queue().enqueue(key, Step::RemoveVersions(Vec::new()));
+                self.thin_out(&key.prefix(), swept, stage)
+            }
+            // The new version makes it due again.
+            Some(end) => self.write_end(key, end.closed(), swept, stage),
+            None => Ok(()),
+        }
+    }
+
+    fn take_step(
+        &mut self,
+        key: RowKey,
+        step: Step,
+        swept: &mut Swept,
+        stage: &mut Stage<'_>,
+    ) -> Result<(), SourceError> {
+        swept.spend(1);
+        let row = self.state.rows.get(&key, &self.state.clock, stage)?;
+        let barrier = &self.state.rows.windows.barrier;
+        if !row.versions().keys().all(|&dot| barrier.contains(dot)) {
+            // It has changed since. If it is still closed, it begins again.
+            if extremum::end(&row).is_some_and(End::is_closed) {
+                self.queue().enqueue(&key, Step::RemoveVersions(Vec::new()));
+            }
+            return Ok(());
+        }
+        match (step, extremum::end(&row)) {
+            (Step::RemoveVersions(from), Some(end)) if end.is_closed() => {
+                match self.remove_versions(&key, &from, swept, stage)? {
+                    Removal::Done => drop(self.queue().next.insert(key, Step::RemoveRow)),
+                    Removal::Until(from) => {
+                        self.queue().waiting.insert(key, Step::RemoveVersions(from));
+                    }
+                    Removal::Blocked => {}
+                }
+            }
+            (Step::RemoveRow, Some(end)) => {
+                if end.is_closed()
+                    || (end.time_ms().is_none() && !self.has_versions(&key, stage)?)
+                {
+                    self.remove(&key, row.versions().keys().copied().collect(), swept, stage)?;
+                }
+            }
+            (Step::WriteRow(end), None) if self.has_versions(&key, stage)? => {
+                self.write_end(&key, end, swept, stage)?;
+            }
+            (Step::RemoveVersions(_) | Step::RemoveRow | Step::WriteRow(_), _) => {}
+        }
+        Ok(())
+    }
+
+    /// Removes closed windows without a barrier if a key has too many.
+    fn thin_out(
+        &mut self,
+        key: &KeyPrefix,
+        swept: &mut Swept,
+        stage: &mut Stage<'_>,
+    ) -> Result<(), SourceError> {
+        let windows = Windows::read(stage, key)?;
+        let mut closed = Vec::from_iter(windows.iter().filter(|window| window.end.is_closed()));
+        closed.sort_by_key(|window| window.end);
+        closed.truncate(closed.len().saturating_sub(KEPT_AT_EACH_END));
+        for window in closed.into_iter().skip(KEPT_AT_EACH_END) {
+            let key = key.window(window.id);
+            // A key that is too large for one step gets new windows only slowly.
+            let mut extra = Swept {
+                hlc: swept.hlc,
+                rows_left: MAX_ROWS_THINNED_OUT,
+                made: Vec::new(),
+            };
+            if let Removal::Done = self.remove_versions(&key, &[], &mut extra, stage)? {
+                let dots = stage.row(&key)?.versions().keys().copied().collect();
+                self.remove(&key, dots, &mut extra, stage)?;
+            }
+            swept.spend(extra.made.len());
+            swept.made.append(&mut extra.made);
+        }
+        Ok(())
+    }
+
+    /// Removes the versions of a window from the next rows of its key.
+    fn remove_versions(
+        &mut self,
+        window: &RowKey,
+        from: &[u8],
+        swept: &mut Swept,
+        stage: &mut Stage<'_>,
+    ) -> Result<Removal, SourceError> {
+        let prefix = window.prefix();
+        let from = from.max(prefix.as_bytes());
+        let step = stage.step(Table::Data, from, &prefix.end(), swept.rows_left.max(1))?;
+        swept.spend(step.entries.len());
+        for (key, stored) in step.entries.iter() {
+            let KeyedRow { key, row } = decode_keyed(key, stored)?;
+            let dots = versions_in(window.window(), &key, &row);
+            if dots.is_empty() {
+                continue;
+            }
+            if has_open_alias(&dots, &prefix, &row, stage)? {
+                return Ok(Removal::Blocked);
+            }
+            self.remove(&key, dots, swept, stage)?;
+        }
+        Ok(step.next.map_or(Removal::Done, Removal::Until))
+    }
+
+    /// Does a row of its key show something in this window?
+    fn has_versions(&self, window: &RowKey, stage: &Stage<'_>) -> Result<bool, SourceError> {
+        let mut is_found = false;
+        let noted = Windows::default();
+        (self.state.rows).visit_shown(&window.prefix(), &noted, 0, stage, |key, row| {
+            is_found =
+                shows_something(key, row) && !versions_in(window.window(), key, row).is_empty();
+            if is_found {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            }
+        })?;
+        Ok(is_found)
+    }
+
+    fn write_end(
+        &mut self,
+        key: &RowKey,
+        end: End,
+        swept: &mut Swept,
+        stage: &mut Stage<'_>,
+    ) -> Result<(), SourceError> {
+        let change =
+            self.state
+                .overwrite(swept.hlc, key, Some(extremum::encode_end(end)), None, stage)?;
+        swept.made.push(change);
+        Ok(())
+    }
+
+    fn remove(
+        &mut self,
+        key: &RowKey,
+        mut dots: DotSet,
+        swept: &mut Swept,
+        stage: &mut Stage<'_>,
+    ) -> Result<(), SourceError> {
+        // An event of a share or of a window is otherwise expected to show in its row.
+        dots.insert(self.state.next_dot());
+        let removal = Row::delete(Context::of(dots));
+        swept
+            .made
+            .push(self.state.own_change(swept.hlc, key, removal, stage)?);
+        Ok(())
+    }
+}
+
+/// Returns the versions of a row that belong to a window. Resets and cancellations name none, but
+/// the key of their share does.
+fn versions_in(id: Option<WindowId>, key: &RowKey, row: &Row) -> DotSet {
+    if key.window_of_share() == id {
+        return row.versions().keys().copied().collect();
+    }
+    let of_window = row
+        .versions()
+        .windows()
+        .filter(|(_, window)| Some(window.id) == id);
+    of_window.map(|(dot, _)| dot).collect()
+}
+
+/// Was one of these versions also written into a window that is not closed, by a retry at another
+/// coordinator? Its removal would take that alias along.
+fn has_open_alias(
+    dots: &DotSet,
+    key: &KeyPrefix,
+    row: &Row,
+    stage: &Stage<'_>,
+) -> Result<bool, SourceError> {
+    let operation_of = |dot| row.versions().get(&dot).and_then(|version| version.op);
+    for (other, window) in row
+        .versions()
+        .windows()
+        .filter(|&(dot, _)| !dots.contains(dot))
+    {
+        if dots
+            .iter()
+            .any(|dot| operation_of(dot) == operation_of(other))
+        {
+            let end = extremum::end(&stage.row(&key.window(window.id))?);
+            if !end.is_some_and(End::is_closed) {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
+}
+
+/// The most rows that one call reads, so that no write waits long.
+const MAX_ROWS: usize = 256;
+
+/// A key keeps so many of its oldest closed windows, and so many of its newest.
+const KEPT_AT_EACH_END: usize = 16;
+
+/// The most rows that are read to remove a window in between.
+const MAX_ROWS_THINNED_OUT: usize = 4_096;

@@ -1,0 +1,155 @@
+//! What a write asks of times to live, and what clients are told of them.
+//!
+//! | the bucket | the time to live of a request is that of |
+//! |---|---|
+//! | its keys do not expire as a whole | the versions that it writes |
+//! | they do | the key |
+//! | they do, and the write has a change of the key's expiry | the versions that it writes |
+
+use super::failure;
+use super::kinds::VisibleRow;
+use crate::base::fingerprint::shows_something;
+use crate::base::windows::last_end;
+use crate::partition::vnode::TargetExpiry;
+use crate::service::cluster::BucketRecord;
+use crdt::window::End;
+use wire::{Content, Edit, Expiry, Failure, KeyExpiry, Kind, MAX_TTL_MS, Mutation, NO_TTL};
+
+/// The times to live that a write gives one key.
+pub(super) struct Lifetimes {
+    pub(super) of_key: Option<TargetExpiry>,
+    pub(super) of_versions_ms: Option<u64>,
+}
+
+impl Lifetimes {
+    /// Takes the change of the key's expiry out of the edits. `ttl_ms` is that of the request.
+    pub(super) fn take(
+        bucket: &BucketRecord,
+        ttl_ms: Option<u64>,
+        edits: &mut Vec<Edit>,
+        now_ms: u64,
+    ) -> Result<Self, Failure> {
+        let defaults = bucket.life.defaults;
+        let asked = take_expiry(edits)?;
+        let own_ms = ttl_ms.filter(|&ttl_ms| ttl_ms != NO_TTL);
+        let Some(key_expiry) = defaults.key_expiry else {
+            if asked.is_some() {
+                return Err(failure::bad_request(&format_args!(
+                    "the keys of bucket {} do not expire as a whole; nothing was written: use a \
+                     bucket that was created with --key-expiry (`key_expiry` in a program)",
+                    bucket.name
+                )));
+            }
+            check_ttl(own_ms, edits)?;
+            return Ok(Self {
+                of_key: None,
+                of_versions_ms: ttl_ms
+                    .or(defaults.ttl_ms)
+                    .filter(|&ttl_ms| ttl_ms != NO_TTL),
+            });
+        };
+        let of_versions_ms = asked.and(own_ms);
+        check_ttl(of_versions_ms, edits)?;
+        let deletes_key = |edit: &Edit| edit.path.is_empty() && edit.mutation == Mutation::Delete;
+        let is_delete = edits.iter().any(deletes_key);
+        let asked = asked.unwrap_or(match ttl_ms {
+            Some(NO_TTL) if !is_delete => Expiry::Never,
+            Some(NO_TTL) | None => Expiry::Default,
+            Some(ttl_ms) => Expiry::After(ttl_ms),
+        });
+        check_expiry(asked, now_ms)?;
+        let default = defaults.ttl_ms.map_or(Expiry::Default, Expiry::AtLeast);
+        let is_renewed = key_expiry == KeyExpiry::Renewed && !is_delete;
+        let is_asked = asked != Expiry::Default;
+        let of_key = TargetExpiry {
+            if_new: if is_asked { asked } else { default },
+            if_present: if is_renewed && !is_asked {
+                default
+            } else {
+                asked
+            },
+            is_reported: is_asked,
+        };
+        Ok(Self {
+            of_key: Some(of_key),
+            of_versions_ms,
+        })
+    }
+}
+
+fn take_expiry(edits: &mut Vec<Edit>) -> Result<Option<Expiry>, Failure> {
+    let taken = Vec::from_iter(edits.extract_if(.., |edit| edit.expiry().is_some()));
+    match &taken[..] {
+        [] => Ok(None),
+        [edit] if edit.path.is_empty() => Ok(edit.expiry()),
+        _ => Err(failure::bad_request(
+            &"a key has one time to live, and its fields have none; nothing was written: change \
+              it once, and for the whole key",
+        )),
+    }
+}
+
+fn check_expiry(expiry: Expiry, now_ms: u64) -> Result<(), Failure> {
+    match expiry {
+        // A time that has passed lets the key expire at once.
+        Expiry::At(time_ms) => check_ttl(Some(time_ms.saturating_sub(now_ms).max(1)), &[]),
+        _ => check_ttl(expiry.ttl_ms(), &[]),
+    }
+}
+
+/// Checks the time to live of the versions that these edits write.
+pub(super) fn check_ttl(ttl_ms: Option<u64>, edits: &[Edit]) -> Result<(), Failure> {
+    let Some(ttl) = ttl_ms else {
+        return Ok(());
+    };
+    if !(1..=MAX_TTL_MS).contains(&ttl) {
+        return Err(failure::bad_request(&format_args!(
+            "a time to live of {ttl} ms is out of range; nothing was written: allow 1 ms to \
+             10 years"
+        )));
+    }
+    match edits
+        .iter()
+        .map(|edit| edit.kind)
+        .find(|kind| !kind.takes_ttl())
+    {
+        Some(kind @ Kind::BoundedCounter) => Err(failure::bad_request(&format_args!(
+            "a {kind} has no time to live; nothing was written: write it without one"
+        ))),
+        Some(kind) => Err(failure::bad_request(&format_args!(
+            "a {kind} has no time to live of its own, and expires only with its whole key; \
+             nothing was written: give it to the key, not to its elements, in a bucket that was \
+             created with --key-expiry (`key_expiry` in a program)"
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Returns the end of the key with these rows; `None` if they show nothing in a window.
+fn end_of(rows: &[VisibleRow<'_>]) -> Option<End> {
+    let in_windows = rows.iter().flat_map(|(key, row)| {
+        let windows = row.versions().windows();
+        windows.filter(|_| shows_something(key, row))
+    });
+    last_end(in_windows.map(|(_, window)| window.end))
+}
+
+/// Returns the milliseconds that the key with these rows has left, if it expires as a whole.
+pub(super) fn ttl_of(rows: &[VisibleRow<'_>], now_ms: u64) -> Option<u64> {
+    Some(end_of(rows)?.time_ms()?.saturating_sub(now_ms))
+}
+
+/// Returns the time to live in the answer to a write.
+pub(super) fn reported_ttl(end: Option<End>, now_ms: u64) -> u64 {
+    let left = |time_ms: u64| time_ms.saturating_sub(now_ms).max(1);
+    end.map_or(0, |end| end.time_ms().map_or(NO_TTL, left))
+}
+
+/// Returns the change that gives another key the expiry of the one with these rows.
+pub(super) fn expiry_content(rows: &[VisibleRow<'_>]) -> Option<Content> {
+    let expiry = end_of(rows)?.time_ms().map_or(Expiry::Never, Expiry::At);
+    Some(Content {
+        edit: Edit::of_expiry(expiry),
+        expires_ms: None,
+    })
+}
