@@ -19,6 +19,7 @@ mod restocks;
 mod ring_changes;
 mod wall_clocks;
 mod watches;
+mod windows;
 
 use protocol::repair::hints::HintConfig;
 use protocol::replica::ReplicaConfig;
