@@ -29,6 +29,17 @@ fn keys_are_served_while_a_majority_of_their_owners_is_there() {
 }
 
 #[test]
+fn a_key_expires_after_its_time_and_never_before() {
+    for name in [
+        "reservation",
+        "reserved-in-a-takeover",
+        "reserved-in-a-restart",
+    ] {
+        assert_eq!(Player::play(&trace(name)), Ok(()), "{name}");
+    }
+}
+
+#[test]
 fn two_owners_that_cannot_talk_do_not_depose_each_other_in_turn() {
     assert_eq!(Player::play(&trace("duel")), Ok(()));
     assert_eq!(Player::play(&trace("relay")), Ok(()));
