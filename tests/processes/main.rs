@@ -10,6 +10,7 @@ mod commands;
 mod examples;
 mod gateway;
 mod import;
+mod key_expiry;
 mod membership;
 mod platform;
 mod real_data;

@@ -2,6 +2,7 @@
 
 mod browser;
 mod dashboard;
+mod expiry;
 mod guard;
 mod keys;
 mod watches;
