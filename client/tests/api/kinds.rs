@@ -297,34 +297,25 @@ async fn a_map_is_read_as_a_tree() {
 }
 
 #[tokio::test]
-async fn a_time_to_live_is_sent_and_refused_for_kinds_that_cannot_expire() {
+async fn a_time_to_live_is_sent_for_any_kind_and_refused_if_it_is_zero() {
     let fake = cluster(State::Set(Vec::new()));
     let b = bucket(&fake, "any").await;
     let hour = Duration::from_secs(3_600);
     b.put("k", "x").ttl(hour).await.unwrap();
     b.set("k").add("e").ttl(hour).await.unwrap();
-    let ttls: Vec<_> = fake
-        .writes()
-        .iter()
-        .map(|(_, write)| write.ttl_ms)
-        .collect();
-    assert_eq!(ttls, [Some(3_600_000); 2]);
-    let counter = b.counter("k").add(1).ttl(hour).await.unwrap_err();
+    // Only the nodes know whether the keys of the bucket expire as a whole.
+    b.counter("k").add(1).ttl(hour).await.unwrap();
     let map = b.map("k").update(|m| {
         m.register("name").set("Ada");
         m.flag("vip").enable();
     });
-    let map = map.ttl(hour).await.unwrap_err();
-    let never = b.put("k", "x").ttl(Duration::ZERO).await.unwrap_err();
-    for error in [counter, map, never] {
-        let found = (error.kind(), error.outcome());
-        assert_eq!(
-            found,
-            (ErrorKind::BadRequest, Outcome::NotApplied),
-            "{error}"
-        );
-    }
-    assert_eq!(fake.writes().len(), 2);
+    map.ttl(hour).await.unwrap();
+    let error = b.put("k", "x").ttl(Duration::ZERO).await.unwrap_err();
+    let found = (error.kind(), error.outcome());
+    assert_eq!(found, (ErrorKind::BadRequest, Outcome::NotApplied));
+    let writes = fake.writes();
+    let ttls: Vec<_> = writes.iter().map(|(_, write)| write.ttl_ms).collect();
+    assert_eq!(ttls, [Some(3_600_000); 4]);
 }
 
 #[tokio::test]
