@@ -65,6 +65,11 @@ impl EventLoop {
                 self.count_connections();
             }
             Update::Confirmed(..) => self.count_connections(),
+            Update::Hello { peer, .. } => {
+                if let Some(start_up) = &mut self.start_up {
+                    start_up.handle_hello(*peer);
+                }
+            }
             Update::Obstacle(obstacle) => self.health.set_obstacle(obstacle.clone()),
             _ => {}
         }

@@ -33,6 +33,7 @@ use crate::net::{
 use crate::shard::{Account, LoopEvent, MAX_EVENTS, RequestHandler, Secondaries};
 use protocol::cluster::{ClusterRefusal, ClusterReply, ClusterRequest, Introduction};
 use protocol::control::Control;
+use protocol::health::StartUp;
 use protocol::messages::codec::MessageError;
 use ring::NodeId;
 use transport::{Endpoint, ReplyTo};
@@ -55,6 +56,8 @@ pub(crate) struct EventLoop {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) health: Arc<Health>,
     pub(crate) tickets: Tickets,
+    /// `None` once the node has waited for its peers.
+    pub(crate) start_up: Option<StartUp>,
 }
 
 /// The requests that the control machine has not answered yet.
@@ -100,7 +103,11 @@ impl EventLoop {
             if self.control.has_stopped(self.clock.time(), self.is_idle()) {
                 return self;
             }
-            let timeouts = [self.handler.poll_timeout(), self.control.poll_timeout()];
+            let timeouts = [
+                self.review_start_up(),
+                self.handler.poll_timeout(),
+                self.control.poll_timeout(),
+            ];
             tokio::select! {
                 biased;
                 _ = inbox.recv_many(&mut events, MAX_EVENTS) => {}

@@ -29,6 +29,22 @@ impl EventLoop {
         }
     }
 
+    /// Publishes what the node waits for after its start. Returns when to look again: nothing
+    /// announces new statistics.
+    pub(super) fn review_start_up(&mut self) -> Option<Time> {
+        let start_up = self.start_up.as_ref()?;
+        self.control.state()?;
+        let now = self.clock.time();
+        let statistics = self.health.statistics();
+        if statistics.vnodes > 0 {
+            let peers = self.control.peers_at_start(now, &statistics.peers_ahead);
+            let obstacle = start_up.obstacle(now, peers);
+            self.start_up.take_if(|_| obstacle.is_none());
+            self.health.set_start_up(obstacle);
+        }
+        Some(now.after(REVIEW_START_UP_EVERY))
+    }
+
     /// Returns what this node reports to a peer.
     pub(super) fn report(&self) -> NodeReport {
         let statistics = self.health.statistics();
@@ -212,6 +228,8 @@ fn unagreed_ms(statistics: &Statistics, now: Time) -> u64 {
     let passed = u64::try_from(now.since(since).as_millis()).unwrap_or(u64::MAX);
     statistics.unagreed_ms.saturating_add(passed)
 }
+
+const REVIEW_START_UP_EVERY: Duration = Duration::from_millis(100);
 
 #[cfg(test)]
 mod tests {

@@ -101,6 +101,7 @@ impl Statistics {
             of_peer.missing_there += lag.missing_there;
             of_peer.overdue_there += lag.overdue_there;
         }
+        self.peers_ahead.extend(&other.peers_ahead);
         for (region, &lag) in &other.region_lags {
             let known = self.region_lags.entry(region.clone()).or_default();
             *known = lag.max(*known);

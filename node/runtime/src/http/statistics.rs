@@ -48,6 +48,8 @@ pub(crate) struct Statistics {
     pub(crate) hints_damaged: BTreeSet<String>,
     /// This node's events that each peer lacks, and vice versa.
     pub(crate) lags: BTreeMap<NodeId, Lag>,
+    /// The peers that may have writes from before this start that are missing here.
+    pub(crate) peers_ahead: BTreeSet<NodeId>,
     /// How far each other region is behind this node.
     pub(crate) region_lags: BTreeMap<Region, Duration>,
     /// The approximate number of rows.
@@ -153,6 +155,7 @@ impl Statistics {
             hints_delivered: replica.hints().delivered(),
             hints_damaged: damaged_hints(replica.hints()),
             lags: replica.lags(now),
+            peers_ahead: replica.peers_ahead(),
             region_lags: replica.region_lags(now),
             rows: engine.rows_of(Table::Data),
             events: replica.awake().map(Vnode::logged_events).sum(),

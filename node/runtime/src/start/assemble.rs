@@ -36,6 +36,7 @@ use protocol::api::ClientApi;
 use protocol::cluster::{Hello, InitMember, Introduction};
 use protocol::control::{Control, ControlSetup};
 use protocol::coordinator::{Coordinator, CoordinatorConfig};
+use protocol::health::StartUp;
 use protocol::repair::hints::HintConfig;
 use protocol::replica::{Replica, ReplicaConfig};
 use protocol::retries::RetryWindow;
@@ -176,6 +177,7 @@ fn build(
         introduction,
         endpoint: Arc::clone(&accepting.endpoint),
         tickets: Tickets::default(),
+        start_up: Some(StartUp::new(common.clock.time())),
         state_writer: start_state_writer(started, &opened.directory)?,
         control,
         inbox: started.inbox.clone(),

@@ -1,6 +1,6 @@
 //! What a replica tells about itself, for readers, metrics and operators.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::AddAssign;
 use std::time::Duration;
 
@@ -130,6 +130,17 @@ impl Replica {
     #[must_use]
     pub fn expired(&self) -> u64 {
         self.expired
+    }
+
+    /// Returns the peers that may have writes from before this node started that it still lacks.
+    /// Vnodes that a change of the ring is filling do not count.
+    #[must_use]
+    pub fn peers_ahead(&self) -> BTreeSet<NodeId> {
+        let owned = self
+            .vnodes
+            .awake()
+            .filter(|vnode| !self.vnodes.topology.is_receiving(vnode));
+        owned.flat_map(Vnode::owners_ahead).collect()
     }
 
     /// Returns how far each peer and this node are apart.

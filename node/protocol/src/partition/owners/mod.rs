@@ -59,6 +59,8 @@ pub struct PeerView {
     missing_since: Time,
     /// It was fully synced when it reported its clock.
     pub(crate) is_fully_synced: bool,
+    /// It has answered the last comparison that it does not have the vnode in use.
+    pub(crate) lacks_vnode: bool,
     /// It is in another region.
     pub(crate) is_distant: bool,
     /// It has become an owner, and was not fully synced since. What it lacks is on its way.
@@ -233,6 +235,7 @@ impl Owners {
         }
         view.incarnation = incarnation;
         view.has_news = false;
+        view.lacks_vnode = false;
         view.clock = difference.clock;
         view.durable = difference.durable;
         view.is_fully_synced = difference.whole;
@@ -249,6 +252,7 @@ impl Owners {
         view.missing = DotSet::default();
         view.clock = clock.clone();
         view.has_news = false;
+        view.lacks_vnode = false;
         view.is_fully_synced = true;
         view.is_new = false;
         let incarnation = view.incarnation;

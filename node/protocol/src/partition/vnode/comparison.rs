@@ -117,7 +117,15 @@ impl Vnode {
     pub fn handle_unknown(&mut self, peer: NodeId) {
         if let Some(view) = self.state.owners.peer_mut(peer) {
             view.forget_durable();
+            view.lacks_vnode = true;
         }
+    }
+
+    /// Returns the owners that may have events from before this vnode started that it still lacks.
+    pub(crate) fn owners_ahead(&self) -> impl Iterator<Item = NodeId> {
+        let first_clocks = &self.state.counters.first_clocks;
+        let in_use = self.peers().filter(|(_, view)| !view.lacks_vnode);
+        in_use.filter_map(|(peer, _)| first_clocks.awaited([peer].into_iter(), &self.state.clock))
     }
 
     /// Handles a peer that has been unreachable for so long that this vnode no longer waits for it

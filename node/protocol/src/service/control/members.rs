@@ -14,6 +14,7 @@ use std::time::Duration;
 use super::{Control, ControlSetup, Effect, MemberGauge, Notice, Update};
 use crate::base::time::{Moment, Time};
 use crate::coordinator::PeerHealth;
+use crate::service::health::PeerAtStart;
 use crdt::Hlc;
 use ring::change::Stage;
 use ring::gossip::{GossipError, GossipEvent, MemberStatus};
@@ -119,6 +120,21 @@ impl Control {
         let present = members.filter(|member| member.state != MemberState::Removed);
         let ids = present.map(|member| member.id);
         ids.filter(|&id| id != self.here.node)
+    }
+
+    /// Returns the other members as a starting node sees them. `ahead` are those that may have
+    /// writes that it has missed.
+    pub fn peers_at_start(
+        &self,
+        now: Time,
+        ahead: &BTreeSet<NodeId>,
+    ) -> impl Iterator<Item = PeerAtStart> {
+        self.other_members().map(move |node| PeerAtStart {
+            node,
+            name: self.name_of(node),
+            is_running: self.is_reachable(node) || self.is_up(now, node),
+            is_ahead: ahead.contains(&node),
+        })
     }
 
     /// Returns whether a peer has a connection and is not considered down.

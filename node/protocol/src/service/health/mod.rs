@@ -16,6 +16,7 @@ mod coverage;
 pub mod fixtures;
 mod problem;
 mod report;
+mod start_up;
 #[cfg(test)]
 mod tests;
 
@@ -28,6 +29,7 @@ pub use coverage::{Coverage, PartitionState};
 pub use problem::Problem;
 pub use report::{MemberReport, MemberReports, codes, is_urgent, overdue, unreached_members};
 use ring::{Layout, NodeId, NodeRole, ReplicaCount, RingState};
+pub use start_up::{PeerAtStart, StartUp};
 use wire::Reason;
 
 /// The state of a cluster as a whole, from best to worst.

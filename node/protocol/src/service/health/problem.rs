@@ -39,6 +39,10 @@ pub enum Problem {
     Removed,
     /// The node has no vnode.
     NoVnodes,
+    /// The node has started, and these running peers have not connected to it yet.
+    AwaitsConnections(Vec<String>),
+    /// The node has started, and may lack writes that these peers have.
+    FetchesMissedWrites(Vec<String>),
     /// Some vnodes are catching up and do not count for reads.
     CatchingUp {
         /// Their number.
@@ -89,6 +93,7 @@ impl Problem {
             Self::Left => codes::LEFT,
             Self::Removed => codes::REMOVED,
             Self::NoVnodes => codes::NO_VNODES,
+            Self::AwaitsConnections(_) | Self::FetchesMissedWrites(_) => codes::STARTING,
             Self::CatchingUp { .. } => codes::CATCHING_UP,
             Self::Damaged(_) => codes::DAMAGED,
             Self::RecoversVotes(_) | Self::LacksVoters(_) => codes::RECOVERS_VOTES,
@@ -127,6 +132,16 @@ impl Problem {
                               but is no longer read"
                 .to_owned(),
             Self::NoVnodes => "this node owns no part of the ring, or is still starting".to_owned(),
+            Self::AwaitsConnections(peers) => {
+                format!(
+                    "this node has started, and waits for {} to connect to it",
+                    some_of(peers)
+                )
+            }
+            Self::FetchesMissedWrites(peers) => format!(
+                "this node has started, and fetches the writes that it has missed from {}",
+                some_of(peers)
+            ),
             Self::CatchingUp { vnodes, all } => format!(
                 "{vnodes} of {all} vnodes are catching up with the other owners; they accept \
                  writes, but do not count for reads yet"
@@ -187,6 +202,10 @@ impl Problem {
                 "stop it; to use the machine again, give it a new certificate and an empty data \
                  directory"
             }
+            Self::AwaitsConnections(_) => {
+                "wait; if it stays so, check listen.advertise, DNS, and the firewall for UDP"
+            }
+            Self::FetchesMissedWrites(_) => "wait before you stop another node",
             Self::CatchingUp { .. } => {
                 "wait; if the number does not fall, check that it can reach the other owners"
             }
@@ -222,6 +241,8 @@ impl Problem {
             | Self::NoCluster
             | Self::Unformed(_)
             | Self::AwaitingLayout
+            | Self::AwaitsConnections(_)
+            | Self::FetchesMissedWrites(_)
             | Self::CatchingUp { .. }
             | Self::Damaged(_)
             | Self::RecoversVotes(_)
@@ -247,6 +268,15 @@ impl From<&Problem> for wire::Reason {
             next: problem.next().to_owned(),
             refuses_writes: problem.refuses_writes(),
         }
+    }
+}
+
+fn some_of(names: &[String]) -> String {
+    match names {
+        [first, second, others @ ..] if others.len() > 1 => {
+            format!("{first}, {second} and {} more nodes", others.len())
+        }
+        _ => names.join(", "),
     }
 }
 

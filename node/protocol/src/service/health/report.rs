@@ -23,6 +23,8 @@ pub mod codes {
     pub const LEFT: &str = "left";
     /// The node has a role, but no vnode yet.
     pub const NO_VNODES: &str = "no_vnodes";
+    /// The node has started, and waits for its peers. It serves requests meanwhile.
+    pub const STARTING: &str = "starting";
     /// Some vnodes do not count for reads yet.
     pub const CATCHING_UP: &str = "catching_up";
     /// Some vnodes do not vote on strong keys yet.
@@ -144,7 +146,12 @@ impl MemberReport {
 /// Returns whether a problem does harm now.
 #[must_use]
 pub fn is_urgent(reason: &Reason) -> bool {
-    ![codes::CERTIFICATE_ENDS, codes::LONG_EVENT_LOG].contains(&reason.code.as_str())
+    ![
+        codes::CERTIFICATE_ENDS,
+        codes::LONG_EVENT_LOG,
+        codes::STARTING,
+    ]
+    .contains(&reason.code.as_str())
 }
 
 /// Returns how many writes a member lacks that another has had for long, according to the other

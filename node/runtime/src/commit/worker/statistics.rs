@@ -43,10 +43,12 @@ impl Worker {
         let now = self.parts.clock.time();
         let shard = self.parts.replica.shard().index();
         let shown = self.parts.statistics.of_shard(shard);
+        let is_starting =
+            shown.vnodes == 0 || (!shown.peers_ahead.is_empty() && now.since_start() < USUAL_START);
         let every = if shown.vnodes == 0 && self.parts.replica.vnodes().next().is_some() {
             // The node is not ready until they are shown, and this thread may sleep for long now.
             Duration::ZERO
-        } else if shown.catching_up > 0 || shown.recovering_votes > 0 || shown.vnodes == 0 {
+        } else if shown.catching_up > 0 || shown.recovering_votes > 0 || is_starting {
             SOON
         } else {
             PUBLISH_EVERY
@@ -74,3 +76,5 @@ impl Worker {
 
 const PUBLISH_EVERY: Duration = Duration::from_secs(1);
 const SOON: Duration = Duration::from_millis(100);
+/// Readiness waits for the peers that are ahead. One that is down stays among them for good.
+const USUAL_START: Duration = Duration::from_secs(10);

@@ -35,6 +35,8 @@ pub(crate) struct Health {
     certificates: Mutex<CertificateState>,
     names: Mutex<BTreeMap<NodeId, String>>,
     obstacle: Mutex<Option<String>>,
+    /// What the node waits for after its start. `None` for good once it has waited.
+    start_up: Mutex<Option<Problem>>,
 }
 
 impl Health {
@@ -46,6 +48,9 @@ impl Health {
             certificates: Mutex::default(),
             names: Mutex::default(),
             obstacle: Mutex::default(),
+            start_up: Mutex::new(Some(Problem::AwaitsConnections(vec![
+                "its peers".to_owned(),
+            ]))),
         }
     }
 
@@ -57,6 +62,11 @@ impl Health {
     /// Records why the node has not formed a cluster yet.
     pub(crate) fn set_obstacle(&self, obstacle: Option<String>) {
         *lock(&self.obstacle) = obstacle;
+    }
+
+    /// Records what the node waits for after its start.
+    pub(crate) fn set_start_up(&self, obstacle: Option<Problem>) {
+        *lock(&self.start_up) = obstacle;
     }
 
     /// Records the state of the certificates.
@@ -92,6 +102,14 @@ impl Health {
             && let Some(obstacle) = lock(&self.obstacle).clone()
         {
             *problem = Problem::Unformed(obstacle);
+        }
+        // Without vnodes, the other problems say why.
+        if let Some(obstacle) = lock(&self.start_up)
+            .clone()
+            .filter(|_| statistics.vnodes > 0)
+        {
+            readiness.is_ready = false;
+            readiness.problems.push(obstacle);
         }
         let long_log = long_event_log(&statistics, &lock(&self.names));
         readiness.problems.extend(long_log);
@@ -182,6 +200,8 @@ fn is_tolerable(problem: &Problem, are_few_unusable: bool) -> bool {
         | Problem::Guest
         | Problem::Left
         | Problem::Removed
+        | Problem::AwaitsConnections(_)
+        | Problem::FetchesMissedWrites(_)
         | Problem::NoVnodes => false,
     }
 }
