@@ -1,12 +1,15 @@
 //! Sends spans to a collector, by OTLP over HTTP in its JSON encoding.
 //!
 //! A thread of its own does that, so a collector that is slow or down costs requests nothing. What
-//! does not fit into its queue is dropped and counted.
+//! does not fit into its queue is dropped and counted. A batch is sent again for a minute after
+//! the failures that the OTLP specification calls retryable.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 use std::{io, thread};
 
+use reqwest::header::RETRY_AFTER;
+use reqwest::{RequestBuilder, Response};
 use serde_json::{Value, json};
 use tokio::runtime::Builder;
 use tokio::sync::mpsc;
@@ -101,13 +104,15 @@ impl Exporter {
         if endpoint.is_empty() {
             return Ok(None);
         }
-        let http = reqwest::Client::builder()
-            .no_proxy()
-            .timeout(TIMEOUT)
-            .build();
-        let request = http
-            .map_err(io::Error::other)?
-            .post(format!("{endpoint}{PATH}"));
+        let mut http = reqwest::Client::builder().no_proxy().timeout(TIMEOUT);
+        if !endpoint.to_ascii_lowercase().starts_with("https:") {
+            // Otherwise the client fails on a machine without certificate authorities.
+            http = http.tls_certs_only([]);
+        }
+        let http = http
+            .build()
+            .map_err(|error| io::Error::other(format!("{NO_AUTHORITIES} ({error})")))?;
+        let request = http.post(format!("{endpoint}{PATH}"));
         let request = request.header("content-type", "application/json");
         let resource = attributes(&[
             ("service.name", "starling".to_owned()),
@@ -135,7 +140,7 @@ impl Exporter {
 
 async fn send_all(
     mut queue: mpsc::Receiver<Span>,
-    request: reqwest::RequestBuilder,
+    request: RequestBuilder,
     resource: Value,
     metrics: Arc<Metrics>,
     clock: Clock,
@@ -149,13 +154,10 @@ async fn send_all(
         let spans: Vec<_> = batch.drain(..).map(|span| span.to_json(started)).collect();
         let scopes = json!([{ "scope": { "name": "starling" }, "spans": spans }]);
         let own = json!({ "resource": { "attributes": resource }, "scopeSpans": scopes });
-        let sent = request
-            .body(json!({ "resourceSpans": [own] }).to_string())
-            .send()
-            .await;
+        let request = request.body(json!({ "resourceSpans": [own] }).to_string());
         // The URL may contain a password.
-        let error = sent
-            .and_then(reqwest::Response::error_for_status)
+        let error = send(request, &clock)
+            .await
             .err()
             .map(reqwest::Error::without_url);
         if let Some(error) = &error {
@@ -172,6 +174,47 @@ async fn send_all(
     }
 }
 
+/// Sends one batch, with exponential back-off.
+async fn send(request: RequestBuilder, clock: &Clock) -> reqwest::Result<()> {
+    let deadline = clock.time().after(RETRY_FOR);
+    let mut back_off = FIRST_BACK_OFF;
+    while let Some(attempt) = request.try_clone() {
+        let answer = attempt.send().await;
+        let asked = answer.as_ref().ok().and_then(|response| {
+            retry_after(response.headers().get(RETRY_AFTER)?.to_str().ok()?, clock)
+        });
+        let Err(error) = answer.and_then(Response::error_for_status) else {
+            break;
+        };
+        let is_retryable = error
+            .status()
+            .is_none_or(|status| matches!(status.as_u16(), 429 | 502..=504));
+        let pause = back_off
+            .mul_f64(0.5 + fastrand::f64())
+            .max(asked.unwrap_or_default());
+        if !is_retryable || pause > deadline.since(clock.time()) {
+            // The next batch must not reach an overloaded collector earlier either.
+            tokio::time::sleep(asked.unwrap_or_default().min(RETRY_FOR)).await;
+            return Err(error);
+        }
+        tokio::time::sleep(pause).await;
+        back_off = LONGEST_BACK_OFF.min(back_off * 2);
+    }
+    Ok(())
+}
+
+/// Reads the header `Retry-After`: seconds, or a date.
+fn retry_after(text: &str, clock: &Clock) -> Option<Duration> {
+    if let Ok(seconds) = text.parse() {
+        return Some(Duration::from_secs(seconds));
+    }
+    let date = httpdate::parse_http_date(text)
+        .ok()?
+        .duration_since(UNIX_EPOCH)
+        .ok()?;
+    date.checked_sub(clock.wall_at(clock.time()))
+}
+
 fn attributes(pairs: &[(&str, String)]) -> Value {
     pairs
         .iter()
@@ -183,5 +226,10 @@ const PATH: &str = "/v1/traces";
 const MAX_QUEUED: usize = 8_192;
 const MAX_BATCH: usize = 512;
 const TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_FOR: Duration = Duration::from_secs(60);
+const FIRST_BACK_OFF: Duration = Duration::from_millis(500);
+const LONGEST_BACK_OFF: Duration = Duration::from_secs(8);
+const NO_AUTHORITIES: &str = "traces.endpoint uses https, which needs the system's certificate \
+                              authorities: install the package ca-certificates";
 /// Lets spans gather between two small batches.
 const PAUSE: Duration = Duration::from_millis(200);

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
 use anyhow::ensure;
+use axum::http::StatusCode;
+use axum::response::IntoResponse;
 use axum::routing::post;
 use axum::{Json, Router};
 use serde_json::Value;
@@ -16,7 +18,8 @@ use starling_tests::cluster::{Cluster, Options, starling, until};
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
 const CALLER: &str = "b7ad6b7169203331";
 
-/// Starts a collector. Returns its URL, and the spans that it gets, each with its `node`.
+/// Starts a collector that refuses its first batches for the time being. Returns its URL, and the
+/// spans that it accepts, each with its `node`.
 async fn collector() -> anyhow::Result<(String, Arc<Mutex<Vec<Value>>>)> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let spans = Arc::<Mutex<Vec<_>>>::default();
@@ -24,13 +27,21 @@ async fn collector() -> anyhow::Result<(String, Arc<Mutex<Vec<Value>>>)> {
         format!("http://{}", listener.local_addr()?),
         Arc::clone(&spans),
     );
+    let refusals = Arc::new(Mutex::new(vec![
+        StatusCode::SERVICE_UNAVAILABLE,
+        StatusCode::TOO_MANY_REQUESTS,
+    ]));
     let receive = move |Json(mut body): Json<Value>| async move {
+        if let Some(refusal) = refusals.lock().unwrap().pop() {
+            return (refusal, [("retry-after", "1")]).into_response();
+        }
         let mut own = body["resourceSpans"][0].take();
         let node = own["resource"]["attributes"][2]["value"]["stringValue"].take();
         for span in own["scopeSpans"][0]["spans"].as_array_mut().unwrap() {
             span["node"] = node.clone();
             all.lock().unwrap().push(span.take());
         }
+        StatusCode::OK.into_response()
     };
     tokio::spawn(
         axum::serve(listener, Router::new().route("/v1/traces", post(receive))).into_future(),
@@ -110,5 +121,29 @@ async fn a_sampled_write_has_spans_at_all_owners_and_others_have_none() -> anyho
             "n3",
         ],
     )?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_plain_collector_needs_no_certificate_authorities() -> anyhow::Result<()> {
+    let (url, _) = collector().await?;
+    let mut cluster = Cluster::start(Options {
+        nodes: 1,
+        ..Options::default()
+    })
+    .await?;
+    let none = cluster.directory().join("no-authorities");
+    std::fs::create_dir(&none)?;
+    std::fs::write(none.join("empty.pem"), "")?;
+    let node = cluster.node(0);
+    node.stop().await?;
+    node.set_launcher(vec![
+        "env".to_owned(),
+        format!("SSL_CERT_DIR={}", none.display()),
+        format!("SSL_CERT_FILE={}", none.join("empty.pem").display()),
+        format!("STARLING_TRACES_ENDPOINT={url}"),
+    ]);
+    node.start()?;
+    node.wait_ready().await?;
     cluster.finish()
 }

@@ -205,6 +205,11 @@ impl Node {
         self.config.write(&self.config_file())
     }
 
+    /// Sets the command that runs the node, from its next start on.
+    pub fn set_launcher(&mut self, launcher: impl IntoIterator<Item = String>) {
+        self.launch.launcher = launcher.into_iter().map(Into::into).collect();
+    }
+
     /// Sets the addresses that the node advertises, from its next start on.
     ///
     /// # Errors
