@@ -198,6 +198,7 @@ fn name(request: &Request) -> &'static str {
         Request::Unreachable => "unreachable",
         Request::Forming => "forming",
         Request::Time => "time",
+        Request::Traffic => "traffic",
         Request::Restore(_) => "restore",
         Request::NodeStatus => "node_status",
         Request::Ring(_) => "ring",

@@ -61,6 +61,7 @@ pub(super) fn location(request: &Request) -> Option<(&str, Location<'_>)> {
         | Request::Topology
         | Request::Forming
         | Request::Time
+        | Request::Traffic
         | Request::CreateBucket(_)
         | Request::CreateStrongBucket { .. }
         | Request::ShowBucket { .. }
@@ -174,6 +175,7 @@ pub(super) fn set_times(request: &mut Request, timeout: Duration, age: Option<Du
         Request::Topology
         | Request::Forming
         | Request::Time
+        | Request::Traffic
         | Request::Backup(BackupRequest::Buckets)
         | Request::CreateBucket(_)
         | Request::CreateStrongBucket { .. }

@@ -11,7 +11,7 @@ use crate::target::OperationFuture;
 use ring::NodeId;
 use wire::{
     BucketChange, Confirmation, InspectRequest, Inspection, Key, MemberInfo, NodeStatus, Outcome,
-    Request, Response, RingReport, RingRequest, Status, VnodeStatus,
+    Request, Response, RingReport, RingRequest, Status, TrafficReport, VnodeStatus,
 };
 
 impl Client {
@@ -47,6 +47,20 @@ impl Client {
     /// Drains a node like [`Client::drain`], even if requests for some of its keys fail then.
     pub fn drain_accepting_outage(&self) -> AdminRequest<NodeStatus> {
         self.ask_for_node_status(Request::DrainAcceptingOutage)
+    }
+
+    /// Asks a node who has used it in the last ten seconds, and which keys. It needs the right
+    /// `monitor`, and shows only the keys of buckets that this client may read.
+    pub fn traffic(&self) -> AdminRequest<TrafficReport> {
+        AdminRequest::new(
+            self,
+            Request::Traffic,
+            Route::Any,
+            |response| match response {
+                Response::Traffic(report) => Some(report),
+                _ => None,
+            },
+        )
     }
 
     fn ask_for_node_status(&self, request: Request) -> AdminRequest<NodeStatus> {

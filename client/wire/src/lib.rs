@@ -47,6 +47,7 @@ mod session;
 mod siblings;
 mod strong;
 pub mod trace;
+mod traffic;
 mod watch;
 
 pub use access::{
@@ -96,6 +97,7 @@ pub use strong::{
     LeaseAction, LeaseHolder, MAX_LEASE_MS, MAX_LEASE_NOTE, MAX_STRONG_TTL_MS, MIN_LEASE_MS,
     Precondition, StrongAction, StrongRequest, StrongResponse,
 };
+pub use traffic::{HotKey, TrafficReport, Usage};
 pub use watch::{
     FollowerStep, KeyPart, MAX_KEEP_MS, MAX_WAIT_MS, MIN_KEEP_MS, PollFailure, ResetRule,
     WatchEvent, WatchFollower, WatchPage, WatchRequest, WatchResponse, WatchScope, WatchStart,

@@ -158,6 +158,8 @@ pub enum Request {
     Time,
     /// Works for a restore. Older nodes do not know this request.
     Restore(RestoreRequest),
+    /// Returns who has used this node recently. Older nodes do not know this request.
+    Traffic,
 }
 
 impl Request {
@@ -194,6 +196,7 @@ impl Request {
             | Self::Access(_)
             | Self::Forming
             | Self::Time
+            | Self::Traffic
             | Self::FinishUpgrade => return None,
         })
     }

@@ -5,6 +5,7 @@ use serde_bytes::ByteBuf;
 
 use super::backup::BackupResponse;
 use super::buckets::{BucketDetails, Sample};
+use super::traffic::TrafficReport;
 use super::{
     AccessAudit, AccessCheck, AccessList, Confirmation, ContentsResponse, Durability, Failure,
     Forming, Key, KeyExpiry, Kind, MemberInfo, MemberView, NodeStatus, RestoreResponse, RingReport,
@@ -72,6 +73,8 @@ pub enum Response {
     Restore(RestoreResponse),
     /// The details of a bucket whose keys expire as a whole.
     ExpiringBucket(BucketDetails, KeyExpiry),
+    /// Who has used the node recently.
+    Traffic(TrafficReport),
 }
 
 /// The state of a key.

@@ -153,6 +153,7 @@ fn name(request: &Request) -> &'static str {
         Request::Unreachable => "unreachable nodes",
         Request::Forming => "forming of the cluster",
         Request::Time => "time of the cluster",
+        Request::Traffic => "`top`",
         Request::Restore(restore) if restore.action == RestoreAction::ReadNotes => {
             "`restore`: its progress"
         }
@@ -254,6 +255,7 @@ fn requests(admin: &Client, spare: &CertificateFiles) -> anyhow::Result<Vec<Requ
     all.extend([
         Request::Status,
         Request::NodeStatus,
+        Request::Traffic,
         Request::MemberInfo { node },
         Request::Vnodes { scrub: false },
         Request::Ring(RingRequest::Show),

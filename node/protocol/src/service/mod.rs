@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`health`] | the verdict on a cluster, from the reports of its nodes |
 //! | [`access`] | the access rules, which decide about every request; quotas |
+//! | [`traffic`] | the busiest buckets, clients and keys, from a sample of the requests |
 //! | [`cluster`] | what all nodes agree on, its exchange, and the rules for changing it |
 //! | [`api`] | requests of clients become operations, and results become responses |
 //! | [`control`] | gossip, changes of the ring, of buckets and of rules, the gate, draining |
@@ -17,3 +18,4 @@ pub mod api;
 pub mod cluster;
 pub mod control;
 pub mod health;
+pub mod traffic;

@@ -20,6 +20,9 @@ impl EventLoop {
             Subject::Cluster(reports) => self.status(Some(&reports)),
             Subject::Node => self.node_status(),
             Subject::Vnodes => self.vnodes(),
+            Subject::Traffic => {
+                Response::Traffic(self.handler.accounting.samples().report(self.clock.time()))
+            }
             Subject::Refusals => {
                 let policy = self.handler.api.policy();
                 let audit = &self.handler.accounting.audit;

@@ -41,6 +41,7 @@ use protocol::repair::hints::HintConfig;
 use protocol::replica::{Replica, ReplicaConfig};
 use protocol::retries::RetryWindow;
 use protocol::shards::Shard;
+use protocol::traffic::Samples;
 use protocol::vnode::Limits;
 use ring::Address;
 use store::{DataDirectory, free_bytes, total_bytes};
@@ -258,6 +259,7 @@ struct Common {
     traffic: Arc<Traffic>,
     audit: Arc<Audit>,
     quotas: Arc<Mutex<Quotas>>,
+    samples: Arc<Mutex<Samples>>,
     readers: Vec<Arc<Readers>>,
     committers: Arc<Vec<Committer>>,
     outlets: Outlets,
@@ -335,6 +337,7 @@ impl Common {
             limits,
             views,
             traffic: Arc::default(),
+            samples: Arc::default(),
             readers,
             committers: Arc::new(committers),
             outlets: outlets.clone(),
@@ -379,6 +382,7 @@ impl Common {
             accounting: Accounting::new(
                 Arc::clone(&self.audit),
                 Arc::clone(&self.quotas),
+                Arc::clone(&self.samples),
                 Arc::clone(&self.metrics),
             ),
             peers: Peers::new(dialler),

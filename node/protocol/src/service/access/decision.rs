@@ -244,6 +244,7 @@ fn demand(request: &Request) -> (&'static str, Need<'_>) {
             }
         },
         Request::Status | Request::NodeStatus => ("status", monitors),
+        Request::Traffic => ("traffic", monitors),
         Request::MemberInfo { .. } => ("member_info", monitors),
         Request::Vnodes { scrub: false } => ("vnodes", monitors),
         Request::Vnodes { scrub: true } => ("scrub", Need::Admin),

@@ -62,6 +62,8 @@ pub enum NodeTask {
     Unreachable,
     /// Send the forming that this node belongs to.
     Forming,
+    /// Says who has used this node recently.
+    Traffic,
     /// Send what is known of each vnode of this node.
     Vnodes {
         /// Compare the vnodes' content with the other owners now.

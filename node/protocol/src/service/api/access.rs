@@ -40,12 +40,13 @@ impl ClientApi {
         let Some(policy) = self.policy().filter(|policy| !policy.is_unrestricted(role)) else {
             return;
         };
-        let is_known = |bucket: &Bucket| {
+        let has_any_right = |bucket: &str| {
             let mut rights = Right::ALL
                 .into_iter()
                 .filter(|&right| right != Right::Monitor);
-            rights.any(|right| policy.grants(role, right, &bucket.name))
+            rights.any(|right| policy.grants(role, right, bucket))
         };
+        let is_known = |bucket: &Bucket| has_any_right(&bucket.name);
         match response {
             Response::Topology(topology) => topology.buckets.retain(is_known),
             Response::Ring(report) => {
@@ -62,6 +63,21 @@ impl ClientApi {
                     }
                 }
                 report.buckets = Some(shown);
+            }
+            Response::Traffic(report) => {
+                for hot in &mut report.keys {
+                    hot.key
+                        .take_if(|_| !policy.grants(role, Right::Read, &hot.bucket));
+                }
+                let of_keys = report.keys.iter_mut().map(|hot| &mut hot.bucket);
+                let names = report
+                    .buckets
+                    .iter_mut()
+                    .map(|(name, _)| name)
+                    .chain(of_keys);
+                names
+                    .filter(|name| !has_any_right(name))
+                    .for_each(|name| HIDDEN.clone_into(name));
             }
             // The text names the damaged key.
             Response::Vnodes(vnodes) => {

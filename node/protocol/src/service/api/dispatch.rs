@@ -89,6 +89,7 @@ impl ClientApi {
             Request::MemberInfo { node } => task(NodeTask::MemberInfo { node: NodeId(node) }),
             Request::Vnodes { scrub } => task(NodeTask::Vnodes { scrub }),
             Request::Unreachable => task(NodeTask::Unreachable),
+            Request::Traffic => task(NodeTask::Traffic),
             Request::Forming => task(NodeTask::Forming),
             Request::Drain(drains) => task(NodeTask::Drain(drains)),
             Request::DrainAcceptingOutage => task(NodeTask::DrainAcceptingOutage),

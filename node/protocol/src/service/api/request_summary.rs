@@ -91,6 +91,7 @@ impl RequestSummary {
             | Request::Unreachable
             | Request::Forming
             | Request::Time
+            | Request::Traffic
             | Request::NodeStatus
             | Request::Ring(_)
             | Request::Drain(_)

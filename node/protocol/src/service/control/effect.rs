@@ -166,6 +166,8 @@ pub enum Subject {
     Vnodes,
     /// The requests that the access rules do not allow.
     Refusals,
+    /// The recent requests of clients.
+    Traffic,
 }
 
 /// What operators can see of the machine. Nothing else depends on it.

@@ -32,6 +32,7 @@ impl Control {
             NodeTask::DrainAcceptingOutage => self.set_drained(now, ticket, true),
             NodeTask::Status => self.begin_survey(now.time, Purpose::Status { ticket }),
             NodeTask::NodeStatus => self.describe(ticket, Subject::Node),
+            NodeTask::Traffic => self.describe(ticket, Subject::Traffic),
             NodeTask::Vnodes { scrub } => {
                 if scrub {
                     self.emit(Effect::Submit(Input::Scrub));

@@ -1,5 +1,5 @@
-//! Accounts for the requests of clients: their quotas, the metrics by client and by bucket, and the
-//! audit log. The API decides what is allowed.
+//! Accounts for the requests of clients: their quotas, the metrics by client and by bucket, the
+//! samples for `starling top`, and the audit log. The API decides what is allowed.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -11,6 +11,7 @@ use crate::net::ConnectedClient;
 use protocol::access::{Decision, Quotas, Verdict};
 use protocol::api::{ClientApi, Shortened, describe_change, over_quota};
 use protocol::time::Time;
+use protocol::traffic::{SampledRequest, Sampler, Samples};
 use ring::NodeId;
 use wire::{Failure, Quota, Request, Response};
 
@@ -21,6 +22,8 @@ pub(crate) struct Accounting {
     /// All shards share the quotas, because a client may be connected to several of them.
     quotas: Arc<Mutex<Quotas>>,
     metrics: Arc<Metrics>,
+    sampler: Sampler,
+    samples: Arc<Mutex<Samples>>,
     /// The series of the buckets that were used here.
     buckets: FxHashMap<String, Arc<BucketSeries>>,
 }
@@ -33,6 +36,7 @@ pub(crate) struct Account {
     pub(crate) since: Time,
     quota: Option<Quota>,
     bucket: Option<Arc<BucketSeries>>,
+    sampled: Option<Box<SampledRequest>>,
     /// The name and the arguments of an administrative action.
     action: Option<(&'static str, String)>,
 }
@@ -44,6 +48,7 @@ impl Account {
             since,
             quota: None,
             bucket: None,
+            sampled: None,
             action: None,
         }
     }
@@ -63,12 +68,15 @@ impl Accounting {
     pub(crate) fn new(
         audit: Arc<Audit>,
         quotas: Arc<Mutex<Quotas>>,
+        samples: Arc<Mutex<Samples>>,
         metrics: Arc<Metrics>,
     ) -> Self {
         Self {
             audit,
             quotas,
             metrics,
+            sampler: Sampler::new(fastrand::Rng::new()),
+            samples,
             buckets: FxHashMap::default(),
         }
     }
@@ -83,6 +91,12 @@ impl Accounting {
         api: &ClientApi,
     ) -> Result<(), Failure> {
         let who = &account.client.requester.role;
+        // Refused requests are load too. Invented names of buckets could be of any length.
+        if let Some(weight) = self.sampler.take(account.since)
+            && request.bucket().is_some_and(|name| api.has_bucket(name))
+        {
+            account.sampled = SampledRequest::of(request, who, bytes, weight).map(Box::new);
+        }
         let series = &account.client.series;
         let refuse = |result, reason: &dyn std::fmt::Display| {
             let bucket = request
@@ -134,6 +148,9 @@ impl Accounting {
         if let Some(bucket) = &account.bucket {
             bucket.sent.inc_by(bytes as u64);
         }
+        if let Some(sampled) = &account.sampled {
+            self.samples().add(now, sampled.answered(response, bytes));
+        }
         if let Some(quota) = account.quota {
             let who = &account.client.requester.role;
             self.quotas().count_response(now, who, quota, bytes);
@@ -153,6 +170,11 @@ impl Accounting {
         let series = Arc::new(series?);
         self.buckets.insert(bucket.to_owned(), Arc::clone(&series));
         Some(series)
+    }
+
+    /// Returns the sampled requests of all shards.
+    pub(crate) fn samples(&self) -> MutexGuard<'_, Samples> {
+        self.samples.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn quotas(&self) -> MutexGuard<'_, Quotas> {

@@ -100,6 +100,7 @@ fn requests_about_the_cluster() -> Vec<Request> {
         Request::DrainAcceptingOutage,
         Request::Forming,
         Request::Time,
+        Request::Traffic,
         Request::ShowBucket {
             name: "set".to_owned(),
         },
@@ -269,6 +270,7 @@ fn responses_of_the_runtime() -> Vec<Response> {
         }),
         Response::AccessAudit(AccessAudit::default()),
         Response::Vnodes(vec![VnodeStatus::default()]),
+        Response::Traffic(wire::TrafficReport::default()),
         Response::Confirmed(Confirmation {
             is_new: true,
             unconfirmed: vec![2],
@@ -309,6 +311,7 @@ fn assert_every_request(requests: &[Request]) {
             | Request::Load(_)
             | Request::Forming
             | Request::Time
+            | Request::Traffic
             | Request::Restore(_)
     );
 }
@@ -344,6 +347,7 @@ fn assert_every_response(responses: &[Response]) {
             | Response::Backup(_)
             | Response::Forming(_)
             | Response::Time(_)
+            | Response::Traffic(_)
             | Response::Restore(_)
     );
 }
