@@ -10,12 +10,12 @@ use serde_json::{Value, json};
 
 use super::connect::find_node;
 use super::exit::Exit;
-use super::fan_out::{NodeAnswer, ask_all_nodes, require_one};
 use super::output::{Output, Style, TableCell};
 use crdt::Hlc;
 use ring::{MemberState, NodeId};
 use starling::wire::{EdgeInfo, MemberInfo, MemberView, RecordInfo};
 use starling::{Client, ErrorKind};
+use views::fan_out::{NodeAnswer, ask_all_nodes, require_one};
 use views::report::{ClusterReport, phi, phi_text, state_name};
 use views::text::format_age;
 

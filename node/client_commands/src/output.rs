@@ -77,6 +77,21 @@ impl Output {
         self.is_json
     }
 
+    /// Returns whether a person reads the output as it is printed.
+    pub(crate) fn is_interactive(self) -> bool {
+        self.is_terminal && !self.is_json
+    }
+
+    /// Clears the terminal.
+    pub(crate) fn clear_screen(self) -> io::Result<()> {
+        let sequence = if self.is_terminal {
+            "\x1b[H\x1b[2J"
+        } else {
+            ""
+        };
+        printing(|| write!(io::stdout().lock(), "{sequence}"))
+    }
+
     /// Prints a line of data.
     pub fn line(self, text: impl Display) -> io::Result<()> {
         let mut text = text.to_string();

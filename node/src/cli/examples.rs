@@ -141,6 +141,7 @@ pub const GROUPS: &[Group] = &[
         title: "Operate a cluster",
         examples: &[
             "status",
+            "top",
             "doctor",
             "doctor --backups s3://backups/shop --bundle report.json",
             "node info kv-1",

@@ -21,7 +21,7 @@ use client_commands::exit::{self, Exit};
 use client_commands::output::{Color, Output, Style};
 use client_commands::{
     access, backup, bench, bucket, export, hints, import, inspect, lock, node, repair, ring,
-    status, upgrade,
+    status, top, upgrade,
 };
 pub use examples::{GROUPS, Group};
 use node_commands::{cert, config, demo, doctor, gateway, init, server, version};
@@ -74,6 +74,12 @@ enum Command {
     ///
     /// Exit code 0: healthy, 2: degraded, 3: unavailable.
     Status,
+    /// Show the load by node, bucket and client, and the hottest keys.
+    ///
+    /// The figures are estimates for the last 10 seconds. It needs the right `monitor`, and shows
+    /// the names of keys only in buckets that it may read. On a terminal it refreshes until Ctrl-C.
+    /// Exit code 2 if a node has not answered.
+    Top(top::TopOptions),
     /// Check this machine and the cluster, and print how to fix each problem.
     ///
     /// The machine is checked if it has the configuration of a node. Without --seed, that node is
@@ -268,6 +274,7 @@ async fn run_as_client(
     match command {
         Command::Watch(options) => watch::run(client, options, output).await,
         Command::Status => status::run(client, output).await,
+        Command::Top(options) => top::run(client, options, output).await,
         Command::Node(command) => command.run(client, output).await,
         Command::Hints(command) => command.run(client, output).await,
         Command::Repair(command) => command.run(client, output).await,

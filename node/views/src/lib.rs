@@ -10,10 +10,12 @@
 pub mod bucket;
 pub mod bytes;
 pub mod clock;
+pub mod fan_out;
 pub mod report;
 pub mod ring_view;
 pub mod status;
 mod style;
 pub mod text;
+pub mod traffic;
 
 pub use style::Style;

@@ -5,6 +5,7 @@
 mod commands;
 mod quotas;
 mod revocation;
+mod top;
 
 use anyhow::{Context, ensure};
 use serde_json::Value;

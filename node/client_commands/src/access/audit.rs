@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use crate::exit::Exit;
-use crate::fan_out::{ask_all_nodes, require_one};
 use crate::output::{Output, TableCell};
 use starling::wire::{MissingRight, Role, validate_bucket_name};
 use starling::{AccessAudit, Client, Right};
+use views::fan_out::{ask_all_nodes, require_one};
 use views::text::{format_age, group_digits};
 
 /// What all nodes have seen.

@@ -11,11 +11,11 @@ use clap::Subcommand;
 use serde_json::json;
 
 use super::exit::Exit;
-use super::fan_out::{ask_all_nodes, require_one};
 use super::output::{Output, Style, TableCell};
 use starling::Client;
 use starling::wire::{MemberStatus, ScrubStatus};
 use views::clock::Stopwatch;
+use views::fan_out::{ask_all_nodes, require_one};
 use views::report::ClusterReport;
 use views::text::{format_age, group_digits};
 

@@ -5,10 +5,10 @@ use std::cmp::Reverse;
 use serde_json::json;
 
 use crate::exit::Exit;
-use crate::fan_out::{NodeAnswer, ask_all_nodes, require_one};
 use crate::output::{Output, Style, TableCell};
 use starling::Client;
 use starling::wire::VnodeStatus;
+use views::fan_out::{NodeAnswer, ask_all_nodes, require_one};
 use views::text::format_age;
 
 /// The name of a node, and one of its vnodes.

@@ -9,10 +9,10 @@ use tokio::task::JoinSet;
 use starling::{Ask, Client, Error};
 
 /// A node's name, and its answer or the error.
-pub(crate) type NodeAnswer<T> = (String, Result<T, Error>);
+pub type NodeAnswer<T> = (String, Result<T, Error>);
 
 /// Sends a request to all nodes at once, and returns their answers in the order of their names.
-pub(crate) async fn ask_all_nodes<T: Send + 'static>(
+pub async fn ask_all_nodes<T: Send + 'static>(
     client: &Client,
     request: impl Fn(&Client) -> Ask<T>,
 ) -> Vec<NodeAnswer<T>> {
@@ -29,7 +29,7 @@ pub(crate) async fn ask_all_nodes<T: Send + 'static>(
 }
 
 /// Returns the answers, or an error if no node has answered.
-pub(crate) fn require_one<T>(answers: Vec<NodeAnswer<T>>) -> anyhow::Result<Vec<NodeAnswer<T>>> {
+pub fn require_one<T>(answers: Vec<NodeAnswer<T>>) -> anyhow::Result<Vec<NodeAnswer<T>>> {
     if answers.iter().any(|(_, answer)| answer.is_ok()) {
         return Ok(answers);
     }
