@@ -61,6 +61,11 @@ impl Connections {
         })
     }
 
+    /// Uses renewed certificates for new connections.
+    pub(super) fn renew(&self, config: &EndpointConfig) -> Result<(), TransportError> {
+        self.connector.renew(config)
+    }
+
     /// Returns the connection to a node of the map's forming. Opens it if there is none, and waits
     /// at most for `wait`.
     pub(super) async fn connection(

@@ -41,7 +41,7 @@ use map_refresh::refresh_regularly;
 use poll::PollPools;
 use ring::{NodeId, Region, Zone};
 use seeds::first_map;
-use transport::EndpointConfig;
+use transport::{EndpointConfig, Identity, TransportError, TrustRoots};
 use wire::OperationId;
 
 pub(crate) use poll::PollPool;
@@ -51,6 +51,8 @@ pub(crate) use run::{CallOptions, CallReply, Route};
 /// What a client shares with its clones, buckets, sessions and operations.
 pub(crate) struct ClientCore {
     clock: Clock,
+    /// What new connections use.
+    config: Mutex<EndpointConfig>,
     connections: Arc<Connections>,
     poll_pools: PollPools,
     map: RwLock<Arc<ClusterMap>>,
@@ -113,6 +115,7 @@ impl ClientCore {
         let clock = Clock::new();
         let core = Arc::new(Self {
             clock,
+            config: Mutex::new(config.clone()),
             connections,
             poll_pools: PollPools::new(config),
             map: RwLock::new(Arc::new(map)),
@@ -137,6 +140,27 @@ impl ClientCore {
             core.ask_last(node);
         }
         Ok(core)
+    }
+
+    /// Uses these certificates for new connections. Returns whether they are other ones.
+    pub(crate) fn renew(
+        &self,
+        identity: Option<Identity>,
+        roots: TrustRoots,
+    ) -> Result<bool, TransportError> {
+        let mut config = lock(&self.config);
+        if config.identity == identity && config.roots == roots {
+            return Ok(false);
+        }
+        let renewed = EndpointConfig {
+            identity,
+            roots,
+            ..config.clone()
+        };
+        self.connections.renew(&renewed)?;
+        self.poll_pools.renew(&renewed)?;
+        *config = renewed;
+        Ok(true)
     }
 
     /// Closes all connections and opens no new ones.

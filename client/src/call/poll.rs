@@ -11,13 +11,13 @@ use crate::error::{Error, ErrorKind};
 use crate::lock::lock;
 use crate::retry::{self, Access, Cause};
 use ring::NodeId;
-use transport::EndpointConfig;
+use transport::{EndpointConfig, TransportError};
 use wire::trace::Envelope;
 use wire::{FailureKind, Outcome, Request, Response, WatchRequest, WatchResponse};
 
 /// All connections for polls.
 pub(super) struct PollPools {
-    config: EndpointConfig,
+    config: Mutex<EndpointConfig>,
     /// `None` once the client is closed.
     pools: Mutex<Option<Vec<Weak<PollPool>>>>,
 }
@@ -46,12 +46,21 @@ impl Patience {
 
 impl PollPools {
     pub(super) fn new(config: &EndpointConfig) -> Self {
-        let mut config = config.clone();
-        // Only the loss of its connection tells a waiting poll that its node is gone.
-        config.limits.idle_timeout = Duration::from_secs(3);
-        config.limits.keep_alive = Duration::from_secs(1);
-        let pools = Mutex::new(Some(Vec::new()));
-        Self { config, pools }
+        Self {
+            config: Mutex::new(for_polls(config)),
+            pools: Mutex::new(Some(Vec::new())),
+        }
+    }
+
+    /// Uses renewed certificates for new connections.
+    pub(super) fn renew(&self, config: &EndpointConfig) -> Result<(), TransportError> {
+        let config = for_polls(config);
+        let pools = lock(&self.pools);
+        for pool in pools.iter().flatten().filter_map(Weak::upgrade) {
+            pool.connections.renew(&config)?;
+        }
+        *lock(&self.config) = config;
+        Ok(())
     }
 
     pub(super) async fn close(&self) {
@@ -60,6 +69,14 @@ impl PollPools {
             pool.connections.close().await;
         }
     }
+}
+
+fn for_polls(config: &EndpointConfig) -> EndpointConfig {
+    let mut config = config.clone();
+    // Only the loss of its connection tells a waiting poll that its node is gone.
+    config.limits.idle_timeout = Duration::from_secs(3);
+    config.limits.keep_alive = Duration::from_secs(1);
+    config
 }
 
 impl ClientCore {
@@ -74,7 +91,7 @@ impl ClientCore {
         if let Some(pool) = free.find_map(Weak::upgrade) {
             return Ok(pool);
         }
-        let connections = Connections::new(&self.poll_pools.config);
+        let connections = Connections::new(&lock(&self.poll_pools.config));
         let connections =
             connections.map_err(|error| Error::local(ErrorKind::Setup, error.to_string()))?;
         let pool = Arc::new(PollPool {

@@ -185,7 +185,10 @@ impl ClientBuilder {
             self.observer,
             self.listener,
         );
-        Ok(Client { core: core.await? })
+        Ok(Client {
+            core: core.await?,
+            tls: Arc::new(tls.clone()),
+        })
     }
 }
 
@@ -226,11 +229,11 @@ impl Tls {
         self
     }
 
-    fn roots(&self) -> Result<TrustRoots, IdentityError> {
+    pub(super) fn roots(&self) -> Result<TrustRoots, IdentityError> {
         TrustRoots::read(&self.authority)
     }
 
-    fn identity(&self) -> Result<Option<Identity>, IdentityError> {
+    pub(super) fn identity(&self) -> Result<Option<Identity>, IdentityError> {
         let identity = self.identity.as_ref();
         identity
             .map(|(certificates, key)| Identity::read(certificates, key))

@@ -17,7 +17,7 @@ use crate::bucket::strong::StrongBucket;
 use crate::bucket::typed::Typed;
 use crate::bucket::{Bucket, Session};
 use crate::call::ClientCore;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::operations::Bulk;
 use crate::routing::{ClusterMap, NodeInfo};
 use crate::target::SessionState;
@@ -32,6 +32,7 @@ pub use builder::{ClientBuilder, Tls};
 #[derive(Clone)]
 pub struct Client {
     core: Arc<ClientCore>,
+    tls: Arc<Tls>,
 }
 
 impl Client {
@@ -154,6 +155,27 @@ impl Client {
     /// can send the same operation again later.
     pub fn next_operation(&self) -> OperationId {
         self.core.next_operation()
+    }
+
+    /// Reads the files of the certificates again, and uses them for new connections. Returns
+    /// whether they have changed. A program that runs for longer than its certificate is valid
+    /// calls this regularly. It blocks while it reads.
+    ///
+    /// # Errors
+    /// If the files are unusable, or name another client. The previous certificates stay in use.
+    pub fn reload_certificates(&self) -> Result<bool, Error> {
+        let unusable = |error: &dyn fmt::Display| {
+            let error = error.to_string();
+            // Its advice is meant for a program that could not start.
+            let cause = error.split("; nothing was").next().unwrap_or_default();
+            let message = format!("{cause}; the previous certificates stay in use: fix the files");
+            Error::local(ErrorKind::Setup, message)
+        };
+        let identity = self.tls.identity().map_err(|error| unusable(&error))?;
+        let roots = self.tls.roots().map_err(|error| unusable(&error))?;
+        self.core
+            .renew(identity, roots)
+            .map_err(|error| unusable(&error))
     }
 }
 

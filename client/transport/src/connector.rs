@@ -6,10 +6,9 @@
 //! address family cannot send to the other, so there is one for each, opened when it is first
 //! needed.
 
-use std::fmt;
-use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::{fmt, io};
 
 use super::config::EndpointConfig;
 use super::connection::Connection;
@@ -88,6 +87,17 @@ impl Connector {
     /// too.
     pub fn beside(endpoint: &Endpoint) -> Self {
         Self::with(Arc::clone(endpoint.outgoing()), Sockets::default())
+    }
+
+    /// Uses renewed certificates and authorities for new connections, like [`Endpoint::renew`].
+    ///
+    /// # Errors
+    /// If they are unusable, or name another identity. The previous ones then stay in use.
+    pub fn renew(&self, config: &EndpointConfig) -> Result<(), TransportError> {
+        let mut outgoing = lock(&self.outgoing);
+        let renewed = outgoing.renewed(config)?;
+        outgoing.replace(renewed, config);
+        Ok(())
     }
 
     fn with(outgoing: SharedConnectConfig, sockets: Sockets) -> Self {

@@ -136,19 +136,13 @@ impl Endpoint {
     /// # Errors
     /// If they are unusable, or name another identity. The previous ones then stay in use.
     pub fn renew(&self, config: &EndpointConfig) -> Result<(), TransportError> {
-        let renewed = ConnectConfig::new(config)?;
         let mut outgoing = lock(&self.outgoing);
-        if renewed.ours != outgoing.ours {
-            let reason = "the renewed certificate belongs to another node".to_owned();
-            return Err(TransportError::Setup { reason });
-        }
+        let renewed = outgoing.renewed(config)?;
         if let (Some(accept), Some(identity)) = (&config.accept, &config.identity) {
             let server = accepting(accept, identity, config)?;
             self.quinn.set_server_config(Some(server));
         }
-        let trust = outgoing.trust.clone();
-        trust.replace(config.roots.clone());
-        *outgoing = ConnectConfig { trust, ..renewed };
+        outgoing.replace(renewed, config);
         Ok(())
     }
 
@@ -299,6 +293,23 @@ impl ConnectConfig {
             trust: Trust::new(config.roots.clone()),
             limits: config.limits,
         })
+    }
+
+    /// Returns the settings with renewed certificates, if those name the same identity.
+    pub(super) fn renewed(&self, config: &EndpointConfig) -> Result<Self, TransportError> {
+        let renewed = Self::new(config)?;
+        if renewed.ours != self.ours {
+            let reason = "the renewed certificate belongs to another node or client".to_owned();
+            return Err(TransportError::Setup { reason });
+        }
+        Ok(renewed)
+    }
+
+    /// Uses the result of [`Self::renewed`] from now on.
+    pub(super) fn replace(&mut self, renewed: Self, config: &EndpointConfig) {
+        let trust = self.trust.clone();
+        trust.replace(config.roots.clone());
+        *self = Self { trust, ..renewed };
     }
 }
 
