@@ -235,7 +235,9 @@ pub use answers::{
     Batched, Conflict, Count, FieldState, Found, Gap, Items, ListItem, MapEntry, MapState, Members,
     Position, Read, Written,
 };
-pub use bucket::strong::{Lease, LeaseRequest, StrongBucket, StrongCall, StrongWritten, Versioned};
+pub use bucket::strong::{
+    DetachedLease, Lease, LeaseRequest, StrongBucket, StrongCall, StrongWritten, Versioned,
+};
 #[cfg(feature = "json")]
 pub use bucket::typed::Json;
 pub use bucket::typed::{Codec, MessagePack, ModifyTyped, Typed};

@@ -16,7 +16,7 @@ use crate::answers::{Batched, owned};
 use crate::context::Context;
 use crate::error::Error;
 use crate::target::{KeyTarget, OperationFuture};
-use wire::{Kind, Mutation};
+use wire::{Edit, Kind, Mutation};
 
 /// An atomic write of several keys with the same partition key. Await it to send it.
 #[derive(Debug)]
@@ -108,6 +108,12 @@ impl BatchItem<'_> {
     pub fn delete(&mut self) -> &mut Self {
         self.draft.is_of_any_kind = true;
         self.at().push(Kind::Value, Mutation::Delete);
+        self
+    }
+
+    /// Makes changes of any kind, like [`Bucket::change_all`](crate::Bucket::change_all).
+    pub fn change_all(&mut self, edits: impl IntoIterator<Item = Edit>) -> &mut Self {
+        self.draft.edits.extend(edits);
         self
     }
 

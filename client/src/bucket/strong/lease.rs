@@ -53,12 +53,24 @@ pub struct Lease {
     tenure: Arc<Mutex<LeaseTenure>>,
 }
 
+/// A lease that was acquired, and that nothing renews by itself.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DetachedLease {
+    /// Names this acquisition.
+    pub id: OperationId,
+    /// As [`Lease::fencing_token`].
+    pub fencing_token: u64,
+    /// For how much longer it is held without a renewal.
+    pub time_left: Duration,
+}
+
 /// A place in the queue of a lease. It is given up when it is dropped.
 #[derive(Debug)]
 struct Place {
     contender: Contender,
     renewal: Option<AbortHandle>,
-    is_released: bool,
+    needs_no_release: bool,
 }
 
 /// One acquisition of a lease.
@@ -98,15 +110,45 @@ impl LeaseRequest {
     /// If no majority of the owners answers for 15 seconds or until the wait is over, or if 128
     /// clients wait already.
     pub async fn wait_at_most(self, wait: Duration) -> Result<Option<Lease>, Error> {
+        let id = self.target.client.next_operation();
+        let held = self.wait_for_turn(id, wait).await?;
+        Ok(held.map(|(place, tenure)| Lease::new(place, tenure)))
+    }
+
+    /// Like [`wait_at_most`](Self::wait_at_most), but nothing renews or releases the lease. It is
+    /// for a program that acquires leases for others, which then use
+    /// [`renew_lease`](super::StrongBucket::renew_lease) and
+    /// [`release_lease`](super::StrongBucket::release_lease) at any client.
+    ///
+    /// # Errors
+    /// As for `wait_at_most`.
+    pub async fn detached(self, wait: Duration) -> Result<Option<DetachedLease>, Error> {
+        let clock = self.target.client.clock();
+        let id = self.target.client.next_operation();
+        let held = self.wait_for_turn(id, wait).await?;
+        Ok(held.map(|(mut place, tenure)| {
+            place.needs_no_release = true;
+            DetachedLease {
+                id,
+                fencing_token: tenure.fencing_token(),
+                time_left: tenure.time_left(clock.uptime()).unwrap_or_default(),
+            }
+        }))
+    }
+
+    async fn wait_for_turn(
+        self,
+        id: OperationId,
+        wait: Duration,
+    ) -> Result<Option<(Place, LeaseTenure)>, Error> {
         let Self { target, ttl, note } = self;
         let clock = target.client.clock();
-        let id = target.client.next_operation();
         let timeout = target.client.profile().default_timeout();
         let mut waiter = LeaseWaiter::new(clock.uptime(), ttl, note, wait);
         let mut place = Place {
             contender: Contender { target, id },
             renewal: None,
-            is_released: false,
+            needs_no_release: false,
         };
         loop {
             let acquire = waiter.request(clock.uptime());
@@ -120,7 +162,7 @@ impl LeaseRequest {
                 }
             };
             match waiter.handle_answer(clock.uptime(), token) {
-                LeaseTurn::Held(tenure) => return Ok(Some(Lease::new(place, tenure))),
+                LeaseTurn::Held(tenure) => return Ok(Some((place, tenure))),
                 LeaseTurn::Waiting => {}
                 LeaseTurn::GivenUp => {
                     // If this fails, the place expires.
@@ -190,7 +232,7 @@ impl Place {
     async fn release(&mut self) -> Result<(), Error> {
         self.renewal.iter().for_each(AbortHandle::abort);
         let released = self.contender.ask(LeaseAction::Release).await;
-        self.is_released = true;
+        self.needs_no_release = true;
         released.map(drop)
     }
 }
@@ -198,7 +240,7 @@ impl Place {
 impl Drop for Place {
     fn drop(&mut self) {
         self.renewal.iter().for_each(AbortHandle::abort);
-        if !self.is_released
+        if !self.needs_no_release
             && let Ok(runtime) = Handle::try_current()
         {
             runtime.spawn(self.contender.ask(LeaseAction::Release).into_future());
@@ -211,14 +253,8 @@ impl Contender {
         self.target.client.clock()
     }
 
-    /// Returns a request whose result is the fencing token, if this contender holds the lease.
     fn ask(&self, action: LeaseAction) -> StrongCall<Option<u64>> {
-        let finish = |_: &KeyTarget, response| match response {
-            StrongResponse::Lease { .. } => Some(Ok(response.own_token())),
-            _ => None,
-        };
-        StrongCall::new(self.target.clone(), Ok(StrongAction::Lease(action)), finish)
-            .with_id(self.id)
+        ask(self.target.clone(), self.id, action)
     }
 
     async fn keep_renewing(self, tenure: Arc<Mutex<LeaseTenure>>) {
@@ -234,6 +270,19 @@ impl Contender {
             }
         }
     }
+}
+
+/// Returns a request whose result is the fencing token, if this acquisition holds the lease.
+pub(super) fn ask(
+    target: KeyTarget,
+    id: OperationId,
+    action: LeaseAction,
+) -> StrongCall<Option<u64>> {
+    let finish = |_: &KeyTarget, response| match response {
+        StrongResponse::Lease { .. } => Some(Ok(response.own_token())),
+        _ => None,
+    };
+    StrongCall::new(target, Ok(StrongAction::Lease(action)), finish).with_id(id)
 }
 
 const DEFAULT_TTL: Duration = Duration::from_secs(15);

@@ -15,10 +15,12 @@ use super::watch::watch_methods;
 use crate::clock::random_fraction;
 use crate::error::{Error, ErrorKind};
 use crate::target::{IntoBytes, KeyTarget};
-use wire::{Key, LeaseAction, LeaseHolder, Precondition, State, StrongAction, StrongResponse};
+use wire::{
+    Key, LeaseAction, LeaseHolder, OperationId, Precondition, State, StrongAction, StrongResponse,
+};
 
 pub use call::StrongCall;
-pub use lease::{Lease, LeaseRequest};
+pub use lease::{DetachedLease, Lease, LeaseRequest};
 pub(super) use listing::confirmed;
 
 /// A bucket whose keys are linearizable: each read sees every write that was acknowledged before it
@@ -152,6 +154,23 @@ impl StrongBucket {
     /// independent.
     pub fn lease(&self, name: impl Into<Key>) -> LeaseRequest {
         LeaseRequest::new(self.target(name))
+    }
+
+    /// Renews a [detached](LeaseRequest::detached) lease. Returns its fencing token, or `None` if
+    /// it is lost. It is then held for [`lease_validity`](wire::lease_validity) from before this
+    /// call.
+    pub fn renew_lease(&self, name: impl Into<Key>, id: OperationId) -> StrongCall<Option<u64>> {
+        lease::ask(self.target(name), id, LeaseAction::Renew)
+    }
+
+    /// Releases a [detached](LeaseRequest::detached) lease, unless it has ended already.
+    ///
+    /// # Errors
+    /// If a majority of the owners does not answer in time. The lease then expires.
+    pub async fn release_lease(&self, name: impl Into<Key>, id: OperationId) -> Result<(), Error> {
+        lease::ask(self.target(name), id, LeaseAction::Release)
+            .await
+            .map(drop)
     }
 
     /// Reads who holds a lease; `None` if nobody does.
