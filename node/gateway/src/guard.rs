@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
 use axum::http::uri::Authority;
-use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use percent_encoding::percent_decode_str;
@@ -17,7 +17,7 @@ use crate::state::{Gateway, Shared};
 use crate::trace::run_in_trace;
 
 pub(crate) async fn guard(State(gateway): Shared, request: Request, next: Next) -> Response {
-    let is_change = !request.method().is_safe();
+    let is_change = is_change(request.method(), request.uri().path());
     let mut response = match admit(&gateway, request).await {
         Ok(request) => Problem::of_rejection(run_in_trace(request, next).await).await,
         Err(refusal) => *refusal,
@@ -41,11 +41,11 @@ async fn admit(gateway: &Gateway, request: Request) -> Result<Request, Box<Respo
     let (head, body) = request.into_parts();
     let path = head.uri.path();
     let headers = &head.headers;
-    let is_change = !head.method.is_safe();
+    let is_change = is_change(&head.method, path);
     let is_api = path.starts_with("/v1/");
     let addressee = text(headers, header::HOST).unwrap_or_default();
     // A page elsewhere can make its own name resolve to this address.
-    if path != "/livez" && !is_own_name(addressee, &gateway.settings.hosts) {
+    if !PROBES.contains(&path) && !is_own_name(addressee, &gateway.settings.hosts) {
         return Err(refuse(
             StatusCode::MISDIRECTED_REQUEST,
             "unknown_host",
@@ -53,12 +53,7 @@ async fn admit(gateway: &Gateway, request: Request) -> Result<Request, Box<Respo
         ));
     }
     let is_foreign = match headers.get(header::ORIGIN) {
-        // Behind a proxy that ends TLS, the scheme differs.
-        Some(origin) => origin
-            .to_str()
-            .ok()
-            .and_then(|text| text.split_once("://"))
-            .is_none_or(|(_, authority)| authority != addressee),
+        Some(origin) => !is_own_origin(origin, headers, &gateway.settings.hosts),
         None => is_change && !is_api,
     };
     if is_foreign {
@@ -82,6 +77,8 @@ async fn admit(gateway: &Gateway, request: Request) -> Result<Request, Box<Respo
         ));
     }
     let limit = if is_api { MAX_BODY } else { 8 << 10 };
+    // Before the body is read, which answers `Expect: 100-continue`.
+    check_body_headers(headers, limit).map_err(|problem| Box::new(problem.into_response()))?;
     match tokio::time::timeout(PATIENCE, to_bytes(body, limit)).await {
         Ok(Ok(bytes)) => Ok(Request::from_parts(head, Body::from(bytes))),
         Ok(Err(_)) => Err(refuse(
@@ -95,6 +92,66 @@ async fn admit(gateway: &Gateway, request: Request) -> Result<Request, Box<Respo
             TOO_SLOW,
         )),
     }
+}
+
+/// A read of many keys is a `POST` only because it has a body.
+fn is_change(method: &Method, path: &str) -> bool {
+    let below_bucket = path
+        .strip_prefix("/v1/buckets/")
+        .and_then(|rest| rest.split_once('/'));
+    !method.is_safe() && below_bucket.is_none_or(|(_, rest)| rest != "read")
+}
+
+/// Refuses a body that would be too large, or that would be stored in another form than was meant.
+fn check_body_headers(headers: &HeaderMap, limit: usize) -> Result<(), Problem> {
+    let has_other_than = |name, allowed: &[u8]| {
+        let lines = headers.get_all(name).iter();
+        let mut items = lines
+            .flat_map(|line| line.as_bytes().split(|&byte| byte == b','))
+            .map(<[u8]>::trim_ascii);
+        items.any(|item| !item.is_empty() && !item.eq_ignore_ascii_case(allowed))
+    };
+    let length =
+        text(headers, header::CONTENT_LENGTH).and_then(|length| length.parse::<u64>().ok());
+    let (status, kind, detail) = if has_other_than(header::EXPECT, b"100-continue") {
+        (
+            StatusCode::EXPECTATION_FAILED,
+            "bad_request",
+            "Expect can only be 100-continue",
+        )
+    } else if has_other_than(header::CONTENT_ENCODING, b"identity") {
+        (StatusCode::UNSUPPORTED_MEDIA_TYPE, "encoded_body", ENCODED)
+    } else if has_other_than(header::TRANSFER_ENCODING, b"chunked") {
+        (StatusCode::NOT_IMPLEMENTED, "encoded_body", ENCODED)
+    } else if headers.contains_key(header::CONTENT_RANGE) {
+        (
+            StatusCode::BAD_REQUEST,
+            "bad_request",
+            "a value is written whole: leave out Content-Range",
+        )
+    } else if length.is_some_and(|length| length > limit as u64) {
+        (StatusCode::PAYLOAD_TOO_LARGE, "too_large", TOO_LARGE)
+    } else {
+        return Ok(());
+    };
+    Err(Problem::new(status, kind, detail))
+}
+
+/// A proxy may change the scheme, and drop the port from `Host` or replace that header.
+fn is_own_origin(origin: &HeaderValue, headers: &HeaderMap, names: &[String]) -> bool {
+    // Browsers send this only to HTTPS and to localhost. No page can forge it.
+    if let Some(site) = headers.get("sec-fetch-site") {
+        return site == "same-origin";
+    }
+    let addressee = text(headers, header::HOST).unwrap_or_default();
+    let origin = origin
+        .to_str()
+        .ok()
+        .and_then(|text| text.split_once("://")?.1.parse::<Authority>().ok());
+    origin.is_some_and(|origin| {
+        let mut names = names.iter().map(String::as_str).chain([addressee]);
+        origin == addressee || names.any(|name| name.eq_ignore_ascii_case(origin.host()))
+    })
 }
 
 fn is_own_name(header: &str, names: &[String]) -> bool {
@@ -111,7 +168,7 @@ fn is_own_name(header: &str, names: &[String]) -> bool {
 }
 
 fn is_public(path: &str) -> bool {
-    ["/login", "/livez"].contains(&path) || path.starts_with("/assets/")
+    path == "/login" || PROBES.contains(&path) || path.starts_with("/assets/")
 }
 
 fn has_token(gateway: &Gateway, headers: &HeaderMap) -> bool {
@@ -130,7 +187,8 @@ fn has_session(gateway: &Gateway, headers: &HeaderMap) -> bool {
     let mut cookies = lines
         .flat_map(|line| line.split(';'))
         .filter_map(|cookie| cookie.trim().split_once('='));
-    cookies.any(|(name, id)| name == gateway.cookie && gateway.secrets.is_session(id))
+    let own = gateway.secrets.cookie_name();
+    cookies.any(|(name, id)| name == own && gateway.secrets.is_session(id))
 }
 
 fn text(headers: &HeaderMap, name: header::HeaderName) -> Option<&str> {
@@ -141,6 +199,7 @@ fn text(headers: &HeaderMap, name: header::HeaderName) -> Option<&str> {
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 /// Enough for the largest value in hexadecimal digits.
 const MAX_BODY: usize = 4 << 20;
+const PROBES: [&str; 2] = ["/livez", "/readyz"];
 const HEADERS: [(&str, &str); 5] = [
     (
         "content-security-policy",
@@ -157,4 +216,5 @@ const FOREIGN: &str = "pages of other sites cannot use the gateway: call it from
 const NO_TOKEN: &str = "the token is missing or wrong: send `Authorization: Bearer TOKEN`";
 const READ_ONLY: &str = "the gateway was started with --read-only: use another one for changes";
 const TOO_LARGE: &str = "the body is cut off, or has more than 4 MiB: send less";
+const ENCODED: &str = "the gateway does not decompress a body: send it without an encoding";
 const TOO_SLOW: &str = "the body did not arrive within 30 seconds: send it again";

@@ -1,7 +1,7 @@
 //! `starling gateway`: an HTTP API for other languages, and a dashboard.
 //!
-//! It is an ordinary client of the cluster, and keeps nothing but the sessions of browsers and a
-//! few minutes of figures.
+//! It is an ordinary client of the cluster, and keeps nothing but a few minutes of figures. So
+//! any gateway with the same token can take any request.
 //!
 //! ```text
 //!   server ──> guard ──> api        /v1, for programs with the token
@@ -26,7 +26,7 @@ mod server;
 mod state;
 mod trace;
 
-pub use credentials::{read_token, tls_config};
+pub use credentials::{TlsFiles, read_token};
 pub use secrets::new_secret;
 pub use server::Server;
 pub use state::{Control, Demo, Pressed, Settings};

@@ -54,6 +54,10 @@ impl Problem {
         Self::new(StatusCode::BAD_REQUEST, "bad_request", detail)
     }
 
+    pub(crate) fn is(&self, kind: &str) -> bool {
+        self.r#type.strip_prefix("urn:starling:") == Some(kind)
+    }
+
     pub(crate) fn status(&self) -> StatusCode {
         StatusCode::from_u16(self.status).unwrap_or(StatusCode::BAD_GATEWAY)
     }
@@ -74,7 +78,11 @@ impl Problem {
                 "no_route",
                 "there is no route with this method and path: see /v1/openapi.json",
             ),
-            _ => Self::new(status, "bad_request", String::from_utf8_lossy(&text)),
+            _ => Self::new(
+                status,
+                "bad_request",
+                reword(&String::from_utf8_lossy(&text)),
+            ),
         };
         let mut response = problem.into_response();
         let allowed = head.headers.get(header::ALLOW).cloned();
@@ -96,11 +104,32 @@ impl Problem {
             self.retry_after
                 .map(|retry_after| (header::RETRY_AFTER, retry_after.into())),
         );
+        if self.is("encoded_body") {
+            headers.insert(
+                header::ACCEPT_ENCODING,
+                HeaderValue::from_static("identity"),
+            );
+        }
         if self.status == 401 {
             headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }
         *response.body_mut() = Json(self).into_response().into_body();
     }
+}
+
+/// Replaces the beginning of an extractor's message, which speaks of Rust.
+fn reword(message: &str) -> String {
+    let (beginning, cause) = message.split_once(": ").unwrap_or((message, ""));
+    let what = match beginning {
+        _ if beginning.contains("Content-Type") => {
+            return "send the header `Content-Type: application/json`".to_owned();
+        }
+        _ if beginning.contains("query") => "a parameter is wrong",
+        _ if beginning.contains("parse the request body") => "the body is not JSON",
+        _ if beginning.contains("body") => "the body does not fit its schema",
+        _ => return message.to_owned(),
+    };
+    format!("{what}: {cause}; see /v1/openapi.json")
 }
 
 /// The guard writes the body: only it knows whether the request was a change.
@@ -126,6 +155,8 @@ impl From<Error> for Problem {
             ErrorKind::Overloaded => (StatusCode::TOO_MANY_REQUESTS, "overloaded"),
             ErrorKind::QuorumNotReached => (StatusCode::SERVICE_UNAVAILABLE, "quorum_not_reached"),
             ErrorKind::Timeout => (StatusCode::GATEWAY_TIMEOUT, "timeout"),
+            ErrorKind::SessionLost => (StatusCode::GONE, "session_lost"),
+            ErrorKind::SessionBehind => (StatusCode::SERVICE_UNAVAILABLE, "session_behind"),
             ErrorKind::DiskFull => (StatusCode::INSUFFICIENT_STORAGE, "disk_full"),
             _ if error.is_retryable() => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
             _ => (StatusCode::BAD_GATEWAY, "node_failed"),

@@ -1,22 +1,24 @@
 //! The token, the one-time link, and the sessions of browsers.
+//!
+//! A session is the second at which it ends, signed with the token. So it is valid at every gateway
+//! that has the token, and a new token ends all sessions.
 
-use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::Context;
 use aws_lc_rs::digest::{SHA256, digest};
+use aws_lc_rs::hmac;
 
 use views::bytes::hex;
-use views::clock::Stopwatch;
+use views::clock::{Stopwatch, wall};
 
 /// Only hashes are kept and compared, so the time of a comparison tells nothing.
 #[derive(Debug)]
 pub(crate) struct Secrets {
     token: Hash,
     link: Mutex<Option<(Hash, Stopwatch)>>,
-    /// The oldest one first.
-    sessions: Mutex<VecDeque<(Hash, Stopwatch)>>,
+    signing_key: hmac::Key,
 }
 
 type Hash = Vec<u8>;
@@ -33,7 +35,7 @@ impl Secrets {
         Self {
             token: hash(token),
             link: Mutex::default(),
-            sessions: Mutex::default(),
+            signing_key: hmac::Key::new(hmac::HMAC_SHA256, token.as_bytes()),
         }
     }
 
@@ -54,21 +56,30 @@ impl Secrets {
         used.is_some_and(|(_, age)| age.elapsed() < LIFE)
     }
 
-    pub(crate) fn new_session(&self) -> anyhow::Result<String> {
-        let id = new_secret()?;
-        let mut sessions = lock(&self.sessions);
-        if sessions.len() >= MAX_SESSIONS {
-            sessions.pop_front();
-        }
-        sessions.push_back((hash(&id), Stopwatch::start()));
-        Ok(id)
+    /// Browsers share cookies between the ports of a host, so the name depends on the token.
+    pub(crate) fn cookie_name(&self) -> String {
+        format!("starling-{:.8}", self.sign("cookie name"))
     }
 
-    pub(crate) fn is_session(&self, id: &str) -> bool {
-        let id = hash(id);
-        lock(&self.sessions)
-            .iter()
-            .any(|(known, age)| *known == id && age.elapsed() < LIFE)
+    pub(crate) fn new_session(&self) -> String {
+        self.session_until((wall() + LIFE).as_secs())
+    }
+
+    pub(crate) fn is_session(&self, session: &str) -> bool {
+        let end = session
+            .split_once('.')
+            .and_then(|(end, _)| end.parse().ok());
+        end.is_some_and(|end| {
+            wall().as_secs() < end && hash(session) == hash(&self.session_until(end))
+        })
+    }
+
+    fn session_until(&self, end: u64) -> String {
+        format!("{end}.{}", self.sign(&format!("session until {end}")))
+    }
+
+    fn sign(&self, text: &str) -> String {
+        hex(hmac::sign(&self.signing_key, text.as_bytes()).as_ref())
     }
 }
 
@@ -81,4 +92,17 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 const LIFE: Duration = Duration::from_secs(12 * 3_600);
-const MAX_SESSIONS: usize = 256;
+
+#[cfg(test)]
+mod tests {
+    use super::{Secrets, wall};
+
+    #[test]
+    fn a_session_needs_the_same_token_and_cannot_be_prolonged() {
+        let session = Secrets::new("one").new_session();
+        let same = Secrets::new("one");
+        assert!(same.is_session(&session) && !Secrets::new("two").is_session(&session));
+        assert!(!same.is_session(&format!("9{session}")));
+        assert!(!same.is_session(&same.session_until(wall().as_secs())));
+    }
+}

@@ -3,10 +3,13 @@
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
-use axum::extract::DefaultBodyLimit;
+use axum::extract::{DefaultBodyLimit, State};
+use axum::http::StatusCode;
+use axum::response::Redirect;
 use axum::routing::get;
 use axum::{Router, middleware};
 use hyper::server::conn::http1;
@@ -22,7 +25,7 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::monitor::Monitor;
 use crate::secrets::Secrets;
-use crate::state::{Gateway, Settings};
+use crate::state::{Gateway, Settings, Shared};
 use crate::{api, dashboard, guard};
 use starling::Client;
 
@@ -52,10 +55,11 @@ impl Server {
             client,
             settings,
             uses_tls: tls.is_some(),
-            cookie: format!("starling-{}", address.port()),
             secrets: Secrets::new(token),
             monitor: Monitor::default(),
             watches: Arc::new(Semaphore::new(MAX_CONNECTIONS / 2)),
+            reaches_cluster: AtomicBool::new(true),
+            is_stopping: watch::Sender::new(false),
         });
         Ok(Self {
             listener,
@@ -89,29 +93,21 @@ impl Server {
             gateway,
             ..
         } = self;
-        let router = api::router()
-            .merge(dashboard::router(gateway.settings.demo.is_some()))
-            .route("/livez", get(async || "alive\n"))
-            .layer(DefaultBodyLimit::disable())
-            .layer(middleware::from_fn_with_state(
-                Arc::clone(&gateway),
-                guard::guard,
-            ))
-            .with_state(Arc::clone(&gateway));
+        let router = router(&gateway);
         let mut connections = JoinSet::new();
-        let (stopping, stopped) = watch::channel(());
         let mut stop = pin!(stop);
-        let mut monitor = pin!(gateway.monitor.run(&gateway.client));
+        let mut background =
+            pin!(async { tokio::join!(gateway.monitor.run(&gateway.client), probe(&gateway)) });
         loop {
             tokio::select! {
                 () = &mut stop => break,
-                () = &mut monitor => {}
+                _ = &mut background => {}
                 Some(_) = connections.join_next() => {}
                 accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => {
                     if let Ok((stream, _)) = accepted {
                         let tls = tls.clone();
                         let router = router.clone();
-                        connections.spawn(connect(stream, tls, router, stopped.clone()));
+                        connections.spawn(connect(stream, tls, router, gateway.stopping()));
                     } else {
                         // The process may be out of file descriptors.
                         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -119,11 +115,58 @@ impl Server {
                 }
             }
         }
-        drop((listener, stopping));
-        // Watches never finish.
-        tokio::time::timeout(Duration::from_secs(2), connections.join_all())
+        drop(listener);
+        gateway.is_stopping.send_replace(true);
+        tokio::time::timeout(LONGEST_STOP, connections.join_all())
             .await
             .ok();
+    }
+}
+
+fn router(gateway: &Arc<Gateway>) -> Router {
+    let router = api::router(gateway)
+        .merge(dashboard::router(gateway.settings.demo.is_some()))
+        .route("/livez", get(async || "alive\n"))
+        .route("/readyz", get(readiness))
+        .layer(DefaultBodyLimit::disable())
+        .layer(middleware::from_fn_with_state(
+            Arc::clone(gateway),
+            guard::guard,
+        ))
+        .with_state(Arc::clone(gateway));
+    let Some(base) = &gateway.settings.base_path else {
+        return router;
+    };
+    // The links of the dashboard are relative, so its address must end with a slash.
+    let directory = format!("{base}/");
+    let redirect = Redirect::temporary(&directory);
+    Router::new()
+        .route(base, get(async move || redirect))
+        .nest_service(&directory, router.clone())
+        .fallback_service(router)
+}
+
+async fn readiness(State(gateway): Shared) -> (StatusCode, &'static str) {
+    if *gateway.is_stopping.borrow() {
+        (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "not ready: the gateway is stopping\n",
+        )
+    } else if gateway.reaches_cluster.load(Ordering::Relaxed) {
+        (StatusCode::OK, "ready\n")
+    } else {
+        (StatusCode::SERVICE_UNAVAILABLE, NO_CLUSTER)
+    }
+}
+
+/// Never returns. `/readyz` needs no token, so it must not cause requests itself.
+async fn probe(gateway: &Gateway) {
+    loop {
+        tokio::time::sleep(PROBE_EVERY).await;
+        let answer = tokio::time::timeout(PROBE_TIMEOUT, gateway.client.refresh()).await;
+        gateway
+            .reaches_cluster
+            .store(matches!(answer, Ok(Ok(()))), Ordering::Relaxed);
     }
 }
 
@@ -131,7 +174,7 @@ async fn connect(
     stream: TcpStream,
     tls: Option<Arc<ServerConfig>>,
     router: Router,
-    stopped: watch::Receiver<()>,
+    stopped: impl Future<Output = ()>,
 ) {
     stream.set_nodelay(true).ok();
     let mut stream = Box::pin(TimeoutStream::new(stream));
@@ -151,7 +194,7 @@ async fn connect(
 async fn answer(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     router: Router,
-    mut stopped: watch::Receiver<()>,
+    stopped: impl Future<Output = ()>,
 ) {
     let mut builder = http1::Builder::new();
     // The wait for a header includes the idle time before it.
@@ -163,11 +206,17 @@ async fn answer(
         pin!(builder.serve_connection(TokioIo::new(stream), TowerToHyperService::new(router)));
     tokio::select! {
         _ = &mut connection => return,
-        _ = stopped.changed() => connection.as_mut().graceful_shutdown(),
+        () = stopped => connection.as_mut().graceful_shutdown(),
     }
     connection.await.ok();
 }
 
+const PROBE_EVERY: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time for the body of a request, and then for its answer.
+const LONGEST_STOP: Duration = guard::PATIENCE.saturating_add(Duration::from_secs(15));
+const NO_CLUSTER: &str = "not ready: no node answers the gateway. Next: check the nodes, and \
+                          whether its certificate has expired or was revoked\n";
 const MAX_CONNECTIONS: usize = 512;
 /// A context may have 64 KiB, and a header holds it in hexadecimal digits.
 const MAX_HEAD: usize = 256 << 10;

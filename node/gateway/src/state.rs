@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use crate::monitor::Monitor;
 use crate::secrets::Secrets;
@@ -16,6 +16,8 @@ pub struct Settings {
     pub is_read_only: bool,
     /// The names under which it is reached, beside `localhost` and any IP address.
     pub hosts: Vec<String>,
+    /// A path such as `/starling`, below which it serves everything too.
+    pub base_path: Option<String>,
     /// The controls of a demo.
     pub demo: Option<Demo>,
 }
@@ -48,11 +50,12 @@ pub(crate) struct Gateway {
     pub(crate) client: Client,
     pub(crate) settings: Settings,
     pub(crate) uses_tls: bool,
-    /// Browsers share cookies between the ports of a host, so the name has the port in it.
-    pub(crate) cookie: String,
     pub(crate) secrets: Secrets,
     pub(crate) monitor: Monitor,
     pub(crate) watches: Arc<Semaphore>,
+    /// Whether a node has answered the last probe.
+    pub(crate) reaches_cluster: AtomicBool,
+    pub(crate) is_stopping: watch::Sender<bool>,
 }
 
 pub(crate) type Shared = axum::extract::State<Arc<Gateway>>;
@@ -65,5 +68,17 @@ impl Gateway {
         }
         let details = self.client.bucket_details(name).await?;
         self.client.refresh().await.map(|()| details.properties)
+    }
+
+    /// Completes when the gateway begins to stop.
+    pub(crate) fn stopping(&self) -> impl Future<Output = ()> + use<> {
+        let mut is_stopping = self.is_stopping.subscribe();
+        async move {
+            is_stopping
+                .wait_for(|is_stopping| *is_stopping)
+                .await
+                .map(drop)
+                .unwrap_or_default();
+        }
     }
 }

@@ -56,7 +56,7 @@ struct KeyPath {
     key: String,
 }
 
-pub(crate) fn router() -> Router<Arc<Gateway>> {
+pub(crate) fn router(_: &Arc<Gateway>) -> Router<Arc<Gateway>> {
     let (router, mut document) = OpenApiRouter::with_openapi(Document::openapi())
         .routes(routes!(buckets::get_status))
         .routes(routes!(buckets::list_buckets))

@@ -139,6 +139,7 @@ pub(super) async fn watch(
     let all = stream::iter(first)
         .chain(rest)
         .flat_map(stream::iter)
+        .take_until(gateway.stopping())
         .map(Ok::<_, Infallible>);
     Ok(Sse::new(all)
         .keep_alive(KeepAlive::default())

@@ -30,7 +30,7 @@ pub(super) fn node_button(member: &MemberSummary) -> Markup {
         "Start"
     };
     html! {
-        form method="post" action="/demo" {
+        form method="post" action="demo" {
             button id={ "control-" (name) } name=(verb.to_lowercase()) value=(name)
                 aria-label={ (verb) " " (name) } { (verb) }
         }
@@ -40,7 +40,7 @@ pub(super) fn node_button(member: &MemberSummary) -> Markup {
 pub(super) fn controls(demo: &Demo) -> Markup {
     let has_load = demo.has_load.load(Relaxed);
     html! {
-        form #controls .fields data-live method="post" action="/demo" {
+        form #controls .fields data-live method="post" action="demo" {
             button #load .primary name="load" value=(!has_load) {
                 @if has_load { "Stop the load" } @else { "Start a load" }
             }
@@ -66,9 +66,9 @@ pub(super) async fn submit(State(gateway): Shared, Form(pressed): Form<Pressed>)
             && let Ok(Err(error)) = result.await
         {
             let main =
-                html! { p.banner role="alert" { (format!("{error:#}")) } a href="/" { "Back" } };
+                html! { p.banner role="alert" { (format!("{error:#}")) } a href="./" { "Back" } };
             return layout::page("Demo", &gateway.monitor.view(), &main);
         }
     }
-    Redirect::to("/").into_response()
+    Redirect::to("./").into_response()
 }

@@ -79,13 +79,13 @@ pub(super) async fn page(State(gateway): Shared, Query(choice): Query<Choice>) -
             .await
             .unwrap_or_else(|error| failure(&error)),
         (Some(bucket), Ok(Some(key))) => {
-            let shown = key::show(&gateway, bucket, &key, &choice.link("/ring")).await;
+            let shown = key::show(&gateway, bucket, &key, &choice.link("ring")).await;
             html! { div #key data-live { (shown.unwrap_or_else(|error| failure(&error))) } }
         }
     };
     let main = html! {
         h1 { "Keys" }
-        form.card.fields action="/keys" {
+        form.card.fields action="keys" {
             (bucket_field(&map, choice.bucket.as_deref()))
             label.grow {
                 "Key"
@@ -123,7 +123,7 @@ fn buckets(map: &ClusterMap) -> Markup {
             ul.tiles {
                 @for bucket in map.buckets() {
                     li {
-                        a href=(Choice::of(&bucket.name, None).link("/keys")) { (bucket.name) }
+                        a href=(Choice::of(&bucket.name, None).link("keys")) { (bucket.name) }
                         span.muted { (BucketKind::of(bucket)) ", n = " (bucket.n) }
                     }
                 }
@@ -149,7 +149,7 @@ async fn listing(gateway: &Gateway, bucket: &str, cursor: Option<&str>) -> Resul
             ul.names {
                 @for key in &keys {
                     li {
-                        a href=(Choice::of(bucket, Some(key)).link("/keys")) {
+                        a href=(Choice::of(bucket, Some(key)).link("keys")) {
                             bdi {
                                 @if key.partition.is_empty() { "(empty)" }
                                 (excerpt(&key.partition, 80))
@@ -162,7 +162,7 @@ async fn listing(gateway: &Gateway, bucket: &str, cursor: Option<&str>) -> Resul
                 }
             }
             @if cursor.is_some() {
-                a.button href=(Choice { cursor, ..Choice::of(bucket, None) }.link("/keys")) {
+                a.button href=(Choice { cursor, ..Choice::of(bucket, None) }.link("keys")) {
                     "More keys"
                 }
             }

@@ -23,14 +23,14 @@ pub(super) fn document(
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 title { (title) " · Starling" }
-                link rel="icon" href="/assets/icon.svg";
-                link rel="stylesheet" href="/assets/style.css";
-                script type="module" src="/assets/live.js" {}
+                link rel="icon" href="assets/icon.svg";
+                link rel="stylesheet" href="assets/style.css";
+                script type="module" src="assets/live.js" {}
             }
             body {
                 a.skip href="#main" { "Skip to the content" }
                 header {
-                    span.brand { img src="/assets/icon.svg" alt=""; "Starling" }
+                    span.brand { img src="assets/icon.svg" alt=""; "Starling" }
                     (header)
                 }
                 p #offline .banner role="alert" hidden {
@@ -112,9 +112,10 @@ pub(super) fn count(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
+/// All links are relative, so that the dashboard works below any path.
 const PAGES: [(&str, &str); 4] = [
-    ("Overview", "/"),
-    ("Ring", "/ring"),
-    ("Nodes", "/nodes"),
-    ("Keys", "/keys"),
+    ("Overview", "./"),
+    ("Ring", "ring"),
+    ("Nodes", "nodes"),
+    ("Keys", "keys"),
 ];

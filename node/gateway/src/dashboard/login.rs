@@ -2,7 +2,7 @@
 
 use axum::Form;
 use axum::extract::{Query, State};
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::html;
 use serde::Deserialize;
@@ -16,33 +16,47 @@ pub(super) struct Login {
     token: Option<String>,
 }
 
-pub(super) async fn follow_link(State(gateway): Shared, Query(login): Query<Login>) -> Response {
+pub(super) async fn follow_link(
+    State(gateway): Shared,
+    Query(login): Query<Login>,
+    headers: HeaderMap,
+) -> Response {
     match login.code {
-        Some(code) if gateway.secrets.use_link(&code) => begin_session(&gateway),
+        Some(code) if gateway.secrets.use_link(&code) => begin_session(&gateway, &headers),
         code => login_page(code.map(|_| "This link was used before, or has expired.")),
     }
 }
 
-pub(super) async fn submit_token(State(gateway): Shared, Form(login): Form<Login>) -> Response {
+pub(super) async fn submit_token(
+    State(gateway): Shared,
+    headers: HeaderMap,
+    Form(login): Form<Login>,
+) -> Response {
     if login
         .token
         .is_some_and(|token| gateway.secrets.is_token(token.trim()))
     {
-        return begin_session(&gateway);
+        return begin_session(&gateway, &headers);
     }
     login_page(Some("This is not the token of the gateway."))
 }
 
-fn begin_session(gateway: &Gateway) -> Response {
-    let Ok(id) = gateway.secrets.new_session() else {
-        return login_page(Some("The gateway has no source of randomness."));
+fn begin_session(gateway: &Gateway, headers: &HeaderMap) -> Response {
+    // A proxy may have ended TLS.
+    let says_https = |name| {
+        headers
+            .get(name)
+            .is_some_and(|value| value.as_bytes().starts_with(b"https"))
     };
-    let secure = if gateway.uses_tls { "; Secure" } else { "" };
+    let is_secure = gateway.uses_tls || says_https("origin") || says_https("x-forwarded-proto");
+    // Without `Path`, the browser uses the directory in which it sees the dashboard.
     let cookie = format!(
-        "{}={id}; Path=/; HttpOnly; SameSite=Strict{secure}",
-        gateway.cookie
+        "{}={}; HttpOnly; SameSite=Strict{}",
+        gateway.secrets.cookie_name(),
+        gateway.secrets.new_session(),
+        if is_secure { "; Secure" } else { "" }
     );
-    ([(header::SET_COOKIE, cookie)], Redirect::to("/")).into_response()
+    ([(header::SET_COOKIE, cookie)], Redirect::to("./")).into_response()
 }
 
 pub(crate) fn login_page(error: Option<&str>) -> Response {
@@ -51,7 +65,7 @@ pub(crate) fn login_page(error: Option<&str>) -> Response {
             h1 { "Sign in" }
             @if let Some(error) = error { p.banner role="alert" { (error) } }
             p.muted { "Open the link that the gateway has printed, or enter its token." }
-            form.fields method="post" action="/login" {
+            form.fields method="post" action="login" {
                 label.grow { "Token" input name="token" type="password" required autofocus; }
                 button.primary { "Sign in" }
             }

@@ -36,7 +36,7 @@ pub(super) async fn page(State(gateway): Shared) -> Response {
                 @for member in view.summary.iter().flat_map(|summary| &summary.members) {
                     li id={ "node-" (member.status.node) } {
                         div {
-                            a href={ "/nodes#node-" (member.status.node) } { (member.status.name) }
+                            a href={ "nodes#node-" (member.status.node) } { (member.status.name) }
                             span.muted { "zone " (member.zone) }
                         }
                         (badge(member.style, &member.state))
@@ -58,7 +58,7 @@ fn health(view: &View, summary: &Summary) -> Markup {
                 ul.advice { @for advice in &summary.advice { li { (prose(advice)) } } }
             }
             @if let Some(change) = &summary.change {
-                p { a href="/ring" { "The ring is changing" } ": " (prose(change)) }
+                p { a href="ring" { "The ring is changing" } ": " (prose(change)) }
             }
             @for note in &summary.notes { p.muted { (prose(note)) } }
         }

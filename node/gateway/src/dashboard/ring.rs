@@ -52,7 +52,7 @@ pub(super) async fn page(State(gateway): Shared, Query(choice): Query<Choice>) -
     });
     let main = html! {
         h1 { "Ring" }
-        form.card.fields action="/ring" data-instant {
+        form.card.fields action="ring" data-instant {
             (bucket_field(&map, choice.bucket.as_deref()))
             label.grow {
                 "Key"

@@ -3,6 +3,8 @@
 use std::io::{self, IsTerminal};
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::bail;
 use clap::Args;
@@ -11,7 +13,9 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use client_commands::connect::GlobalOptions;
 use client_commands::exit::{Exit, UsageError};
-use gateway::{Propagation, Server, Settings, new_secret, read_token, tls_config};
+use client_commands::output::Output;
+use gateway::{Propagation, Server, Settings, TlsFiles, new_secret, read_token};
+use starling::Client;
 use starling::transport::{ChainPart, Role};
 
 /// The options of `gateway`.
@@ -34,6 +38,9 @@ pub(crate) struct GatewayOptions {
     /// addresses always work.
     #[arg(long = "host", value_name = "NAME")]
     hosts: Vec<String>,
+    /// Also serve below this path, such as /starling, for a proxy that does not remove it.
+    #[arg(long, value_name = "PATH", value_parser = parse_base_path)]
+    base_path: Option<String>,
     /// Refuse every change.
     #[arg(long)]
     read_only: bool,
@@ -60,7 +67,9 @@ pub(crate) async fn run(options: GatewayOptions, global: &GlobalOptions) -> anyh
         bail!(UsageError(IS_ADMIN.to_owned()));
     }
     let tls = options.tls_cert.as_ref().zip(options.tls_key.as_ref());
-    let tls = tls.map(|(chain, key)| tls_config(chain, key)).transpose()?;
+    let tls = tls
+        .map(|(chain, key)| TlsFiles::read(chain, key))
+        .transpose()?;
     if tls.is_none() && !options.listen.ip().is_loopback() && !options.allow_plain_http {
         bail!(UsageError(IS_PLAIN.to_owned()));
     }
@@ -76,9 +85,11 @@ pub(crate) async fn run(options: GatewayOptions, global: &GlobalOptions) -> anyh
     let settings = Settings {
         is_read_only: options.read_only,
         hosts: options.hosts,
+        base_path: options.base_path,
         demo: None,
     };
-    let server = Server::bind(options.listen, tls, client.clone(), &token, settings).await?;
+    let config = tls.clone().map(TlsFiles::server_config).transpose()?;
+    let server = Server::bind(options.listen, config, client.clone(), &token, settings).await?;
     if output.is_json() {
         output.json(&json!({ "v": 1, "url": server.url() }))?;
     } else {
@@ -96,11 +107,57 @@ pub(crate) async fn run(options: GatewayOptions, global: &GlobalOptions) -> anyh
             _ = terminate.recv() => {}
         }
     };
-    server.serve(stop).await;
+    tokio::select! {
+        () = server.serve(stop) => {}
+        () = keep_renewing(&client, tls, output) => {}
+    }
     client.close().await;
     Ok(Exit::Done)
 }
 
+/// Loads renewed certificates. Never returns.
+async fn keep_renewing(client: &Client, tls: Option<Arc<TlsFiles>>, output: Output) {
+    let mut reported = Vec::new();
+    loop {
+        tokio::time::sleep(LOOK_EVERY).await;
+        let client = client.clone();
+        let tls = tls.clone();
+        let reload = move || {
+            let own = client.reload_certificates().map_err(anyhow::Error::from);
+            Vec::from_iter([own].into_iter().chain(tls.map(|files| files.reload())))
+        };
+        let mut errors = Vec::new();
+        for result in tokio::task::spawn_blocking(reload)
+            .await
+            .unwrap_or_default()
+        {
+            match result {
+                Ok(true) => output.note("a renewed certificate is in use"),
+                Ok(false) => {}
+                Err(error) => errors.push(format!("warning: {error:#}")),
+            }
+        }
+        errors
+            .iter()
+            .filter(|error| !reported.contains(*error))
+            .for_each(|error| output.note(error));
+        reported = errors;
+    }
+}
+
+fn parse_base_path(text: &str) -> Result<String, &'static str> {
+    let is_name = |name: &str| {
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+        !name.is_empty() && name.bytes().all(is_plain)
+    };
+    let path = text.trim_matches('/');
+    let is_valid = path.split('/').all(is_name);
+    is_valid
+        .then(|| format!("/{path}"))
+        .ok_or("expected letters, digits, `-` and `_` between slashes")
+}
+
+const LOOK_EVERY: Duration = Duration::from_secs(5);
 const IS_ADMIN: &str = "this certificate is an admin's or a node's, so the token would open all \
                         buckets; the gateway was not started: give it a client's certificate, or \
                         pass --allow-admin";
