@@ -1,5 +1,7 @@
 //! The JSON forms of bytes, numbers and the contents of keys.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -71,6 +73,10 @@ pub(crate) struct KeyName {
 /// Returns the bytes that a client has sent.
 pub(crate) fn decode(bytes: &JsonBytes) -> Result<Vec<u8>, Problem> {
     bytes.decode().map_err(not_hexadecimal)
+}
+
+pub(crate) fn parse_duration(text: &str) -> Result<Duration, Problem> {
+    starling::parse_duration(text).map_err(Problem::bad_request)
 }
 
 fn not_hexadecimal(text: &str) -> Problem {

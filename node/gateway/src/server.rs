@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::Context;
@@ -58,6 +58,8 @@ impl Server {
             secrets: Secrets::new(token),
             monitor: Monitor::default(),
             watches: Arc::new(Semaphore::new(MAX_CONNECTIONS / 2)),
+            waiters: Semaphore::new(MAX_CONNECTIONS / 4),
+            write_only: Mutex::default(),
             reaches_cluster: AtomicBool::new(true),
             is_stopping: watch::Sender::new(false),
         });

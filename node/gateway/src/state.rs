@@ -1,13 +1,15 @@
 //! What all requests share.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex};
 
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use crate::monitor::Monitor;
 use crate::secrets::Secrets;
 use starling::{BucketProperties, Client};
+use views::clock::Stopwatch;
 
 /// How a gateway behaves.
 #[derive(Debug, Default)]
@@ -53,6 +55,10 @@ pub(crate) struct Gateway {
     pub(crate) secrets: Secrets,
     pub(crate) monitor: Monitor,
     pub(crate) watches: Arc<Semaphore>,
+    /// For the requests that wait for a lease.
+    pub(crate) waiters: Semaphore,
+    /// The buckets whose keys it may write and not read, and when a node last said so.
+    pub(crate) write_only: Mutex<BTreeMap<String, Stopwatch>>,
     /// Whether a node has answered the last probe.
     pub(crate) reaches_cluster: AtomicBool,
     pub(crate) is_stopping: watch::Sender<bool>,

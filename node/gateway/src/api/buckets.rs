@@ -5,13 +5,15 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+use utoipa::openapi::Object;
 
 use super::BucketPath;
-use super::write::Durability;
+use super::schema::{Valid, one_of_names};
+use super::writing::Durability;
 use crate::problem::Problem;
 use crate::state::Shared;
-use starling::{BucketSetting, BucketTtl};
-use views::bucket::BucketView;
+use starling::{BucketSetting, BucketTtl, KeyExpiry};
+use views::bucket::{BucketKind, BucketView};
 use views::status::{ClusterStatus, Summary};
 
 /// The output of `starling status --json`, with advice.
@@ -34,7 +36,7 @@ pub(super) struct Buckets {
 #[serde(deny_unknown_fields)]
 pub(super) struct NewBucket {
     /// Such as `value`, `counter`, `set`, `map` or `strong`.
-    #[schema(example = "value")]
+    #[schema(schema_with = kinds)]
     kind: Option<String>,
     #[schema(minimum = 1, maximum = 7)]
     n: Option<u8>,
@@ -46,8 +48,9 @@ pub(super) struct NewBucket {
     /// The default time to live, such as `7d`.
     ttl: Option<String>,
     /// `fixed` or `renewed` lets its keys expire as a whole.
+    #[schema(schema_with = key_expiries)]
     key_expiry: Option<String>,
-    /// As for `starling bucket create --siblings`.
+    /// `latest`, or how many siblings a value may have.
     siblings: Option<String>,
     sloppy: Option<bool>,
 }
@@ -111,7 +114,7 @@ pub(super) async fn get_bucket(
 pub(super) async fn create_bucket(
     State(gateway): Shared,
     Path(path): Path<BucketPath>,
-    Json(wanted): Json<NewBucket>,
+    Valid(wanted): Valid<NewBucket>,
 ) -> Result<Json<BucketView>, Problem> {
     let new = gateway.client.create_bucket(path.bucket);
     let new = match wanted.kind.as_deref() {
@@ -158,4 +161,16 @@ pub(super) async fn create_bucket(
     asked.key_expiry = key_expiry;
     let ttl = gateway.client.bucket_ttl(&created.name).await;
     Ok(Json(BucketView::of(&created, ttl.unwrap_or(asked))))
+}
+
+fn kinds() -> Object {
+    one_of_names(BucketKind::names())
+}
+
+fn key_expiries() -> Object {
+    one_of_names(
+        [KeyExpiry::Fixed, KeyExpiry::Renewed]
+            .into_iter()
+            .map(KeyExpiry::name),
+    )
 }

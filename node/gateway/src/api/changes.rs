@@ -1,13 +1,17 @@
 //! The changes that a `POST` makes to a key.
 
+use std::collections::BTreeMap;
+
 use serde::Deserialize;
 use serde_bytes::ByteBuf;
 use utoipa::ToSchema;
+use utoipa::openapi::Object;
 
-use crate::forms::{Encoding, decode};
+use super::schema::one_of_names;
+use crate::forms::{Encoding, decode, parse_duration};
 use crate::problem::Problem;
-use starling::Kind;
 use starling::wire::{Edit, Expiry, Mutation};
+use starling::{Bucket, Key, Kind};
 use views::bytes::JsonBytes;
 use views::text::milliseconds;
 
@@ -17,6 +21,8 @@ use views::text::milliseconds;
 pub(super) struct Changes {
     #[schema(min_items = 1, max_items = 1_000)]
     pub(super) changes: Vec<Change>,
+    /// In place of the header `Starling-Context`, for a context of any length.
+    pub(super) context: Option<String>,
 }
 
 /// A change of a key, or of a field of a map.
@@ -27,6 +33,7 @@ pub(super) struct Change {
     /// The names that lead to a field of a map, outermost first.
     path: Option<Vec<JsonBytes>>,
     /// The kind of that field, such as `counter`.
+    #[schema(schema_with = kinds_of_fields)]
     kind: Option<String>,
     /// For `put`.
     value: Option<JsonBytes>,
@@ -79,9 +86,51 @@ enum Number {
     Text(String),
 }
 
+/// The checked changes of a key.
+#[derive(Debug)]
+pub(super) struct Edits(Vec<(Edit, bool)>);
+
+impl Edits {
+    /// Checks changes without asking the cluster.
+    pub(super) fn of(changes: Vec<Change>, of_bucket: Kind) -> Result<Self, Problem> {
+        let edits = changes
+            .into_iter()
+            .map(|change| change.into_edit(of_bucket));
+        let edits = edits.collect::<Result<Vec<_>, _>>()?;
+        edits
+            .iter()
+            .try_for_each(|(edit, _)| edit.check())
+            .map_err(starling::Error::from)?;
+        Ok(Self(edits))
+    }
+
+    /// Returns the edits, after one read of the end of each list to which they append.
+    pub(super) async fn locate_appends(
+        self,
+        bucket: &Bucket,
+        key: &Key,
+    ) -> Result<Vec<Edit>, Problem> {
+        let mut ends = BTreeMap::<Vec<ByteBuf>, Option<ByteBuf>>::new();
+        let mut edits = Vec::new();
+        for (mut edit, appends) in self.0 {
+            if appends && !ends.contains_key(&edit.path) {
+                bucket.move_to_end(key, &mut edit, None).await?;
+            }
+            if appends && let Mutation::Insert { after, .. } = &mut edit.mutation {
+                *after = ends
+                    .entry(edit.path.clone())
+                    .or_insert_with(|| after.take())
+                    .clone();
+            }
+            edits.push(edit);
+        }
+        Ok(edits)
+    }
+}
+
 impl Change {
     /// Returns the edit, and whether it has to be moved to the end of its list.
-    pub(super) fn into_edit(mut self, of_bucket: Kind) -> Result<(Edit, bool), Problem> {
+    fn into_edit(mut self, of_bucket: Kind) -> Result<(Edit, bool), Problem> {
         let path = all_bytes(self.path.take().unwrap_or_default())?;
         let kind = match self.kind.take() {
             Some(name) => name.parse().map_err(Problem::bad_request)?,
@@ -137,9 +186,7 @@ impl Change {
         };
         let mut ttl_ms = || {
             let text = self.ttl.take().ok_or_else(|| missing("ttl"))?;
-            starling::parse_duration(&text)
-                .map(milliseconds)
-                .map_err(Problem::bad_request)
+            parse_duration(&text).map(milliseconds)
         };
         let position = |text: String| Encoding::Hex.decode(&text).map(ByteBuf::from);
         // With only one neighbour, the item would land anywhere on the other side.
@@ -184,6 +231,10 @@ impl Change {
             }
         })
     }
+}
+
+fn kinds_of_fields() -> Object {
+    one_of_names(Kind::ALL.into_iter().map(|(_, name)| name))
 }
 
 fn all_bytes(all: Vec<JsonBytes>) -> Result<Vec<ByteBuf>, Problem> {

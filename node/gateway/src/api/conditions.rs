@@ -3,7 +3,6 @@
 
 use axum::http::{HeaderMap, StatusCode};
 
-use super::header;
 use crate::problem::Problem;
 use starling::Context;
 use starling::wire::NOTHING_SHOWN;
@@ -22,15 +21,18 @@ pub(super) enum Tags {
     Versions(Vec<u64>),
 }
 
+/// Whether a weak tag can match (RFC 9110, 8.8.3.2).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Comparison {
+    Strong,
+    Weak,
+}
+
 impl Conditions {
     pub(super) fn of(headers: &HeaderMap) -> Result<Self, Problem> {
         Ok(Self {
-            matches: header(headers, "if-match")?
-                .map(|value| Tags::parse(value, false))
-                .transpose()?,
-            none_matches: header(headers, "if-none-match")?
-                .map(|value| Tags::parse(value, true))
-                .transpose()?,
+            matches: Tags::of(headers, "if-match", Comparison::Strong)?,
+            none_matches: Tags::of(headers, "if-none-match", Comparison::Weak)?,
         })
     }
 
@@ -79,27 +81,48 @@ impl Conditions {
 }
 
 impl Tags {
-    fn parse(text: &str, takes_weak: bool) -> Result<Self, Problem> {
-        if text.trim() == "*" {
-            return Ok(Self::Any);
+    /// A list may come in several lines, and have empty elements. One without any tag is more
+    /// likely an unset variable than a condition, and is refused.
+    fn of(
+        headers: &HeaderMap,
+        name: &str,
+        comparison: Comparison,
+    ) -> Result<Option<Self>, Problem> {
+        if !headers.contains_key(name) {
+            return Ok(None);
+        }
+        let lines = headers
+            .get_all(name)
+            .iter()
+            .map(|line| String::from_utf8_lossy(line.as_bytes()));
+        let list = Vec::from_iter(lines).join(",");
+        let mut rest = list.trim_matches(SEPARATORS);
+        if rest == "*" {
+            return Ok(Some(Self::Any));
         }
         let mut versions = Vec::new();
-        for tag in text.split(',').map(str::trim) {
-            let strong = tag.strip_prefix("W/").unwrap_or(tag);
-            let inner = strong
+        loop {
+            let weak = rest.strip_prefix("W/");
+            let quoted = weak
+                .unwrap_or(rest)
                 .strip_prefix('"')
-                .and_then(|rest| rest.strip_suffix('"'));
-            let inner = inner.ok_or_else(|| {
-                Problem::bad_request("a condition is * or an ETag with its quotes")
+                .and_then(|text| text.split_once('"'));
+            let quoted =
+                quoted.filter(|(_, after)| after.is_empty() || after.trim_start().starts_with(','));
+            let (tag, after) = quoted.ok_or_else(|| {
+                Problem::bad_request("a condition is *, or ETags with their quotes")
             })?;
-            versions.extend(
-                inner
-                    .parse::<u64>()
-                    .ok()
-                    .filter(|_| takes_weak || strong == tag),
-            );
+            // Tags are compared as text, so "07" is not "7".
+            let version = tag
+                .parse::<u64>()
+                .ok()
+                .filter(|version| version.to_string() == tag);
+            versions.extend(version.filter(|_| weak.is_none() || comparison == Comparison::Weak));
+            rest = after.trim_start_matches(SEPARATORS);
+            if rest.is_empty() {
+                return Ok(Some(Self::Versions(versions)));
+            }
         }
-        Ok(Self::Versions(versions))
     }
 
     fn contains(&self, version: Option<u64>) -> bool {
@@ -117,4 +140,36 @@ pub(super) fn etag(version: u64) -> String {
 pub(super) fn failed() -> Problem {
     let detail = "the condition does not hold: read the key again";
     Problem::new(StatusCode::PRECONDITION_FAILED, "not_current", detail)
+}
+
+const SEPARATORS: [char; 3] = [',', ' ', '\t'];
+
+#[cfg(test)]
+mod tests {
+    use super::{Comparison, HeaderMap, Tags};
+
+    fn tags(lines: &[&'static str], comparison: Comparison) -> Option<Tags> {
+        let mut headers = HeaderMap::new();
+        for line in lines {
+            headers.append("if-match", line.parse().unwrap());
+        }
+        Tags::of(&headers, "if-match", comparison).ok()?
+    }
+
+    #[test]
+    fn lists_of_tags_are_read_as_the_standard_says() {
+        let list = [r#", "1" ,, "a,b", W/"2""#, r#""03", "+4","5""#];
+        assert_eq!(
+            tags(&list, Comparison::Strong),
+            Some(Tags::Versions(vec![1, 5]))
+        );
+        assert_eq!(
+            tags(&list, Comparison::Weak),
+            Some(Tags::Versions(vec![1, 2, 5]))
+        );
+        assert_eq!(tags(&["*"], Comparison::Strong), Some(Tags::Any));
+        for bad in ["", ",", "1", r#""1"#, r#""1" "2""#, r#"*, "1""#] {
+            assert_eq!(tags(&[bad], Comparison::Weak), None, "{bad}");
+        }
+    }
 }

@@ -5,17 +5,26 @@
     reason = "the macros of utoipa expand to qualified paths"
 )]
 
+mod batch;
 mod buckets;
 mod changes;
 mod conditions;
+mod leases;
 mod pages;
 mod read;
+mod schema;
+mod session;
+mod strong;
 mod watch;
 mod write;
+mod writing;
 
 use std::sync::Arc;
 
+use axum::extract::{Request, State};
 use axum::http::HeaderMap;
+use axum::middleware::{self, Next};
+use axum::response::Response;
 use axum::routing::get;
 use axum::{Json, Router};
 use serde::Deserialize;
@@ -27,15 +36,16 @@ use utoipa_axum::routes;
 
 use crate::forms::{Encoding, Field, Scope};
 use crate::problem::Problem;
-use crate::state::Gateway;
+use crate::state::{Gateway, Shared};
 pub(crate) use pages::list_keys;
+use views::bucket::BucketKind;
 
 /// Keys of every kind, their changes, buckets and the status of a Starling cluster.
 #[derive(OpenApi)]
 #[openapi(
     info(title = "Starling", description = "The keys and the status of a cluster."),
     security(("token" = [])),
-    components(schemas(Problem, Encoding, Field, Scope, write::Durability, watch::WatchEvent)),
+    components(schemas(Problem, Encoding, Field, Scope, writing::Durability, watch::WatchEvent, watch::WatchPosition)),
 )]
 struct Document;
 
@@ -56,7 +66,17 @@ struct KeyPath {
     key: String,
 }
 
-pub(crate) fn router(_: &Arc<Gateway>) -> Router<Arc<Gateway>> {
+pub(crate) fn router(gateway: &Arc<Gateway>) -> Router<Arc<Gateway>> {
+    let (router, document) = routes();
+    let state = || Arc::clone(gateway);
+    router
+        .route("/v1/openapi.json", get(async move || Json(document)))
+        .route_layer(middleware::from_fn_with_state(state(), follow_new_kind))
+        .route_layer(middleware::from_fn_with_state(state(), session::pass_on))
+        .route_layer(middleware::from_fn(schema::refuse_undeclared))
+}
+
+fn routes() -> (Router<Arc<Gateway>>, utoipa::openapi::OpenApi) {
     let (router, mut document) = OpenApiRouter::with_openapi(Document::openapi())
         .routes(routes!(buckets::get_status))
         .routes(routes!(buckets::list_buckets))
@@ -69,6 +89,11 @@ pub(crate) fn router(_: &Arc<Gateway>) -> Router<Arc<Gateway>> {
             write::delete_key
         ))
         .routes(routes!(read::get_raw))
+        .routes(routes!(read::read_keys))
+        .routes(routes!(batch::change_keys))
+        .routes(routes!(leases::get_holder, leases::acquire_lease))
+        .routes(routes!(leases::renew_lease))
+        .routes(routes!(leases::release_lease))
         .routes(routes!(pages::scan))
         .routes(routes!(pages::get_entries))
         .routes(routes!(watch::watch))
@@ -101,7 +126,39 @@ pub(crate) fn router(_: &Arc<Gateway>) -> Router<Arc<Gateway>> {
                 .insert("default".to_owned(), problem.clone().into());
         }
     }
-    router.route("/v1/openapi.json", get(async move || Json(document)))
+    (router, document)
+}
+
+/// Runs a refused request again if its bucket has come back with another kind, which the client's
+/// map did not show yet.
+async fn follow_new_kind(State(gateway): Shared, request: Request, next: Next) -> Response {
+    let name = request
+        .uri()
+        .path()
+        .split('/')
+        .nth(3)
+        .unwrap_or_default()
+        .to_owned();
+    let kind = || gateway.client.topology().bucket(&name).map(BucketKind::of);
+    let assumed = kind();
+    let (head, body) = request.into_parts();
+    // The guard has read it, and has checked its size.
+    let body = axum::body::to_bytes(body, usize::MAX)
+        .await
+        .unwrap_or_default();
+    let request = || Request::from_parts(head.clone(), body.clone().into());
+    let response = next.clone().run(request()).await;
+    let problem = response.extensions().get::<Problem>();
+    let may_be_misled =
+        problem.is_some_and(|problem| problem.is("wrong_kind") || problem.is("bad_request"));
+    if may_be_misled
+        && assumed.is_some()
+        && gateway.client.refresh().await.is_ok()
+        && kind() != assumed
+    {
+        return next.run(request()).await;
+    }
+    response
 }
 
 /// Returns a header that may be given once. A second one could be a condition that is overlooked.

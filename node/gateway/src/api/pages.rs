@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::read::Entry;
+use super::session::{InSession, bucket_in};
 use super::{BucketPath, KeyPath};
 use crate::forms::{Contents, Encoding, Field, Item, KeyName, Scope};
 use crate::problem::Problem;
@@ -131,11 +132,17 @@ pub(crate) async fn list_keys(
 #[utoipa::path(
     get,
     path = "/v1/buckets/{bucket}/keys/{key}/scan",
-    params(KeyPath, ScanOptions),
-    responses((status = 200, description = "A page.", body = ScanPage)),
+    params(KeyPath, ScanOptions, ("Starling-Session" = Option<String>, Header, nullable = false)),
+    responses((
+        status = 200,
+        description = "A page.",
+        body = ScanPage,
+        headers(("Starling-Session" = String)),
+    )),
 )]
 pub(super) async fn scan(
     State(gateway): Shared,
+    session: InSession,
     Path(path): Path<KeyPath>,
     Query(options): Query<ScanOptions>,
 ) -> Result<Json<ScanPage>, Problem> {
@@ -146,10 +153,7 @@ pub(super) async fn scan(
     }
     let partition_key = options.encoding.unwrap_or_default().decode(&path.key)?;
     let kind = gateway.bucket(&path.bucket).await?.kind;
-    let scan = gateway
-        .client
-        .bucket(path.bucket)
-        .scan_states(partition_key, kind);
+    let scan = bucket_in(&session, &gateway, &path.bucket).scan_states(partition_key, kind);
     let (entries, next) = options
         .page(scan, |entry| {
             let context = entry.read.context().to_token();
@@ -164,11 +168,17 @@ pub(super) async fn scan(
 #[utoipa::path(
     get,
     path = "/v1/buckets/{bucket}/keys/{key}/entries",
-    params(KeyPath, ScanOptions),
-    responses((status = 200, description = "A page.", body = EntryPage)),
+    params(KeyPath, ScanOptions, ("Starling-Session" = Option<String>, Header, nullable = false)),
+    responses((
+        status = 200,
+        description = "A page.",
+        body = EntryPage,
+        headers(("Starling-Session" = String)),
+    )),
 )]
 pub(super) async fn get_entries(
     State(gateway): Shared,
+    session: InSession,
     Path(path): Path<KeyPath>,
     Query(options): Query<ScanOptions>,
 ) -> Result<Json<EntryPage>, Problem> {
@@ -176,7 +186,7 @@ pub(super) async fn get_entries(
         .encoding
         .unwrap_or_default()
         .key(&path.key, options.sort.as_deref())?;
-    let bucket = gateway.client.bucket(&path.bucket);
+    let bucket = bucket_in(&session, &gateway, &path.bucket);
     let mut contents = Contents::default();
     let elements = match gateway.bucket(&path.bucket).await?.kind {
         Kind::Set => bucket.set(key).scan(),

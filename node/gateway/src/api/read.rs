@@ -1,4 +1,4 @@
-//! Reads one key, as JSON or as its bytes.
+//! Reads one key, as JSON or as its bytes, or many keys at once.
 
 use std::time::Duration;
 
@@ -6,16 +6,19 @@ use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{AppendHeaders, IntoResponse, Response};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use utoipa::{IntoParams, ToSchema};
 
 use super::conditions::{Conditions, etag};
-use super::{CONTEXT, KeyPath, TTL};
-use crate::forms::{Contents, Encoding, Scope};
+use super::schema::Valid;
+use super::session::{InSession, bucket_in};
+use super::{BucketPath, CONTEXT, KeyPath, TTL};
+use crate::forms::{Contents, Encoding, Scope, decode};
 use crate::problem::Problem;
 use crate::state::{Gateway, Shared};
-use starling::{Key, State as Held};
+use starling::{BucketProperties, Context, Key, State as Held};
 use views::bytes::JsonBytes;
 use views::text::milliseconds;
 
@@ -30,6 +33,48 @@ pub(super) struct ReadOptions {
     #[param(minimum = 1, maximum = 7)]
     r: Option<u8>,
     scope: Option<Scope>,
+}
+
+#[derive(Debug, Clone, Copy, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Quorum {
+    /// How many replicas must answer.
+    #[param(minimum = 1, maximum = 7)]
+    r: Option<u8>,
+    scope: Option<Scope>,
+}
+
+/// The keys to read.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct WantedKeys {
+    #[schema(max_items = 1_000)]
+    keys: Vec<WantedKey>,
+}
+
+/// A partition key, and a sort key unless that is empty.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct WantedKey {
+    key: JsonBytes,
+    sort: Option<JsonBytes>,
+}
+
+/// An entry for each key that was asked for, in the same order.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct Entries {
+    entries: Vec<Entry>,
+}
+
+/// What a read has found.
+struct Found {
+    key: Key,
+    state: Held,
+    /// A strong key has a version instead.
+    context: Option<Context>,
+    version: Option<u64>,
+    ttl: Option<Duration>,
 }
 
 /// A key with what it holds.
@@ -85,6 +130,7 @@ impl Entry {
     params(
         KeyPath,
         ReadOptions,
+        ("Starling-Session" = Option<String>, Header, nullable = false),
         ("If-Match" = Option<String>, Header, nullable = false),
         ("If-None-Match" = Option<String>, Header, nullable = false),
     ),
@@ -93,32 +139,25 @@ impl Entry {
             status = 200,
             description = "The key.",
             body = Entry,
-            headers(("Starling-Context" = String), ("ETag" = String), ("Starling-TTL-Ms" = u64)),
+            headers(
+                ("Starling-Context" = String),
+                ("Starling-Session" = String),
+                ("ETag" = String),
+                ("Starling-TTL-Ms" = u64),
+            ),
         ),
         (status = 304, description = "The key still has this ETag."),
     ),
 )]
 pub(super) async fn get_key(
     State(gateway): Shared,
+    session: InSession,
     Path(path): Path<KeyPath>,
     Query(options): Query<ReadOptions>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    read(
-        &gateway,
-        &path,
-        &options,
-        &headers,
-        |key, state, context, version, ttl| {
-            let version = version.map(|version| version.to_string());
-            Ok(Json(Entry {
-                version,
-                ..Entry::new(key, state, context, ttl)
-            })
-            .into_response())
-        },
-    )
-    .await
+    let show = |found: Found| Ok(Json(found.into_entry()).into_response());
+    read(&gateway, &session, &path, &options, &headers, show).await
 }
 
 /// Reads the bytes of a value, a register or a strong key.
@@ -130,6 +169,7 @@ pub(super) async fn get_key(
     params(
         KeyPath,
         ReadOptions,
+        ("Starling-Session" = Option<String>, Header, nullable = false),
         ("If-Match" = Option<String>, Header, nullable = false),
         ("If-None-Match" = Option<String>, Header, nullable = false),
     ),
@@ -139,104 +179,202 @@ pub(super) async fn get_key(
             description = "The value.",
             body = inline(RawValue),
             content_type = "application/octet-stream",
-            headers(("Starling-Context" = String), ("ETag" = String), ("Starling-TTL-Ms" = u64)),
+            headers(
+                ("Starling-Context" = String),
+                ("Starling-Session" = String),
+                ("ETag" = String),
+                ("Starling-TTL-Ms" = u64),
+            ),
         ),
         (status = 304, description = "The key still has this ETag."),
     ),
 )]
 pub(super) async fn get_raw(
     State(gateway): Shared,
+    session: InSession,
     Path(path): Path<KeyPath>,
     Query(options): Query<ReadOptions>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    read(
-        &gateway,
-        &path,
-        &options,
-        &headers,
-        |_, state, _, _, _| match state {
-            Held::Register(Some(value)) => Ok(value.into_vec().into_response()),
-            Held::Value(mut values) if values.len() == 1 => {
-                Ok(values.remove(0).into_vec().into_response())
-            }
-            Held::Value(values) => {
-                let detail = format!(
-                    "the key has {} siblings: read it without /raw, and write their merge with its \
-                     context",
-                    values.len()
-                );
-                Err(Problem::new(StatusCode::CONFLICT, "conflict", detail))
-            }
-            _ => Err(Problem::new(
-                StatusCode::CONFLICT,
-                "wrong_kind",
-                "keys of this kind have no bytes: read it without /raw",
-            )),
-        },
-    )
-    .await
+    let show = |found: Found| match found.state {
+        Held::Register(Some(value)) => Ok(value.into_vec().into_response()),
+        Held::Value(mut values) if values.len() == 1 => {
+            Ok(values.remove(0).into_vec().into_response())
+        }
+        Held::Value(values) => {
+            let detail = format!(
+                "the key has {} siblings: read it without /raw, and write their merge with its \
+                 context",
+                values.len()
+            );
+            Err(Problem::new(StatusCode::CONFLICT, "conflict", detail))
+        }
+        _ => Err(Problem::new(
+            StatusCode::CONFLICT,
+            "wrong_kind",
+            "keys of this kind have no bytes: read it without /raw",
+        )),
+    };
+    read(&gateway, &session, &path, &options, &headers, show).await
+}
+
+/// Reads many keys.
+///
+/// Each is read by itself, so the answer is no snapshot. A key that does not exist has empty
+/// contents. If one read fails, the whole request does.
+#[utoipa::path(
+    post,
+    path = "/v1/buckets/{bucket}/read",
+    params(BucketPath, Quorum, ("Starling-Session" = Option<String>, Header, nullable = false)),
+    request_body = WantedKeys,
+    responses((
+        status = 200,
+        description = "The keys.",
+        body = Entries,
+        headers(("Starling-Session" = String)),
+    )),
+)]
+pub(super) async fn read_keys(
+    State(gateway): Shared,
+    session: InSession,
+    Path(path): Path<BucketPath>,
+    Query(quorum): Query<Quorum>,
+    Valid(wanted): Valid<WantedKeys>,
+) -> Result<Json<Entries>, Problem> {
+    let keys = wanted.keys.iter().map(|wanted| {
+        let sort = wanted.sort.as_ref().map(decode).transpose()?;
+        let key = Key::new(decode(&wanted.key)?, sort.unwrap_or_default());
+        key.check().map_err(starling::Error::from)?;
+        Ok(key)
+    });
+    let keys = keys.collect::<Result<Vec<_>, Problem>>()?;
+    let bucket = gateway.bucket(&path.bucket).await?;
+    let reads = stream::iter(keys).map(|key| fetch(&gateway, &session, &bucket, key, quorum));
+    let mut reads = reads.buffered(READS_AT_ONCE);
+    let mut entries = Vec::new();
+    let mut bytes = 0;
+    while let Some(found) = reads.try_next().await? {
+        let entry = found.into_entry();
+        bytes += serde_json::to_vec(&entry).map_or(0, |json| json.len());
+        if bytes > MAX_ANSWER {
+            let detail = "these keys hold more than 16 MiB: read fewer at a time";
+            return Err(Problem::new(
+                StatusCode::PAYLOAD_TOO_LARGE,
+                "too_large",
+                detail,
+            ));
+        }
+        entries.push(entry);
+    }
+    Ok(Json(Entries { entries }))
 }
 
 async fn read(
     gateway: &Gateway,
+    session: &InSession,
     path: &KeyPath,
     options: &ReadOptions,
     headers: &HeaderMap,
-    show: impl FnOnce(
-        &Key,
-        Held,
-        Option<String>,
-        Option<u64>,
-        Option<Duration>,
-    ) -> Result<Response, Problem>,
+    show: impl FnOnce(Found) -> Result<Response, Problem>,
 ) -> Result<Response, Problem> {
     let key = options
         .encoding
         .unwrap_or_default()
         .key(&path.key, options.sort.as_deref())?;
-    let bucket = gateway.bucket(&path.bucket).await?;
     let conditions = Conditions::of(headers)?;
-    let absent = || Problem::new(StatusCode::NOT_FOUND, "not_found", "the key does not exist");
+    let bucket = gateway.bucket(&path.bucket).await?;
+    let quorum = Quorum {
+        r: options.r,
+        scope: options.scope,
+    };
+    let found = fetch(gateway, session, &bucket, key, quorum).await?;
+    let tag = match &found.context {
+        Some(context) => conditions.tag_in(context)?,
+        None => found.version,
+    };
+    let context = found
+        .context
+        .as_ref()
+        .map(|context| (CONTEXT, context.to_token()));
+    let headers = (AppendHeaders(context), tag_and_ttl(tag, found.ttl));
+    if found.is_absent() {
+        let absent = Problem::new(StatusCode::NOT_FOUND, "not_found", "the key does not exist");
+        return Ok((headers, absent).into_response());
+    }
+    // No context comes with a refusal: a write with it would replace siblings unseen. Conditions
+    // count only for a request that would succeed without them (RFC 9110, 13.2.1).
+    let shown = show(found)?;
+    let response = if conditions.check(tag)? {
+        shown
+    } else {
+        StatusCode::NOT_MODIFIED.into_response()
+    };
+    Ok((headers, response).into_response())
+}
+
+async fn fetch(
+    gateway: &Gateway,
+    session: &InSession,
+    bucket: &BucketProperties,
+    key: Key,
+    quorum: Quorum,
+) -> Result<Found, Problem> {
     if bucket.is_strong() {
-        if options.r.is_some() {
+        if quorum.r.is_some() {
             return Err(Problem::bad_request(
                 "a strong key is always read by a majority: leave out r",
             ));
         }
         let (found, ttl) = gateway
             .client
-            .strong(&path.bucket)
+            .strong(&bucket.name)
             .get_with_ttl(&key)
             .await?
-            .ok_or_else(absent)?;
-        let tag = tag_and_ttl(Some(found.version), ttl);
-        if !conditions.check(Some(found.version))? {
-            return Ok((StatusCode::NOT_MODIFIED, tag).into_response());
-        }
-        let state = Held::Value(vec![ByteBuf::from(found.value)]);
-        return Ok((tag, show(&key, state, None, Some(found.version), ttl)?).into_response());
+            .unzip();
+        return Ok(Found {
+            key,
+            version: found.as_ref().map(|found| found.version),
+            state: Held::Value(Vec::from_iter(
+                found.map(|found| ByteBuf::from(found.value)),
+            )),
+            context: None,
+            ttl: ttl.flatten(),
+        });
     }
-    let mut query = gateway.client.bucket(&path.bucket).state(&key, bucket.kind);
-    if let Some(scope) = options.scope {
+    let mut query = bucket_in(session, gateway, &bucket.name).state(&key, bucket.kind);
+    if let Some(scope) = quorum.scope {
         query = query.scope(scope.into());
     }
-    let found = options
+    let found = quorum
         .r
         .into_iter()
         .fold(query, |query, r| query.r(r))
         .await?;
-    let context = found.context().to_token();
-    let tag = conditions.tag_in(found.context())?;
-    let ttl = found.ttl();
-    let response = match found.into_value() {
-        Held::Value(values) if values.is_empty() => absent().into_response(),
-        Held::Register(None) | Held::Number(None) => absent().into_response(),
-        _ if !conditions.check(tag)? => StatusCode::NOT_MODIFIED.into_response(),
-        // No context comes with a refusal: a write with it would replace siblings unseen.
-        state => show(&key, state, Some(context.clone()), None, ttl)?,
-    };
-    Ok(([(CONTEXT, context)], tag_and_ttl(tag, ttl), response).into_response())
+    Ok(Found {
+        key,
+        context: Some(found.context().clone()),
+        version: None,
+        ttl: found.ttl(),
+        state: found.into_value(),
+    })
+}
+
+impl Found {
+    /// The other kinds have empty contents instead.
+    fn is_absent(&self) -> bool {
+        match &self.state {
+            Held::Value(values) => values.is_empty(),
+            state => matches!(state, Held::Register(None) | Held::Number(None)),
+        }
+    }
+
+    fn into_entry(self) -> Entry {
+        let context = self.context.map(|context| context.to_token());
+        Entry {
+            version: self.version.map(|version| version.to_string()),
+            ..Entry::new(&self.key, self.state, context, self.ttl)
+        }
+    }
 }
 
 fn tag_and_ttl(
@@ -247,3 +385,6 @@ fn tag_and_ttl(
     let ttl = ttl.map(|ttl| (TTL, milliseconds(ttl).to_string()));
     AppendHeaders(tag.into_iter().chain(ttl).collect())
 }
+
+const READS_AT_ONCE: usize = 16;
+const MAX_ANSWER: usize = 16 << 20;

@@ -2,22 +2,25 @@
 //!
 //! The gateway never saves a checkpoint by itself. It knows only that an event is in a socket, and
 //! a consumer that crashed then would miss it.
+//!
+//! An `EventSource` connects again by itself, with the same URL and the last id that it has seen.
+//! So every stream begins with an id. Where no cursor can be the id, it is [`START_OVER`].
 
 use std::convert::Infallible;
 use std::ops::Bound;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::sse::{self, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use futures_util::{StreamExt, stream};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 use utoipa::{IntoParams, ToSchema};
 
+use super::schema::Valid;
+use super::session::ROOM;
 use super::{BucketPath, header};
 use crate::forms::{Contents, Encoding};
 use crate::problem::Problem;
@@ -75,18 +78,38 @@ pub(super) struct WatchEvent {
     context: Option<String>,
     /// When all of the key expires, in milliseconds since the Unix epoch.
     expires_ms: Option<u64>,
-    /// The `path`, the `kind`, and the `element` or `position` of a part of a large key.
-    #[schema(value_type = Option<Object>)]
-    part: Option<Value>,
+    part: Option<WatchPart>,
     /// Why the key is `unreadable`.
     error: Option<String>,
+}
+
+/// A part of a large key.
+#[derive(Debug, Serialize, ToSchema)]
+struct WatchPart {
+    /// The names that lead to a field of a map, outermost first.
+    path: Vec<JsonBytes>,
+    kind: &'static str,
+    /// Of a set.
+    element: Option<JsonBytes>,
+    /// Of an item of a list.
+    position: Option<String>,
+}
+
+/// The data of a `position` event, which follows each batch.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct WatchPosition {
+    cursor: String,
+    /// Save this cursor in the checkpoint before you read on.
+    must_save: bool,
+    /// The snapshot is complete, and no partition is behind.
+    caught_up: bool,
 }
 
 /// Follows a key, a range or a bucket: a snapshot, and then the changes.
 ///
 /// The events are `changed`, `removed`, `part_changed`, `part_removed`, `cleared`, `unreadable` and
-/// `reset`, whose data is a `WatchEvent`. `position` follows each batch, with `cursor`, `must_save`
-/// and `caught_up`. `problem` ends the stream.
+/// `reset`, whose data is a `WatchEvent`. `position` follows each batch, with a `WatchPosition`.
+/// `problem` ends the stream.
 #[utoipa::path(
     get,
     path = "/v1/buckets/{bucket}/watch",
@@ -115,35 +138,49 @@ pub(super) async fn watch(
         .try_acquire_owned()
         .ok()
         .ok_or_else(full)?;
-    let mut watch = options
-        .watch(&gateway, &path.bucket, header(&headers, "last-event-id")?)
-        .await?;
+    let last_id = header(&headers, "last-event-id")?;
+    let mut watch = options.watch(&gateway, &path.bucket, last_id).await?;
+    let opening = sse::Event::default().id(last_id.unwrap_or(START_OVER));
+    // Other snapshots begin with a reset by themselves.
+    let mut owes_reset = last_id == Some(START_OVER) && options.sort.is_some();
     // So most refusals have a status. During an outage, the stream begins and waits.
     let first = tokio::time::timeout(Duration::from_secs(5), watch.try_next())
         .await
         .ok();
     let first = first.transpose()?.flatten();
     let has_ids = options.key.is_some();
-    let first = first.map(|changes| events(changes, watch.is_caught_up(), has_ids));
-    let rest = stream::unfold((watch, permit), move |(mut watch, permit)| async move {
-        let next = match watch.try_next().await.transpose()? {
-            Ok(changes) => events(changes, watch.is_caught_up(), has_ids),
-            Err(error) => {
-                let mut problem = Problem::from(error);
-                problem.applied = None;
-                vec![event("problem", &problem)]
-            }
-        };
-        Some((next, (watch, permit)))
-    });
-    let all = stream::iter(first)
+    let mut events = move |changes: Changes, is_caught_up| {
+        let reset =
+            std::mem::take(&mut owes_reset).then(|| convert(changes.partition(), Event::Reset));
+        Vec::from_iter(
+            reset
+                .into_iter()
+                .chain(events(changes, is_caught_up, has_ids)),
+        )
+    };
+    let first = first.map(|changes| events(changes, watch.is_caught_up()));
+    let rest = stream::unfold(
+        (watch, permit, events),
+        |(mut watch, permit, mut events)| async move {
+            let next = match watch.try_next().await.transpose()? {
+                Ok(changes) => events(changes, watch.is_caught_up()),
+                Err(error) => {
+                    let mut problem = Problem::from(error);
+                    problem.applied = None;
+                    vec![event("problem", &problem)]
+                }
+            };
+            Some((next, (watch, permit, events)))
+        },
+    );
+    let all = stream::iter([vec![opening]].into_iter().chain(first))
         .chain(rest)
         .flat_map(stream::iter)
         .take_until(gateway.stopping())
         .map(Ok::<_, Infallible>);
-    Ok(Sse::new(all)
-        .keep_alive(KeepAlive::default())
-        .into_response())
+    // Otherwise nginx holds events back until its buffer is full.
+    let unbuffered = [("x-accel-buffering", "no")];
+    Ok((unbuffered, Sse::new(all).keep_alive(KeepAlive::default())).into_response())
 }
 
 /// Saves how far a consumer of a bucket has come.
@@ -160,7 +197,7 @@ pub(super) async fn watch(
 pub(super) async fn save_checkpoint(
     State(gateway): Shared,
     Path(path): Path<CheckpointPath>,
-    Json(body): Json<Checkpoint>,
+    Valid(body): Valid<Checkpoint>,
 ) -> Result<StatusCode, Problem> {
     let partitions = gateway.client.topology().partitions();
     let numbered = body.cursors.into_iter().map(|cursor| {
@@ -194,6 +231,9 @@ impl WatchOptions {
         name: &str,
         last_id: Option<&str>,
     ) -> Result<Watch, Problem> {
+        // A second connection that skipped its snapshot would leave a gap.
+        let skips_snapshot = self.from_now == Some(true) && last_id.is_none();
+        let last_id = last_id.filter(|&id| id != START_OVER);
         let bucket = gateway.client.bucket(name);
         let encoding = self.encoding.unwrap_or_default();
         let decode = |text: &Option<String>| {
@@ -228,7 +268,7 @@ impl WatchOptions {
             }
             _ => return Err(Problem::bad_request(COMBINATIONS)),
         };
-        let watch = if self.from_now == Some(true) {
+        let watch = if skips_snapshot {
             watch.from_now()
         } else {
             watch
@@ -267,14 +307,17 @@ async fn saved(gateway: &Gateway, watched: &str, checkpoint: &str) -> Result<Vec
 fn events(changes: Changes, is_caught_up: bool, has_ids: bool) -> Vec<sse::Event> {
     let partition = changes.partition();
     let cursor = changes.cursor();
-    let position =
-        json!({ "cursor": cursor, "must_save": changes.must_save(), "caught_up": is_caught_up });
-    let position = event("position", &position);
-    let position = if has_ids {
-        position.id(cursor)
-    } else {
-        position
+    let position = WatchPosition {
+        cursor: cursor.to_owned(),
+        must_save: changes.must_save(),
+        caught_up: is_caught_up,
     };
+    let id = if has_ids && cursor.len() <= ROOM {
+        cursor
+    } else {
+        START_OVER
+    };
+    let position = event("position", &position).id(id);
     let events = changes.into_events().into_iter();
     events
         .map(|event| convert(partition, event))
@@ -313,15 +356,17 @@ fn convert(partition: u32, change: Event) -> sse::Event {
     data.sort = Some(JsonBytes::of(&key.sort));
     data.contents = state.map(Contents::from);
     data.part = part.map(|part| {
-        let mut json = json!({
-            "path": Vec::from_iter(part.path.iter().map(JsonBytes::of)),
-            "kind": part.kind.name(),
-        });
-        match part.element {
-            Some(position) if part.kind == Kind::List => json["position"] = json!(hex(&position)),
-            element => json["element"] = json!(element.map(JsonBytes::of)),
+        let is_list = part.kind == Kind::List;
+        WatchPart {
+            path: part.path.iter().map(JsonBytes::of).collect(),
+            kind: part.kind.name(),
+            position: part
+                .element
+                .as_ref()
+                .filter(|_| is_list)
+                .map(|position| hex(position)),
+            element: part.element.filter(|_| !is_list).map(JsonBytes::of),
         }
-        json
     });
     event(name, &data)
 }
@@ -332,5 +377,7 @@ fn event(name: &str, data: &impl Serialize) -> sse::Event {
         .data(serde_json::to_string(data).unwrap_or_default())
 }
 
+/// The id after which a watch continues from its checkpoint, or else with a reset and a snapshot.
+const START_OVER: &str = "start-over";
 const COMBINATIONS: &str = "watch a key with key and sort, a range with key, from and to, or the \
                             bucket; a bucket resumes from checkpoint, the others by Last-Event-ID";
