@@ -12,6 +12,8 @@ use starling::{Client, ErrorKind};
 use views::clock::Stopwatch;
 use views::status::Summary;
 
+/// A little longer than the pause while nobody looks.
+const OUTDATED_AFTER: Duration = Duration::from_secs(8);
 /// How far back the plots go.
 pub(crate) const WINDOW: Duration = Duration::from_secs(300);
 
@@ -25,8 +27,10 @@ pub(crate) struct Monitor {
 /// What is known about the cluster.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct View {
-    /// The last status that could be had.
+    /// The last status that arrived.
     pub(crate) summary: Option<Arc<Summary>>,
+    /// Runs since it was asked for.
+    asked: Option<Stopwatch>,
     /// Why there is no newer one.
     pub(crate) error: Option<String>,
     /// The oldest one first.
@@ -45,6 +49,14 @@ pub(crate) struct Sample {
     pub(crate) phi: BTreeMap<u64, f64>,
 }
 
+impl View {
+    /// Returns the age of the status, if it must not be taken for the present one.
+    pub(crate) fn outdated_for(&self) -> Option<Duration> {
+        let age = self.asked?.elapsed();
+        (self.error.is_some() || age > OUTDATED_AFTER).then_some(age)
+    }
+}
+
 impl Monitor {
     pub(crate) fn view(&self) -> View {
         self.viewer.notify_one();
@@ -56,9 +68,11 @@ impl Monitor {
         let mut since = Stopwatch::start();
         loop {
             let mut pause = Duration::from_secs(4);
+            let asked = Stopwatch::start();
             match Summary::collect(client).await {
                 Ok(summary) => self.add(
                     summary,
+                    asked,
                     std::mem::replace(&mut since, Stopwatch::start()).elapsed(),
                 ),
                 Err(error) => {
@@ -79,7 +93,7 @@ impl Monitor {
         }
     }
 
-    fn add(&self, summary: Summary, elapsed: Duration) {
+    fn add(&self, summary: Summary, asked: Stopwatch, elapsed: Duration) {
         let mut view = lock(&self.view);
         let sample = view
             .summary
@@ -88,6 +102,7 @@ impl Monitor {
         view.samples.retain(|sample| sample.age.elapsed() < WINDOW);
         view.samples.extend(sample.map(Arc::new));
         view.summary = Some(Arc::new(summary));
+        view.asked = Some(asked);
         view.error = None;
     }
 }

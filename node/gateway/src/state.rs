@@ -9,6 +9,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use crate::monitor::Monitor;
 use crate::secrets::Secrets;
 use starling::{BucketProperties, Client};
+use views::bucket::BucketView;
 use views::clock::Stopwatch;
 
 /// How a gateway behaves.
@@ -86,5 +87,12 @@ impl Gateway {
                 .map(drop)
                 .unwrap_or_default();
         }
+    }
+
+    /// Returns the buckets on which the gateway has a right.
+    pub(crate) async fn buckets(&self) -> Result<Vec<BucketView>, starling::Error> {
+        self.client.refresh().await?;
+        let buckets = self.client.topology().buckets().cloned().collect();
+        BucketView::load(&self.client, buckets).await
     }
 }

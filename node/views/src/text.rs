@@ -14,7 +14,7 @@ pub fn escape(bytes: &[u8]) -> String {
 /// escaped.
 pub fn excerpt(bytes: &[u8], width: usize) -> String {
     let text = match std::str::from_utf8(bytes) {
-        Ok(text) => text.chars().flat_map(printable).take(width + 1).collect(),
+        Ok(text) => text.chars().flat_map(in_order).take(width + 1).collect(),
         Err(_) => bytes
             .escape_ascii()
             .map(char::from)
@@ -117,6 +117,14 @@ pub fn path_text<N: AsRef<[u8]>>(names: &[N]) -> String {
 
 fn hex_escape(byte: u8) -> String {
     format!("\\x{byte:02x}")
+}
+
+/// Also escapes the characters that reverse the text behind them.
+fn in_order(c: char) -> Vec<char> {
+    match c {
+        '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => c.escape_default().collect(),
+        _ => printable(c),
+    }
 }
 
 fn printable(c: char) -> Vec<char> {

@@ -81,9 +81,7 @@ pub(super) async fn get_status(State(gateway): Shared) -> Result<Json<Status>, P
     responses((status = 200, description = "All.", body = Buckets)),
 )]
 pub(super) async fn list_buckets(State(gateway): Shared) -> Result<Json<Buckets>, Problem> {
-    gateway.client.refresh().await?;
-    let buckets = gateway.client.topology().buckets().cloned().collect();
-    let buckets = BucketView::load(&gateway.client, buckets).await?;
+    let buckets = gateway.buckets().await?;
     Ok(Json(Buckets { buckets }))
 }
 

@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 
+use super::json;
 use super::layout::{badge, count, prose};
 use crate::forms::Contents;
 use crate::problem::Problem;
@@ -88,7 +89,7 @@ fn contents(shown: &Contents) -> Markup {
     html! {
         @if values.len() > 1 { p { (badge(Style::Warning, &count(values.len(), "sibling"))) } }
         @if !values.is_empty() {
-            div.siblings { @for value in values.iter().take(SHOWN) { pre { (text(value)) } } }
+            div.siblings { @for value in values.iter().take(SHOWN) { (block(value)) } }
         }
         @if !entries.is_empty() {
             ul.entries { @for entry in entries.iter().take(SHOWN) { li { (text(entry)) } } }
@@ -137,7 +138,8 @@ fn row(row: &RowState) -> Markup {
     html! {
         @if !row.path.is_empty() || !row.part.is_empty() {
             p.name {
-                bdi { (path_text(&row.path)) } " " (row.leaf) " " bdi { (excerpt(&row.part, 80)) }
+                bdi { (excerpt(path_text(&row.path).as_bytes(), WIDTH)) }
+                " " (row.leaf) " " bdi { (excerpt(&row.part, 80)) }
             }
         }
         div.siblings {
@@ -152,6 +154,17 @@ fn row(row: &RowState) -> Markup {
                         }
                     }
                 }
+            }
+        }
+    }
+}
+
+fn block(value: &JsonBytes) -> Markup {
+    html! {
+        pre {
+            @match json::indented(&value.decode().unwrap_or_default()) {
+                Some(lines) => @for line in lines { (excerpt(line.as_bytes(), WIDTH)) "\n" },
+                None => (text(value)),
             }
         }
     }

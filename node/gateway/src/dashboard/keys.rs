@@ -14,7 +14,7 @@ use crate::state::{Gateway, Shared};
 use starling::{ClusterMap, Key};
 use views::bucket::BucketKind;
 use views::bytes::hex;
-use views::text::{excerpt, format_ttl};
+use views::text::excerpt;
 
 /// What the parameters of a page choose.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -24,10 +24,12 @@ pub(super) struct Choice {
     sort: Option<String>,
     encoding: Option<Encoding>,
     cursor: Option<String>,
+    /// Lists the sort keys of `key` that begin with `sort`.
+    find: Option<bool>,
 }
 
 impl Choice {
-    fn of(bucket: &str, key: Option<&Key>) -> Self {
+    pub(super) fn of(bucket: &str, key: Option<&Key>) -> Self {
         let mut choice = Self {
             bucket: Some(bucket.to_owned()),
             ..Self::default()
@@ -57,7 +59,7 @@ impl Choice {
             .transpose()
     }
 
-    fn link(&self, path: &str) -> String {
+    pub(super) fn link(&self, path: &str) -> String {
         format!(
             "{path}?{}",
             serde_urlencoded::to_string(self).unwrap_or_default()
@@ -75,9 +77,17 @@ pub(super) async fn page(State(gateway): Shared, Query(choice): Query<Choice>) -
     let shown = match (&choice.bucket, choice.key()) {
         (None, _) => buckets(&map),
         (Some(_), Err(problem)) => failure(&problem),
+        (Some(_), Ok(None)) if choice.sort.as_ref().is_some_and(|sort| !sort.is_empty()) => {
+            layout::failure(NEEDS_KEY)
+        }
         (Some(bucket), Ok(None)) => listing(&gateway, bucket, choice.cursor.as_deref())
             .await
             .unwrap_or_else(|error| failure(&error)),
+        (Some(bucket), Ok(Some(key))) if choice.find == Some(true) => {
+            find(&gateway, bucket, &key, choice.cursor.as_deref())
+                .await
+                .unwrap_or_else(|error| failure(&error))
+        }
         (Some(bucket), Ok(Some(key))) => {
             let shown = key::show(&gateway, bucket, &key, &choice.link("ring")).await;
             html! { div #key data-live { (shown.unwrap_or_else(|error| failure(&error))) } }
@@ -94,6 +104,7 @@ pub(super) async fn page(State(gateway): Shared, Query(choice): Query<Choice>) -
             }
             label { "Sort key" input name="sort" value=[choice.sort.as_ref().filter(|_| is_text)]; }
             button.primary { "Show" }
+            button #find name="find" value="true" { "Find by prefix" }
         }
         (shown)
     };
@@ -133,43 +144,80 @@ fn buckets(map: &ClusterMap) -> Markup {
 }
 
 async fn listing(gateway: &Gateway, bucket: &str, cursor: Option<&str>) -> Result<Markup, Problem> {
-    let (mut keys, cursor) = list_keys(gateway.client.bucket(bucket).keys(), cursor, 60).await?;
+    let (mut keys, cursor) =
+        list_keys(gateway.client.bucket(bucket).keys(), cursor, PAGE.into()).await?;
     keys.sort();
-    let ttl = gateway.client.bucket_ttl(bucket).await.unwrap_or_default();
+    let more = cursor.is_some().then(|| Choice {
+        cursor,
+        ..Choice::of(bucket, None)
+    });
+    Ok(html! { section.card { h2 { "Some keys of " (bucket) } (names(bucket, &keys, more)) } })
+}
+
+/// Lists the keys with one partition key whose sort keys begin with a prefix.
+async fn find(
+    gateway: &Gateway,
+    bucket: &str,
+    prefix: &Key,
+    cursor: Option<&str>,
+) -> Result<Markup, Problem> {
+    let properties = gateway.bucket(bucket).await?;
+    if properties.is_strong() {
+        return Err(Problem::bad_request(
+            "Strong keys have no order, so they cannot be found by a prefix.",
+        ));
+    }
+    let scan = gateway
+        .client
+        .bucket(bucket)
+        .scan_states(&prefix.partition, properties.kind);
+    let scan = scan.prefix(&prefix.sort).page_size(PAGE.into());
+    let mut scan = cursor
+        .into_iter()
+        .fold(scan, |scan, cursor| scan.resume(cursor));
+    let mut keys = Vec::new();
+    while keys.len() < PAGE.into()
+        && let Some(entry) = scan.try_next().await?
+    {
+        keys.push(entry.key);
+    }
+    let more = scan.cursor().map(|cursor| Choice {
+        cursor: Some(cursor),
+        find: Some(true),
+        ..Choice::of(bucket, Some(prefix))
+    });
     Ok(html! {
         section.card {
-            h2 { "Some keys of " (bucket) }
-            @if let Some(default) = ttl.default {
-                p.muted {
-                    "Default time to live: " (format_ttl(default))
-                    @if let Some(key_expiry) = ttl.key_expiry { ", of whole keys, " (key_expiry) }
-                }
-            }
-            @if keys.is_empty() { p.muted { "No keys were found." } }
-            ul.names {
-                @for key in &keys {
-                    li {
-                        a href=(Choice::of(bucket, Some(key)).link("keys")) {
-                            bdi {
-                                @if key.partition.is_empty() { "(empty)" }
-                                (excerpt(&key.partition, 80))
-                            }
-                            @if !key.sort.is_empty() {
-                                span.muted { " › " bdi { (excerpt(&key.sort, 80)) } }
-                            }
-                        }
-                    }
-                }
-            }
-            @if cursor.is_some() {
-                a.button href=(Choice { cursor, ..Choice::of(bucket, None) }.link("keys")) {
-                    "More keys"
-                }
-            }
+            h2 { "Sort keys of " bdi { (excerpt(&prefix.partition, 80)) } }
+            (names(bucket, &keys, more))
+            @if keys.is_empty() { p.muted { (NEEDS_KEY) } }
         }
     })
 }
 
-fn failure(problem: &Problem) -> Markup {
-    html! { p.banner role="alert" { (prose(&problem.detail)) } }
+fn names(bucket: &str, keys: &[Key], more: Option<Choice>) -> Markup {
+    html! {
+        @if keys.is_empty() { p.muted { "No keys were found." } }
+        ul.names {
+            @for key in keys {
+                li {
+                    a href=(Choice::of(bucket, Some(key)).link("keys")) {
+                        bdi { (excerpt(&key.partition, 80)) }
+                        @if !key.sort.is_empty() {
+                            span.muted { " › " bdi { (excerpt(&key.sort, 80)) } }
+                        }
+                    }
+                }
+            }
+        }
+        @if let Some(more) = more { a.button href=(more.link("keys")) { "More keys" } }
+    }
 }
+
+fn failure(problem: &Problem) -> Markup {
+    layout::failure(&problem.detail)
+}
+
+const PAGE: u16 = 60;
+const NEEDS_KEY: &str = "Only sort keys can be found by a prefix, because keys are placed by their \
+                         hash: give the whole key, and the beginning of the sort key.";

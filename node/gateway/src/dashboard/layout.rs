@@ -7,7 +7,8 @@ use maud::{DOCTYPE, Markup, html};
 use crate::monitor::View;
 use protocol::health::Verdict;
 use views::Style;
-use views::status::Summary;
+use views::status::{MemberSummary, Summary};
+use views::text::{format_age, milliseconds};
 
 /// Returns a whole page.
 pub(super) fn document(
@@ -59,34 +60,49 @@ pub(super) fn page(title: &str, view: &View, main: &Markup) -> Response {
 }
 
 pub(super) fn verdict(view: &View) -> (Style, &'static str) {
-    match (
-        &view.error,
-        view.summary.as_ref().map(|summary| summary.health.verdict),
-    ) {
-        (Some(_), _) | (None, None) => (Style::Dim, "Unknown"),
-        (None, Some(Verdict::Healthy)) => (Style::Good, "OK"),
-        (None, Some(Verdict::Degraded)) => (Style::Warning, "Degraded"),
-        (None, Some(Verdict::Unavailable)) => (Style::Error, "Unavailable"),
+    let current = view
+        .summary
+        .as_ref()
+        .filter(|_| view.outdated_for().is_none());
+    match current.map(|summary| summary.health.verdict) {
+        None => (Style::Dim, "Unknown"),
+        Some(Verdict::Healthy) => (Style::Good, "OK"),
+        Some(Verdict::Degraded) => (Style::Warning, "Degraded"),
+        Some(Verdict::Unavailable) => (Style::Error, "Unavailable"),
     }
 }
 
-/// Shows what needs the status, or why that is missing or old.
+/// Shows what needs the status, after saying why that is missing or old.
 pub(super) fn with_summary(view: &View, show: impl FnOnce(&Summary) -> Markup) -> Markup {
     html! {
         @if let Some(error) = &view.error {
-            p.banner { "The status cannot be had: " (prose(error)) }
+            p.banner { "Cannot get the status: " (prose(error)) }
+        }
+        @if let Some(age) = view.outdated_for() {
+            p.banner { "Out of date: this is the last known state, from " (format_age(milliseconds(age))) " ago." }
         }
         @match &view.summary {
-            Some(summary) => (show(summary)),
+            Some(summary) => div.stack.outdated[view.outdated_for().is_some()] { (show(summary)) },
             None if view.error.is_none() => p.muted { "Asking the nodes…" },
             None => {}
         }
     }
 }
 
+pub(super) fn failure(message: &str) -> Markup {
+    html! { p.banner role="alert" { (prose(message)) } }
+}
+
 /// A state has a shape and a word beside its colour.
 pub(super) fn badge(style: Style, text: &str) -> Markup {
     html! { span class={ "badge " (tone(style)) } { (text) } }
+}
+
+pub(super) fn member_badge(view: &View, member: &MemberSummary) -> Markup {
+    match view.outdated_for() {
+        Some(_) => badge(Style::Dim, &format!("was {}", member.state)),
+        None => badge(member.style, &member.state),
+    }
 }
 
 pub(super) fn tone(style: Style) -> &'static str {
@@ -113,9 +129,11 @@ pub(super) fn count(number: usize, noun: &str) -> String {
 }
 
 /// All links are relative, so that the dashboard works below any path.
-const PAGES: [(&str, &str); 4] = [
+const PAGES: [(&str, &str); 6] = [
     ("Overview", "./"),
     ("Ring", "ring"),
     ("Nodes", "nodes"),
+    ("Load", "load"),
+    ("Buckets", "buckets"),
     ("Keys", "keys"),
 ];

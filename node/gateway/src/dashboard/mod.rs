@@ -1,10 +1,13 @@
 //! The dashboard. Its pages are rendered here by `maud`, which escapes all text. One small script
 //! fetches the page again each second, and replaces the parts that are marked as live.
 
+mod buckets;
 mod demo;
+mod json;
 mod key;
 mod keys;
 mod layout;
+mod load;
 mod login;
 mod nodes;
 mod overview;
@@ -27,6 +30,8 @@ pub(crate) fn router(is_demo: bool) -> Router<Arc<Gateway>> {
         .route("/", get(overview::page))
         .route("/ring", get(ring::page))
         .route("/nodes", get(nodes::page))
+        .route("/load", get(load::page))
+        .route("/buckets", get(buckets::page))
         .route("/keys", get(keys::page))
         .route("/login", get(login::follow_link).post(login::submit_token))
         .route(

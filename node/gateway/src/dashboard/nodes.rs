@@ -5,7 +5,7 @@ use axum::response::Response;
 use bytesize::ByteSize;
 use maud::{Markup, html};
 
-use super::layout::{self, badge, count, with_summary};
+use super::layout::{self, badge, count, member_badge, with_summary};
 use super::plot;
 use crate::monitor::View;
 use crate::state::Shared;
@@ -38,7 +38,7 @@ fn card(view: &View, member: &MemberSummary) -> Markup {
     );
     html! {
         section.card id={ "node-" (status.node) } {
-            div.heading { h2 { (status.name) } (badge(member.style, &member.state)) }
+            div.heading { h2 { (status.name) } (member_badge(view, member)) }
             p.muted { "zone " (member.zone) " · " (status.address) }
             div.heading {
                 span { "Phi " strong { (phi) } } span.muted { "suspected above " (threshold) }

@@ -4,7 +4,7 @@ use axum::extract::State;
 use axum::response::Response;
 use maud::{Markup, html};
 
-use super::layout::{self, badge, count, prose, tone, verdict, with_summary};
+use super::layout::{self, badge, count, member_badge, prose, tone, verdict, with_summary};
 use super::{demo, plot};
 use crate::monitor::View;
 use crate::state::Shared;
@@ -14,6 +14,7 @@ use views::status::Summary;
 
 pub(super) async fn page(State(gateway): Shared) -> Response {
     let view = gateway.monitor.view();
+    let is_outdated = view.outdated_for().is_some();
     let main = html! {
         div #health data-live { (with_summary(&view, |summary| health(&view, summary))) }
         div #plots .columns data-live {
@@ -29,17 +30,19 @@ pub(super) async fn page(State(gateway): Shared) -> Response {
                 ("failed", &|sample| Some(sample.failures)),
             ]))
         }
-        div #regions data-live { @if let Some(summary) = &view.summary { (regions(summary)) } }
+        div #regions .outdated[is_outdated] data-live {
+            @if let Some(summary) = &view.summary { (regions(summary)) }
+        }
         section.card {
             h2 { "Nodes" }
-            ul #members .tiles data-live {
+            ul #members .tiles.outdated[is_outdated] data-live {
                 @for member in view.summary.iter().flat_map(|summary| &summary.members) {
                     li id={ "node-" (member.status.node) } {
                         div {
                             a href={ "nodes#node-" (member.status.node) } { (member.status.name) }
                             span.muted { "zone " (member.zone) }
                         }
-                        (badge(member.style, &member.state))
+                        (member_badge(&view, member))
                         @if gateway.settings.demo.is_some() { (demo::node_button(member)) }
                     }
                 }
@@ -53,7 +56,10 @@ pub(super) async fn page(State(gateway): Shared) -> Response {
 fn health(view: &View, summary: &Summary) -> Markup {
     html! {
         section class={ "card hero " (tone(verdict(view).0)) } {
-            h1 { (sentence(summary)) }
+            h1 {
+                @if view.outdated_for().is_some() { "The state of the cluster is unknown." }
+                @else { (sentence(summary)) }
+            }
             @if !summary.advice.is_empty() {
                 ul.advice { @for advice in &summary.advice { li { (prose(advice)) } } }
             }

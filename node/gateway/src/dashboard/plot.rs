@@ -17,6 +17,10 @@ pub(super) fn card(view: &View, title: &str, unit: &str, series: &[Series<'_>]) 
         .flat_map(|(_, of)| view.samples.iter().filter_map(|sample| of(sample)));
     let top = round_up(values.fold(1.0, f64::max));
     let span = span(view);
+    let latest = view
+        .samples
+        .back()
+        .filter(|_| view.outdated_for().is_none());
     html! {
         figure.card.plot {
             figcaption { h2 { (title) } span.muted { (unit) } }
@@ -25,7 +29,7 @@ pub(super) fn card(view: &View, title: &str, unit: &str, series: &[Series<'_>]) 
                     div class={ "series-" (at) } {
                         dt { (name) }
                         dd {
-                            (view.samples.back().and_then(|sample| of(sample))
+                            (latest.and_then(|sample| of(sample))
                                 .map_or_else(|| "–".to_owned(), number))
                         }
                     }

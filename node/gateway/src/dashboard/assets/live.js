@@ -4,7 +4,9 @@
 /** Fetches the page again, and replaces its live parts. */
 async function refresh() {
   const address = location.href;
-  const response = await fetch(address);
+  // If only the verdict is live, a page that asks the cluster nothing has it too.
+  const source = document.querySelector("main [data-live]") ? address : "nodes";
+  const response = await fetch(source, { signal: AbortSignal.timeout(20_000) });
   if (!response.ok) throw new Error(response.statusText);
   const page = new DOMParser().parseFromString(await response.text(), "text/html");
   if (address !== location.href) return;
@@ -38,10 +40,20 @@ function update(old, fresh) {
   });
 }
 
-/** Refreshes the page, and says so if that fails. */
+/** @param {boolean} isOutdated */
+function markOutdated(isOutdated) {
+  document.getElementById("offline")?.toggleAttribute("hidden", !isOutdated);
+  for (const id of ["main", "verdict"]) {
+    document.getElementById(id)?.classList.toggle("outdated", isOutdated);
+  }
+}
+
+/** Refreshes the page, and says so if that fails or hangs. */
 async function tryRefresh() {
-  const isCurrent = await refresh().then(() => true, () => false);
-  document.getElementById("offline")?.toggleAttribute("hidden", isCurrent);
+  const hangs = setTimeout(() => markOutdated(true), 4000);
+  const hasFailed = await refresh().then(() => false, () => true);
+  clearTimeout(hangs);
+  markOutdated(hasFailed);
 }
 
 for (const form of document.forms) {
@@ -55,5 +67,7 @@ for (const form of document.forms) {
 
 while (document.querySelector("[data-live]")) {
   await new Promise((resolve) => setTimeout(resolve, 1000));
-  if (!document.hidden) await tryRefresh();
+  // A hidden page is not refreshed, so it is out of date when it is shown again.
+  if (document.hidden) markOutdated(true);
+  else await tryRefresh();
 }
