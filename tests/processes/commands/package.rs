@@ -11,8 +11,7 @@ use tempfile::TempDir;
 use tokio::net::UnixDatagram;
 use tokio::process::{Child, Command};
 
-use starling_tests::cluster::print_notice;
-use starling_tests::cluster::{Certificates, Engine, Node, PATIENCE, starling};
+use starling_tests::cluster::{Certificates, Engine, Node, PATIENCE, print_notice, starling};
 
 #[tokio::test]
 async fn the_installed_service_starts_and_notifies_systemd() -> anyhow::Result<()> {
@@ -31,6 +30,7 @@ async fn the_installed_service_starts_and_notifies_systemd() -> anyhow::Result<(
     verify_unit(&root).await?;
     ensure!(fs::read_to_string(root.join("etc/passwd"))?.starts_with("starling:"));
     ensure!(root.join("usr/share/man/man1/starling-get.1.gz").exists());
+    ensure!(root.join("etc/starling-gateway/environment").exists());
     complete(&root).await?;
     configure_for_systemd_254(directory.path(), &root).await?;
     serve(directory.path(), &root).await
@@ -78,7 +78,11 @@ async fn verify_unit(root: &Path) -> anyhow::Result<()> {
     }
     let mut command = Command::new("systemd-analyze");
     command.args(["verify", "--man=no", "--root"]).arg(root);
-    let output = match command.arg("starling.service").output().await {
+    let output = match command
+        .args(["starling.service", "starling-gateway.service"])
+        .output()
+        .await
+    {
         Err(error) if error.kind() == ErrorKind::NotFound => {
             return print_notice("SKIPPED systemd-analyze verify: not installed (apt: systemd)");
         }
