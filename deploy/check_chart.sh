@@ -12,6 +12,10 @@ fi
 
 manifests=$(mktemp --suffix .yaml)
 trap 'rm -f "$manifests"' EXIT
-helm template kv deploy/helm --set gateway.enabled=true,backup.enabled=true \
-    --set 'storage.className=fast,settings.storage\.cache=1GiB' >"$manifests"
-kubernetes-validate --strict "$manifests"
+values='gateway.enabled=true,backup.enabled=true,backup.serviceAccountName=backups'
+values+=',storage.className=fast,settings.storage\.cache=1GiB,imagePullSecrets[0].name=registry'
+values+=',tolerations[0].operator=Exists,gateway.nodeSelector.pool=web'
+for release in kv my.kv 1kv yes; do
+    helm template "$release" deploy/helm --set "$values" >"$manifests"
+    kubernetes-validate --strict "$manifests"
+done

@@ -1,5 +1,7 @@
 # The image of deploy/Containerfile, in a registry of yours.
 image: starling:0.2.0
+# For all pods, such as [{name: registry}].
+imagePullSecrets: []
 # The nodes form a cluster when so many answer. Further ones need `starling ring join`.
 replicas: 3
 # The secret with ca.pem, and POD.pem and POD.key for each pod. RELEASE-tls if it is empty.
@@ -21,6 +23,9 @@ storage:
 resources:
   requests: {cpu: "1", memory: 1Gi}
   limits: {memory: 1Gi}
+# For all pods, unless `gateway` or `backup` has its own.
+tolerations: []
+nodeSelector: {}
 # Set it to false to allow several nodes on one machine, for trying it out.
 separateMachines: true
 
@@ -31,6 +36,10 @@ gateway:
   secret: starling-gateway
   # Further arguments, such as --read-only or --host=kv.example.
   args: []
+  resources:
+    requests: {cpu: 100m, memory: 128Mi}
+  tolerations: []
+  nodeSelector: {}
 
 backup:
   enabled: false
@@ -41,5 +50,12 @@ backup:
   keepJournal: 25h
   # The secret with ca.pem, client.pem and client.key.
   secret: starling-backup
-  # The secret with AWS_ACCESS_KEY_ID and the other variables for S3.
+  # The secret with AWS_ACCESS_KEY_ID and the other variables for S3. With "", the job asks the
+  # cloud for those of its pod.
   credentialsSecret: starling-s3
+  # An existing service account, by which a cloud gives the job its credentials.
+  serviceAccountName: ""
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+  tolerations: []
+  nodeSelector: {}

@@ -1,6 +1,15 @@
+{{/*
+The name of the nodes' objects. Helm allows release names that a Service or a StatefulSet cannot
+have: with dots, with a digit first, or with 53 characters.
+*/}}
+{{- define "starling.name" -}}
+{{- $name := .Release.Name | replace "." "-" -}}
+{{- regexMatch "^[a-z]" $name | ternary $name (print "kv-" $name) | trunc 52 | trimAll "-" -}}
+{{- end }}
+
 {{/* The DNS name of all nodes. */}}
 {{- define "starling.nodes" -}}
-{{ .Release.Name }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{ include "starling.name" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
 
 {{/* Takes the root and a component. */}}
@@ -10,7 +19,10 @@ app.kubernetes.io/instance: {{ (index . 0).Release.Name | quote }}
 app.kubernetes.io/component: {{ index . 1 }}
 {{- end }}
 
+{{/* Takes the root and the values of a component. */}}
 {{- define "starling.pod" -}}
+{{- $all := (index . 0).Values -}}
+{{- $own := index . 1 -}}
 automountServiceAccountToken: false
 # Their variables could be taken for keys of the configuration.
 enableServiceLinks: false
@@ -21,23 +33,44 @@ securityContext:
   fsGroup: 7401
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
+{{- with $all.imagePullSecrets }}
+imagePullSecrets: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with $own.tolerations | default $all.tolerations }}
+tolerations: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with $own.nodeSelector | default $all.nodeSelector }}
+nodeSelector: {{- toYaml . | nindent 2 }}
+{{- end }}
 {{- end }}
 
+{{/* Takes the root and the values of a component. */}}
 {{- define "starling.container" -}}
-image: {{ .Values.image | quote }}
+image: {{ (index . 0).Values.image | quote }}
+{{- with (index . 1).resources }}
+resources: {{- toYaml . | nindent 2 }}
+{{- end }}
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
 {{- end }}
 
+{{/* Takes the root and the values of a component. */}}
 {{- define "starling.client" -}}
 {{ include "starling.container" . }}
 env:
-  - {name: STARLING_URL, value: "{{ include "starling.nodes" . }}:7401"}
+  - name: POD_IP
+    valueFrom: {fieldRef: {fieldPath: status.podIP}}
+  - {name: STARLING_URL, value: "{{ include "starling.nodes" (index . 0) }}:7401"}
   - {name: STARLING_CA, value: /etc/starling/tls/ca.pem}
   - {name: STARLING_CERT, value: /etc/starling/tls/client.pem}
   - {name: STARLING_KEY, value: /etc/starling/tls/client.key}
 volumeMounts:
   - {name: tls, mountPath: /etc/starling/tls, readOnly: true}
+{{- end }}
+
+{{/* Shell code that sets `own` to the pod's address, and `any` to all addresses of its family. */}}
+{{- define "starling.addresses" -}}
+case $POD_IP in *:*) own="[$POD_IP]" any="[::]" ;; *) own=$POD_IP any=0.0.0.0 ;; esac
 {{- end }}

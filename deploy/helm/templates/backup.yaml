@@ -2,7 +2,8 @@
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  name: {{ .Release.Name }}-backup
+  # The name of a CronJob has at most 52 characters.
+  name: {{ include "starling.name" . | trunc 45 }}-backup
 spec:
   schedule: {{ .Values.backup.schedule | quote }}
   concurrencyPolicy: Forbid
@@ -12,21 +13,27 @@ spec:
         metadata:
           labels: {{- include "starling.labels" (list . "backup") | nindent 12 }}
         spec:
-          {{- include "starling.pod" . | nindent 10 }}
+          {{- include "starling.pod" (list . .Values.backup) | nindent 10 }}
+          {{- with .Values.backup.serviceAccountName }}
+          serviceAccountName: {{ . | quote }}
+          {{- end }}
           restartPolicy: OnFailure
           containers:
             - name: backup
-              {{- include "starling.client" . | nindent 14 }}
+              {{- include "starling.client" (list . .Values.backup) | nindent 14 }}
               command:
                 - sh
                 - -c
-                - starling backup create "$0" --keep-journal "$2" && starling backup prune "$0" --keep-daily "$1"
+                {{- $flag := empty .Values.backup.credentialsSecret | ternary " --instance-credentials" "" }}
+                - starling backup create "$0" --keep-journal "$2"{{ $flag }} && starling backup prune "$0" --keep-daily "$1"{{ $flag }}
                 - {{ .Values.backup.repository | quote }}
                 - {{ .Values.backup.keepDaily | quote }}
                 - {{ .Values.backup.keepJournal | default "25h" | quote }}
+              {{- with .Values.backup.credentialsSecret }}
               envFrom:
-                - secretRef: {name: {{ .Values.backup.credentialsSecret }}}
+                - secretRef: {name: {{ . | quote }}}
+              {{- end }}
           volumes:
             - name: tls
-              secret: {secretName: {{ .Values.backup.secret }}, defaultMode: 288}
+              secret: {secretName: {{ .Values.backup.secret | quote }}, defaultMode: 288}
 {{- end }}

@@ -2,7 +2,7 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "starling.name" . | quote }}
 data:
   starling.toml: |
     [node]
@@ -13,7 +13,5 @@ data:
     n = {{ .Values.cluster.replication }}
     partition_bits = {{ .Values.cluster.partitionBits }}
     enforce_access = {{ .Values.cluster.enforceAccess }}
-    [listen]
-    http = "0.0.0.0:7480"
     [tls]
     ca = "/etc/starling/tls/ca.pem"

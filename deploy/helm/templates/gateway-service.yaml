@@ -2,10 +2,8 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}-gateway
+  name: {{ include "starling.name" . }}-gateway
 spec:
-  # Each gateway knows only its own sessions of the dashboard.
-  sessionAffinity: ClientIP
   selector: {{- include "starling.labels" (list . "gateway") | nindent 4 }}
   ports:
     - {name: http, port: 7490}

@@ -1,6 +1,6 @@
 {{- if .Values.gateway.enabled }}
 {{- $labels := include "starling.labels" (list . "gateway") }}
-{{- $name := print .Release.Name "-gateway" -}}
+{{- $name := print (include "starling.name" .) "-gateway" -}}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -13,14 +13,18 @@ spec:
     metadata:
       labels: {{- $labels | nindent 8 }}
     spec:
-      {{- include "starling.pod" . | nindent 6 }}
+      {{- include "starling.pod" (list . .Values.gateway) | nindent 6 }}
+      terminationGracePeriodSeconds: 60
       containers:
         - name: gateway
-          {{- include "starling.client" . | nindent 10 }}
+          {{- include "starling.client" (list . .Values.gateway) | nindent 10 }}
           command:
-            - starling
+            - sh
+            - -c
+            - |
+              {{ include "starling.addresses" . }}
+              exec starling "$0" --listen="$any:7490" "$@"
             - gateway
-            - --listen=0.0.0.0:7490
             - --allow-plain-http
             - --token-file=/etc/starling/tls/token
             - --host={{ $name }}
@@ -32,8 +36,10 @@ spec:
             {{- end }}
           ports:
             - {name: http, containerPort: 7490}
-          readinessProbe: {httpGet: {path: /livez, port: http}}
+          readinessProbe: {httpGet: {path: /readyz, port: http}, periodSeconds: 2}
+          # Proxies learn only after a moment that the pod ends, and send it requests until then.
+          lifecycle: {preStop: {exec: {command: [sleep, "5"]}}}
       volumes:
         - name: tls
-          secret: {secretName: {{ .Values.gateway.secret }}, defaultMode: 288}
+          secret: {secretName: {{ .Values.gateway.secret | quote }}, defaultMode: 288}
 {{- end }}

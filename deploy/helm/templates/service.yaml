@@ -1,7 +1,7 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "starling.name" . | quote }}
   labels: {{- include "starling.labels" (list . "node") | nindent 4 }}
 spec:
   clusterIP: None

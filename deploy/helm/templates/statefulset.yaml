@@ -2,13 +2,13 @@
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "starling.name" . | quote }}
 spec:
-  serviceName: {{ .Release.Name }}
+  serviceName: {{ include "starling.name" . | quote }}
   replicas: {{ .Values.replicas }}
   # No pod is ready before all have started. Updates still go one at a time.
   podManagementPolicy: Parallel
-  # Time for a restarted node to fetch what it missed.
+  # A restarted node that fails at once stops the update.
   minReadySeconds: 15
   selector:
     matchLabels: {{- $labels | nindent 6 }}
@@ -16,7 +16,7 @@ spec:
     metadata:
       labels: {{- $labels | nindent 8 }}
     spec:
-      {{- include "starling.pod" . | nindent 6 }}
+      {{- include "starling.pod" (list . .Values) | nindent 6 }}
       terminationGracePeriodSeconds: 60
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
@@ -34,21 +34,27 @@ spec:
       {{- end }}
       containers:
         - name: node
-          {{- include "starling.container" . | nindent 10 }}
+          {{- include "starling.container" (list . .Values) | nindent 10 }}
           command:
             - sh
             - -c
-            - >-
-              export STARLING_NODE_ZONE="${ZONE:-$POD}";
+            - |
+              {{ include "starling.addresses" . }}
+              : "${STARLING_LISTEN_QUIC:=$any:7401}" "${STARLING_LISTEN_HTTP:=$any:7480}"
+              # The address comes first, because DNS keeps that of the previous pod for a while.
+              : "${STARLING_LISTEN_ADVERTISE:=$own:7401,$POD.{{ include "starling.nodes" . }}:7401}"
+              # A label may have capitals, and a zone may not.
+              STARLING_NODE_ZONE=`echo "${ZONE:-$POD}" | tr A-Z a-z`
+              export STARLING_LISTEN_QUIC STARLING_LISTEN_HTTP STARLING_LISTEN_ADVERTISE STARLING_NODE_ZONE
               exec starling server --config /etc/starling/config/starling.toml
           env:
             - name: POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: POD_IP
+              valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: ZONE
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - {name: STARLING_NODE_NAME, value: $(POD)}
-            - name: STARLING_LISTEN_ADVERTISE
-              value: $(POD).{{ include "starling.nodes" . }}:7401
             - {name: STARLING_TLS_CERT, value: /etc/starling/tls/$(POD).pem}
             - {name: STARLING_TLS_KEY, value: /etc/starling/tls/$(POD).key}
             {{- range $key, $value := .Values.settings }}
@@ -65,24 +71,23 @@ spec:
           startupProbe: {httpGet: {path: /livez, port: http}, periodSeconds: 2, failureThreshold: 300}
           livenessProbe: {httpGet: {path: /livez, port: http}, timeoutSeconds: 5, failureThreshold: 6}
           readinessProbe: {httpGet: {path: /readyz, port: http}, periodSeconds: 2}
-          resources: {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/starling}
             - {name: config, mountPath: /etc/starling/config, readOnly: true}
             - {name: tls, mountPath: /etc/starling/tls, readOnly: true}
       volumes:
         - name: config
-          configMap: {name: {{ .Release.Name }}}
+          configMap: {name: {{ include "starling.name" . | quote }}}
         - name: tls
           secret:
-            secretName: {{ .Values.tlsSecret | default (print .Release.Name "-tls") }}
+            secretName: {{ .Values.tlsSecret | default (print .Release.Name "-tls") | quote }}
             defaultMode: 288 # 0440
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:
         accessModes: [ReadWriteOnce]
         {{- with .Values.storage.className }}
-        storageClassName: {{ . }}
+        storageClassName: {{ . | quote }}
         {{- end }}
         resources:
           requests: {storage: {{ .Values.storage.size }}}

@@ -45,15 +45,7 @@ async fn its_pods_form_a_cluster_restart_with_new_addresses_and_scale_up() -> an
     cluster
         .kv("bucket create carts && kv put carts ada tea")
         .await?;
-    for ordinal in (0..3).rev() {
-        let (_, mut pod) = cluster.pods.remove(&ordinal).context("no pod")?;
-        cluster
-            .shell(&format!("kill {}", pod.id().context("it has ended")?))
-            .await?;
-        ensure!(pod.wait().await?.success());
-        cluster.scale(3).await?;
-        cluster.wait_until_healthy().await?;
-    }
+    cluster.drain_in_turn().await?;
     cluster.scale(5).await?;
     for name in ["kv-3", "kv-4"] {
         let join = format!("ring join {name}");
@@ -83,9 +75,49 @@ async fn its_pods_form_a_cluster_restart_with_new_addresses_and_scale_up() -> an
         .spawn()?;
     let address = SocketAddr::new(cluster.network.address(8), 7490);
     until("the gateway answers", async || {
-        fetch(address, "/livez").await.ok()
+        fetch(address, "/readyz")
+            .await
+            .ok()
+            .filter(|answer| answer.0 == 200)
     })
     .await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn any_release_name_gives_valid_names_and_every_pod_gets_its_settings() -> anyhow::Result<()>
+{
+    let Some(helm) = outside_program("helm")? else {
+        return Ok(());
+    };
+    let values = format!(
+        "{VALUES},imagePullSecrets[0].name=registry,tolerations[0].key=pool,backup.serviceAccountName=backups,backup.credentialsSecret="
+    );
+    let longest = "k".repeat(53);
+    for (release, name) in [
+        ("my.kv", "my-kv"),
+        ("1kv", "kv-1kv"),
+        ("yes", "yes"),
+        (&longest, &longest[..52]),
+    ] {
+        let mut command = Command::new(&helm);
+        command
+            .args(["template", release])
+            .arg(root().join("deploy/helm"));
+        let text = output_of(command.args(["--set", &values])).await?;
+        for (wanted, times) in [
+            (&*format!("\n  name: \"{name}\"\n"), 4),
+            (&format!("\n  name: {name}-gateway\n"), 2),
+            (&format!("\n  name: {name:.45}-backup\n"), 1),
+            ("- name: registry\n", 3),
+            ("- key: pool\n", 3),
+            (" cpu: ", 3),
+            ("serviceAccountName: \"backups\"", 1),
+            ("--instance-credentials", 2),
+        ] {
+            ensure!(text.matches(wanted).count() == times, "{wanted} in {text}");
+        }
+    }
     Ok(())
 }
 
@@ -134,8 +166,30 @@ impl Kubernetes {
         )?)
     }
 
-    /// Starts the pods that are missing, each with a new address.
+    /// Stops each pod as soon as the one before is ready, as the disruption budget allows. DNS
+    /// learns the address of a pod only after the next one has gone.
+    async fn drain_in_turn(&mut self) -> anyhow::Result<()> {
+        for ordinal in (0..3).rev() {
+            let (_, mut pod) = self.pods.remove(&ordinal).context("no pod")?;
+            self.shell(&format!("kill {}", pod.id().context("it has ended")?))
+                .await?;
+            ensure!(pod.wait().await?.success());
+            self.kv(&format!("put carts drain-{ordinal} x")).await?;
+            self.publish_addresses()?;
+            self.start_pods(3).await?;
+            self.wait_until_ready().await?;
+        }
+        self.publish_addresses()?;
+        self.wait_until_healthy().await
+    }
+
     async fn scale(&mut self, replicas: usize) -> anyhow::Result<()> {
+        self.start_pods(replicas).await?;
+        self.publish_addresses()
+    }
+
+    /// Starts the pods that are missing, each with a new address.
+    async fn start_pods(&mut self, replicas: usize) -> anyhow::Result<()> {
         let map = self.render("configmap", replicas).await?;
         let set = self.render("statefulset", replicas).await?;
         for ordinal in 0..replicas {
@@ -152,6 +206,10 @@ impl Kubernetes {
             self.pods.insert(ordinal, (self.used_namespaces, pod));
             self.used_namespaces += 1;
         }
+        Ok(())
+    }
+
+    fn publish_addresses(&self) -> anyhow::Result<()> {
         let line = |(ordinal, (at, _)): (_, &(usize, _))| {
             format!(
                 "{} {NODES} kv-{ordinal}.{NODES}\n",
@@ -185,8 +243,9 @@ impl Kubernetes {
         for variable in container["env"].as_array().context("no environment")? {
             let value = match variable["valueFrom"]["fieldRef"]["fieldPath"].as_str() {
                 Some("metadata.name") => pod.clone(),
+                Some("status.podIP") => self.network.address(namespace).to_string(),
                 // Only the first pod has a zone.
-                Some(_) if ordinal == 0 => "zone-0".to_owned(),
+                Some(_) if ordinal == 0 => "Zone-0".to_owned(),
                 Some(_) => String::new(),
                 None => variable["value"]
                     .as_str()
@@ -211,7 +270,7 @@ impl Kubernetes {
             .replace("/var/lib/starling", &format!("{directory}/kv-{ordinal}"))
     }
 
-    async fn wait_until_healthy(&self) -> anyhow::Result<()> {
+    async fn wait_until_ready(&self) -> anyhow::Result<()> {
         for (at, _) in self.pods.values() {
             let address = SocketAddr::new(self.network.address(*at), 7480);
             let is_ready = async || {
@@ -222,6 +281,11 @@ impl Kubernetes {
             };
             until("the pod is ready", is_ready).await?;
         }
+        Ok(())
+    }
+
+    async fn wait_until_healthy(&self) -> anyhow::Result<()> {
+        self.wait_until_ready().await?;
         until("the cluster is healthy", async || {
             self.kv("status").await.ok().map(drop)
         })
