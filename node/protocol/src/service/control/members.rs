@@ -353,7 +353,10 @@ pub(super) fn first_record(now: Moment, setup: &ControlSetup, last: Option<&Memb
     let mut boot = setup.last_stamp.max(Hlc::at(now.wall_ms)).to_bits();
     if let Some(last) = last {
         // The wall clock may have been set back since the last start, and the new record must win.
-        boot = boot.max(last.incarnation.boot.saturating_add(BOOT_MARGIN));
+        let above_last = last.incarnation.boot.saturating_add(BOOT_MARGIN);
+        // A process that was killed before it stored its record has started from the same one. In a
+        // tie its addresses could win, and no peer could reach this process to tell it so.
+        boot = boot.max(above_last.saturating_add(now.wall_ms % TIE_BREAK_MS));
         if own.addresses.is_empty() {
             own.addresses.clone_from(&last.addresses);
         }
@@ -366,6 +369,8 @@ pub(super) fn first_record(now: Moment, setup: &ControlSetup, last: Option<&Memb
 /// How far the number of a new start is above the last record. A running node may have announced
 /// itself under higher numbers than the record on its disk has.
 const BOOT_MARGIN: u64 = 1 << 32;
+/// Hours, and still small beside [`BOOT_MARGIN`].
+const TIE_BREAK_MS: u64 = 1 << 24;
 /// If gossip has been due for this long, the process was paused.
 const PAUSE: Duration = Duration::from_millis(500);
 const REVIEW_EVERY: Duration = Duration::from_secs(1);

@@ -69,3 +69,16 @@ fn a_restarted_node_outranks_its_last_record_although_its_clock_was_set_back() {
     cluster.start(1);
     assert!(boot(&mut cluster) > before);
 }
+
+#[test]
+fn a_restarted_node_outranks_a_process_that_was_killed_before_it_stored_its_record() {
+    let mut cluster = TestCluster::new(1, 0);
+    let stored = cluster.node(1).stored.clone();
+    let boots = [(); 2].map(|()| {
+        cluster.now.wall_ms += 300;
+        cluster.node(1).stored.clone_from(&stored);
+        cluster.start(1);
+        cluster.node(1).control.gossip.own().incarnation.boot
+    });
+    assert!(boots[1] > boots[0], "{boots:?}");
+}
