@@ -11,6 +11,7 @@ mod listing;
 mod long_life;
 mod many_operations;
 #[cfg(feature = "rocksdb")]
+mod readiness;
 mod restart;
 #[cfg(feature = "rocksdb")]
 mod rolling_restart;
