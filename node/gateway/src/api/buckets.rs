@@ -5,15 +5,14 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-use utoipa::openapi::Object;
 
 use super::BucketPath;
-use super::schema::{Valid, one_of_names};
+use super::schema::{BucketKind, KeyExpiry, Valid};
 use super::writing::Durability;
 use crate::problem::Problem;
 use crate::state::Shared;
-use starling::{BucketSetting, BucketTtl, KeyExpiry};
-use views::bucket::{BucketKind, BucketView};
+use starling::{BucketSetting, BucketTtl};
+use views::bucket::BucketView;
 use views::status::{ClusterStatus, Summary};
 
 /// The output of `starling status --json`, with advice.
@@ -36,7 +35,7 @@ pub(super) struct Buckets {
 #[serde(deny_unknown_fields)]
 pub(super) struct NewBucket {
     /// Such as `value`, `counter`, `set`, `map` or `strong`.
-    #[schema(schema_with = kinds)]
+    #[schema(value_type = Option<BucketKind>)]
     kind: Option<String>,
     #[schema(minimum = 1, maximum = 7)]
     n: Option<u8>,
@@ -48,7 +47,7 @@ pub(super) struct NewBucket {
     /// The default time to live, such as `7d`.
     ttl: Option<String>,
     /// `fixed` or `renewed` lets its keys expire as a whole.
-    #[schema(schema_with = key_expiries)]
+    #[schema(value_type = Option<KeyExpiry>)]
     key_expiry: Option<String>,
     /// `latest`, or how many siblings a value may have.
     siblings: Option<String>,
@@ -159,16 +158,4 @@ pub(super) async fn create_bucket(
     asked.key_expiry = key_expiry;
     let ttl = gateway.client.bucket_ttl(&created.name).await;
     Ok(Json(BucketView::of(&created, ttl.unwrap_or(asked))))
-}
-
-fn kinds() -> Object {
-    one_of_names(BucketKind::names())
-}
-
-fn key_expiries() -> Object {
-    one_of_names(
-        [KeyExpiry::Fixed, KeyExpiry::Renewed]
-            .into_iter()
-            .map(KeyExpiry::name),
-    )
 }

@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_bytes::ByteBuf;
 use utoipa::ToSchema;
-use utoipa::openapi::Object;
 
-use super::schema::one_of_names;
+use super::schema::FieldKind;
 use crate::forms::{Encoding, decode, parse_duration};
 use crate::problem::Problem;
 use starling::wire::{Edit, Expiry, Mutation};
@@ -33,7 +32,7 @@ pub(super) struct Change {
     /// The names that lead to a field of a map, outermost first.
     path: Option<Vec<JsonBytes>>,
     /// The kind of that field, such as `counter`.
-    #[schema(schema_with = kinds_of_fields)]
+    #[schema(value_type = Option<FieldKind>)]
     kind: Option<String>,
     /// For `put`.
     value: Option<JsonBytes>,
@@ -231,10 +230,6 @@ impl Change {
             }
         })
     }
-}
-
-fn kinds_of_fields() -> Object {
-    one_of_names(Kind::ALL.into_iter().map(|(_, name)| name))
 }
 
 fn all_bytes(all: Vec<JsonBytes>) -> Result<Vec<ByteBuf>, Problem> {

@@ -12,8 +12,9 @@ use axum::response::{IntoResponse, Response};
 use boon::{Compiler, ErrorKind, SchemaIndex, Schemas, ValidationError};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use utoipa::ToSchema;
-use utoipa::openapi::schema::{Object, ObjectBuilder, SchemaType, Type};
+use utoipa::openapi::RefOr;
+use utoipa::openapi::schema::{ObjectBuilder, Schema, Type};
+use utoipa::{PartialSchema, ToSchema};
 
 use crate::problem::Problem;
 
@@ -51,11 +52,12 @@ impl<T: DeserializeOwned + ToSchema + Send, S: Send + Sync> FromRequest<S> for V
 
 fn mismatch(mut error: &ValidationError<'_, '_>) -> Problem {
     // Of several alternatives, the one that has come furthest was probably meant.
-    while let Some(cause) = error
-        .causes
-        .iter()
-        .max_by_key(|cause| cause.instance_location.tokens.len())
-    {
+    while let Some(cause) = error.causes.iter().max_by_key(|cause| {
+        (
+            cause.instance_location.tokens.len(),
+            !matches!(cause.kind, ErrorKind::Type { .. }),
+        )
+    }) {
         error = cause;
     }
     let detail = format!(
@@ -120,13 +122,30 @@ fn check_declared(path: &str, request: &Request) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Returns the schema of an optional property with one of these names.
-pub(super) fn one_of_names(names: impl Iterator<Item = &'static str>) -> Object {
-    ObjectBuilder::new()
-        .schema_type(SchemaType::from_iter([Type::String, Type::Null]))
-        .enum_values(Some(names.map(Value::from).chain([Value::Null])))
-        .build()
+/// Defines a schema whose values are the names that another crate gives its enum.
+macro_rules! names_schema {
+    ($name:ident, $names:expr) => {
+        pub(super) struct $name;
+
+        impl PartialSchema for $name {
+            fn schema() -> RefOr<Schema> {
+                ObjectBuilder::new()
+                    .schema_type(Type::String)
+                    .enum_values(Some($names))
+                    .into()
+            }
+        }
+
+        impl ToSchema for $name {}
+    };
 }
+
+names_schema!(BucketKind, views::bucket::BucketKind::names());
+names_schema!(FieldKind, starling::Kind::ALL.map(|(_, name)| name));
+names_schema!(
+    KeyExpiry,
+    [starling::KeyExpiry::Fixed, starling::KeyExpiry::Renewed].map(starling::KeyExpiry::name)
+);
 
 static DOCUMENT: LazyLock<Value> = LazyLock::new(|| json!(super::routes().1));
 
