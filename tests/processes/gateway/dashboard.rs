@@ -55,7 +55,15 @@ async fn it_shows_keys_as_text_a_killed_node_and_a_plan_without_console_errors()
             json!({ "cmd": "Emulation.setDeviceMetricsOverride", "params": phone }),
         )
         .await?;
-    for page in ["/", "/ring", "/nodes", "/keys", "/keys?bucket=notes"] {
+    for page in [
+        "/",
+        "/ring",
+        "/nodes",
+        "/load",
+        "/buckets",
+        "/keys",
+        "/keys?bucket=notes",
+    ] {
         browser.open(&format!("{url}{page}")).await?;
         ensure!(
             browser

@@ -1,19 +1,17 @@
 //! Who may use the gateway, and how it may be started.
 
 use std::fs;
-use std::process::Stdio;
 
 use anyhow::{Context, ensure};
-use tokio::io::{AsyncBufReadExt, BufReader};
-use tokio::process::Command;
 
+use super::lifecycle::spawn;
 use super::{Api, TOKEN, expect, start};
 use crate::access::everywhere;
 use crate::examples::page::{Page, run};
 use gateway::Settings;
 use starling::Right;
 use starling_node::authority::CertificateFiles;
-use starling_tests::cluster::{Cluster, starling};
+use starling_tests::cluster::Cluster;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_the_token_opens_the_api_and_other_sites_get_nothing() -> anyhow::Result<()> {
@@ -143,38 +141,25 @@ async fn serves_the_manual(cluster: &Cluster, user: &CertificateFiles) -> anyhow
     })
     .await?;
     cluster.run_line("access enforce").await?.expect(0, &[])?;
-    let options =
-        "gateway --listen 127.0.0.1:0 --token-file token --tls-cert tls.pem --tls-key tls.key";
-    let mut command = Command::new(starling()?);
-    command
-        .args(options.split(' '))
-        .args(["--seed", &cluster.url_as(user)]);
-    let mut gateway = command
-        .current_dir(directory)
-        .stdout(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()?;
-    let line = BufReader::new(gateway.stdout.take().unwrap())
-        .lines()
-        .next_line()
-        .await?
-        .context("it has ended")?;
-    let url = line.trim_start_matches("listening on ");
+    let (_gateway, url) = spawn(cluster, user, "--tls-cert tls.pem --tls-key tls.key").await?;
     let page = Page::read("docs/gateway.md")?;
     let blocks: String = page
         .blocks()
         .iter()
         .filter(|block| block.language == "sh")
-        .map(|block| block.text)
+        .map(|block| format!("{}\n", block.text))
         .collect();
     let script =
         format!("export CURL_CA_BUNDLE=tls.pem no_proxy='*'\n{blocks}\napi secrets/keys/k");
-    let out = run(&script.replace("http://127.0.0.1:7490", url), directory).await?;
+    let out = run(&script.replace("http://127.0.0.1:7490", &url), directory).await?;
     for shown in [
         r#"["tea","cups"]"#,
         "tea, cups",
         r#""number":"5""#,
         "not_current",
+        r#""siblings":1"#,
+        r#""number":"6""#,
+        "lease_held",
         "urn:starling:denied",
     ] {
         ensure!(out.contains(shown), "{shown} is missing from {out}");

@@ -5,6 +5,10 @@ mod dashboard;
 mod expiry;
 mod guard;
 mod keys;
+mod leases;
+mod lifecycle;
+mod many_keys;
+mod standards;
 mod watches;
 
 use std::net::Ipv4Addr;

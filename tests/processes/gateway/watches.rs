@@ -7,26 +7,28 @@ use serde_json::{Value, json};
 use super::start;
 use starling_tests::cluster::PATIENCE;
 
-struct Events {
+pub(super) struct Events {
     response: Response,
     text: String,
     last_id: String,
     cursors: Vec<Value>,
+    resets: usize,
 }
 
 impl Events {
-    async fn open(request: RequestBuilder) -> anyhow::Result<Self> {
+    pub(super) async fn open(request: RequestBuilder) -> anyhow::Result<Self> {
         let response = request.timeout(PATIENCE).send().await?.error_for_status()?;
         Ok(Self {
             response,
             text: String::new(),
             last_id: String::new(),
             cursors: Vec::new(),
+            resets: 0,
         })
     }
 
     /// Returns the events until the watch has caught up or ended, without resets.
-    async fn catch_up(&mut self) -> anyhow::Result<Vec<String>> {
+    pub(super) async fn catch_up(&mut self) -> anyhow::Result<Vec<String>> {
         let mut events = Vec::new();
         loop {
             let Some(end) = self.text.find("\n\n") else {
@@ -41,7 +43,8 @@ impl Events {
             match field("event: ") {
                 Some("position") => self.cursors.push(data["cursor"].clone()),
                 Some("problem") => return Ok(vec![data["type"].to_string()]),
-                Some("reset") | None => {}
+                Some("reset") => self.resets += 1,
+                None => {}
                 Some(name) => events.push(format!("{name} {}", data["sort"].as_str().unwrap())),
             }
             if data["caught_up"] == true {
@@ -92,5 +95,41 @@ async fn a_range_resumes_by_its_id_and_a_bucket_by_its_checkpoint() -> anyhow::R
         .await?
         .expect(0, &[])?;
     ensure!(resumed.catch_up().await? == ["\"urn:starling:unknown_bucket\""]);
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_watch_that_connects_again_by_itself_has_no_silent_gap() -> anyhow::Result<()> {
+    let (cluster, api) = start(1).await?;
+    api.create("cursors", "register").await?;
+    for (number, options) in [
+        "",
+        "&checkpoint=cursors/never-saved",
+        "&key=k",
+        "&key=k&sort=1",
+    ]
+    .iter()
+    .enumerate()
+    {
+        api.create(&format!("b{number}"), "register").await?;
+        let line = format!("GET b{number}/watch?from_now=true{options}");
+        let mut first = Events::open(api.request(&line)).await?;
+        ensure!(first.response.headers()["x-accel-buffering"] == "no");
+        ensure!(first.catch_up().await?.is_empty());
+        api.send(&format!("PUT b{number}/keys/k?sort=1"), &[], "x", 200)
+            .await?;
+        // The connection may also have ended before its first position.
+        for id in [&first.last_id, "start-over"] {
+            let mut second = Events::open(api.request(&line).header("last-event-id", id)).await?;
+            ensure!(
+                second.catch_up().await? == ["changed 1"],
+                "{line} after {id}"
+            );
+            ensure!(
+                (second.resets > 0) == (id == "start-over"),
+                "{line} after {id}"
+            );
+        }
+    }
     cluster.finish()
 }
