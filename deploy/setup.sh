@@ -151,7 +151,8 @@ install_test_programs() {
 # Debian does not have these, so they come from conda-forge, into $cache/programs.
 install_test_servers() {
     local missing=() pair prefix="$cache/programs" verb=create
-    for pair in minio:minio-server deno:deno helm:kubernetes-helm prometheus:prometheus; do
+    for pair in minio:minio-server deno:deno helm:kubernetes-helm prometheus:prometheus \
+        ruff:ruff; do
         PATH="$prefix/bin:$PATH" command -v "${pair%:*}" >/dev/null || missing+=("${pair#*:}")
     done
     if [ "${#missing[@]}" = 0 ]; then return 0; fi

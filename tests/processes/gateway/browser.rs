@@ -1,9 +1,13 @@
 //! Headless Chromium, driven by WebDriver.
 
+use std::fs;
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, ensure};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -115,6 +119,18 @@ impl Browser {
         self.call(&format!("/element/{id}/value"), json!({ "text": keys }))
             .await
             .map(drop)
+    }
+
+    /// Saves a picture of the page in `target/tmp/screenshots`, for a person to look at.
+    pub(super) async fn screenshot(&self, name: &str) -> anyhow::Result<()> {
+        self.call("/window/rect", json!({ "width": 1_280, "height": 1_000 }))
+            .await?;
+        let command = json!({ "cmd": "Page.captureScreenshot", "params": {} });
+        let picture = self.call("/goog/cdp/execute", command).await?;
+        let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("screenshots");
+        fs::create_dir_all(&directory)?;
+        let bytes = STANDARD.decode(picture["data"].as_str().context("no picture")?)?;
+        Ok(fs::write(directory.join(format!("{name}.png")), bytes)?)
     }
 
     /// Returns the warnings and errors of the console since the last call.
