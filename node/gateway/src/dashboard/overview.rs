@@ -60,7 +60,7 @@ fn health(view: &View, summary: &Summary) -> Markup {
                 @if view.outdated_for().is_some() { "The state of the cluster is unknown." }
                 @else { (sentence(summary)) }
             }
-            @if !summary.advice.is_empty() {
+            @if !summary.advice.is_empty() && view.outdated_for().is_none() {
                 ul.advice { @for advice in &summary.advice { li { (prose(advice)) } } }
             }
             @if let Some(change) = &summary.change {
