@@ -13,7 +13,8 @@ use views::traffic::{Load, Rates, Traffic};
 #[derive(Debug, Clone, Copy, Args)]
 pub struct TopOptions {
     /// The most buckets, clients and keys to show.
-    #[arg(long, value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(u8).range(1..=100))]
+    #[arg(long, value_name = "N", default_value_t = 8)]
+    #[arg(value_parser = clap::value_parser!(u8).range(1..=100))]
     limit: u8,
     /// Print once, also on a terminal.
     #[arg(long)]

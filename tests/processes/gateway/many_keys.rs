@@ -24,7 +24,10 @@ async fn a_batch_is_atomic_and_a_read_of_many_keys_keeps_their_order() -> anyhow
     .await?;
     api.create("b", "value").await?;
     api.create("s", "strong").await?;
-    let create = |sort: &str| json!({ "sort": sort, "if_unchanged": true, "changes": [{ "op": "put", "value": sort }] });
+    let create = |sort: &str| {
+        let changes = json!([{ "op": "put", "value": sort }]);
+        json!({ "sort": sort, "if_unchanged": true, "changes": changes })
+    };
     let batch = json!({ "keys": [create("2"), create("1")] });
     let mut contexts = json!(null);
     for is_retry in [false, true] {

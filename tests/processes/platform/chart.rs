@@ -91,7 +91,8 @@ async fn any_release_name_gives_valid_names_and_every_pod_gets_its_settings() ->
         return Ok(());
     };
     let values = format!(
-        "{VALUES},imagePullSecrets[0].name=registry,tolerations[0].key=pool,backup.serviceAccountName=backups,backup.credentialsSecret="
+        "{VALUES},imagePullSecrets[0].name=registry,tolerations[0].key=pool,\
+         backup.serviceAccountName=backups,backup.credentialsSecret="
     );
     let longest = "k".repeat(53);
     for (release, name) in [

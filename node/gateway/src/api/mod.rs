@@ -45,7 +45,10 @@ use views::bucket::BucketKind;
 #[openapi(
     info(title = "Starling", description = "The keys and the status of a cluster."),
     security(("token" = [])),
-    components(schemas(Problem, Encoding, Field, Scope, writing::Durability, watch::WatchEvent, watch::WatchPosition)),
+    components(schemas(
+        Problem, Encoding, Field, Scope, writing::Durability,
+        watch::WatchEvent, watch::WatchPosition,
+    )),
 )]
 struct Document;
 

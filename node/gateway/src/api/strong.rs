@@ -18,7 +18,8 @@ pub(super) async fn write(writing: &Writing<'_>, edits: &[Edit]) -> Result<Sent,
         || writing.context.is_some()
     {
         return Err(Problem::bad_request(
-            "a strong key takes no w, durability, element_ttl, return_contents or context: use If-Match",
+            "a strong key takes no w, durability, element_ttl, return_contents or context: use \
+             If-Match",
         ));
     }
     let mutation = match edits {

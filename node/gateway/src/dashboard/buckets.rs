@@ -37,10 +37,12 @@ async fn table(gateway: &Gateway, measured: Option<&str>) -> Result<Markup, Erro
             .filter(|_| measured == Some(&bucket.name))
     };
     Ok(html! {
-        @if let Some(Err(error)) = &size { (failure(&format!("Cannot estimate the size: {error}"))) }
+        @if let Some(Err(error)) = &size {
+            (failure(&format!("Cannot estimate the size: {error}")))
+        }
         section.card.scrolling {
             @if buckets.is_empty() {
-                p.muted { (prose("The gateway sees no bucket. Create one with `starling bucket create`.")) }
+                p.muted { (prose("There is none. Create one with `starling bucket create`.")) }
             } @else {
                 table {
                     tr { @for heading in HEADINGS { th { (heading) } } }
@@ -62,14 +64,18 @@ fn row(bucket: &BucketView, size: Option<&BucketSize>) -> Markup {
             td { @if ["value", "map"].contains(&&*bucket.kind) { (bucket.siblings) } @else { "–" } }
             td { @if bucket.sloppy { "yes" } @else { "no" } }
             td {
-                (bucket.ttl_ms.map_or_else(|| "none".to_owned(), |ms| format_ttl(Duration::from_millis(ms))))
+                @match bucket.ttl_ms {
+                    Some(ms) => (format_ttl(Duration::from_millis(ms))),
+                    None => "none",
+                }
                 @if let Some(key_expiry) = bucket.key_expiry { ", whole keys, " (key_expiry) }
             }
             td.size {
                 @match size {
                     Some(size) => {
                         @if !size.is_exact { "about " }
-                        (group_digits(size.keys)) @if size.keys == 1 { " key, " } @else { " keys, " }
+                        (group_digits(size.keys))
+                        @if size.keys == 1 { " key, " } @else { " keys, " }
                         (ByteSize(size.bytes))
                     },
                     None => a href=(choice.link("buckets")) { "Estimate" },

@@ -79,7 +79,10 @@ pub(super) fn with_summary(view: &View, show: impl FnOnce(&Summary) -> Markup) -
             p.banner { "Cannot get the status: " (prose(error)) }
         }
         @if let Some(age) = view.outdated_for() {
-            p.banner { "Out of date: this is the last known state, from " (format_age(milliseconds(age))) " ago." }
+            p.banner {
+                "Out of date: this is the last known state, from "
+                (format_age(milliseconds(age))) " ago."
+            }
         }
         @match &view.summary {
             Some(summary) => div.stack.outdated[view.outdated_for().is_some()] { (show(summary)) },

@@ -50,7 +50,7 @@ fn key_cells(hot: &KeyLoad) -> Markup {
         td.name {
             @match link {
                 Some(link) => a href=(link) { bdi { (hot.key_text()) } },
-                None => span.muted title="The gateway may not read this bucket." { (hot.key_text()) },
+                None => span.muted title="It needs the right `read`." { (hot.key_text()) },
             }
         }
         td { (hot.bucket) }
