@@ -74,7 +74,7 @@ def cart(client: AuthenticatedClient) -> str:
 
 
 def rate_limit(client: AuthenticatedClient) -> str:
-    """A user's first request begins a minute, and each request learns its own number."""
+    """A user's first request begins a minute, and each request learns the count so far."""
     limits = NewBucket(kind=BucketKind.COUNTER, key_expiry=KeyExpiry.FIXED, ttl="1m")
     ok(create_bucket.sync("shop-limits", client=client, body=limits))
 

@@ -53,6 +53,14 @@ async fn a_lease_has_one_holder_and_ends_unless_its_caller_renews_it() -> anyhow
         one.send("POST locks/leases/job", &[], wanted, 400).await?;
     }
 
+    one.send(
+        "POST locks/leases/job",
+        &[("idempotency-key", "a")],
+        "{}",
+        400,
+    )
+    .await?;
+
     let waits = other.send(
         "POST locks/leases/job",
         &[],

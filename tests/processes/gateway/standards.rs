@@ -269,6 +269,14 @@ async fn a_sign_in_works_at_another_gateway_behind_another_port_and_below_a_path
     other
         .send("PUT /kv/v1/buckets/b", &[("if-match", "*")], "{}", 400)
         .await?;
-    other.get("/kv/v1/buckets").await?;
+    other.create("b", "value").await?;
+    other
+        .send(
+            "PUT /kv/v1/buckets/b/keys/k?w=1",
+            &[("if-none-match", "*")],
+            "x",
+            200,
+        )
+        .await?;
     cluster.finish()
 }

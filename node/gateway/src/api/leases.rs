@@ -6,7 +6,7 @@ use std::time::Duration;
 use aws_lc_rs::digest::{SHA256, digest};
 use axum::Json;
 use axum::extract::{Path, Query, State};
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -121,9 +121,15 @@ pub(super) async fn acquire_lease(
     State(gateway): Shared,
     Path(path): Path<KeyPath>,
     Query(options): Query<LeaseOptions>,
+    headers: HeaderMap,
     Valid(wanted): Valid<LeaseRequest>,
 ) -> Result<Json<Lease>, Problem> {
     let arrived = Stopwatch::start();
+    if headers.contains_key("idempotency-key") {
+        return Err(Problem::bad_request(
+            "each request for a lease is another caller: leave out Idempotency-Key",
+        ));
+    }
     let ttl = wanted
         .ttl
         .as_deref()

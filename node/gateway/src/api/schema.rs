@@ -60,15 +60,16 @@ fn mismatch(mut error: &ValidationError<'_, '_>) -> Problem {
     }) {
         error = cause;
     }
-    let detail = format!(
-        "body{}: {}; see /v1/openapi.json",
-        error.instance_location, error.kind
-    );
+    let place = &error.instance_location;
     match error.kind {
-        ErrorKind::MaxItems { .. } => {
+        ErrorKind::MaxItems { want, .. } => {
+            let detail = format!("body{place} has more than {want} items: send several requests");
             Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", detail)
         }
-        _ => Problem::bad_request(detail),
+        _ => Problem::bad_request(format_args!(
+            "body{place}: {}; see /v1/openapi.json",
+            error.kind
+        )),
     }
 }
 
@@ -78,7 +79,9 @@ pub(super) async fn refuse_undeclared(
     request: Request,
     next: Next,
 ) -> Result<Response, Problem> {
-    check_declared(path.as_str(), &request)?;
+    // Without the gateway's base path.
+    let path = path.as_str();
+    check_declared(&path[path.rfind("/v1/").unwrap_or(0)..], &request)?;
     Ok(next.run(request).await)
 }
 
