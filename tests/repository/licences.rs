@@ -199,12 +199,14 @@ const ACCEPTED: &[&str] = &[
     "CDLA-Permissive-2.0",
     "ISC",
     "MIT",
+    "MIT-0",
     "Unicode-3.0",
     "Zlib",
 ];
 
 /// Crates that the lock file contains in several versions, with the reason.
 const DUPLICATES: &[(&str, &str)] = &[
+    ("base64", "boon needs 0.22"),
     ("crypto-common", "follows digest"),
     (
         "digest",
