@@ -24,6 +24,9 @@ pub enum BucketSetting {
     Sloppy(bool),
     /// What happens to values that are written concurrently.
     Siblings(Siblings),
+    /// The approximate size in bytes, at each replica and before compression, above which writes
+    /// that add data fail. `None` for no limit. Older nodes refuse it.
+    MaxSize(Option<u64>),
 }
 
 /// A change of a bucket that exists.
@@ -80,6 +83,9 @@ pub struct BucketDetails {
     pub ttl: Option<Duration>,
     /// When it was created or last emptied, in milliseconds since the Unix epoch.
     pub since_ms: u64,
+    /// Its [limit](BucketSetting::MaxSize) in bytes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_size: Option<u64>,
 }
 
 /// Counts the keys of a bucket at the start of one partition of the ring, at one replica.
@@ -117,6 +123,8 @@ impl fmt::Display for BucketSetting {
             Self::Durability(Durability::Synced) => f.write_str("durability=synced"),
             Self::Ttl(Some(ttl)) => write!(f, "ttl={}", humantime::format_duration(*ttl)),
             Self::Ttl(None) => f.write_str("ttl=never"),
+            Self::MaxSize(Some(bytes)) => write!(f, "max-size={bytes}B"),
+            Self::MaxSize(None) => f.write_str("max-size=none"),
             Self::Sloppy(sloppy) => write!(f, "sloppy={sloppy}"),
             Self::Siblings(siblings) => write!(f, "siblings={siblings}"),
         }

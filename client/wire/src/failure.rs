@@ -38,6 +38,8 @@ impl FailureCode {
     pub const UPGRADE_NOT_FINISHED: Self = Self::of("upgrade_not_finished");
     /// The client has used up its quota. The node itself is not overloaded.
     pub const OVER_QUOTA: Self = Self::of("over_quota");
+    /// The bucket has reached the limit on its size. The disks themselves are not full.
+    pub const BUCKET_FULL: Self = Self::of("bucket_full");
     /// The key has fewer owners than the request asks for, even with all of them up.
     pub const TOO_FEW_OWNERS: Self = Self::of("too_few_owners");
 

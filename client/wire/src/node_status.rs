@@ -52,6 +52,20 @@ pub struct Vitals {
     /// The nodes of other formings that it has recently met.
     #[serde(default)]
     pub foreign_nodes: Vec<ForeignNode>,
+    /// The buckets that have a limit on their size.
+    #[serde(default)]
+    pub limited_buckets: Vec<LimitedBucket>,
+}
+
+/// How much of its limit a bucket uses, as one node estimates it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LimitedBucket {
+    /// Its name.
+    pub name: String,
+    /// Its bytes at each replica, before compression.
+    pub size: u64,
+    /// The limit.
+    pub max_size: u64,
 }
 
 impl Vitals {

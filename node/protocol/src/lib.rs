@@ -30,4 +30,4 @@ pub use base::{
 };
 pub use node::{batch, lifecycle, repair, replica, shards, strong, watches};
 pub use partition::{journal, retries, vnode};
-pub use service::{access, api, cluster, control, health, traffic};
+pub use service::{access, api, cluster, control, health, sizes, traffic};

@@ -6,6 +6,7 @@ mod buckets;
 mod certificates;
 mod package;
 mod ring_changes;
+mod size_limits;
 mod status;
 mod tables;
 mod terminal;

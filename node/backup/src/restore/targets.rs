@@ -252,6 +252,8 @@ fn has(live: &BucketDetails, setting: BucketSetting) -> bool {
         BucketSetting::Ttl(ttl) => ttl == live.ttl,
         BucketSetting::Sloppy(sloppy) => sloppy == properties.sloppy,
         BucketSetting::Siblings(siblings) => siblings == properties.siblings,
+        // A backup has none: the limit suits the disks of one cluster.
+        BucketSetting::MaxSize(_) => true,
     }
 }
 

@@ -1,6 +1,7 @@
 //! The options that set the defaults of a bucket.
 
 use anyhow::Context;
+use bytesize::ByteSize;
 use clap::Args;
 
 use crate::data::DurabilityName;
@@ -24,6 +25,10 @@ pub struct DefaultOptions {
     /// of values, registers, lists, `set` and `grow-set`. A new bucket has 'never'.
     #[arg(long, value_name = "DURATION|never", value_parser = parse_ttl)]
     ttl: Option<BucketSetting>,
+    /// The approximate size, at each replica and before compression, above which writes that add
+    /// data fail; such as 10GiB.
+    #[arg(long, value_name = "SIZE|none", value_parser = parse_size)]
+    max_size: Option<BucketSetting>,
     /// How many concurrent values (siblings) a key may have. A new bucket has 64. The maximum is
     /// the nodes' `limits.siblings` (64 by default), and never more than 255. 'latest' keeps only
     /// the last value written.
@@ -46,6 +51,7 @@ impl DefaultOptions {
             self.w,
             durability.map(BucketSetting::Durability),
             self.ttl,
+            self.max_size,
             self.siblings.map(BucketSetting::Siblings),
             (self.sloppy || self.no_sloppy).then_some(BucketSetting::Sloppy(self.sloppy)),
         ];
@@ -63,4 +69,12 @@ fn parse_quorum(text: &str) -> anyhow::Result<Option<u8>> {
 fn parse_ttl(text: &str) -> anyhow::Result<BucketSetting> {
     let ttl = (text != "never").then(|| parse_duration(text));
     Ok(BucketSetting::Ttl(ttl.transpose()?))
+}
+
+fn parse_size(text: &str) -> anyhow::Result<BucketSetting> {
+    let size = (text != "none")
+        .then(|| text.parse::<ByteSize>())
+        .transpose();
+    let size = size.ok().context("give a size such as 10GiB, or `none`")?;
+    Ok(BucketSetting::MaxSize(size.map(|size| size.0)))
 }

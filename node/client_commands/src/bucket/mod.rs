@@ -267,7 +267,10 @@ async fn note_kept_defaults(client: &Client, name: &str, wanted: &[BucketSetting
         return;
     }
     let Ok(BucketDetails {
-        properties, ttl, ..
+        properties,
+        ttl,
+        max_size,
+        ..
     }) = client.bucket_details(name).await
     else {
         return;
@@ -279,6 +282,7 @@ async fn note_kept_defaults(client: &Client, name: &str, wanted: &[BucketSetting
         BucketSetting::Ttl(wanted) => wanted == ttl,
         BucketSetting::Sloppy(sloppy) => sloppy == properties.sloppy,
         BucketSetting::Siblings(siblings) => siblings == properties.siblings,
+        BucketSetting::MaxSize(wanted) => wanted == max_size,
     };
     for setting in wanted.iter().filter(|setting| !is_in_effect(setting)) {
         output.note(format_args!(

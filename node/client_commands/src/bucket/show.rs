@@ -21,6 +21,7 @@ pub(super) async fn details(client: &Client, name: &str, output: Output) -> anyh
         let mut value = json!(bucket);
         value["v"] = json!(1);
         value["since_ms"] = json!(details.since_ms);
+        value["max_size"] = json!(details.max_size);
         value["keys"] = json!(size.map(|size| size.keys));
         value["bytes"] = json!(size.map(|size| size.bytes));
         value["exact"] = json!(size.is_some_and(|size| size.is_exact));
@@ -36,7 +37,15 @@ pub(super) async fn details(client: &Client, name: &str, output: Output) -> anyh
                     .map_or_else(|_| "unknown".to_owned(), describe),
             ),
         ];
-        for (what, text) in HEADINGS.into_iter().zip(cells(bucket)).chain(others) {
+        let limit = details
+            .max_size
+            .map(|bytes| ("max-size", ByteSize(bytes).to_string()));
+        for (what, text) in HEADINGS
+            .into_iter()
+            .zip(cells(bucket))
+            .chain(others)
+            .chain(limit)
+        {
             output.line(format_args!("{:<12}{text}", what.to_lowercase()))?;
         }
     }

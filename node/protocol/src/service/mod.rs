@@ -6,6 +6,7 @@
 //! | [`access`] | the access rules, which decide about every request; quotas |
 //! | [`traffic`] | the busiest buckets, clients and keys, from a sample of the requests |
 //! | [`cluster`] | what all nodes agree on, its exchange, and the rules for changing it |
+//! | [`sizes`] | estimates of the sizes of buckets that have a limit |
 //! | [`api`] | requests of clients become operations, and results become responses |
 //! | [`control`] | gossip, changes of the ring, of buckets and of rules, the gate, draining |
 
@@ -18,4 +19,5 @@ pub mod api;
 pub mod cluster;
 pub mod control;
 pub mod health;
+pub mod sizes;
 pub mod traffic;

@@ -7,6 +7,7 @@ use crate::net::{Caller, NodeReply, NodeRequest, send_reply};
 use crate::shard::LoopEvent;
 use protocol::cluster::ClusterReply;
 use protocol::control::{Effect, Notice, Update};
+use protocol::sizes::SizeSurvey;
 use ring::gossip::GossipTransmit;
 use wire::{Response, Role};
 
@@ -54,7 +55,7 @@ impl EventLoop {
         }
     }
 
-    fn apply(&mut self, update: &Update) {
+    pub(super) fn apply(&mut self, update: &Update) {
         self.handler.apply(update);
         self.others.tell(update);
         match update {
@@ -116,7 +117,7 @@ impl EventLoop {
         }
     }
 
-    fn show(&self, notice: Notice) {
+    fn show(&mut self, notice: Notice) {
         let metrics = &self.metrics;
         match notice {
             Notice::OwnState(state) => self.health.set_state(state),
@@ -133,10 +134,35 @@ impl EventLoop {
                     .show_partitions(self.control.coverage(self.clock.time()));
                 let names = members.into_iter().map(|member| (member.id, member.name));
                 self.health.set_names(names.collect());
+                // This notice comes once a second.
+                self.measure_sizes();
             }
             Notice::MemberDown => _ = metrics.members_down.inc(),
             Notice::Refuted => _ = metrics.refutations.inc(),
             Notice::Paused => _ = metrics.pauses.inc(),
+        }
+    }
+
+    /// Lets another thread take the next step of the gauge, because that may wait for the disk.
+    fn measure_sizes(&mut self) {
+        let statistics = self.health.statistics();
+        let filled = statistics
+            .each
+            .iter()
+            .filter(|vnode| !vnode.is_catching_up)
+            .map(|vnode| vnode.id);
+        if let Some(survey) = self
+            .control
+            .state()
+            .and_then(|state| SizeSurvey::of(state, filled))
+            && let Some(mut gauge) = self.size_gauge.take()
+        {
+            let store = self.handler.store.clone();
+            let inbox = self.inbox.clone();
+            tokio::task::spawn_blocking(move || {
+                let sizes = gauge.measure(&survey, &*store.borrow()).ok();
+                inbox.send(LoopEvent::SizesMeasured(gauge, sizes)).ok();
+            });
         }
     }
 }

@@ -32,9 +32,10 @@ use crate::net::{
 };
 use crate::shard::{Account, LoopEvent, MAX_EVENTS, RequestHandler, Secondaries};
 use protocol::cluster::{ClusterRefusal, ClusterReply, ClusterRequest, Introduction};
-use protocol::control::Control;
+use protocol::control::{Control, Update};
 use protocol::health::StartUp;
 use protocol::messages::codec::MessageError;
+use protocol::sizes::SizeGauge;
 use ring::NodeId;
 use transport::{Endpoint, ReplyTo};
 
@@ -58,6 +59,8 @@ pub(crate) struct EventLoop {
     pub(crate) tickets: Tickets,
     /// `None` once the node has waited for its peers.
     pub(crate) start_up: Option<StartUp>,
+    /// `None` while it measures on another thread.
+    pub(crate) size_gauge: Option<SizeGauge>,
 }
 
 /// The requests that the control machine has not answered yet.
@@ -193,6 +196,12 @@ impl EventLoop {
             }) => self.control.handle_written(now, number, is_persisted),
             LoopEvent::LayoutMade(made) => self.control.handle_layout(now, *made),
             LoopEvent::Obstacle(obstacle) => self.control.handle_obstacle(obstacle),
+            LoopEvent::SizesMeasured(gauge, sizes) => {
+                self.size_gauge = Some(gauge);
+                if let Some(sizes) = sizes {
+                    self.apply(&Update::BucketSizes(sizes));
+                }
+            }
             LoopEvent::Drained => self.others.handle_drained(),
             LoopEvent::Stop => {
                 closing.send_replace(Closing::Newcomers);

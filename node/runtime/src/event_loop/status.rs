@@ -134,6 +134,7 @@ impl EventLoop {
                     .cloned()
                     .collect(),
                 settings: self.config.borrow().shared_settings(),
+                limited_buckets: self.handler.api.limited_buckets(),
             }),
             status,
             ready: readiness.is_ready,

@@ -15,6 +15,7 @@ use crate::net::NetEvent;
 use protocol::api::NodeTask;
 use protocol::control::{MadeLayout, Update};
 use protocol::replica::Output;
+use protocol::sizes::{BucketSizes, SizeGauge};
 use transport::ReplyTo;
 
 /// An event for the loop of a shard.
@@ -35,6 +36,8 @@ pub(crate) enum LoopEvent {
     StateWritten(WrittenState),
     /// The next layout of a change of the ring.
     LayoutMade(Box<MadeLayout>),
+    /// The gauge after a step, and its estimates unless the store could not be read.
+    SizesMeasured(SizeGauge, Option<BucketSizes>),
     /// Why the node has not formed a cluster yet. `None` if it is not configured to form one.
     Obstacle(Option<String>),
     /// A request of a client that only the first shard can carry out.

@@ -41,6 +41,7 @@ use protocol::repair::hints::HintConfig;
 use protocol::replica::{Replica, ReplicaConfig};
 use protocol::retries::RetryWindow;
 use protocol::shards::Shard;
+use protocol::sizes::SizeGauge;
 use protocol::traffic::Samples;
 use protocol::vnode::Limits;
 use ring::Address;
@@ -178,6 +179,7 @@ fn build(
         introduction,
         endpoint: Arc::clone(&accepting.endpoint),
         tickets: Tickets::default(),
+        size_gauge: Some(SizeGauge::default()),
         start_up: Some(StartUp::new(common.clock.time())),
         state_writer: start_state_writer(started, &opened.directory)?,
         control,

@@ -258,7 +258,7 @@ impl Simulation {
                 stack.confirmed.remove(peer);
                 stack.confirmed.extend(is_confirmed.then_some(*peer));
             }
-            Update::Hello { .. } | Update::Obstacle(_) | Update::Stop => {}
+            Update::Hello { .. } | Update::BucketSizes(_) | Update::Obstacle(_) | Update::Stop => {}
         }
     }
 

@@ -64,6 +64,14 @@ impl ClientApi {
                 }
                 report.buckets = Some(shown);
             }
+            Response::NodeStatus(status) => {
+                let limited = status
+                    .vitals
+                    .iter_mut()
+                    .flat_map(|vitals| &mut vitals.limited_buckets);
+                let hidden = limited.filter(|bucket| !has_any_right(&bucket.name));
+                hidden.for_each(|bucket| HIDDEN.clone_into(&mut bucket.name));
+            }
             Response::Traffic(report) => {
                 for hot in &mut report.keys {
                     hot.key
@@ -104,7 +112,6 @@ impl ClientApi {
             | Response::Forming(_)
             | Response::Time(_)
             | Response::Restore(_)
-            | Response::NodeStatus(_)
             | Response::Contents(_)
             | Response::AccessList(_)
             | Response::AccessCheck(_)

@@ -5,10 +5,12 @@ use std::time::Duration;
 use super::accepted::{Accepted, NodeTask};
 use super::client_api::{ClientApi, describe_bucket};
 use super::failure;
-use crate::service::cluster::{BucketError, BucketProperties, BucketRecord, Defaults};
+use crate::service::cluster::{BucketError, BucketProperties, BucketRecord, Defaults, Feature};
+use crate::service::sizes::BucketSizes;
 use ring::ReplicaCount;
 use wire::{
-    BucketChange, BucketDetails, BucketSetting, CreateBucket, Failure, Kind, Response, Siblings,
+    BucketChange, BucketDetails, BucketSetting, CreateBucket, Failure, Kind, LimitedBucket,
+    Response, Siblings,
 };
 
 impl ClientApi {
@@ -23,6 +25,7 @@ impl ClientApi {
             },
             ..BucketProperties::new(create.kind, n)
         };
+        self.check_size_limit(&create.settings)?;
         let properties = properties.with(&create.settings);
         let properties = properties.map_err(|error| failure::of_bucket(&error))?;
         self.accept_creation(create.name, properties)
@@ -56,6 +59,7 @@ impl ClientApi {
         let known = self.serving()?.buckets.of_name(&name);
         wire::validate_bucket_name(&name).map_err(|error| failure::bad_request(&error))?;
         if let BucketChange::Set(settings) = &change {
+            self.check_size_limit(settings)?;
             for setting in settings {
                 if let BucketSetting::Siblings(siblings) = setting {
                     self.check_siblings(
@@ -75,11 +79,57 @@ impl ClientApi {
             properties: describe_bucket(record, cluster.ring.layout()),
             ttl: record.life.defaults.ttl_ms.map(Duration::from_millis),
             since_ms: record.stamp.wall_ms,
+            max_size: record.life.defaults.max_size,
         };
         Ok(match record.life.defaults.key_expiry {
             Some(key_expiry) => Response::ExpiringBucket(details, key_expiry),
             None => Response::BucketDetails(details),
         })
+    }
+
+    fn check_size_limit(&self, settings: &[BucketSetting]) -> Result<(), Failure> {
+        let sets_limit = settings
+            .iter()
+            .any(|setting| matches!(setting, BucketSetting::MaxSize(_)));
+        if sets_limit && !self.cluster()?.gate.has(Feature::SizeLimits) {
+            return Err(failure::gate_closed("cannot limit the size of a bucket"));
+        }
+        Ok(())
+    }
+
+    /// Refuses a write that adds data to a bucket which has reached its limit.
+    pub(super) fn check_room(&self, bucket: &BucketRecord) -> Result<(), Failure> {
+        match (
+            bucket.life.defaults.max_size,
+            self.bucket_sizes.get(&bucket.storage_id()),
+        ) {
+            (Some(limit), Some(&size)) if size >= limit => {
+                Err(failure::bucket_full(&bucket.name, size, limit))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Sets the estimated sizes of the buckets that have a limit.
+    pub fn set_bucket_sizes(&mut self, sizes: BucketSizes) {
+        self.bucket_sizes = sizes;
+    }
+
+    /// Returns how much of their limits the buckets use.
+    #[must_use]
+    pub fn limited_buckets(&self) -> Vec<LimitedBucket> {
+        let buckets = self
+            .cluster()
+            .into_iter()
+            .flat_map(|cluster| cluster.buckets.iter());
+        let limited = buckets.filter_map(|bucket| {
+            Some(LimitedBucket {
+                max_size: bucket.life.defaults.max_size?,
+                size: *self.bucket_sizes.get(&bucket.storage_id())?,
+                name: bucket.name.clone(),
+            })
+        });
+        limited.collect()
     }
 
     /// Refuses to promise more siblings than this node lets a put leave.

@@ -14,6 +14,7 @@ use crate::coordinator;
 use crate::partition::vnode::Limits;
 use crate::service::access::{AccessRules, Policy};
 use crate::service::cluster::{Alarm, BucketRecord, Buckets, ClusterState, Feature, Gate};
+use crate::service::sizes::BucketSizes;
 use crdt::dots::DotSet;
 use ring::{
     Layout, LayoutId, MemberMap, MemberState, NodeId, Region, ReplicaCount, Ring, RingState, Roles,
@@ -35,6 +36,7 @@ pub struct ClientApi {
     archives: FxHashMap<VnodeId, Arc<Archives>>,
     /// The limits of this node's vnodes.
     pub(super) limits: Limits,
+    pub(super) bucket_sizes: BucketSizes,
 }
 
 /// Whether a node accepts operations.
@@ -79,6 +81,7 @@ impl ClientApi {
             obstacle: None,
             archives: FxHashMap::default(),
             limits: Limits::default(),
+            bucket_sizes: BucketSizes::new(),
         }
     }
 

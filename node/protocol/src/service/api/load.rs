@@ -43,6 +43,7 @@ impl ClientApi {
                       written: send one load for each",
                 ));
             }
+            self.check_room(location.bucket)?;
             let lifetimes = Lifetimes::take(location.bucket, ttl_ms, &mut changes, now.wall_ms)?;
             if lifetimes.of_versions_ms != command.ttl_ms {
                 return Err(failure::mixed_ttls());

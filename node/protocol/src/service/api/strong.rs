@@ -92,6 +92,9 @@ impl ClientApi {
                 ));
             }
         }
+        if let StrongAction::Write { value: Some(_), .. } = request.action {
+            self.check_room(location.bucket)?;
+        }
         let tokens = &location.cluster.tokens;
         let command = StrongCommand {
             vnode: location.vnode,

@@ -81,6 +81,9 @@ impl ClientApi {
                 edits: edits(&location, item, operation)?,
             });
         }
+        if targets.iter().any(Target::grows) {
+            self.check_room(location.bucket)?;
+        }
         if ttls_ms.len() > 1 {
             return Err(failure::mixed_ttls());
         }

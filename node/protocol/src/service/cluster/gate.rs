@@ -49,6 +49,8 @@ pub enum Feature {
     BucketBallots,
     /// Keys that expire as a whole, strong ones too, and context tokens with a fingerprint.
     KeyExpiry,
+    /// Limits on the sizes of buckets.
+    SizeLimits,
 }
 
 impl Gate {
@@ -81,7 +83,7 @@ impl Gate {
             | Feature::Watches
             | Feature::Traces
             | Feature::Regions => 3,
-            Feature::BucketBallots | Feature::KeyExpiry => 4,
+            Feature::BucketBallots | Feature::KeyExpiry | Feature::SizeLimits => 4,
         };
         self.format >= since
     }

@@ -7,6 +7,7 @@ use crate::coordinator::{Coordinator, PeerHealth};
 use crate::node::replica::Input;
 use crate::service::api::{ClientApi, ServingState};
 use crate::service::cluster::{ClusterReply, ClusterRequest, ClusterState};
+use crate::service::sizes::BucketSizes;
 use ring::gossip::GossipTransmit;
 use ring::{MemberMap, MemberState, NodeId, Region, Ring};
 use wire::Response;
@@ -110,6 +111,8 @@ pub enum Update {
     Confirmed(NodeId, bool),
     /// Why this node has not formed a cluster yet. `None` if it is not configured to form one.
     Obstacle(Option<String>),
+    /// The estimated sizes of the buckets that have a limit.
+    BucketSizes(BucketSizes),
     /// Whether this node accepts operations.
     Serving(ServingState),
     /// The node stops: report when the requests in progress are finished.
@@ -133,6 +136,7 @@ impl Update {
             Self::Health(peer, health) => coordinator.handle_health(*peer, *health),
             Self::Serving(state) => api.set_state(*state),
             Self::Obstacle(obstacle) => api.set_obstacle(obstacle.clone()),
+            Self::BucketSizes(sizes) => api.set_bucket_sizes(sizes.clone()),
             Self::Members(_)
             | Self::Hello { .. }
             | Self::Admitted { .. }

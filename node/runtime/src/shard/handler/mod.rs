@@ -262,7 +262,11 @@ impl RequestHandler {
                 self.tracer.propagates = state.gate.has(Feature::Traces);
                 self.state.dropped = state.buckets.dropped();
             }
-            Update::Health(..) | Update::Obstacle(_) | Update::Serving(_) | Update::Stop => {}
+            Update::Health(..)
+            | Update::BucketSizes(_)
+            | Update::Obstacle(_)
+            | Update::Serving(_)
+            | Update::Stop => {}
         }
     }
 

@@ -1,11 +1,42 @@
 //! What the state of the cluster means for its buckets.
 
-use protocol::health::{Assessment, BucketHealth, Fraction, Verdict};
+use std::cmp::Reverse;
+
+use bytesize::ByteSize;
+
+use protocol::health::{Assessment, BucketHealth, Fraction, MemberReports, Verdict};
+use starling::wire::LimitedBucket;
 
 /// Returns a paragraph for each group of buckets whose requests fail, or that lacks nodes.
 pub(super) fn bucket_advice(health: &Assessment) -> Vec<String> {
     let advice = |buckets: &BucketHealth| [outage(buckets), lack_of_nodes(buckets)];
     health.buckets.iter().flat_map(advice).flatten().collect()
+}
+
+/// Returns a paragraph for each bucket that some node finds near the limit on its size.
+pub(super) fn size_advice(reports: &MemberReports) -> Vec<String> {
+    let vitals = reports.values().filter_map(|report| report.vitals.as_ref());
+    let percent = |bucket: &LimitedBucket| bucket.size / (bucket.max_size / 100).max(1);
+    let all = vitals.flat_map(|vitals| &vitals.limited_buckets);
+    let mut near = Vec::from_iter(all.filter(|bucket| percent(bucket) >= WARNED_PERCENT));
+    near.sort_by_key(|bucket| (&bucket.name, Reverse(percent(bucket))));
+    near.dedup_by_key(|bucket| &bucket.name);
+    let advice = near.into_iter().map(|bucket| {
+        let effect = if bucket.size >= bucket.max_size {
+            "Writes that add data fail"
+        } else {
+            "At the limit, writes that add data fail"
+        };
+        format!(
+            "→ bucket {name} uses about {} % of its limit of {}. {effect}; reads, deletes and \
+             other buckets go on.\n  Next: delete keys, or \
+             starling bucket set {name} --max-size SIZE",
+            percent(bucket),
+            ByteSize(bucket.max_size),
+            name = bucket.name,
+        )
+    });
+    advice.collect()
 }
 
 /// Says what the loss of a node does to the buckets of a healthy cluster that have few copies.
@@ -82,4 +113,5 @@ fn copies_text(copies: usize) -> String {
 }
 
 /// What it costs to go on with one of two nodes.
+const WARNED_PERCENT: u64 = 80;
 const PRICE: &str = "reads may be stale, and strong keys and changes of buckets still need both";

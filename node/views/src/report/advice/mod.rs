@@ -39,6 +39,7 @@ pub(super) fn advice(cluster: &ClusterReport) -> Vec<String> {
     let split = split_advice(viewer, &known);
     let is_split = split.is_some();
     let mut advice = bucket_advice(&cluster.health);
+    advice.extend(buckets::size_advice(&cluster.reports));
     advice.extend(
         cut_off
             .iter()

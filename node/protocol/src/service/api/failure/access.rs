@@ -26,6 +26,20 @@ pub(crate) fn denied(who: &Role, lack: &Lack<'_>) -> Failure {
     with_code(FailureCode::DENIED, refused(FailureKind::Denied, message))
 }
 
+/// A bucket has reached the limit on its size.
+pub(crate) fn bucket_full(name: &str, size: u64, limit: u64) -> Failure {
+    let [size, limit] = [size, limit].map(|bytes| bytes >> 20);
+    let message = format!(
+        "bucket {name} has about {size} MiB, and its limit is {limit} MiB; nothing was written, \
+         and reads and deletes still work: delete keys, or raise the limit with `starling bucket \
+         set {name} --max-size SIZE`"
+    );
+    with_code(
+        FailureCode::BUCKET_FULL,
+        refused(FailureKind::DiskFull, message),
+    )
+}
+
 /// Returns the failure for a client that has used up its quota at this node.
 #[must_use]
 pub fn over_quota(who: &Role, quota: Quota, wait: Duration) -> Failure {

@@ -12,7 +12,7 @@ use super::token::BadToken;
 use crate::service::cluster::{Alarm, BucketError, RingError};
 pub use access::over_quota;
 pub(crate) use access::{
-    change_not_stored, denied, gate_closed, key_in_use, node_removed, own_node_key,
+    bucket_full, change_not_stored, denied, gate_closed, key_in_use, node_removed, own_node_key,
     upgrade_incomplete, without_contents,
 };
 pub(crate) use buckets::{decision_unknown, not_decided, owners_lost, owners_missing};

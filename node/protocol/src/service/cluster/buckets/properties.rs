@@ -3,7 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::ser::SerializeTuple;
+use serde::{Deserialize, Serialize, Serializer};
 
 use super::BucketError;
 use ring::ReplicaCount;
@@ -27,7 +28,7 @@ pub struct BucketProperties {
 }
 
 /// The defaults of a bucket that earlier releases do not have.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 pub struct Defaults {
     /// The r of reads. `None` for a majority.
     pub r: Option<u8>,
@@ -39,8 +40,11 @@ pub struct Defaults {
     pub ttl_ms: Option<u64>,
     /// How keys expire as a whole, if they do. Unlike the others, it never changes. Format 4 has
     /// added this.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub key_expiry: Option<KeyExpiry>,
+    /// The size in bytes above which it does not grow. Format 4 has added this too.
+    #[serde(default)]
+    pub max_size: Option<u64>,
 }
 
 impl BucketProperties {
@@ -81,7 +85,8 @@ impl BucketProperties {
     /// # Errors
     /// When a setting does not suit the kind or n.
     pub fn with(mut self, settings: &[BucketSetting]) -> Result<Self, BucketError> {
-        if self.is_strong && !settings.is_empty() {
+        let is_limit = |setting: &BucketSetting| matches!(setting, BucketSetting::MaxSize(_));
+        if self.is_strong && !settings.iter().all(is_limit) {
             let reason = "a strong bucket has no defaults: every request needs a majority of the \
                           owners, and is synced; nothing was changed";
             return Err(unsuitable(reason.to_owned()));
@@ -102,6 +107,11 @@ impl BucketProperties {
                 BucketSetting::Ttl(ttl) => {
                     self.defaults.ttl_ms = ttl.map(|ttl| self.checked_ttl(ttl)).transpose()?;
                 }
+                BucketSetting::MaxSize(Some(..MIN_SIZE_LIMIT)) => {
+                    let reason = "a limit on the size is at least 1 MiB; nothing was changed";
+                    return Err(unsuitable(reason.to_owned()));
+                }
+                BucketSetting::MaxSize(bytes) => self.defaults.max_size = bytes,
                 BucketSetting::Sloppy(sloppy) => self.sloppy = sloppy,
                 BucketSetting::Siblings(siblings) => self.siblings = siblings,
             }
@@ -159,6 +169,7 @@ impl Defaults {
             self.w.map(|_| BucketSetting::W(self.w)),
             self.durability.map(BucketSetting::Durability),
             ttl.map(|_| BucketSetting::Ttl(ttl)),
+            self.max_size.map(|_| BucketSetting::MaxSize(self.max_size)),
         ];
         all.into_iter().flatten()
     }
@@ -178,3 +189,27 @@ impl fmt::Display for Defaults {
             .try_for_each(|setting| write!(f, ", {setting}"))
     }
 }
+
+/// Leaves out the last fields while they are empty, because format 3 does not have them.
+impl Serialize for Defaults {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let has_size = self.max_size.is_some();
+        let has_expiry = has_size || self.key_expiry.is_some();
+        let mut fields =
+            serializer.serialize_tuple(4 + usize::from(has_expiry) + usize::from(has_size))?;
+        fields.serialize_element(&self.r)?;
+        fields.serialize_element(&self.w)?;
+        fields.serialize_element(&self.durability)?;
+        fields.serialize_element(&self.ttl_ms)?;
+        if has_expiry {
+            fields.serialize_element(&self.key_expiry)?;
+        }
+        if has_size {
+            fields.serialize_element(&self.max_size)?;
+        }
+        fields.end()
+    }
+}
+
+/// A smaller number is more likely a missing unit.
+const MIN_SIZE_LIMIT: u64 = 1 << 20;
