@@ -52,6 +52,8 @@ pub struct Keys {
     has_paged: bool,
     /// It lists the leases of a strong bucket.
     lists_leases: bool,
+    /// The first partition that is not listed.
+    end: u32,
 }
 
 /// The start of a page.
@@ -79,6 +81,7 @@ impl Keys {
             next_page: ListPosition::default(),
             has_paged: false,
             lists_leases: false,
+            end: partitions,
         }
     }
 
@@ -100,6 +103,17 @@ impl Keys {
 
     read_options!(target.scope);
 
+    /// Lists only the keys in one [partition](crate::ClusterMap::partitions) of the ring, so that
+    /// several can be listed at a time.
+    pub fn partition(mut self, partition: u32) -> Self {
+        self.page_start = ListPosition {
+            partition,
+            cursor: None,
+        };
+        self.end = self.partitions.min(partition.saturating_add(1));
+        self
+    }
+
     /// Waits this long before each page except the first, to limit the load on the cluster.
     pub fn pause(mut self, pause: Duration) -> Self {
         self.pause = pause;
@@ -120,7 +134,7 @@ impl Keys {
             return Some(cursor.clone());
         }
         let ListPosition { partition, cursor } = &self.page_start;
-        if *partition >= self.partitions {
+        if *partition >= self.end {
             return None;
         }
         let mut position = partition.to_be_bytes().to_vec();
@@ -154,7 +168,7 @@ impl Keys {
                 }
                 return Ok(Some(key));
             }
-            if self.page_start.partition >= self.partitions {
+            if self.page_start.partition >= self.end {
                 return Ok(None);
             }
             self.fetch().await?;
