@@ -23,8 +23,8 @@ pub fn read_token(file: &Path) -> anyhow::Result<String> {
     let token = text.trim();
     if token.len() < 16 || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
         bail!(
-            "{} does not hold a token of 16 or more characters without spaces; the gateway was \
-             not started: make one with `head -c 24 /dev/urandom | base64`",
+            "{} does not hold a token of 16 or more characters without spaces; nothing was \
+             started: make one with `head -c 24 /dev/urandom | basenc --base64url`",
             file.display()
         );
     }
@@ -59,7 +59,7 @@ impl TlsFiles {
     /// Reads the files again. Returns whether they have changed.
     pub fn reload(&self) -> anyhow::Result<bool> {
         let read = read_certified_key(&self.chain, &self.key);
-        let read = Arc::new(read.context("the previous certificate for HTTPS stays in use")?);
+        let read = Arc::new(read.context("the previous --tls-cert stays in use")?);
         let previous = std::mem::replace(&mut *lock(&self.in_use), Arc::clone(&read));
         Ok(previous.cert != read.cert)
     }

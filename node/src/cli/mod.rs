@@ -24,7 +24,7 @@ use client_commands::{
     status, top, upgrade,
 };
 pub use examples::{GROUPS, Group};
-use node_commands::{cert, config, demo, doctor, gateway, init, server, version};
+use node_commands::{cert, config, demo, doctor, gateway, init, redis, server, version};
 use runtime::config::Config;
 use starling::Client;
 
@@ -59,6 +59,11 @@ enum Command {
     /// It is a client of the cluster, and its token carries all rights of its certificate. The API
     /// is described at /v1/openapi.json.
     Gateway(gateway::GatewayOptions),
+    /// Serve Redis's protocol, for sessions, rate limits, caches and locks.
+    ///
+    /// It is a client of the cluster. Its token is the password, and carries all rights of its
+    /// certificate. There are no lists, sorted sets or pub/sub.
+    Redis(redis::RedisOptions),
     /// Form a cluster from running nodes.
     ///
     /// Run it on one of them, whose certificate authorises it. With `cluster.expect` in their
@@ -247,6 +252,7 @@ fn execute(cli: Cli, output: Output) -> anyhow::Result<ExitCode> {
         Command::Demo(options) => demo::run(&options, &global),
         Command::Server(options) => server::run(&options),
         Command::Gateway(options) => block_on(gateway::run(options, &global))?,
+        Command::Redis(options) => block_on(redis::run(options, &global))?,
         Command::Init(options) => block_on(init::run(options, output))?,
         Command::Doctor(options) => doctor::run(&options, &global),
         Command::Config(command) => command.run(output),

@@ -91,6 +91,7 @@ const FAMILY: &[&str] = &[
     "views",
     "client_commands",
     "gateway",
+    "redis_front",
     "authority",
     "starling_testing",
     "starling_node",

@@ -210,6 +210,7 @@ const CRATES: &[(&str, Names, Names)] = &[
         &["ring", "starling", "protocol", "views"],
         &["rocksdb"],
     ),
+    ("node/redis", &["starling", "views"], &["rocksdb"]),
     (
         "node/authority",
         &["ring", "transport", "store"],
@@ -241,6 +242,7 @@ const CRATES: &[(&str, Names, Names)] = &[
             "runtime",
             "backup",
             "gateway",
+            "redis_front",
         ],
         &["rocksdb"],
     ),
@@ -271,6 +273,7 @@ const FAMILY: &[&str] = &[
     "views",
     "client_commands",
     "gateway",
+    "redis_front",
     "authority",
     "starling-node",
 ];

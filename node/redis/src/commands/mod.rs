@@ -1,0 +1,210 @@
+//! What a command does, as pure functions of one key each.
+
+mod collections;
+mod expiry;
+mod script;
+mod strings;
+mod table;
+
+use std::collections::HashMap;
+use std::sync::LazyLock;
+
+use bytes::Bytes;
+
+use crate::entry::Entry;
+use crate::resp::Reply;
+pub(crate) use script::{Script, ScriptCache};
+pub(crate) use table::{Action, Command};
+use views::text::excerpt;
+
+/// A reply, or the error that takes its place.
+pub(crate) type Outcome = Result<Reply, Reply>;
+/// Takes the words behind the key, as many as the command's arity demands.
+pub(crate) type Function = fn(&mut Entry, &[Bytes]) -> Outcome;
+
+/// What a command needs of its key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Access {
+    Read,
+    /// Its change is right whatever number the key holds.
+    Increment,
+    Write,
+    /// It writes depending on the value, or returns that.
+    Conditional,
+}
+
+/// A command, split by its keys.
+#[derive(Debug)]
+pub(crate) struct Plan {
+    pub(crate) calls: Vec<Call>,
+    pub(crate) combine: Combine,
+}
+
+/// The work of a command on one key.
+#[derive(Debug, Clone)]
+pub(crate) struct Call {
+    pub(crate) key: Bytes,
+    pub(crate) access: Access,
+    work: Work,
+    words: Vec<Bytes>,
+}
+
+#[derive(Debug, Clone)]
+enum Work {
+    Function(Function),
+    Script(Script),
+}
+
+/// How the replies for its keys become that of a command.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Combine {
+    Only,
+    Sum,
+    Array,
+    /// Each key has a value behind it, and the reply is `OK`.
+    Pairs,
+}
+
+impl Command {
+    /// Finds the command of a request, and checks the number of its words.
+    pub(crate) fn of(words: &[Bytes]) -> Result<&'static Self, Reply> {
+        static BY_NAME: LazyLock<HashMap<&str, &Command>> = LazyLock::new(|| {
+            Command::all()
+                .map(|command| (command.name, command))
+                .collect()
+        });
+        let name = words
+            .first()
+            .map(|name| upper_case(name))
+            .unwrap_or_default();
+        let Some(command) = BY_NAME.get(name.as_str()) else {
+            return Err(Reply::error(format_args!(
+                "unknown command '{name}': {}",
+                table::why_refused(&name)
+            )));
+        };
+        let wanted = usize::from(command.arity.unsigned_abs());
+        let fits = words.len() == wanted || (command.arity < 0 && words.len() > wanted);
+        if fits {
+            Ok(command)
+        } else {
+            Err(Reply::wrong_arity(command.name))
+        }
+    }
+
+    pub(crate) fn all() -> impl Iterator<Item = &'static Self> {
+        table::GROUPS.iter().flat_map(|(_, commands)| *commands)
+    }
+
+    /// Returns `None` if it has no keys of its own.
+    pub(crate) fn plan(&self, words: &[Bytes]) -> Option<Result<Plan, Reply>> {
+        let call = |access, function, words: &[Bytes]| Call {
+            key: words[0].clone(),
+            access,
+            work: Work::Function(function),
+            words: words[1..].to_vec(),
+        };
+        let (calls, combine) = match self.action {
+            Action::OneKey(access, function) => {
+                let is_conditional = self.name == "SET" && strings::is_conditional_set(&words[3..]);
+                let access = if is_conditional {
+                    Access::Conditional
+                } else {
+                    access
+                };
+                (vec![call(access, function, &words[1..])], Combine::Only)
+            }
+            Action::EachKey(access, function, combine) => {
+                let step = if let Combine::Pairs = combine { 2 } else { 1 };
+                if !words[1..].len().is_multiple_of(step) {
+                    return Some(Err(Reply::wrong_arity(self.name)));
+                }
+                (
+                    words[1..]
+                        .chunks(step)
+                        .map(|words| call(access, function, words))
+                        .collect(),
+                    combine,
+                )
+            }
+            Action::Database | Action::Connection => return None,
+        };
+        Some(Ok(Plan { calls, combine }))
+    }
+}
+
+impl Plan {
+    pub(crate) fn of_script(script: Script, key: Bytes, words: Vec<Bytes>) -> Self {
+        let call = Call {
+            key,
+            access: Access::Conditional,
+            work: Work::Script(script),
+            words,
+        };
+        Self {
+            calls: vec![call],
+            combine: Combine::Only,
+        }
+    }
+}
+
+impl Call {
+    pub(crate) fn run(&self, entry: &mut Entry) -> Reply {
+        match &self.work {
+            Work::Function(function) => function(entry, &self.words).unwrap_or_else(|error| error),
+            Work::Script(script) => script.run(Some(&self.key), &self.words, entry),
+        }
+    }
+
+    /// Returns whether it may compute for long.
+    pub(crate) fn is_script(&self) -> bool {
+        matches!(self.work, Work::Script(_))
+    }
+}
+
+impl Combine {
+    /// If one key has failed, the command has.
+    pub(crate) fn apply(self, mut replies: Vec<Reply>) -> Reply {
+        if let Some(failed) = replies.iter().position(Reply::is_error) {
+            let is_partial =
+                matches!(self, Self::Pairs | Self::Sum) && !replies.iter().all(Reply::is_error);
+            return match replies.swap_remove(failed) {
+                Reply::Error(text) if is_partial => Reply::Error(format!(
+                    "{text} (for its other keys, the command has succeeded)"
+                )),
+                error => error,
+            };
+        }
+        match self {
+            Self::Only => replies.pop().unwrap_or(Reply::Nil),
+            Self::Sum => Reply::count(
+                replies
+                    .iter()
+                    .filter(|&reply| *reply == Reply::Integer(1))
+                    .count(),
+            ),
+            Self::Array => Reply::Array(replies),
+            Self::Pairs => Reply::OK,
+        }
+    }
+}
+
+/// Returns the list of commands as the manual has it.
+#[must_use]
+pub fn command_table() -> String {
+    let rows = table::GROUPS.map(|(group, commands)| {
+        let names = Vec::from_iter(commands.iter().map(|command| command.name));
+        format!("| {group} | {} |\n", names.join(", "))
+    });
+    format!("| group | commands |\n|---|---|\n{}", rows.concat())
+}
+
+/// Returns the name of a command or an option. It is short and printable, so errors can quote it.
+pub(crate) fn upper_case(word: &[u8]) -> String {
+    if word.len() <= LONGEST_NAME && word.iter().all(u8::is_ascii_graphic) {
+        return String::from_utf8_lossy(word).to_ascii_uppercase();
+    }
+    excerpt(word, LONGEST_NAME)
+}
+
+const LONGEST_NAME: usize = 32;

@@ -1,0 +1,230 @@
+//! The closed list of commands, and why the others are refused.
+
+use super::Access::{Conditional, Increment, Read, Write};
+use super::expiry::{TimeUnit, expire, persist, ttl};
+use super::{Access, Combine, Function, collections, strings};
+use crate::resp::Reply;
+
+#[derive(Debug)]
+pub(crate) struct Command {
+    pub(crate) name: &'static str,
+    /// Its words, with its name; a negative number is their minimum.
+    pub(crate) arity: i8,
+    pub(crate) action: Action,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Action {
+    /// It works on its first argument.
+    OneKey(Access, Function),
+    /// It works on each argument, or on every second one with the one behind it.
+    EachKey(Access, Function, Combine),
+    /// It lists or deletes all keys, so it waits for the commands before it, and those behind it
+    /// wait too.
+    Database,
+    /// The connection carries it out.
+    Connection,
+}
+
+const fn key(name: &'static str, arity: i8, access: Access, function: Function) -> Command {
+    Command {
+        name,
+        arity,
+        action: Action::OneKey(access, function),
+    }
+}
+
+const fn keys(
+    name: &'static str,
+    arity: i8,
+    access: Access,
+    function: Function,
+    combine: Combine,
+) -> Command {
+    Command {
+        name,
+        arity,
+        action: Action::EachKey(access, function, combine),
+    }
+}
+
+const fn other(name: &'static str, arity: i8, action: Action) -> Command {
+    Command {
+        name,
+        arity,
+        action,
+    }
+}
+
+pub(super) const GROUPS: [(&str, &[Command]); 8] = [
+    (
+        "strings",
+        &[
+            key("GET", 2, Read, strings::get),
+            key("SET", -3, Write, strings::set),
+            key("SETNX", 3, Conditional, strings::setnx),
+            key("SETEX", 4, Write, strings::setex),
+            key("PSETEX", 4, Write, strings::psetex),
+            key("GETSET", 3, Conditional, strings::getset),
+            key("GETDEL", 2, Conditional, strings::getdel),
+            key("GETEX", -2, Conditional, strings::getex),
+            keys("MGET", -2, Read, strings::get_or_nil, Combine::Array),
+            keys("MSET", -3, Write, strings::set, Combine::Pairs),
+            key("STRLEN", 2, Read, strings::strlen),
+        ],
+    ),
+    (
+        "numbers",
+        &[
+            key("INCR", 2, Increment, strings::incr),
+            key("INCRBY", 3, Increment, strings::incr),
+            key("DECR", 2, Increment, strings::decr),
+            key("DECRBY", 3, Increment, strings::decr),
+        ],
+    ),
+    (
+        "hashes",
+        &[
+            key("HGET", 3, Read, collections::hget),
+            key("HSET", -4, Write, collections::hset),
+            key("HSETNX", 4, Conditional, collections::hsetnx),
+            key("HMSET", -4, Write, |entry, words| {
+                collections::hset(entry, words).and(Ok(Reply::OK))
+            }),
+            key("HMGET", -3, Read, collections::hmget),
+            key("HGETALL", 2, Read, collections::hgetall),
+            key("HDEL", -3, Write, collections::hdel),
+            key("HEXISTS", 3, Read, |entry, words| {
+                Ok(entry.hash()?.contains_key(&words[0]).into())
+            }),
+            key("HLEN", 2, Read, |entry, _| {
+                Ok(Reply::count(entry.hash()?.len()))
+            }),
+            key("HKEYS", 2, Read, collections::hkeys),
+            key("HVALS", 2, Read, collections::hvals),
+            key("HINCRBY", 4, Increment, collections::hincrby),
+        ],
+    ),
+    (
+        "sets",
+        &[
+            key("SADD", -3, Write, collections::sadd),
+            key("SREM", -3, Write, collections::srem),
+            key("SISMEMBER", 3, Read, |entry, words| {
+                Ok(entry.members()?.contains_key(&words[0]).into())
+            }),
+            key("SMISMEMBER", -3, Read, collections::smismember),
+            key("SMEMBERS", 2, Read, collections::smembers),
+            key("SCARD", 2, Read, |entry, _| {
+                Ok(Reply::count(entry.members()?.len()))
+            }),
+        ],
+    ),
+    (
+        "keys",
+        &[
+            keys(
+                "DEL",
+                -2,
+                Write,
+                |entry, _| Ok(entry.delete().into()),
+                Combine::Sum,
+            ),
+            keys(
+                "UNLINK",
+                -2,
+                Write,
+                |entry, _| Ok(entry.delete().into()),
+                Combine::Sum,
+            ),
+            keys(
+                "EXISTS",
+                -2,
+                Read,
+                |entry, _| Ok(entry.exists().into()),
+                Combine::Sum,
+            ),
+            key("TYPE", 2, Read, |entry, _| {
+                Ok(Reply::Status(entry.type_name().into()))
+            }),
+            other("SCAN", -2, Action::Database),
+            other("KEYS", 2, Action::Database),
+            other("FLUSHDB", -1, Action::Database),
+        ],
+    ),
+    (
+        "expiry",
+        &[
+            key("EXPIRE", -3, Write, |entry, words| {
+                expire(entry, words, TimeUnit::SECONDS)
+            }),
+            key("PEXPIRE", -3, Write, |entry, words| {
+                expire(entry, words, TimeUnit::MILLISECONDS)
+            }),
+            key("EXPIREAT", -3, Write, |entry, words| {
+                expire(entry, words, TimeUnit::UNIX_SECONDS)
+            }),
+            key("PEXPIREAT", -3, Write, |entry, words| {
+                expire(entry, words, TimeUnit::UNIX_MILLISECONDS)
+            }),
+            key("TTL", 2, Read, |entry, _| Ok(ttl(entry, TimeUnit::SECONDS))),
+            key("PTTL", 2, Read, |entry, _| {
+                Ok(ttl(entry, TimeUnit::MILLISECONDS))
+            }),
+            key("PERSIST", 2, Write, |entry, _| Ok(persist(entry))),
+        ],
+    ),
+    (
+        "groups",
+        &[
+            other("MULTI", 1, Action::Connection),
+            other("EXEC", 1, Action::Connection),
+            other("DISCARD", 1, Action::Connection),
+            other("EVAL", -3, Action::Connection),
+            other("EVALSHA", -3, Action::Connection),
+            other("SCRIPT", -2, Action::Connection),
+        ],
+    ),
+    (
+        "connection",
+        &[
+            other("HELLO", -1, Action::Connection),
+            other("AUTH", -2, Action::Connection),
+            other("SELECT", 2, Action::Connection),
+            other("PING", -1, Action::Connection),
+            other("ECHO", 2, Action::Connection),
+            other("QUIT", -1, Action::Connection),
+            other("INFO", -1, Action::Connection),
+            other("COMMAND", -1, Action::Connection),
+            other("CLIENT", -2, Action::Connection),
+        ],
+    ),
+];
+
+/// Returns why a command is not in the list.
+pub(super) fn why_refused(name: &str) -> &'static str {
+    let begins = |beginnings: &[&str]| {
+        beginnings
+            .iter()
+            .any(|beginning| name.starts_with(beginning))
+    };
+    if name.contains("SUB") && !name.contains("STR") || name.ends_with("PUBLISH") {
+        "there is no pub/sub, because no one server sees all messages: keep that in Valkey"
+    } else if begins(&[
+        "LP", "RP", "LR", "LL", "LI", "LM", "LS", "LT", "BL", "BR", "BZ", "Z", "X",
+    ]) {
+        "lists, sorted sets and streams need one order of all writes: keep queues in Valkey"
+    } else if name.ends_with("WATCH") {
+        "there is no optimistic locking: use a script on one key"
+    } else if name.contains("FLOAT") || name.contains("BIT") || begins(&["PF", "GEO"]) {
+        "floats, bits, HyperLogLogs and geographic indexes are not supported"
+    } else if begins(&[
+        "RENAME", "COPY", "MOVE", "SMOVE", "MSETNX", "SINTER", "SUNION", "SDIFF",
+    ]) {
+        "a command cannot be atomic over several keys, which lie on different nodes"
+    } else if begins(&["CLUSTER", "ASKING", "READONLY", "SENTINEL"]) {
+        "the front is one standalone server: turn off the client's cluster or sentinel mode"
+    } else {
+        "Starling has a closed list of commands, which COMMAND LIST shows"
+    }
+}

@@ -1,0 +1,113 @@
+//! What clients ask when they connect.
+
+use bytes::Bytes;
+
+use crate::commands::{Access, Action, Combine, Command, upper_case};
+use crate::metrics::Metrics;
+use crate::resp::{Protocol, Reply};
+
+/// Answers a command that needs neither keys nor the state of its connection.
+pub(super) fn answer(command: &Command, words: &[Bytes], metrics: &Metrics) -> Reply {
+    let first = words
+        .first()
+        .map(|word| upper_case(word))
+        .unwrap_or_default();
+    match (command.name, first.as_str(), words) {
+        ("PING", _, []) => Reply::Status("PONG".into()),
+        ("PING" | "ECHO", _, [text]) => Reply::Bulk(text.clone()),
+        ("INFO", ..) => info(metrics),
+        // Nothing here shows the names of clients.
+        ("CLIENT", "SETINFO", [_, _, _]) | ("CLIENT", "SETNAME", [_, _]) => Reply::OK,
+        ("CLIENT", ..) => Reply::error("unknown subcommand: CLIENT has only SETINFO and SETNAME"),
+        ("COMMAND", _, []) | ("COMMAND", "INFO", [_]) => {
+            Reply::Array(Command::all().map(describe).collect())
+        }
+        ("COMMAND", "INFO", [_, names @ ..]) => {
+            let find = |name: &Bytes| {
+                Command::all().find(|command| name.eq_ignore_ascii_case(command.name.as_bytes()))
+            };
+            Reply::Array(
+                names
+                    .iter()
+                    .map(|name| find(name).map_or(Reply::Nil, describe))
+                    .collect(),
+            )
+        }
+        ("COMMAND", "COUNT", [_]) => Reply::count(Command::all().count()),
+        ("COMMAND", "LIST", [_]) => Reply::Array(
+            Command::all()
+                .map(|command| Reply::text(command.name.to_lowercase()))
+                .collect(),
+        ),
+        ("COMMAND", ..) => {
+            Reply::error("unknown subcommand: COMMAND has only COUNT, INFO and LIST")
+        }
+        _ => Reply::wrong_arity(command.name),
+    }
+}
+
+pub(super) fn hello(protocol: Protocol) -> Reply {
+    let fields = [
+        ("server", Reply::text("redis")),
+        ("version", Reply::text(REDIS_VERSION)),
+        ("proto", Reply::Integer(protocol as i64)),
+        ("id", Reply::Integer(1)),
+        ("mode", Reply::text("standalone")),
+        ("role", Reply::text("master")),
+        ("modules", Reply::Array(Vec::new())),
+    ];
+    Reply::Map(
+        fields
+            .into_iter()
+            .flat_map(|(name, value)| [Reply::text(name), value])
+            .collect(),
+    )
+}
+
+fn info(metrics: &Metrics) -> Reply {
+    let lines = format!(
+        "# Server\nredis_version:{REDIS_VERSION}\nserver_name:starling\nstarling_version:{}\n\
+         redis_mode:standalone\n\n# Clients\nconnected_clients:{}\n\n# Memory\n\
+         maxmemory_policy:noeviction\n\n# Persistence\nloading:0\n\n# Replication\nrole:master\n\n\
+         # Cluster\ncluster_enabled:0\n",
+        env!("CARGO_PKG_VERSION"),
+        metrics.connections.get()
+    );
+    Reply::text(lines.replace('\n', "\r\n"))
+}
+
+/// Returns its name, arity and flags, and its first key, last key and the step between them.
+fn describe(command: &Command) -> Reply {
+    let (access, keys) = match command.action {
+        Action::OneKey(access, _) => (Some(access), [1, 1, 1]),
+        Action::EachKey(access, _, Combine::Pairs) => (Some(access), [1, -1, 2]),
+        Action::EachKey(access, ..) => (Some(access), [1, -1, 1]),
+        Action::Database | Action::Connection => (None, [0, 0, 0]),
+    };
+    let flag = access.map(|access| {
+        Reply::Status(
+            if access == Access::Read {
+                "readonly"
+            } else {
+                "write"
+            }
+            .into(),
+        )
+    });
+    let head = [
+        Reply::text(command.name.to_lowercase()),
+        Reply::Integer(command.arity.into()),
+        Reply::Set(Vec::from_iter(flag)),
+    ];
+    // Categories, tips, specifications of keys, and subcommands.
+    let unknown = std::iter::repeat_n(Reply::Array(Vec::new()), 4);
+    Reply::Array(
+        head.into_iter()
+            .chain(keys.map(Reply::Integer))
+            .chain(unknown)
+            .collect(),
+    )
+}
+
+/// Libraries choose their commands by it. `EXPIRE NX` needs version 7.
+const REDIS_VERSION: &str = "7.2.4";

@@ -1,0 +1,377 @@
+//! The state of a connection, and the commands that use or change it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use aws_lc_rs::digest::{SHA256, digest};
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+
+use super::{Front, introspection};
+use crate::commands::{Access, Action, Command, Outcome, Plan, Script, upper_case};
+use crate::entry::{Entry, integer};
+use crate::metrics::Metrics;
+use crate::resp::{Limits, Protocol, Reply};
+use crate::settings::DATABASES;
+use crate::store::{Filter, Store, lock};
+
+pub(super) struct Session {
+    front: Arc<Front>,
+    protocol: Protocol,
+    is_authenticated: bool,
+    database: u8,
+    transaction: Option<Transaction>,
+}
+
+/// The commands since `MULTI`.
+#[derive(Default)]
+struct Transaction {
+    /// A reply for those that need no key.
+    steps: Vec<Result<Plan, Reply>>,
+    size: usize,
+    has_refused: bool,
+}
+
+type Answer = BoxFuture<'static, Reply>;
+
+impl Session {
+    pub(super) fn new(front: Arc<Front>) -> Self {
+        Self {
+            front,
+            protocol: Protocol::Resp2,
+            is_authenticated: false,
+            database: 0,
+            transaction: None,
+        }
+    }
+
+    pub(super) fn protocol(&self) -> Protocol {
+        self.protocol
+    }
+
+    pub(super) fn is_authenticated(&self) -> bool {
+        self.is_authenticated
+    }
+
+    pub(super) fn limits(&self) -> Limits {
+        if self.is_authenticated {
+            Limits::AFTER_AUTH
+        } else {
+            Limits::BEFORE_AUTH
+        }
+    }
+
+    pub(super) fn metrics(&self) -> &Metrics {
+        &self.front.store.metrics
+    }
+
+    /// Begins a request. Work on keys is queued before this returns.
+    pub(super) fn handle(&mut self, command: Result<&Command, Reply>, words: &[Bytes]) -> Answer {
+        self.metrics()
+            .count_command(command.as_ref().map_or("unknown", |command| command.name));
+        command
+            .and_then(|command| self.dispatch(command, words))
+            .unwrap_or_else(|refusal| {
+                if let Some(transaction) = &mut self.transaction {
+                    transaction.has_refused = true;
+                }
+                ready(refusal)
+            })
+    }
+
+    fn dispatch(&mut self, command: &Command, words: &[Bytes]) -> Result<Answer, Reply> {
+        let arguments = &words[1..];
+        let reply = match command.name {
+            "QUIT" => Reply::OK,
+            "AUTH" | "HELLO" if self.transaction.is_some() => return Err(not_in_multi(command)),
+            "AUTH" => self.authenticate(arguments)?,
+            "HELLO" => self.hello(arguments)?,
+            _ if !self.is_authenticated => return Err(Reply::Error(NO_AUTH.to_owned())),
+            "MULTI" if self.transaction.is_some() => {
+                return Err(Reply::error("MULTI calls can not be nested"));
+            }
+            "MULTI" => {
+                self.transaction = Some(Transaction::default());
+                Reply::OK
+            }
+            "DISCARD" => self
+                .transaction
+                .take()
+                .map(|_| Reply::OK)
+                .ok_or_else(|| Reply::error("DISCARD without MULTI"))?,
+            "EXEC" => return self.exec(),
+            _ if self.transaction.is_some() => self.queue(command, words)?,
+            "SELECT" => {
+                let number = u8::try_from(integer(&arguments[0])?)
+                    .ok()
+                    .filter(|&number| number < DATABASES);
+                self.database = number.ok_or_else(|| Reply::error("DB index is out of range"))?;
+                Reply::OK
+            }
+            "SCRIPT" => self.script_command(arguments)?,
+            "EVAL" | "EVALSHA" if arguments[1] == "0" => {
+                return self.eval_without_key(command, arguments);
+            }
+            _ if matches!(command.action, Action::Database) => {
+                let work = on_database(
+                    Arc::clone(&self.front.store),
+                    self.database,
+                    command.name,
+                    arguments.to_vec(),
+                );
+                return Ok(work
+                    .map(|outcome| outcome.unwrap_or_else(|error| error))
+                    .boxed());
+            }
+            _ => match self.plan(command, words) {
+                Ok(plan) => {
+                    let replies = self.front.store.execute(self.database, vec![plan]);
+                    return Ok(replies
+                        .map(|mut replies| replies.pop().unwrap_or(Reply::Nil))
+                        .boxed());
+                }
+                Err(reply) => reply,
+            },
+        };
+        Ok(ready(reply))
+    }
+
+    /// Returns the work on keys, or the reply of a command that needs none.
+    fn plan(&self, command: &Command, words: &[Bytes]) -> Result<Plan, Reply> {
+        if let Some(plan) = command.plan(words) {
+            return plan;
+        } else if !command.name.starts_with("EVAL") {
+            return Err(introspection::answer(command, &words[1..], self.metrics()));
+        }
+        match (integer(&words[2])?, words.get(3)) {
+            (1, Some(key)) => Ok(Plan::of_script(
+                self.script(command, &words[1])?,
+                key.clone(),
+                words[4..].to_vec(),
+            )),
+            _ => Err(Reply::error(
+                "a script takes one key, because keys lie on different nodes",
+            )),
+        }
+    }
+
+    fn queue(&mut self, command: &Command, words: &[Bytes]) -> Outcome {
+        if matches!(command.action, Action::Database)
+            || ["SELECT", "SCRIPT"].contains(&command.name)
+        {
+            return Err(not_in_multi(command));
+        }
+        let step = self.plan(command, words);
+        let transaction = self.transaction.get_or_insert_default();
+        transaction.size += words
+            .iter()
+            .map(|word| word.len() + WORD_OVERHEAD)
+            .sum::<usize>();
+        if transaction.size > Limits::AFTER_AUTH.bytes {
+            transaction.steps.clear();
+            return Err(Reply::error("a MULTI has more than 16 MiB"));
+        }
+        transaction.steps.push(step);
+        Ok(Reply::Status("QUEUED".into()))
+    }
+
+    fn exec(&mut self) -> Result<Answer, Reply> {
+        let transaction = self
+            .transaction
+            .take()
+            .ok_or_else(|| Reply::error("EXEC without MULTI"))?;
+        let calls = || {
+            transaction
+                .steps
+                .iter()
+                .flatten()
+                .flat_map(|plan| &plan.calls)
+        };
+        let has_several_keys = BTreeSet::from_iter(calls().map(|call| &call.key)).len() > 1;
+        if transaction.has_refused {
+            return Err(Reply::Error(
+                "EXECABORT Transaction discarded because of previous errors.".to_owned(),
+            ));
+        } else if has_several_keys
+            && calls().any(|call| matches!(call.access, Access::Read | Access::Conditional))
+        {
+            return Err(Reply::Error(SEVERAL_KEYS.to_owned()));
+        }
+        let mut plans = Vec::new();
+        let known = Vec::from_iter(
+            transaction
+                .steps
+                .into_iter()
+                .map(|step| step.map(|plan| plans.push(plan)).err()),
+        );
+        let replies = self
+            .front
+            .store
+            .execute(self.database, plans)
+            .map(|replies| {
+                let mut replies = replies.into_iter();
+                Reply::Array(
+                    known
+                        .into_iter()
+                        .filter_map(|reply| reply.or_else(|| replies.next()))
+                        .collect(),
+                )
+            });
+        Ok(replies.boxed())
+    }
+
+    fn authenticate(&mut self, words: &[Bytes]) -> Outcome {
+        let token = match words {
+            [token] => Some(token),
+            [user, token] => (user == "default").then_some(token),
+            _ => return Err(Reply::syntax_error()),
+        };
+        if token.is_none_or(|token| hash(token) != self.front.token_hash) {
+            return Err(Reply::Error(
+                "WRONGPASS the password is the front's token, and the user is `default`".to_owned(),
+            ));
+        }
+        self.is_authenticated = true;
+        Ok(Reply::OK)
+    }
+
+    fn hello(&mut self, words: &[Bytes]) -> Outcome {
+        let protocol = match words.first().map(|version| integer(version)).transpose()? {
+            None => self.protocol,
+            Some(2) => Protocol::Resp2,
+            Some(3) => Protocol::Resp3,
+            Some(_) => {
+                return Err(Reply::Error(
+                    "NOPROTO unsupported protocol version".to_owned(),
+                ));
+            }
+        };
+        let mut options = words.get(1..).unwrap_or_default();
+        while let [option, rest @ ..] = options {
+            options = match (&*upper_case(option), rest) {
+                ("AUTH", [_, _, after @ ..]) => self.authenticate(&rest[..2]).map(|_| after)?,
+                ("SETNAME", [_, after @ ..]) => after,
+                _ => return Err(Reply::syntax_error()),
+            };
+        }
+        if !self.is_authenticated {
+            return Err(Reply::Error(NO_AUTH.to_owned()));
+        }
+        self.protocol = protocol;
+        Ok(introspection::hello(protocol))
+    }
+
+    fn script_command(&self, words: &[Bytes]) -> Outcome {
+        self.check_scripts()?;
+        let mut scripts = lock(&self.front.scripts);
+        match (&*upper_case(&words[0]), &words[1..]) {
+            ("LOAD", [source]) => Ok(Reply::text(scripts.load(source)?.0)),
+            ("EXISTS", hashes @ [_, ..]) => Ok(Reply::Array(
+                hashes
+                    .iter()
+                    .map(|hash| scripts.find(hash).is_some().into())
+                    .collect(),
+            )),
+            _ => Err(Reply::error(
+                "unknown subcommand: SCRIPT has only LOAD and EXISTS",
+            )),
+        }
+    }
+
+    fn eval_without_key(&self, command: &Command, words: &[Bytes]) -> Result<Answer, Reply> {
+        let script = self.script(command, &words[0])?;
+        let arguments = words[2..].to_vec();
+        let store = Arc::clone(&self.front.store);
+        let run = move || script.run(None, &arguments, &mut Entry::default());
+        Ok(async move { store.compute(run).await.unwrap_or_else(|error| error) }.boxed())
+    }
+
+    fn script(&self, command: &Command, word: &[u8]) -> Result<Script, Reply> {
+        self.check_scripts()?;
+        let mut scripts = lock(&self.front.scripts);
+        if command.name == "EVAL" {
+            return Ok(scripts.load(word)?.1);
+        }
+        scripts
+            .find(word)
+            .ok_or_else(|| Reply::Error("NOSCRIPT No matching script. Please use EVAL.".to_owned()))
+    }
+
+    fn check_scripts(&self) -> Result<(), Reply> {
+        let refusal = || Reply::error("this front runs no scripts: start it with --scripts");
+        self.front
+            .store
+            .settings
+            .runs_scripts
+            .then_some(())
+            .ok_or_else(refusal)
+    }
+}
+
+/// Carries out `KEYS`, `SCAN` or `FLUSHDB`.
+async fn on_database(store: Arc<Store>, database: u8, name: &str, words: Vec<Bytes>) -> Outcome {
+    let pattern = |word: &Bytes| {
+        let too_long = || Reply::error("a pattern has more than 1 KiB");
+        (word.len() <= MAX_PATTERN)
+            .then(|| Some(word.clone()))
+            .ok_or_else(too_long)
+    };
+    let mut filter = Filter::default();
+    match (name, &words[..]) {
+        ("FLUSHDB", []) => store.flush(database).await,
+        ("FLUSHDB", [mode]) if ["SYNC", "ASYNC"].contains(&&*upper_case(mode)) => {
+            store.flush(database).await
+        }
+        ("KEYS", [wanted]) => {
+            filter.pattern = pattern(wanted)?;
+            Ok(Reply::Array(
+                store.scan(database, 0, usize::MAX, &filter).await?.1,
+            ))
+        }
+        ("SCAN", [cursor, options @ ..]) => {
+            let cursor =
+                u32::try_from(integer(cursor)?).map_err(|_range| Reply::error("invalid cursor"))?;
+            let mut count = 10;
+            for option in options.chunks(2) {
+                match (&*upper_case(&option[0]), &option[1..]) {
+                    ("MATCH", [wanted]) => filter.pattern = pattern(wanted)?,
+                    ("TYPE", [name]) => filter.type_name = Some(upper_case(name)),
+                    ("COUNT", [number]) if integer(number)? > 0 => {
+                        count = integer(number)?.try_into().unwrap_or(usize::MAX);
+                    }
+                    _ => return Err(Reply::syntax_error()),
+                }
+            }
+            let (next, keys) = store.scan(database, cursor, count, &filter).await?;
+            Ok(Reply::Array(vec![
+                Reply::text(next.to_string()),
+                Reply::Array(keys),
+            ]))
+        }
+        _ => Err(Reply::syntax_error()),
+    }
+}
+
+pub(super) fn hash(token: &[u8]) -> Vec<u8> {
+    digest(&SHA256, token).as_ref().to_vec()
+}
+
+fn ready(reply: Reply) -> Answer {
+    std::future::ready(reply).boxed()
+}
+
+fn not_in_multi(command: &Command) -> Reply {
+    Reply::error(format_args!(
+        "{} is not allowed inside a MULTI",
+        command.name
+    ))
+}
+
+const MAX_PATTERN: usize = 1 << 10;
+/// About what a queued word takes beside its bytes.
+const WORD_OVERHEAD: usize = 64;
+const NO_AUTH: &str = "NOAUTH Authentication required: put the front's token into the URL, as in \
+                       redis://:TOKEN@host";
+const SEVERAL_KEYS: &str = "EXECABORT a MULTI is atomic only for each key, so one over several \
+                            keys cannot read or have conditions; nothing was done: use a pipeline";

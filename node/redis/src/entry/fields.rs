@@ -1,0 +1,320 @@
+//! A key as a map in a bucket, and the edits that turn one state of it into the next.
+//!
+//! | field | kind | holds |
+//! |---|---|---|
+//! | `s` | register | a string, or the base of a number |
+//! | `n` | counter | the increments since it was assigned |
+//! | `h`, `c` | maps of registers, and of counters | the same for each field of a hash |
+//! | `e` | set | the members of a set |
+//! | `t` | register | nothing. It is written when only the time to live changes |
+//!
+//! A number is its base plus its counter, so increments of all regions add up. The condition of a
+//! write does not notice a change of the time to live, but it notices `t`.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use serde_bytes::ByteBuf;
+
+use super::{Cell, Entry, Origin, Value, integer};
+use starling::wire::{Edit, Expiry, Field, Kind, MAX_ELEMENTS, Mutation, State};
+
+/// What a bucket holds of a key. After concurrent writes, that may be values of several types.
+#[derive(Debug, Default)]
+pub(crate) struct Fields {
+    string: StoredCell,
+    hash: BTreeMap<Bytes, StoredCell>,
+    members: Vec<Bytes>,
+    is_touched: bool,
+}
+
+#[derive(Debug, Default)]
+struct StoredCell {
+    base: Option<Bytes>,
+    counter: Option<i64>,
+}
+
+impl Fields {
+    pub(crate) fn of(state: State) -> Self {
+        let mut fields = Self::default();
+        let State::Map(all) = state else {
+            return fields;
+        };
+        for Field { name, kind, state } in all {
+            match (&name[..], state) {
+                (STRING | COUNTER, state) => fields.string.take(state),
+                (HASH | HASH_COUNTERS, State::Map(names)) => {
+                    for field in names {
+                        fields
+                            .hash
+                            .entry(owned(field.name))
+                            .or_default()
+                            .take(field.state);
+                    }
+                }
+                (MEMBERS, State::Set(members)) if kind == Kind::Set => {
+                    fields.members = members.into_iter().map(owned).collect();
+                }
+                (TOUCHED, _) => fields.is_touched = true,
+                _ => {}
+            }
+        }
+        fields
+    }
+
+    /// Returns a missing key with what these fields show.
+    pub(crate) fn show(&self, missing: Entry, ttl_ms: Option<i64>) -> Entry {
+        let hash = || {
+            Value::Hash(
+                self.hash
+                    .iter()
+                    .map(|(name, cell)| (name.clone(), cell.show()))
+                    .collect(),
+            )
+        };
+        // An increment has no condition, so it can arrive just after its key has changed its type.
+        // Counters alone therefore hide nothing that was assigned.
+        let value = if self.hash.values().any(|cell| cell.base.is_some()) {
+            hash()
+        } else if !self.members.is_empty() {
+            Value::Set(
+                self.members
+                    .iter()
+                    .map(|member| (member.clone(), false))
+                    .collect(),
+            )
+        } else if self.string.base.is_none() && !self.hash.is_empty() {
+            hash()
+        } else if self.string.exists() {
+            Value::String(self.string.show())
+        } else {
+            // If `t` has survived a delete, a new key must not inherit its time to live.
+            return Entry {
+                is_ttl_set: self.is_touched,
+                ..missing
+            };
+        };
+        Entry {
+            value: Some(value),
+            ttl_ms,
+            ..missing
+        }
+    }
+
+    /// Returns the edits that make the key show `entry`.
+    pub(crate) fn edits(&self, entry: &Entry) -> Vec<Edit> {
+        let mut edits = Vec::new();
+        match &entry.value {
+            None => {
+                return Vec::from_iter(
+                    entry
+                        .is_deleted
+                        .then(|| Edit::of_key(Kind::Map, Mutation::Delete)),
+                );
+            }
+            Some(Value::String(cell)) => {
+                self.string.change(cell, &[STRING], &[COUNTER], &mut edits);
+            }
+            Some(Value::Hash(hash)) => {
+                for (name, stored) in self
+                    .hash
+                    .iter()
+                    .filter(|(name, _)| !hash.contains_key(*name))
+                {
+                    stored.remove(&[HASH, name], &[HASH_COUNTERS, name], &mut edits);
+                }
+                for (name, cell) in hash {
+                    let stored = self.hash.get(name).unwrap_or(&StoredCell::MISSING);
+                    stored.change(cell, &[HASH, name], &[HASH_COUNTERS, name], &mut edits);
+                }
+            }
+            Some(Value::Set(members)) => {
+                let mut removed = self
+                    .members
+                    .iter()
+                    .filter(|member| !members.contains_key(*member));
+                let mut added = members
+                    .iter()
+                    .filter_map(|(member, is_added)| is_added.then_some(member));
+                edits.extend(in_chunks(&mut removed, Mutation::Remove));
+                edits.extend(in_chunks(&mut added, Mutation::Add));
+            }
+        }
+        if !edits.is_empty() {
+            self.remove_other_types(entry, &mut edits);
+        }
+        if entry.is_ttl_set {
+            if edits.is_empty() {
+                edits.push(edit(
+                    &[TOUCHED],
+                    Kind::Register,
+                    Mutation::Put(ByteBuf::new()),
+                ));
+            }
+            let expiry = entry
+                .ttl_ms
+                .map_or(Expiry::Never, |ttl_ms| Expiry::After(ttl_ms.unsigned_abs()));
+            edits.push(Edit::of_expiry(expiry));
+        }
+        edits
+    }
+
+    /// Returns the edits without `t`, if they only change the time to live.
+    pub(crate) fn only_expiry(edits: &[Edit]) -> Option<Vec<Edit>> {
+        match edits {
+            [touch, expiry] if touch.path == [TOUCHED] => Some(vec![expiry.clone()]),
+            _ => None,
+        }
+    }
+
+    /// Takes increments back, to get the fields as they were before a write.
+    pub(crate) fn undo(&mut self, increments: &[Edit]) {
+        for edit in increments {
+            let cell = match &edit.path[..] {
+                [_, name] => self.hash.get_mut(&name[..]),
+                _ => Some(&mut self.string),
+            };
+            if let (
+                Some(StoredCell {
+                    counter: Some(counter),
+                    ..
+                }),
+                Mutation::Increment(amount),
+            ) = (cell, &edit.mutation)
+            {
+                *counter = counter.wrapping_sub(*amount);
+            }
+        }
+    }
+
+    fn remove_other_types(&self, entry: &Entry, edits: &mut Vec<Edit>) {
+        if !matches!(entry.value, Some(Value::String(_))) {
+            self.string.remove(&[STRING], &[COUNTER], edits);
+        }
+        if !matches!(entry.value, Some(Value::Hash(_))) && !self.hash.is_empty() {
+            edits.extend(
+                [HASH, HASH_COUNTERS].map(|name| edit(&[name], Kind::Map, Mutation::Delete)),
+            );
+        }
+        if !matches!(entry.value, Some(Value::Set(_))) && !self.members.is_empty() {
+            edits.push(edit(&[MEMBERS], Kind::Set, Mutation::Delete));
+        }
+    }
+}
+
+impl StoredCell {
+    const MISSING: Self = Self {
+        base: None,
+        counter: None,
+    };
+
+    fn take(&mut self, state: State) {
+        match state {
+            State::Register(base) => self.base = base.map(owned),
+            State::Counter(counter) => self.counter = Some(counter),
+            _ => {}
+        }
+    }
+
+    fn exists(&self) -> bool {
+        self.base.is_some() || self.counter.is_some()
+    }
+
+    /// Returns `None` if the counter is ignored, as an increment that has failed.
+    fn sum(&self) -> Option<i64> {
+        let base = self
+            .base
+            .as_deref()
+            .map_or(Some(0), |base| integer(base).ok());
+        base?.checked_add(self.counter.unwrap_or(0))
+    }
+
+    fn show(&self) -> Cell {
+        let sum = self
+            .counter
+            .and_then(|_| self.sum())
+            .map(|sum| Bytes::from(sum.to_string()));
+        Cell::stored(sum.or_else(|| self.base.clone()).unwrap_or_default())
+    }
+
+    fn change(&self, cell: &Cell, register: &[&[u8]], counter: &[&[u8]], edits: &mut Vec<Edit>) {
+        let put = |bytes: &Bytes| {
+            edit(
+                register,
+                Kind::Register,
+                Mutation::Put(ByteBuf::from(&bytes[..])),
+            )
+        };
+        let amount = cell.added.filter(|amount| amount.abs() < LARGEST_INCREMENT);
+        let increment = amount.and_then(|amount| {
+            Some(edit(
+                counter,
+                Kind::Counter,
+                Mutation::Increment(amount.try_into().ok()?),
+            ))
+        });
+        let has_room =
+            self.sum().is_some() && self.counter.unwrap_or(0).unsigned_abs() < LARGEST_COUNTER;
+        match (&cell.origin, increment) {
+            (Origin::Stored, _) if cell.added.is_none() => {}
+            (Origin::Stored, Some(increment)) if has_room => edits.push(increment),
+            (Origin::Zero, Some(increment)) if !self.exists() => edits.push(increment),
+            (Origin::Assigned(base), Some(increment)) if self.counter.is_none() => {
+                edits.extend([put(base), increment]);
+            }
+            // One write cannot reset a counter and add to it, so the result is assigned.
+            _ => {
+                edits.push(put(&cell.bytes));
+                edits.extend(
+                    self.counter
+                        .map(|_| edit(counter, Kind::Counter, Mutation::Delete)),
+                );
+            }
+        }
+    }
+
+    fn remove(&self, register: &[&[u8]], counter: &[&[u8]], edits: &mut Vec<Edit>) {
+        edits.extend(
+            self.base
+                .as_ref()
+                .map(|_| edit(register, Kind::Register, Mutation::Delete)),
+        );
+        edits.extend(
+            self.counter
+                .map(|_| edit(counter, Kind::Counter, Mutation::Delete)),
+        );
+    }
+}
+
+fn edit(path: &[&[u8]], kind: Kind, mutation: Mutation) -> Edit {
+    Edit {
+        path: path.iter().map(|&name| ByteBuf::from(name)).collect(),
+        kind,
+        mutation,
+    }
+}
+
+fn in_chunks(
+    members: &mut dyn Iterator<Item = &Bytes>,
+    mutation: fn(Vec<ByteBuf>) -> Mutation,
+) -> Vec<Edit> {
+    let members = Vec::from_iter(members.map(|member| ByteBuf::from(&member[..])));
+    members
+        .chunks(MAX_ELEMENTS)
+        .map(|chunk| edit(&[MEMBERS], Kind::Set, mutation(chunk.to_vec())))
+        .collect()
+}
+
+fn owned(buffer: ByteBuf) -> Bytes {
+    buffer.into_vec().into()
+}
+
+const STRING: &[u8] = b"s";
+const COUNTER: &[u8] = b"n";
+const HASH: &[u8] = b"h";
+const HASH_COUNTERS: &[u8] = b"c";
+const MEMBERS: &[u8] = b"e";
+const TOUCHED: &[u8] = b"t";
+/// Beyond these, a counter could overflow although its sum with the base does not.
+const LARGEST_INCREMENT: i128 = 1 << 48;
+const LARGEST_COUNTER: u64 = 1 << 60;

@@ -1,0 +1,265 @@
+//! The copy of a key on which commands run. It remembers how it was changed, because an increment
+//! and an assignment of the same result merge differently with concurrent writes.
+
+mod fields;
+mod whole;
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use crate::resp::Reply;
+pub(crate) use fields::Fields;
+
+/// A key. Time stands still while commands run on it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Entry {
+    value: Option<Value>,
+    ttl_ms: Option<i64>,
+    is_ttl_set: bool,
+    /// A command has deleted it, even if it was missing.
+    is_deleted: bool,
+    /// The time to live of a new key.
+    default_ttl_ms: Option<i64>,
+    /// Since the Unix epoch.
+    now_ms: i64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Value {
+    String(Cell),
+    Hash(Hash),
+    Set(Members),
+}
+
+pub(crate) type Hash = BTreeMap<Bytes, Cell>;
+/// With whether a command has added each. That counts for a member that was there, too: it then
+/// survives a concurrent removal.
+pub(crate) type Members = BTreeMap<Bytes, bool>;
+
+/// A string, or a field of a hash.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Cell {
+    bytes: Bytes,
+    origin: Origin,
+    /// The sum of the increments since then.
+    added: Option<i128>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Origin {
+    Stored,
+    /// An increment has created it.
+    Zero,
+    Assigned(Bytes),
+}
+
+impl Entry {
+    /// Returns a missing key.
+    pub(crate) fn new(now_ms: i64, default_ttl_ms: Option<i64>) -> Self {
+        Self {
+            default_ttl_ms,
+            now_ms,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn now_ms(&self) -> i64 {
+        self.now_ms
+    }
+
+    pub(crate) fn exists(&self) -> bool {
+        self.value.is_some()
+    }
+
+    pub(crate) fn type_name(&self) -> &'static str {
+        match self.value {
+            None => "none",
+            Some(Value::String(_)) => "string",
+            Some(Value::Hash(_)) => "hash",
+            Some(Value::Set(_)) => "set",
+        }
+    }
+
+    pub(crate) fn ttl_ms(&self) -> Option<i64> {
+        self.ttl_ms
+    }
+
+    /// A time that is not in the future deletes the key.
+    pub(crate) fn set_ttl_ms(&mut self, ttl_ms: Option<i64>) {
+        self.ttl_ms = ttl_ms;
+        self.is_ttl_set = true;
+        if ttl_ms.is_some_and(|ttl_ms| ttl_ms <= 0) {
+            self.delete();
+        }
+    }
+
+    /// Gives it the time to live of a new key.
+    pub(crate) fn reset_ttl(&mut self) {
+        self.set_ttl_ms(self.default_ttl_ms);
+    }
+
+    /// Returns whether it existed.
+    pub(crate) fn delete(&mut self) -> bool {
+        self.ttl_ms = None;
+        self.is_ttl_set = true;
+        self.is_deleted = true;
+        self.value.take().is_some()
+    }
+
+    pub(crate) fn string(&self) -> Result<Option<Bytes>, Reply> {
+        match &self.value {
+            None => Ok(None),
+            Some(Value::String(cell)) => Ok(Some(cell.bytes())),
+            Some(_) => Err(wrong_type()),
+        }
+    }
+
+    pub(crate) fn hash(&self) -> Result<&Hash, Reply> {
+        static EMPTY: Hash = Hash::new();
+        match &self.value {
+            None => Ok(&EMPTY),
+            Some(Value::Hash(hash)) => Ok(hash),
+            Some(_) => Err(wrong_type()),
+        }
+    }
+
+    pub(crate) fn members(&self) -> Result<&Members, Reply> {
+        static EMPTY: Members = Members::new();
+        match &self.value {
+            None => Ok(&EMPTY),
+            Some(Value::Set(members)) => Ok(members),
+            Some(_) => Err(wrong_type()),
+        }
+    }
+
+    /// Replaces a value of any type, and keeps its time to live.
+    pub(crate) fn assign(&mut self, bytes: Bytes) {
+        let cell = Cell::assigned(bytes);
+        *self.value_or(|| Value::Set(Members::new())) = Value::String(cell);
+    }
+
+    pub(crate) fn increment(&mut self, amount: i64) -> Result<i64, Reply> {
+        match self.value_or(|| Value::String(Cell::zero())) {
+            Value::String(cell) => cell.increment(amount),
+            _ => Err(wrong_type()),
+        }
+    }
+
+    pub(crate) fn change_hash<T>(
+        &mut self,
+        change: impl FnOnce(&mut Hash) -> T,
+    ) -> Result<T, Reply> {
+        let before = self.exists();
+        let Value::Hash(hash) = self.value_or(|| Value::Hash(Hash::new())) else {
+            return Err(wrong_type());
+        };
+        let result = change(hash);
+        if hash.is_empty() {
+            self.drop_empty(before);
+        }
+        Ok(result)
+    }
+
+    pub(crate) fn change_members<T>(
+        &mut self,
+        change: impl FnOnce(&mut Members) -> T,
+    ) -> Result<T, Reply> {
+        let before = self.exists();
+        let Value::Set(members) = self.value_or(|| Value::Set(Members::new())) else {
+            return Err(wrong_type());
+        };
+        let result = change(members);
+        if members.is_empty() {
+            self.drop_empty(before);
+        }
+        Ok(result)
+    }
+
+    /// Returns the number of its fields or members, and about how many bytes their rows have.
+    pub(crate) fn size(&self, key: &[u8]) -> (usize, usize) {
+        let (count, bytes) = match &self.value {
+            None | Some(Value::String(_)) => (0, 0),
+            Some(Value::Hash(hash)) => (
+                hash.len(),
+                hash.iter()
+                    .map(|(name, cell)| name.len() + cell.bytes.len())
+                    .sum(),
+            ),
+            Some(Value::Set(members)) => (members.len(), members.keys().map(Bytes::len).sum()),
+        };
+        (count, bytes + count * (key.len() + ROW_OVERHEAD))
+    }
+
+    fn value_or(&mut self, new: impl FnOnce() -> Value) -> &mut Value {
+        if self.value.is_none() {
+            self.ttl_ms = self.default_ttl_ms;
+        }
+        self.value.get_or_insert_with(new)
+    }
+
+    fn drop_empty(&mut self, has_existed: bool) {
+        if has_existed {
+            self.delete();
+        }
+        self.value = None;
+        self.ttl_ms = None;
+    }
+}
+
+impl Cell {
+    pub(crate) fn assigned(bytes: Bytes) -> Self {
+        Self {
+            origin: Origin::Assigned(bytes.clone()),
+            bytes,
+            added: None,
+        }
+    }
+
+    pub(crate) fn zero() -> Self {
+        Self {
+            bytes: Bytes::from_static(b"0"),
+            origin: Origin::Zero,
+            added: None,
+        }
+    }
+
+    fn stored(bytes: Bytes) -> Self {
+        Self {
+            bytes,
+            origin: Origin::Stored,
+            added: None,
+        }
+    }
+
+    pub(crate) fn bytes(&self) -> Bytes {
+        self.bytes.clone()
+    }
+
+    pub(crate) fn increment(&mut self, amount: i64) -> Result<i64, Reply> {
+        let sum = integer(&self.bytes)?.checked_add(amount);
+        let sum = sum.ok_or_else(|| Reply::error("increment or decrement would overflow"))?;
+        self.bytes = sum.to_string().into();
+        self.added = Some(self.added.unwrap_or(0) + i128::from(amount));
+        Ok(sum)
+    }
+}
+
+/// Like Redis, takes only the shortest form of a number: not `+1`, `01` or `-0`.
+pub(crate) fn integer(bytes: &[u8]) -> Result<i64, Reply> {
+    let text = Some(bytes)
+        .filter(|bytes| bytes.len() <= 20)
+        .and_then(|bytes| str::from_utf8(bytes).ok());
+    let number = text.and_then(|text| {
+        text.parse::<i64>()
+            .ok()
+            .filter(|number| number.to_string() == text)
+    });
+    number.ok_or_else(|| Reply::error("value is not an integer or out of range"))
+}
+
+fn wrong_type() -> Reply {
+    Reply::Error("WRONGTYPE Operation against a key holding the wrong kind of value".to_owned())
+}
+
+const ROW_OVERHEAD: usize = 150;

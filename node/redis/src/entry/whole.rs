@@ -1,0 +1,57 @@
+//! A strong key as one value: MessagePack of [`Whole`].
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+
+use super::{Cell, Entry, Value};
+
+#[derive(Serialize, Deserialize)]
+enum Whole {
+    String(ByteBuf),
+    Hash(BTreeMap<ByteBuf, ByteBuf>),
+    Set(Vec<ByteBuf>),
+}
+
+impl Entry {
+    /// Returns this missing key with what is stored. `None` if something else has written it.
+    pub(crate) fn with_whole(self, stored: &[u8], ttl_ms: Option<i64>) -> Option<Self> {
+        let bytes = |buffer: ByteBuf| Bytes::from(buffer.into_vec());
+        let value = match rmp_serde::from_slice(stored).ok()? {
+            Whole::String(string) => Value::String(Cell::stored(bytes(string))),
+            Whole::Hash(hash) => Value::Hash(
+                hash.into_iter()
+                    .map(|(name, value)| (bytes(name), Cell::stored(bytes(value))))
+                    .collect(),
+            ),
+            Whole::Set(members) => Value::Set(
+                members
+                    .into_iter()
+                    .map(|member| (bytes(member), false))
+                    .collect(),
+            ),
+        };
+        Some(Self {
+            value: Some(value),
+            ttl_ms,
+            ..self
+        })
+    }
+
+    /// Returns `None` if the key is missing.
+    pub(crate) fn to_whole(&self) -> Option<Vec<u8>> {
+        let buffer = |bytes: &Bytes| ByteBuf::from(&bytes[..]);
+        let whole = match self.value.as_ref()? {
+            Value::String(cell) => Whole::String(buffer(&cell.bytes)),
+            Value::Hash(hash) => Whole::Hash(
+                hash.iter()
+                    .map(|(name, cell)| (buffer(name), buffer(&cell.bytes)))
+                    .collect(),
+            ),
+            Value::Set(members) => Whole::Set(members.keys().map(buffer).collect()),
+        };
+        Some(rmp_serde::to_vec(&whole).unwrap_or_default())
+    }
+}

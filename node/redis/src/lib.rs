@@ -1,0 +1,30 @@
+//! `starling redis`: a front that speaks Redis's protocol, for sessions, limits, caches and locks.
+//!
+//! It is an ordinary client of the cluster, and keeps no data. A command, a `MULTI` and a script
+//! all run alike: the front reads the key, runs them on that copy, and writes the difference on the
+//! condition that the key is unchanged. Otherwise it starts again.
+//!
+//! ```text
+//!   server ──> connection ──> commands     which keys, and a pure function for each
+//!                    └──────> store        a queue for each key; read, run, write
+//!                               └──> entry the copy of a key, and its form in a bucket
+//! ```
+
+#![deny(clippy::expect_used)]
+#![expect(
+    clippy::missing_errors_doc,
+    reason = "every error is a message for the user, and the caller only prints it"
+)]
+
+mod commands;
+mod connection;
+mod entry;
+mod metrics;
+pub mod resp;
+mod server;
+mod settings;
+mod store;
+
+pub use commands::command_table;
+pub use server::Server;
+pub use settings::Settings;

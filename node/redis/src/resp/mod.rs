@@ -1,0 +1,10 @@
+//! RESP2 and RESP3, as far as a server needs them: requests in, replies out.
+//!
+//! A request is only ever an array of strings, or a line. A general RESP decoder also takes nested
+//! values, and starts over whenever more bytes arrive, which a slow client could exploit.
+
+mod reply;
+mod request;
+
+pub(crate) use reply::{Protocol, Reply};
+pub use request::{Limits, Parser, ProtocolError};

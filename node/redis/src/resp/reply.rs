@@ -1,0 +1,111 @@
+//! Replies, and their bytes.
+
+use std::borrow::Cow;
+use std::fmt::{Display, Write};
+
+use bytes::{BufMut, Bytes, BytesMut};
+
+/// The version of RESP that a connection has chosen.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Protocol {
+    Resp2 = 2,
+    Resp3 = 3,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Reply {
+    Status(Cow<'static, str>),
+    /// Its first word is a code, such as `ERR` or `WRONGTYPE`.
+    Error(String),
+    Integer(i64),
+    Bulk(Bytes),
+    Nil,
+    Array(Vec<Self>),
+    Set(Vec<Self>),
+    /// Names and values in turn.
+    Map(Vec<Self>),
+}
+
+impl Reply {
+    pub(crate) const OK: Self = Self::Status(Cow::Borrowed("OK"));
+
+    pub(crate) fn error(message: impl Display) -> Self {
+        Self::Error(format!("ERR {message}"))
+    }
+
+    pub(crate) fn syntax_error() -> Self {
+        Self::error("syntax error")
+    }
+
+    pub(crate) fn wrong_arity(command: &str) -> Self {
+        Self::error(format_args!(
+            "wrong number of arguments for '{}' command",
+            command.to_lowercase()
+        ))
+    }
+
+    pub(crate) fn count(count: usize) -> Self {
+        Self::Integer(i64::try_from(count).unwrap_or(i64::MAX))
+    }
+
+    pub(crate) fn text(text: impl Into<String>) -> Self {
+        Self::Bulk(text.into().into())
+    }
+
+    pub(crate) fn is_error(&self) -> bool {
+        matches!(self, Self::Error(_))
+    }
+
+    /// Returns about how much memory it takes.
+    pub(crate) fn size(&self) -> usize {
+        size_of::<Self>()
+            + match self {
+                Self::Bulk(bytes) => bytes.len(),
+                Self::Status(text) => text.len(),
+                Self::Error(text) => text.len(),
+                Self::Array(all) | Self::Set(all) | Self::Map(all) => {
+                    all.iter().map(Self::size).sum()
+                }
+                Self::Integer(_) | Self::Nil => 0,
+            }
+    }
+
+    pub(crate) fn encode(&self, protocol: Protocol, output: &mut BytesMut) {
+        let mut line =
+            |mark: char, text: &dyn Display| write!(output, "{mark}{text}\r\n").unwrap_or_default();
+        // A line break in a key would otherwise forge the next reply.
+        let one_line = |text: &str| text.replace(['\r', '\n'], " ");
+        match (self, protocol) {
+            (Self::Status(text), _) => line('+', &one_line(text)),
+            (Self::Error(text), _) => line('-', &one_line(text)),
+            (Self::Integer(number), _) => line(':', number),
+            (Self::Nil, Protocol::Resp2) => line('$', &-1),
+            (Self::Nil, Protocol::Resp3) => line('_', &""),
+            (Self::Bulk(bytes), _) => {
+                line('$', &bytes.len());
+                output.put_slice(bytes);
+                output.put_slice(b"\r\n");
+            }
+            (Self::Array(all) | Self::Set(all) | Self::Map(all), _) => {
+                match (self, protocol) {
+                    (Self::Set(_), Protocol::Resp3) => line('~', &all.len()),
+                    (Self::Map(_), Protocol::Resp3) => line('%', &(all.len() / 2)),
+                    _ => line('*', &all.len()),
+                }
+                all.iter().for_each(|reply| reply.encode(protocol, output));
+            }
+        }
+    }
+}
+
+impl From<bool> for Reply {
+    fn from(is_so: bool) -> Self {
+        Self::Integer(is_so.into())
+    }
+}
+
+impl From<Option<Bytes>> for Reply {
+    fn from(bytes: Option<Bytes>) -> Self {
+        bytes.map_or(Self::Nil, Self::Bulk)
+    }
+}

@@ -1,0 +1,196 @@
+//! The buckets of a front, which it creates when it first needs them.
+//!
+//! | bucket | holds |
+//! |---|---|
+//! | `NAME-0` to `NAME-15` | a database: maps that expire as a whole |
+//! | `NAME-0-strong` and so on | its keys under the strong prefixes |
+//! | `NAME-settings` | those prefixes, so that all fronts look for a key in the same bucket |
+
+use std::sync::Arc;
+
+use anyhow::{Context, bail};
+
+use super::{Store, lock, reply_of};
+use crate::commands::Outcome;
+use crate::resp::Reply;
+use starling::{Bucket, Error, ErrorKind, KeyExpiry, Kind, Scope, StrongBucket};
+
+#[derive(Debug)]
+pub(super) struct Database {
+    pub(super) maps: Bucket,
+    pub(super) strong: StrongBucket,
+    pub(super) default_ttl_ms: Option<i64>,
+}
+
+impl Store {
+    /// Stores the strong prefixes unless there are some, and opens the first database.
+    pub(crate) async fn prepare(&self) -> anyhow::Result<()> {
+        let bucket = self.client.bucket(self.settings_bucket());
+        if self.client.topology().bucket(bucket.name()).is_none() {
+            self.client.create_bucket(bucket.name()).await?;
+        }
+        if !self.check_prefixes(Scope::Local).await? {
+            // Of two fronts that start at once, at least one sees the other's.
+            let stored = bucket
+                .put(PREFIXES, self.prefixes_text())
+                .scope(Scope::Each)
+                .await;
+            stored.context("the first front needs all regions, to store its strong prefixes")?;
+            self.check_prefixes(Scope::Each).await?;
+        }
+        match self.database(0).await {
+            Err(Reply::Error(message)) => {
+                bail!("{}", message.split_once(' ').unwrap_or_default().1)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns whether the cluster answers, and takes over changed defaults.
+    ///
+    /// # Errors
+    /// If the stored prefixes have changed.
+    pub(crate) async fn probe(&self) -> anyhow::Result<bool> {
+        let known = Vec::from_iter(lock(&self.databases).keys().copied());
+        for number in known {
+            // A command reports the error, and the old defaults serve until then.
+            self.open(number, Missing::Fail).await.ok();
+        }
+        match self.check_prefixes(Scope::Local).await {
+            Err(error) if error.is::<Error>() => Ok(self.client.refresh().await.is_ok()),
+            checked => checked.map(|_| true),
+        }
+    }
+
+    pub(crate) async fn flush(&self, number: u8) -> Outcome {
+        self.database(number).await?;
+        for name in self.bucket_names(number) {
+            self.client
+                .empty_bucket(&name)
+                .await
+                .map_err(|error| reply_of(&error))?;
+        }
+        Ok(Reply::OK)
+    }
+
+    pub(super) async fn database(&self, number: u8) -> Result<Arc<Database>, Reply> {
+        let known = || lock(&self.databases).get(&number).cloned();
+        if let Some(database) = known() {
+            return Ok(database);
+        }
+        let _opening = self.opening.lock().await;
+        match known() {
+            Some(database) => Ok(database),
+            None => self.open(number, Missing::Create).await,
+        }
+    }
+
+    /// Returns the reply for an error. If a bucket was dropped, the next command creates it again.
+    pub(super) fn failure(&self, number: u8, error: &Error) -> Reply {
+        if matches!(
+            error.kind(),
+            ErrorKind::UnknownBucket | ErrorKind::WrongKind
+        ) {
+            lock(&self.databases).remove(&number);
+        }
+        reply_of(error)
+    }
+
+    async fn open(&self, number: u8, missing: Missing) -> Result<Arc<Database>, Reply> {
+        let mut default_ttl = None;
+        for (name, is_strong) in self.bucket_names(number).zip([false, true]) {
+            let find = async {
+                match self.client.bucket_details(&name).await {
+                    Err(error)
+                        if error.kind() == ErrorKind::UnknownBucket
+                            && missing == Missing::Create =>
+                    {
+                        let new = self.client.create_bucket(&name);
+                        if is_strong {
+                            new.strong().await
+                        } else {
+                            new.kind(Kind::Map).key_expiry(KeyExpiry::Fixed).await
+                        }
+                        .map(|bucket| (bucket, None))
+                    }
+                    details => Ok((
+                        details?.properties,
+                        Some(self.client.bucket_ttl(&name).await?),
+                    )),
+                }
+            };
+            let (bucket, ttl) = find.await.map_err(|error| reply_of(&error))?;
+            let has_maps = bucket.kind == Kind::Map
+                && ttl.is_none_or(|ttl| ttl.key_expiry == Some(KeyExpiry::Fixed));
+            if !(if is_strong {
+                bucket.is_strong()
+            } else {
+                has_maps
+            }) {
+                let options = if is_strong {
+                    "--kind strong"
+                } else {
+                    "--kind map --key-expiry fixed"
+                };
+                return Err(Reply::error(format_args!(
+                    "bucket {name} was not created with {options}; nothing was changed: drop it, \
+                     or give the front another --name"
+                )));
+            }
+            default_ttl = default_ttl.or_else(|| ttl?.default);
+        }
+        let name = format!("{}-{number}", self.settings.name);
+        let database = Arc::new(Database {
+            strong: self.client.strong(format!("{name}{STRONG}")),
+            maps: self.client.bucket(name),
+            default_ttl_ms: default_ttl.and_then(|ttl| ttl.as_millis().try_into().ok()),
+        });
+        lock(&self.databases).insert(number, Arc::clone(&database));
+        Ok(database)
+    }
+
+    fn bucket_names(&self, number: u8) -> impl Iterator<Item = String> + use<> {
+        let name = format!("{}-{number}", self.settings.name);
+        let strong = (!self.settings.strong_prefixes.is_empty()).then(|| format!("{name}{STRONG}"));
+        [name].into_iter().chain(strong)
+    }
+
+    /// Returns whether prefixes are stored. Other ones than those of this front are an error.
+    async fn check_prefixes(&self, scope: Scope) -> anyhow::Result<bool> {
+        let bucket = self.settings_bucket();
+        let read = self
+            .client
+            .bucket(&bucket)
+            .get(PREFIXES)
+            .scope(scope)
+            .await?;
+        let own = self.prefixes_text();
+        if let Some(other) = read.siblings().iter().find(|stored| **stored != own) {
+            bail!(
+                "the cluster has the strong prefixes {}, and this front has {own}. They would look \
+                 for a lock in different places, so this front does not serve. Pass the same \
+                 --strong options; or stop all fronts, and run `starling delete {bucket} \
+                 {PREFIXES}`. Keys whose place changes then are no longer found",
+                String::from_utf8_lossy(other)
+            );
+        }
+        Ok(!read.siblings().is_empty())
+    }
+
+    fn prefixes_text(&self) -> String {
+        serde_json::json!(self.settings.strong_prefixes).to_string()
+    }
+
+    fn settings_bucket(&self) -> String {
+        format!("{}-settings", self.settings.name)
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Missing {
+    Create,
+    Fail,
+}
+
+const STRONG: &str = "-strong";
+const PREFIXES: &str = "strong-prefixes";

@@ -1,0 +1,161 @@
+//! What `gateway` and `redis` share: who may reach them, renewed certificates, and signals.
+
+use std::io::{self, IsTerminal};
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::bail;
+use clap::Args;
+use rustls::ServerConfig;
+use tokio::signal::unix::{SignalKind, signal};
+
+use client_commands::connect::GlobalOptions;
+use client_commands::exit::UsageError;
+use client_commands::output::Output;
+use gateway::{TlsFiles, new_secret, read_token};
+use starling::transport::{ChainPart, Role};
+use starling::{Client, ClientBuilder};
+
+/// The options that protect a server whose token carries the rights of its certificate.
+#[derive(Debug, Clone, Args)]
+pub(super) struct ExposureOptions {
+    /// Read the token from this file: 16 characters or more. Without it, a new token is printed to
+    /// the terminal.
+    #[arg(long, value_name = "FILE", env = "STARLING_TOKEN_FILE")]
+    token_file: Option<PathBuf>,
+    /// Serve TLS with this chain of certificates, PEM.
+    #[arg(long, value_name = "FILE", requires = "tls_key")]
+    tls_cert: Option<PathBuf>,
+    /// The private key for --tls-cert, PEM.
+    #[arg(long, value_name = "FILE", requires = "tls_cert")]
+    tls_key: Option<PathBuf>,
+    /// Use the certificate of an admin or a node, although the token then opens all buckets.
+    #[arg(long)]
+    allow_admin: bool,
+}
+
+/// What has passed the checks.
+pub(super) struct Exposure {
+    pub(super) token: String,
+    /// The token was made for this run, and has to be printed.
+    pub(super) is_token_new: bool,
+    tls: Option<Arc<TlsFiles>>,
+}
+
+impl ExposureOptions {
+    /// `plain` is the flag that allows any address without TLS, and whether it was given.
+    pub(super) fn check(
+        &self,
+        global: &GlobalOptions,
+        listen: SocketAddr,
+        plain: (&str, bool),
+    ) -> anyhow::Result<(ClientBuilder, Exposure)> {
+        let builder = global.builder()?;
+        let is_admin =
+            |part: &ChainPart| matches!(part, ChainPart::Leaf(Role::Admin(_) | Role::Node(_)));
+        if !self.allow_admin
+            && builder
+                .certificate_expiries()
+                .iter()
+                .any(|expiry| is_admin(&expiry.certificate))
+        {
+            bail!(UsageError(IS_ADMIN.to_owned()));
+        }
+        let tls = self.tls_cert.as_ref().zip(self.tls_key.as_ref());
+        let tls = tls
+            .map(|(chain, key)| TlsFiles::read(chain, key))
+            .transpose()?;
+        let (flag, allows_plain) = plain;
+        if tls.is_none() && !listen.ip().is_loopback() && !allows_plain {
+            bail!(UsageError(format!("{IS_PLAIN} {flag}")));
+        }
+        let token = match &self.token_file {
+            Some(file) => read_token(file)?,
+            None if io::stderr().is_terminal() => new_secret()?,
+            None => bail!(UsageError(NO_TOKEN.to_owned())),
+        };
+        Ok((
+            builder,
+            Exposure {
+                token,
+                is_token_new: self.token_file.is_none(),
+                tls,
+            },
+        ))
+    }
+}
+
+impl Exposure {
+    pub(super) fn tls_config(&self) -> anyhow::Result<Option<ServerConfig>> {
+        self.tls.clone().map(TlsFiles::server_config).transpose()
+    }
+
+    /// Loads renewed certificates until `serve` completes.
+    pub(super) async fn renew_during<T>(
+        &self,
+        client: &Client,
+        output: Output,
+        serve: impl Future<Output = T>,
+    ) -> T {
+        tokio::select! {
+            served = serve => served,
+            never = keep_renewing(client, self.tls.clone(), output) => match never {},
+        }
+    }
+}
+
+/// Returns a future that completes at SIGINT or SIGTERM. Both are caught from now on.
+pub(super) fn stop_signal() -> io::Result<impl Future<Output = ()>> {
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = client_commands::sigterm::listen()?;
+    Ok(async move {
+        tokio::select! {
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+        }
+    })
+}
+
+async fn keep_renewing(
+    client: &Client,
+    tls: Option<Arc<TlsFiles>>,
+    output: Output,
+) -> std::convert::Infallible {
+    let mut reported = Vec::new();
+    loop {
+        tokio::time::sleep(LOOK_EVERY).await;
+        let client = client.clone();
+        let tls = tls.clone();
+        let reload = move || {
+            let own = client.reload_certificates().map_err(anyhow::Error::from);
+            Vec::from_iter([own].into_iter().chain(tls.map(|files| files.reload())))
+        };
+        let mut errors = Vec::new();
+        for result in tokio::task::spawn_blocking(reload)
+            .await
+            .unwrap_or_default()
+        {
+            match result {
+                Ok(true) => output.note("a renewed certificate is in use"),
+                Ok(false) => {}
+                Err(error) => errors.push(format!("warning: {error:#}")),
+            }
+        }
+        errors
+            .iter()
+            .filter(|error| !reported.contains(*error))
+            .for_each(|error| output.note(error));
+        reported = errors;
+    }
+}
+
+const LOOK_EVERY: Duration = Duration::from_secs(5);
+const IS_ADMIN: &str = "this certificate is an admin's or a node's, so the token would open all \
+                        buckets; nothing was started: use a client's certificate, or pass \
+                        --allow-admin";
+const IS_PLAIN: &str = "other machines could overhear the token on this address; nothing was \
+                        started: pass --tls-cert and --tls-key, or";
+const NO_TOKEN: &str =
+    "a new token is only printed to a terminal; nothing was started: pass --token-file";

@@ -1,0 +1,87 @@
+//! `starling redis`: checks its options, and serves until a signal arrives.
+
+use std::net::SocketAddr;
+
+use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+use serde_json::json;
+
+use super::exposure::{ExposureOptions, stop_signal};
+use client_commands::connect::GlobalOptions;
+use client_commands::exit::Exit;
+use redis_front::{Server, Settings};
+
+/// The options of `redis`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct RedisOptions {
+    /// The address to listen on. Any but a loopback address needs TLS, or --allow-plain.
+    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:6379")]
+    listen: SocketAddr,
+    #[command(flatten)]
+    exposure: ExposureOptions,
+    /// Keep the keys with this prefix linearizable, as locks need it; repeat it for several. All
+    /// fronts of one --name need the same prefixes.
+    #[arg(long = "strong", value_name = "PREFIX", value_parser = NonEmptyStringValueParser::new())]
+    strong_prefixes: Vec<String>,
+    /// Run Lua scripts on one key, which many rate limiters and locks need.
+    #[arg(long)]
+    scripts: bool,
+    /// The beginning of the names of its buckets: database 0 is NAME-0.
+    #[arg(long, default_value = "redis")]
+    name: String,
+    /// Serve /livez, /readyz and /metrics on this address, without a token.
+    #[arg(long, value_name = "IP:PORT")]
+    http: Option<SocketAddr>,
+    /// Listen on any address without TLS, although the token and all data can then be overheard.
+    #[arg(long, conflicts_with = "tls_cert")]
+    allow_plain: bool,
+}
+
+/// Serves until a signal arrives.
+pub(crate) async fn run(options: RedisOptions, global: &GlobalOptions) -> anyhow::Result<Exit> {
+    let output = global.output();
+    let plain = ("--allow-plain", options.allow_plain);
+    let (builder, exposure) = options.exposure.check(global, options.listen, plain)?;
+    let stop = stop_signal()?;
+    let client = builder.connect().await?;
+    let locks = match &options.strong_prefixes[..] {
+        [] => "no key".to_owned(),
+        prefixes => format!("only keys that begin with {}", prefixes.join(" or ")),
+    };
+    let settings = Settings {
+        name: options.name,
+        strong_prefixes: options.strong_prefixes.into_iter().collect(),
+        runs_scripts: options.scripts,
+    };
+    let tls = exposure.tls_config()?;
+    let scheme = if tls.is_some() { "rediss" } else { "redis" };
+    let mut server = Server::bind(
+        options.listen,
+        tls,
+        client.clone(),
+        &exposure.token,
+        settings,
+    )
+    .await?;
+    let http = match options.http {
+        Some(address) => Some(server.bind_http(address).await?),
+        None => None,
+    };
+    let url = format!("{scheme}://{}", server.address());
+    if output.is_json() {
+        output.json(&json!({ "v": 1, "url": url, "http": http }))?;
+    } else {
+        output.line(format_args!("listening on {url}"))?;
+    }
+    output.note(format_args!(
+        "note: {locks} can be used as a lock; see --strong"
+    ));
+    if exposure.is_token_new {
+        output.note(format_args!("token: {}", exposure.token));
+    }
+    let served = exposure
+        .renew_during(&client, output, server.serve(stop))
+        .await;
+    client.close().await;
+    served.map(|()| Exit::Done)
+}
