@@ -24,6 +24,7 @@ pub(super) struct Dashboard {
     /// Its address, or on a terminal the link that signs in.
     link: String,
     token_file: String,
+    redis_port: u16,
     controls: mpsc::Receiver<Pressed>,
     _tasks: JoinSet<()>,
 }
@@ -68,10 +69,26 @@ impl Dashboard {
         };
         let mut tasks = JoinSet::new();
         tasks.spawn(server.serve(std::future::pending()));
+        let front = redis_front::Server::bind(
+            (Ipv4Addr::LOCALHOST, 0).into(),
+            None,
+            client.clone(),
+            &token,
+            redis_settings(),
+        )
+        .await?;
+        let redis_port = front.address().port();
+        tasks.spawn(async move {
+            front
+                .serve(std::future::pending())
+                .await
+                .unwrap_or_default();
+        });
         tasks.spawn(load(client.clone(), has_load));
         Ok(Self {
             link,
             token_file: file.display().to_string(),
+            redis_port,
             controls,
             _tasks: tasks,
         })
@@ -79,7 +96,11 @@ impl Dashboard {
 
     pub(super) fn announce(&self, steps: &Steps) -> anyhow::Result<()> {
         steps.plain(format_args!("  dashboard {}", self.link))?;
-        steps.plain(format_args!("  token     {}", self.token_file))
+        steps.plain(format_args!("  token     {}", self.token_file))?;
+        steps.plain(format_args!(
+            "  redis     REDISCLI_AUTH=$(cat '{}') valkey-cli -p {}",
+            self.token_file, self.redis_port
+        ))
     }
 
     /// Waits for the next control. If the future is dropped, none is lost.
@@ -88,6 +109,14 @@ impl Dashboard {
             Some(pressed) => pressed,
             None => std::future::pending().await,
         }
+    }
+}
+
+fn redis_settings() -> redis_front::Settings {
+    redis_front::Settings {
+        strong_prefixes: ["lock:".to_owned()].into(),
+        runs_scripts: true,
+        ..redis_front::Settings::default()
     }
 }
 
