@@ -26,6 +26,7 @@ pub mod disks;
 pub mod gossip;
 pub mod http;
 pub mod peer_messages;
+pub mod resp;
 pub mod rows;
 pub mod tokens;
 

@@ -1,6 +1,8 @@
 //! Runs each check on its seeds, so that a target works whenever it is needed.
 
-use super::{client_messages, cluster_state, disks, gossip, http, peer_messages, rows, tokens};
+use super::{
+    client_messages, cluster_state, disks, gossip, http, peer_messages, resp, rows, tokens,
+};
 
 fn check_all(seeds: &[Vec<u8>], check: fn(&[u8])) {
     assert!(!seeds.is_empty());
@@ -45,4 +47,9 @@ fn the_seeds_of_disks_pass() {
 #[test]
 fn the_seeds_of_http_pass() {
     check_all(&http::seeds(), http::check);
+}
+
+#[test]
+fn the_seeds_of_resp_pass() {
+    check_all(&resp::seeds(), resp::check);
 }
