@@ -36,7 +36,7 @@ lay_out() {
     "$deploy/install.sh" "$binary" "$usr"
     strip "$usr/bin/starling"
     install -D -m 644 -t "$usr/lib/systemd/system" "$deploy"/systemd/*.service
-    install -D -m 644 "$deploy/systemd/gateway.env" "$usr/share/starling/gateway.env"
+    install -D -m 644 -t "$usr/share/starling" "$deploy"/systemd/*.env
     install -D -m 644 "$deploy/systemd/back-off.conf" "$usr/share/starling/back-off.conf"
     install -D -m 644 "$deploy/systemd/sysusers.conf" "$usr/lib/sysusers.d/starling.conf"
     install -D -m 644 "$deploy/systemd/sysctl.conf" "$usr/lib/sysctl.d/60-starling.conf"
@@ -72,7 +72,9 @@ make_deb() {
     "$binary" config example >"$root/etc/starling/starling.toml"
     install -m 755 "$deploy"/debian/{postinst,prerm,postrm} "$root/DEBIAN"
     install -D -m 644 "$deploy/systemd/gateway.env" "$root/etc/starling-gateway/environment"
-    printf '%s\n' /etc/starling/starling.toml /etc/starling-gateway/environment >"$root/DEBIAN/conffiles"
+    install -D -m 644 "$deploy/systemd/redis.env" "$root/etc/starling-redis/environment"
+    printf '%s\n' /etc/starling/starling.toml /etc/starling-{gateway,redis}/environment \
+        >"$root/DEBIAN/conffiles"
     sed -e "s/@VERSION@/$version/" -e "s/@ARCHITECTURE@/$architecture/" \
         -e "s/@LIBRARIES@/$(libraries)/" -e "s/@SIZE@/$(du -sk "$root" | cut -f 1)/" \
         "$deploy/debian/control" >"$root/DEBIAN/control"

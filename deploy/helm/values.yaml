@@ -23,7 +23,7 @@ storage:
 resources:
   requests: {cpu: "1", memory: 1Gi}
   limits: {memory: 1Gi}
-# For all pods, unless `gateway` or `backup` has its own.
+# For all pods, unless `gateway`, `redis` or `backup` has its own.
 tolerations: []
 nodeSelector: {}
 # Set it to false to allow several nodes on one machine, for trying it out.
@@ -35,6 +35,18 @@ gateway:
   # The secret with ca.pem, client.pem, client.key and token.
   secret: starling-gateway
   # Further arguments, such as --read-only or --host=kv.example.
+  args: []
+  resources:
+    requests: {cpu: 100m, memory: 128Mi}
+  tolerations: []
+  nodeSelector: {}
+
+redis:
+  enabled: false
+  replicas: 2
+  # The secret with ca.pem, client.pem, client.key and token.
+  secret: starling-redis
+  # Further arguments, such as --scripts or "--strong=lock:".
   args: []
   resources:
     requests: {cpu: 100m, memory: 128Mi}

@@ -79,7 +79,11 @@ async fn verify_unit(root: &Path) -> anyhow::Result<()> {
     let mut command = Command::new("systemd-analyze");
     command.args(["verify", "--man=no", "--root"]).arg(root);
     let output = match command
-        .args(["starling.service", "starling-gateway.service"])
+        .args([
+            "starling.service",
+            "starling-gateway.service",
+            "starling-redis.service",
+        ])
         .output()
         .await
     {

@@ -70,17 +70,22 @@ async fn its_pods_form_a_cluster_restart_with_new_addresses_and_scale_up() -> an
             .await
             .is_ok()
     );
-    let _gateway = cluster
-        .command(&cluster.render("gateway", 5).await?, 0, 8)?
-        .spawn()?;
-    let address = SocketAddr::new(cluster.network.address(8), 7490);
-    until("the gateway answers", async || {
-        fetch(address, "/readyz")
-            .await
-            .ok()
-            .filter(|answer| answer.0 == 200)
-    })
-    .await?;
+    cluster
+        .kv("access grant client read,write,manage redis-*")
+        .await?;
+    for (name, port) in [("gateway", 7490), ("redis", 7491)] {
+        let _pod = cluster
+            .command(&cluster.render(name, 5).await?, 0, 8)?
+            .spawn()?;
+        let address = SocketAddr::new(cluster.network.address(8), port);
+        until(&format!("{name} is ready"), async || {
+            fetch(address, "/readyz")
+                .await
+                .ok()
+                .filter(|answer| answer.0 == 200)
+        })
+        .await?;
+    }
     Ok(())
 }
 
@@ -109,10 +114,11 @@ async fn any_release_name_gives_valid_names_and_every_pod_gets_its_settings() ->
         for (wanted, times) in [
             (&*format!("\n  name: \"{name}\"\n"), 4),
             (&format!("\n  name: {name}-gateway\n"), 2),
+            (&format!("\n  name: {name}-redis\n"), 2),
             (&format!("\n  name: {name:.45}-backup\n"), 1),
-            ("- name: registry\n", 3),
-            ("- key: pool\n", 3),
-            (" cpu: ", 3),
+            ("- name: registry\n", 4),
+            ("- key: pool\n", 4),
+            (" cpu: ", 4),
             ("serviceAccountName: \"backups\"", 1),
             ("--instance-credentials", 2),
         ] {
@@ -326,6 +332,7 @@ impl Kubernetes {
 }
 
 const VALUES: &str = "cluster.partitionBits=5,gateway.enabled=true,backup.enabled=true,\
+                      redis.enabled=true,\
     backup.repository=repository,settings.storage\\.cache=4MiB";
 const SET_UP: &str = "
     starling cert ca
