@@ -67,7 +67,7 @@ all_of = +@STARLING_SUMMARY=$(SUMMARY) $(MAKE) --no-print-directory --keep-going
 
 .PHONY: help demo install package test setup test-programs check format tidy lint lint-script lean doc items \
 	build unit units pure-tests other-tests doctests mutants sim chaos release-check crates newest upgrade \
-	chart gateway fuzz fix reference bench bench-help clean $(RELEASED)
+	chart gateway redis fuzz fix reference bench bench-help clean $(RELEASED)
 
 # These compile whole crates once. Incremental data would only cost them time and gigabytes.
 test demo: export CARGO_INCREMENTAL ?= 0
@@ -121,7 +121,7 @@ lint: setup
 	$(call step,lint,$(ASIDE) cargo clippy --workspace --all-targets --locked -- -D warnings)
 
 lint-script: test-programs
-	$(call step,scripts of the gateway,deploy/lint_script.sh)
+	$(call step,scripts,deploy/lint_script.sh)
 
 lean: setup
 	$(call step,lint without rocksdb,$(ASIDE) cargo clippy --workspace --lib --bins --locked \
@@ -169,7 +169,7 @@ chaos: setup test-programs ## Five real nodes under cuts, kills, full disks, wro
 fuzz: setup ## Feeds each parser with bytes that coverage guides, for MINUTES=n; TARGETS=...
 	$(call step,fuzz,deploy/fuzz.sh $(MINUTES) $(TARGETS))
 
-release-check: crates newest upgrade chart gateway ## What must pass before a release, besides `make test`.
+release-check: crates newest upgrade chart gateway redis ## What must pass before a release, besides `make test`.
 
 crates: setup ## Packages each crate and compiles it from its package alone.
 	$(call step,crates,deploy/crates.sh)
@@ -179,6 +179,9 @@ chart: test-programs ## Checks the Helm chart against the schemas of Kubernetes.
 
 gateway: setup test-programs ## Tests the gateway behind nginx, with a browser and a generated client.
 	$(call step,gateway,deploy/check_gateway.sh)
+
+redis: setup ## Runs Django, Express and other libraries against the Redis front.
+	$(call step,Redis libraries,deploy/check_redis.sh)
 
 newest: setup ## Lints with the newest versions of all dependencies.
 	$(call step,newest dependencies,deploy/newest.sh)

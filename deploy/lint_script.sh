@@ -1,5 +1,5 @@
 #!/bin/sh
-# Lints the script of the dashboard and the Python example, and checks the types of the script.
+# Lints all JavaScript and Python, and checks the types of the script of the dashboard.
 # `deploy/setup.sh tests` installs deno and ruff. `make gateway` checks the types of the example,
 # which needs its generated client.
 set -eu
@@ -10,7 +10,8 @@ if ! command -v deno >/dev/null || ! command -v ruff >/dev/null; then
     echo "SKIPPED the checks of the scripts: run deploy/setup.sh tests"
     exit 0
 fi
-deno lint src/dashboard/assets/live.js
+libraries=../../tests/processes/redis/libraries
+deno lint src/dashboard/assets/live.js "$libraries"
 deno check src/dashboard/assets/live.js
-ruff check --no-cache --line-length 100 examples
-ruff format --no-cache --line-length 100 --check examples
+ruff check --no-cache --line-length 100 examples "$libraries"
+ruff format --no-cache --line-length 100 --check examples "$libraries"

@@ -152,7 +152,7 @@ install_test_programs() {
 install_test_servers() {
     local missing=() pair prefix="$cache/programs" verb=create
     for pair in minio:minio-server deno:deno helm:kubernetes-helm prometheus:prometheus \
-        ruff:ruff; do
+        ruff:ruff valkey-server:valkey-server; do
         PATH="$prefix/bin:$PATH" command -v "${pair%:*}" >/dev/null || missing+=("${pair#*:}")
     done
     if [ "${#missing[@]}" = 0 ]; then return 0; fi

@@ -14,6 +14,7 @@ mod key_expiry;
 mod membership;
 mod platform;
 mod real_data;
+mod redis;
 mod reference;
 mod regions;
 mod ring_under_load;

@@ -21,6 +21,7 @@ mod full_disk;
 mod large_values;
 mod nemesis;
 mod plan;
+mod redis;
 mod regions;
 mod ring_changes;
 mod strong_keys;

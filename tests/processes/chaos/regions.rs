@@ -45,11 +45,7 @@ async fn run() -> anyhow::Result<()> {
     let strong = tokio::spawn(strong_keys::run(both, seed, Arc::clone(&histories[0])));
     work(&histories).await;
 
-    let mut links = Links::default();
-    for (a, b) in (0..3).flat_map(|a| (3..6).map(move |b| (a, b))) {
-        links.cut_both(Endpoint::Node(a), Endpoint::Node(b));
-    }
-    network.set(&links)?;
+    network.set(&cut_between_regions())?;
     check_cut(&cluster, [&east, &west]).await?;
     work(&histories[..3]).await;
     network.set(&Links::default())?;
@@ -76,7 +72,15 @@ async fn run() -> anyhow::Result<()> {
     cluster.finish()
 }
 
-async fn start(network: &Network) -> anyhow::Result<Cluster> {
+pub(super) fn cut_between_regions() -> Links {
+    let mut links = Links::default();
+    for (a, b) in (0..3).flat_map(|a| (3..6).map(move |b| (a, b))) {
+        links.cut_both(Endpoint::Node(a), Endpoint::Node(b));
+    }
+    links
+}
+
+pub(super) async fn start(network: &Network) -> anyhow::Result<Cluster> {
     let directory = tempfile::Builder::new().prefix("cluster-").tempdir()?;
     let path = directory.path();
     let mut nodes = Vec::new();

@@ -1,0 +1,179 @@
+//! Bad input, scripts that go too far, and a database that is full.
+
+use anyhow::ensure;
+
+use super::{Connection, start};
+use starling_tests::cluster::until;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn bad_input_gets_an_error_and_changes_nothing() -> anyhow::Result<()> {
+    let (cluster, front) = start(1).await?;
+    let long_line = "x".repeat(4_096);
+    for input in [
+        "*x\r\n",
+        "*1\r\n+a\r\n",
+        "*1\r\n$1\r\nabc",
+        "*65\r\n",
+        "*1\r\n$99999\r\n",
+        &long_line,
+    ] {
+        let mut stranger = Connection::open(front.address).await?;
+        stranger.write(input).await?;
+        ensure!(
+            stranger
+                .receive()
+                .await?
+                .text()
+                .starts_with("-ERR Protocol error")
+        );
+        ensure!(stranger.receive().await.is_err(), "it is still open");
+    }
+    let mut stranger = Connection::open(front.address).await?;
+    stranger.expect("AUTH guess", "-WRONGPASS").await?;
+    stranger.expect("HELLO 3", "-NOAUTH").await?;
+    stranger.expect("GET k", "-NOAUTH").await?;
+
+    let mut redis = front.connect().await?;
+    let members: String = (0..10_001).map(|number| format!(" {number}")).collect();
+    for (line, expected) in [
+        ("SET k tea", "+OK"),
+        (&format!("SET k {}", "x".repeat((1 << 20) + 1)), "-ERR"),
+        (&format!("SET {} 1", "k".repeat(5_000)), "-ERR"),
+        (&format!("HSET h {} 1", "f".repeat(256)), "-ERR"),
+        (
+            &format!("SADD s{members}"),
+            "-ERR a hash or a set has at most",
+        ),
+        ("SET  1", "-ERR"),
+        ("SET k 1 EX 999999999", "-ERR"),
+        ("SET lock:k 1 EX 90000", "-ERR"),
+        ("LPUSH jobs 1", "-ERR unknown command 'LPUSH': lists"),
+        ("MULTI", "+OK"),
+        ("DEL k", "+QUEUED"),
+        ("GET other", "+QUEUED"),
+        ("EXEC", "-EXECABORT a MULTI is atomic only for each key"),
+        ("KEYS *", "[k]"),
+        ("SELECT 1", "+OK"),
+        ("SET k cups", "+OK"),
+        ("FLUSHDB", "+OK"),
+        ("GET k", "nil"),
+        ("SELECT 0", "+OK"),
+        ("GET k", "tea"),
+    ] {
+        redis.expect(line, expected).await?;
+    }
+    // Commands that are committed together do not share the failure of one of them.
+    let bad = format!("HSET h {} 1\r\n", "f".repeat(256));
+    redis
+        .write(format!("HSET h a 1\r\n{bad}HSET h b 2\r\n"))
+        .await?;
+    for expected in [":1", "-ERR", ":1"] {
+        ensure!(redis.receive().await?.text().starts_with(expected));
+    }
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_script_reaches_only_its_key_and_ends_at_its_limits() -> anyhow::Result<()> {
+    let (cluster, front) = start(1).await?;
+    let mut redis = front.connect().await?;
+    let mut eval =
+        async |script: &str| anyhow::Ok(redis.call(&["EVAL", script, "1", "k"]).await?.text());
+    let forbidden = "io os debug package require dofile loadfile load loadstring getfenv setfenv \
+                     getmetatable coroutine newproxy string.dump";
+    for name in forbidden.split(' ') {
+        ensure!(
+            eval(&format!("return type({name})")).await? == "nil",
+            "{name}"
+        );
+    }
+    for endless in [
+        "while true do end",
+        "while true do pcall(function() while true do end end) end",
+        "local s = 'x' while true do s = s .. s end",
+        "return string.rep('x', 2^30)",
+        "return ('a'):rep(3000):find('.-.-.-.-.-b')",
+        "local t = {} t[1] = t return t",
+        "for i = 1, 1e9 do redis.call('set', KEYS[1], ('x'):rep(1e5)) end",
+    ] {
+        let reply = eval(&format!("redis.call('set', KEYS[1], 1) {endless}")).await?;
+        ensure!(
+            reply.contains("has reached its limit"),
+            "{endless}: {reply}"
+        );
+    }
+    for (script, expected) in [
+        (
+            "return redis.call('get', 'other')",
+            "-ERR a script can use only KEYS[1]",
+        ),
+        (
+            "return redis.call('del', KEYS[1], 'other')",
+            "-ERR a script can use only KEYS[1]",
+        ),
+        (
+            "return redis.call('flushdb')",
+            "-ERR a script cannot call FLUSHDB",
+        ),
+        ("\u{1b}Lua", "-ERR"),
+        ("local function f() return 1 + f() end return f()", "-ERR"),
+        ("string.left = 1 return redis.call('exists', KEYS[1])", ":0"),
+        ("return type(string.left)", "nil"),
+    ] {
+        let reply = eval(script).await?;
+        ensure!(reply.starts_with(expected), "{script}: {reply}");
+    }
+    let hash = redis.call(&["SCRIPT", "LOAD", "return 1"]).await?.text();
+    ensure!(hash == "e0e1f9fabfc9d4800c877a703b823ac0578ff8db");
+    redis.expect(&format!("EVALSHA {hash} 0"), ":1").await?;
+    redis
+        .expect(&format!("SCRIPT EXISTS {hash} 00"), "[:1 :0]")
+        .await?;
+    redis.expect("EVALSHA 00 0", "-NOSCRIPT").await?;
+    redis
+        .expect(
+            &format!("EVALSHA {hash} 2 a b"),
+            "-ERR a script takes one key",
+        )
+        .await?;
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_database_refuses_growth_but_expires_and_deletes() -> anyhow::Result<()> {
+    let (cluster, front) = start(3).await?;
+    cluster
+        .run_line("bucket set redis-0 --max-size 1MiB")
+        .await?
+        .expect(0, &[])?;
+    let mut redis = front.connect().await?;
+    let large = "x".repeat(700_000);
+    redis.expect("HSET cart tea 1 cups 2", ":2").await?;
+    redis
+        .expect(&format!("MSET a {large} b {large}"), "+OK")
+        .await?;
+    let until_set = async |expected: &str| {
+        until(expected, async || {
+            front
+                .connect()
+                .await
+                .ok()?
+                .expect("SET small 1", expected)
+                .await
+                .ok()
+        })
+        .await
+    };
+    until_set("-OOM").await?;
+    for (line, expected) in [
+        ("STRLEN a", ":700000"),
+        ("EXPIRE a 1000", ":1"),
+        ("HDEL cart tea", ":1"),
+        ("SET lock:a 1", "+OK"),
+        ("DEL b", ":1"),
+    ] {
+        redis.expect(line, expected).await?;
+    }
+    until_set("+OK").await?;
+    cluster.finish()
+}

@@ -1,0 +1,88 @@
+//! `starling redis`. `chaos/redis.rs` runs it in two regions, with faults.
+
+mod connection;
+mod histories;
+mod libraries;
+mod limits;
+mod oracle;
+mod process;
+
+use std::fs;
+use std::net::SocketAddr;
+use std::process::Stdio;
+
+use anyhow::Context;
+use serde_json::Value;
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::process::{Child, Command};
+
+pub(crate) use connection::{Connection, Reply};
+use starling_tests::cluster::{Cluster, Options, starling};
+
+const TOKEN: &str = "the-token-of-the-tests";
+
+/// The process of a front.
+pub(crate) struct Front {
+    pub(crate) address: SocketAddr,
+    http: SocketAddr,
+    pub(crate) process: Child,
+}
+
+impl Front {
+    pub(crate) async fn start(cluster: &Cluster) -> anyhow::Result<Self> {
+        Self::start_with(cluster, "", "--strong lock: --scripts").await
+    }
+
+    pub(crate) async fn start_with(
+        cluster: &Cluster,
+        url_options: &str,
+        options: &str,
+    ) -> anyhow::Result<Self> {
+        fs::write(cluster.directory().join("token"), TOKEN)?;
+        let user = cluster
+            .certificates()
+            .client(&format!("front-{}", fastrand::u32(..)))?;
+        let url = cluster.url_as(&user) + url_options;
+        let mut process = Command::new(starling()?)
+            .args("redis --json --listen 127.0.0.1:0 --http 127.0.0.1:0".split(' '))
+            .args(["--token-file", "token", "--seed", &url])
+            .args(options.split_whitespace())
+            .current_dir(cluster.directory())
+            .stdout(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()?;
+        let mut lines = BufReader::new(process.stdout.take().unwrap()).lines();
+        let line = lines.next_line().await?.context("the front has ended")?;
+        let started: Value = serde_json::from_str(&line)?;
+        let address = |name: &str| {
+            let url = started[name].as_str().with_context(|| line.clone())?;
+            anyhow::Ok(url.rsplit('/').next().unwrap().parse()?)
+        };
+        Ok(Self {
+            address: address("url")?,
+            http: address("http")?,
+            process,
+        })
+    }
+
+    pub(crate) async fn connect(&self) -> anyhow::Result<Connection> {
+        Connection::with_token(self.address).await
+    }
+}
+
+async fn start(nodes: usize) -> anyhow::Result<(Cluster, Front)> {
+    let cluster = Cluster::start(Options {
+        nodes,
+        ..Options::default()
+    })
+    .await?;
+    let front = Front::start(&cluster).await?;
+    Ok((cluster, front))
+}
+
+#[test]
+fn the_manual_has_the_list_of_commands() {
+    let table = redis_front::command_table();
+    let manual = include_str!("../../../docs/redis.md");
+    assert!(manual.contains(&table), "docs/redis.md needs:\n{table}");
+}

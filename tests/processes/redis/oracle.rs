@@ -1,0 +1,333 @@
+//! Random commands get the same replies from a front as from Valkey.
+//!
+//! `STARLING_REDIS_SEED` chooses other commands.
+
+use std::collections::BTreeSet;
+use std::process::Stdio;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use anyhow::ensure;
+use fastrand::Rng;
+use tokio::process::Command;
+
+use super::{Connection, Reply, start};
+use starling_tests::cluster::{Port, outside_program, until};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn random_commands_get_the_replies_of_valkey() -> anyhow::Result<()> {
+    let Some(program) = outside_program("valkey-server")? else {
+        return Ok(());
+    };
+    let (cluster, front) = start(3).await?;
+    let port = Port::reserve()?;
+    let _valkey = Command::new(program)
+        .args(["--bind", &port.address().ip().to_string(), "--save", ""])
+        .args(["--port", &port.address().port().to_string()])
+        .current_dir(cluster.directory())
+        .stdout(Stdio::null())
+        .kill_on_drop(true)
+        .spawn()?;
+    let valkey = until("Valkey listens", async || {
+        Connection::open(port.address()).await.ok()
+    });
+    let mut both = [front.connect().await?, valkey.await?];
+    let seed = std::env::var("STARLING_REDIS_SEED").map_or(Ok(1), |seed| seed.parse())?;
+    let mut generator = Generator::new(seed);
+    let mut sent = Vec::new();
+    for round in 0..ROUNDS {
+        let commands = match round {
+            _ if round == ROUNDS / 2 => vec![words("HELLO 3")],
+            _ if round % 500 == 499 => vec![words("FLUSHDB")],
+            _ => generator.pipeline(),
+        };
+        let mut replies = Vec::new();
+        for connection in &mut both {
+            replies.push(run(connection, &commands).await?);
+        }
+        sent.extend(commands.iter().map(|words| words.join(" ")));
+        let recent = sent[sent.len().saturating_sub(40)..].join("\n");
+        for (at, words) in commands.iter().enumerate() {
+            let (own, expected) = (&replies[0][at], &replies[1][at]);
+            ensure!(
+                words[0] == "HELLO" || agree(&words[0], own, expected),
+                "{recent}\n{words:?} got {own:?} instead of {expected:?}"
+            );
+        }
+        if round % 100 == 0 {
+            ensure!(
+                scan(&mut both[0]).await? == scan(&mut both[1]).await?,
+                "{recent}"
+            );
+        }
+    }
+    cluster.finish()
+}
+
+#[test]
+fn the_oracle_gets_every_command_on_keys() {
+    let all = [ONE_KEY, UNORDERED, ANY_KEYS].concat().join(" ");
+    let known = BTreeSet::from_iter(all.split(' ').chain(["SCAN", "FLUSHDB"]));
+    // The last two rows are the groups, and the commands of a connection.
+    for row in redis_front::command_table().lines().rev().skip(2).take(6) {
+        for name in row.split('|').nth(2).unwrap().split(',') {
+            assert!(known.contains(name.trim()), "{name}");
+        }
+    }
+}
+
+async fn run(connection: &mut Connection, commands: &[Vec<String>]) -> anyhow::Result<Vec<Reply>> {
+    for words in commands {
+        connection.send(words).await?;
+    }
+    let mut replies = Vec::new();
+    for _ in commands {
+        replies.push(connection.receive().await?);
+    }
+    Ok(replies)
+}
+
+async fn scan(connection: &mut Connection) -> anyhow::Result<BTreeSet<Reply>> {
+    let mut keys = BTreeSet::new();
+    let mut cursor = "0".to_owned();
+    loop {
+        let reply = connection
+            .call(&["SCAN", &cursor, "MATCH", "*[^b]", "COUNT", "1"])
+            .await?;
+        let Reply::Many(_, parts) = &reply else {
+            anyhow::bail!("{reply:?}")
+        };
+        let [next, Reply::Many(_, found)] = &parts[..] else {
+            anyhow::bail!("{reply:?}")
+        };
+        keys.extend(found.iter().cloned());
+        cursor = next.text();
+        if cursor == "0" {
+            return Ok(keys);
+        }
+    }
+}
+
+/// Compares errors by their code, collections without their order, and times within a margin.
+fn agree(command: &str, own: &Reply, expected: &Reply) -> bool {
+    match (own, expected) {
+        (Reply::Line(own), Reply::Line(expected)) if own.starts_with('-') => {
+            own.split(' ').next() == expected.split(' ').next()
+        }
+        (Reply::Line(own), Reply::Line(expected))
+            if command.ends_with("TTL") && own != expected =>
+        {
+            let margin = if command == "TTL" { SLOT } else { SLOT * 1_000 };
+            let time = |line: &str| line[1..].parse::<u64>().ok();
+            time(own)
+                .zip(time(expected))
+                .is_some_and(|(a, b)| a.abs_diff(b) < margin / 2)
+        }
+        (Reply::Many(mark, own), Reply::Many(expected_mark, expected)) => {
+            let sorted = |all: &[Reply]| {
+                let mut groups =
+                    Vec::from_iter(all.chunks(if command == "HGETALL" { 2 } else { 1 }));
+                if ["HGETALL", "HKEYS", "HVALS", "SMEMBERS", "KEYS"].contains(&command) {
+                    groups.sort();
+                }
+                groups.concat()
+            };
+            mark == expected_mark
+                && own.len() == expected.len()
+                && sorted(own)
+                    .iter()
+                    .zip(&sorted(expected))
+                    .all(|(a, b)| agree("", a, b))
+        }
+        _ => own == expected,
+    }
+}
+
+struct Generator {
+    random: Rng,
+    /// In seconds since the epoch. They lie so far apart that `GT` and `LT` are never close.
+    deadlines: Vec<u64>,
+}
+
+impl Generator {
+    fn new(seed: u64) -> Self {
+        let mut random = Rng::with_seed(seed);
+        let first = now() + 3_600;
+        let mut deadlines = Vec::from_iter((0..4_000).map(|slot| first + slot * SLOT));
+        random.shuffle(&mut deadlines);
+        Self { random, deadlines }
+    }
+
+    fn pipeline(&mut self) -> Vec<Vec<String>> {
+        let count = self.random.usize(1..5);
+        let key = self.pick(KEYS);
+        match self.random.u8(..10) {
+            0 => {
+                let inside = Vec::from_iter((0..count).map(|_| self.command(ONE_KEY, key)));
+                let end = self.pick(&["EXEC", "EXEC", "EXEC", "DISCARD"]);
+                [vec![words("MULTI")], inside, vec![words(end)]].concat()
+            }
+            1 => {
+                let head = ["EVAL", self.pick(SCRIPTS), "1", key].map(str::to_owned);
+                let mut inner = self.command(ONE_KEY, key);
+                inner.drain(1..inner.len().min(2));
+                vec![[head.to_vec(), inner].concat()]
+            }
+            _ => (0..count)
+                .map(|_| {
+                    let forms = self.pick(&[ONE_KEY, ONE_KEY, ONE_KEY, UNORDERED, ANY_KEYS]);
+                    let other = self.pick(KEYS);
+                    let key = self.pick(&[key, key, other]);
+                    self.command(forms, key)
+                })
+                .collect(),
+        }
+    }
+
+    /// Fills in a form. One in thirty commands lacks its last word.
+    fn command(&mut self, forms: &[&'static str], key: &'static str) -> Vec<String> {
+        let form = self.pick(forms);
+        let mut words = Vec::from_iter(form.split(' ').map(|word| self.word(word, key)));
+        if words.len() > 2 && self.random.u8(..30) == 0 {
+            words.pop();
+        }
+        words
+    }
+
+    fn word(&mut self, word: &'static str, key: &'static str) -> String {
+        let choices: &[&str] = match word {
+            "key" => &[key],
+            "any" => KEYS,
+            "value" if self.random.bool() => &["", "tea", "01", "1.5", " 1", "a\r\nb"],
+            "value" | "number" => NUMBERS,
+            "name" => &["a", "b", "c", "\u{e9} \0"],
+            "if" => &["NX", "XX", "nx", "GET", "KEEPTTL"],
+            "when" => &["NX", "XX", "GT", "lt"],
+            "pattern" => &["*", "[ab]", "l?ck:*", "[^a]", "\\a", "*:[a-c]"],
+            "s" | "ms" | "at" | "mat" if self.random.u8(..8) == 0 => &["0", "-1", "x", "1.5"],
+            "s" | "ms" | "at" | "mat" => {
+                let deadline = self.deadlines.pop().unwrap();
+                let seconds = if word.ends_with("at") {
+                    deadline
+                } else {
+                    deadline - now()
+                };
+                return (seconds * if word.starts_with('m') { 1_000 } else { 1 }).to_string();
+            }
+            _ => &[word],
+        };
+        self.pick(choices).to_owned()
+    }
+
+    fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+        choices[self.random.usize(..choices.len())]
+    }
+}
+
+fn words(line: &str) -> Vec<String> {
+    line.split(' ').map(str::to_owned).collect()
+}
+
+fn now() -> u64 {
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap()
+        .as_secs()
+}
+
+const ROUNDS: usize = 2_000;
+/// The seconds between two deadlines.
+const SLOT: u64 = 20;
+const KEYS: &[&str] = &["a", "b", "c", "lock:a"];
+const NUMBERS: &[&str] = &[
+    "0",
+    "1",
+    "-7",
+    "40",
+    "-9223372036854775808",
+    "9223372036854775807",
+];
+/// Their replies are exact, so they can stand in a `MULTI` or a script.
+const ONE_KEY: &[&str] = &[
+    "GET key",
+    "SET key value",
+    "SET key value if",
+    "SET key value if if",
+    "SET key value EX s",
+    "SET key value PX ms if",
+    "SET key value if EXAT at",
+    "SET key value PXAT mat",
+    "SETNX key value",
+    "SETEX key s value",
+    "PSETEX key ms value",
+    "GETSET key value",
+    "GETDEL key",
+    "GETEX key",
+    "GETEX key EX s",
+    "GETEX key PXAT mat",
+    "GETEX key PERSIST",
+    "STRLEN key",
+    "INCR key",
+    "INCRBY key value",
+    "DECR key",
+    "DECRBY key number",
+    "HGET key name",
+    "HSET key name value",
+    "HSET key name value name value",
+    "HSETNX key name value",
+    "HMSET key name value",
+    "HMGET key name name",
+    "HDEL key name name",
+    "HEXISTS key name",
+    "HLEN key",
+    "HINCRBY key name number",
+    "HINCRBY key name value",
+    "SADD key name",
+    "SADD key name value",
+    "SREM key name name",
+    "SISMEMBER key name",
+    "SMISMEMBER key name name",
+    "SCARD key",
+    "DEL key",
+    "UNLINK key",
+    "TYPE key",
+    "EXPIRE key s",
+    "EXPIRE key s when",
+    "PEXPIRE key ms when when",
+    "EXPIREAT key at when",
+    "PEXPIREAT key mat",
+    "PERSIST key",
+];
+const UNORDERED: &[&str] = &[
+    "HGETALL key",
+    "HKEYS key",
+    "HVALS key",
+    "SMEMBERS key",
+    "TTL key",
+    "PTTL key",
+    "GET key",
+];
+const ANY_KEYS: &[&str] = &[
+    "MGET key any any",
+    "MSET key value any value",
+    "DEL key any",
+    "EXISTS key any any",
+    "TTL any",
+    "KEYS pattern",
+    "PING",
+    "PING value",
+    "ECHO value",
+    "EXEC",
+    "DISCARD",
+    "SELECT 16",
+    "NOTHING",
+];
+/// Each gets a command without its key.
+const SCRIPTS: &[&str] = &[
+    // Valkey turns a number from 2^63 on into a negative one.
+    "local reply = redis.call(ARGV[1], KEYS[1], unpack(ARGV, 2)) \
+     return type(reply) == 'number' and math.min(reply, 2^53) or reply",
+    "local reply = redis.pcall(ARGV[1], KEYS[1], unpack(ARGV, 2)) \
+     return {type(reply), type(reply) == 'table' and reply.err ~= nil, \
+     redis.call('type', KEYS[1])}",
+    "redis.call('set', KEYS[1], 0, 'NX') return {redis.call('incrby', KEYS[1], 2) % 8, 1.9, 'x'}",
+];

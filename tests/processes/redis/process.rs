@@ -1,0 +1,98 @@
+//! The process of a front: its prefixes, TLS, readiness, metrics and SIGTERM.
+
+use std::fs;
+
+use anyhow::ensure;
+use tokio::process::Command;
+
+use super::{Front, TOKEN, start};
+use starling_tests::cluster::{Signal, fetch, outside_program, until};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn it_refuses_other_prefixes_and_reports_its_health() -> anyhow::Result<()> {
+    let (mut cluster, mut front) = start(1).await?;
+    let line = "redis --allow-admin --token-file token --listen";
+    let refused = cluster
+        .run_line(&format!("{line} 127.0.0.1:0 --strong job:"))
+        .await?;
+    refused.expect(1, &["[\"lock:\"]", "[\"job:\"]"])?;
+    cluster
+        .run_line(&format!("{line} 0.0.0.0:0"))
+        .await?
+        .expect(64, &["--allow-plain"])?;
+
+    let mut redis = front.connect().await?;
+    redis.expect("SET k tea", "+OK").await?;
+    redis.expect("INCR k", "-ERR").await?;
+    let metrics = fetch(front.http, "/metrics").await?.1;
+    for sample in [
+        "commands_total{command=\"SET\"} 1",
+        "errors_total{code=\"ERR\"} 1",
+    ] {
+        ensure!(metrics.contains(sample), "{metrics}");
+    }
+    let http = front.http;
+    let until_readiness = async |status| {
+        until("its readiness changes", async || {
+            fetch(http, "/readyz")
+                .await
+                .ok()
+                .filter(|answer| answer.0 == status)
+        })
+        .await
+    };
+    cluster.node(0).kill()?;
+    until_readiness(503).await?;
+    cluster.node(0).start()?;
+    until_readiness(200).await?;
+
+    cluster.node(0).signal(Signal::Stop)?;
+    redis.write("PING\r\nSET k cups\r\n").await?;
+    ensure!(redis.receive().await?.text() == "+PONG");
+    Signal::Terminate.send(front.process.id().unwrap())?;
+    until("it stops listening", async || front.connect().await.err()).await?;
+    cluster.node(0).signal(Signal::Continue)?;
+    ensure!(redis.receive().await?.text() == "+OK");
+    ensure!(front.process.wait().await?.success());
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_command_line_of_valkey_works_over_tls() -> anyhow::Result<()> {
+    let Some(program) = outside_program("valkey-cli")? else {
+        return Ok(());
+    };
+    let (cluster, _) = start(1).await?;
+    let tls = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
+    fs::write(
+        cluster.directory().join("tls.key"),
+        tls.signing_key.serialize_pem(),
+    )?;
+    fs::write(cluster.directory().join("tls.pem"), tls.cert.pem())?;
+    let options = "--strong lock: --tls-cert tls.pem --tls-key tls.key";
+    let front = Front::start_with(&cluster, "", options).await?;
+    for (line, expected) in [
+        ("-3 -n 2 HSET cart tea 1", "1\n"),
+        ("-n 2 --scan", "cart\n"),
+        ("EVAL return 0", "ERR this front runs no scripts"),
+    ] {
+        let output = Command::new(&program)
+            .args([
+                "--tls",
+                "--cacert",
+                "tls.pem",
+                "-p",
+                &front.address.port().to_string(),
+            ])
+            .args(line.split(' '))
+            .env("REDISCLI_AUTH", TOKEN)
+            .current_dir(cluster.directory())
+            .output()
+            .await?;
+        ensure!(
+            output.stdout.starts_with(expected.as_bytes()),
+            "{line}: {output:?}"
+        );
+    }
+    cluster.finish()
+}
