@@ -2,7 +2,7 @@
 //!
 //! It is an ordinary client of the cluster, and keeps no data. A command, a `MULTI` and a script
 //! all run alike: the front reads the key, runs them on that copy, and writes the difference on the
-//! condition that the key is unchanged. Otherwise it starts again.
+//! condition that the key is unchanged. Otherwise it starts again. A plain `SET` needs no read.
 //!
 //! ```text
 //!   server ──> connection ──> commands     which keys, and a pure function for each

@@ -20,7 +20,7 @@ async fn one_key_is_linearizable_at_two_fronts() -> anyhow::Result<()> {
         connections.push(front.connect().await?);
     }
     for (round, mix) in MIXES.repeat(8).into_iter().enumerate() {
-        let prefix = if round % 3 == 2 { "lock:" } else { "" };
+        let prefix = if round % 5 == 2 { "lock:" } else { "" };
         let key = format!("{prefix}{round}");
         let actions = Mutex::default();
         let sessions = connections.iter_mut().enumerate();
@@ -135,10 +135,11 @@ fn run(step: &Step, key: Key) -> (String, Key) {
     }
 }
 
-const MIXES: [&[&str]; 5] = [
+const MIXES: [&[&str]; 6] = [
     &["DEL", "XX", "NX", "GET"],
     &["SET", "GETDEL", "GETDEL"],
     &["WINDOW", "INCR", "INCR", "GET"],
+    &["WINDOW", "WINDOW", "SET", "DEL", "GET"],
     &["INCR", "INCR", "INCR", "DEL"],
     &["GET", "SET", "NX", "XX", "DEL", "GETDEL", "GETSET", "INCR"],
 ];

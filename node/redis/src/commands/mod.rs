@@ -28,6 +28,8 @@ pub(crate) enum Access {
     Read,
     /// Its change is right whatever number the key holds.
     Increment,
+    /// Neither its reply nor its result depends on what the key holds.
+    Overwrite,
     Write,
     /// It writes depending on the value, or returns that.
     Conditional,
@@ -106,9 +108,8 @@ impl Command {
         };
         let (calls, combine) = match self.action {
             Action::OneKey(access, function) => {
-                let is_conditional = self.name == "SET" && strings::is_conditional_set(&words[3..]);
-                let access = if is_conditional {
-                    Access::Conditional
+                let access = if self.name == "SET" {
+                    strings::access_of_set(&words[3..])
                 } else {
                     access
                 };

@@ -5,7 +5,7 @@ use std::mem::discriminant;
 use bytes::Bytes;
 
 use super::expiry::TimeUnit;
-use super::{Outcome, upper_case};
+use super::{Access, Outcome, upper_case};
 use crate::entry::{Entry, integer};
 use crate::resp::Reply;
 
@@ -68,9 +68,16 @@ pub(super) fn set(entry: &mut Entry, words: &[Bytes]) -> Outcome {
     Ok(old.map_or(if holds { Reply::OK } else { Reply::Nil }, Reply::from))
 }
 
-/// Returns whether the options of a `SET` make it depend on what the key holds.
-pub(super) fn is_conditional_set(options: &[Bytes]) -> bool {
-    Options::parse(options).is_ok_and(|options| options.condition.is_some() || options.returns_old)
+/// Returns what a `SET` with these options needs of its key.
+pub(super) fn access_of_set(options: &[Bytes]) -> Access {
+    let options = Options::parse(options).unwrap_or_default();
+    if options.condition.is_some() || options.returns_old {
+        Access::Conditional
+    } else if options.ttl == Some(Ttl::Keep) {
+        Access::Write
+    } else {
+        Access::Overwrite
+    }
 }
 
 pub(super) fn setnx(entry: &mut Entry, words: &[Bytes]) -> Outcome {

@@ -1,6 +1,6 @@
 //! The closed list of commands, and why the others are refused.
 
-use super::Access::{Conditional, Increment, Read, Write};
+use super::Access::{Conditional, Increment, Overwrite, Read, Write};
 use super::expiry::{TimeUnit, expire, persist, ttl};
 use super::{Access, Combine, Function, collections, strings};
 use crate::resp::Reply;
@@ -61,15 +61,15 @@ pub(super) const GROUPS: [(&str, &[Command]); 8] = [
         "strings",
         &[
             key("GET", 2, Read, strings::get),
-            key("SET", -3, Write, strings::set),
+            key("SET", -3, Overwrite, strings::set),
             key("SETNX", 3, Conditional, strings::setnx),
-            key("SETEX", 4, Write, strings::setex),
-            key("PSETEX", 4, Write, strings::psetex),
+            key("SETEX", 4, Overwrite, strings::setex),
+            key("PSETEX", 4, Overwrite, strings::psetex),
             key("GETSET", 3, Conditional, strings::getset),
             key("GETDEL", 2, Conditional, strings::getdel),
             key("GETEX", -2, Conditional, strings::getex),
             keys("MGET", -2, Read, strings::get_or_nil, Combine::Array),
-            keys("MSET", -3, Write, strings::set, Combine::Pairs),
+            keys("MSET", -3, Overwrite, strings::set, Combine::Pairs),
             key("STRLEN", 2, Read, strings::strlen),
         ],
     ),

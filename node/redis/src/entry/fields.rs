@@ -62,6 +62,19 @@ impl Fields {
         fields
     }
 
+    /// Stands for a key that was not read, so that its edits remove whatever it may hold.
+    pub(crate) fn unread() -> Self {
+        Self {
+            string: StoredCell {
+                base: None,
+                counter: Some(0),
+            },
+            hash: [(Bytes::new(), StoredCell::MISSING)].into(),
+            members: vec![Bytes::new()],
+            is_touched: false,
+        }
+    }
+
     /// Returns a missing key with what these fields show.
     pub(crate) fn show(&self, missing: Entry, ttl_ms: Option<i64>) -> Entry {
         let hash = || {

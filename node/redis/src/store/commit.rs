@@ -84,6 +84,8 @@ impl Commit<'_> {
             let round = Stopwatch::start();
             let result = if self.store.settings.is_strong(&self.key.partition) {
                 self.try_strong().await
+            } else if self.has_only(Access::Overwrite) {
+                self.overwrite().await
             } else {
                 self.try_merging().await
             };
@@ -109,6 +111,17 @@ impl Commit<'_> {
             }
             spread = WIDEST_SPREAD.min(spread + 1);
         }
+    }
+
+    /// Needs neither a read nor a condition.
+    async fn overwrite(&self) -> Result<Vec<Reply>, Failure> {
+        let (entry, replies) = self.run_calls(self.missing()).await?;
+        let edits = Fields::unread().edits(&entry);
+        if !edits.is_empty() {
+            let written = self.database.maps.change_all(&self.key, edits).await;
+            written.map_err(Failure::Write)?;
+        }
+        Ok(replies)
     }
 
     async fn try_merging(&self) -> Result<Vec<Reply>, Failure> {
