@@ -75,6 +75,8 @@ fn parse_size(text: &str) -> anyhow::Result<BucketSetting> {
     let size = (text != "none")
         .then(|| text.parse::<ByteSize>())
         .transpose();
-    let size = size.ok().context("give a size such as 10GiB, or `none`")?;
+    // The parser saturates.
+    let size = size.ok().filter(|size| *size != Some(ByteSize(u64::MAX)));
+    let size = size.context("give a size such as 10GiB, or `none`")?;
     Ok(BucketSetting::MaxSize(size.map(|size| size.0)))
 }
