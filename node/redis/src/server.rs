@@ -158,7 +158,7 @@ async fn connect(
 
 const MAX_CONNECTIONS: usize = 10_000;
 const PROBE_EVERY: Duration = Duration::from_secs(2);
-const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 const NOT_READY: &str = "not ready: the front is stopping, or no node answers it. Next: check the \
                          nodes, and whether its certificate has expired or was revoked\n";

@@ -175,5 +175,13 @@ async fn a_full_database_refuses_growth_but_expires_and_deletes() -> anyhow::Res
         redis.expect(line, expected).await?;
     }
     until_set("+OK").await?;
+    cluster
+        .run_line("bucket drop redis-0 --accept-data-loss")
+        .await?
+        .expect(0, &[])?;
+    redis
+        .expect("GET small", "-ERR the bucket of this database was dropped")
+        .await?;
+    until_set("+OK").await?;
     cluster.finish()
 }

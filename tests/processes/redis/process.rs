@@ -21,6 +21,11 @@ async fn it_refuses_other_prefixes_and_reports_its_health() -> anyhow::Result<()
         .await?
         .expect(64, &["--allow-plain"])?;
 
+    let pattern = cluster
+        .run_line(&format!("{line} 127.0.0.1:0 --strong lock:*"))
+        .await?;
+    pattern.expect(64, &["not a pattern"])?;
+
     let mut redis = front.connect().await?;
     redis.expect("SET k tea", "+OK").await?;
     redis.expect("INCR k", "-ERR").await?;

@@ -374,4 +374,5 @@ const WORD_OVERHEAD: usize = 64;
 const NO_AUTH: &str = "NOAUTH Authentication required: put the front's token into the URL, as in \
                        redis://:TOKEN@host";
 const SEVERAL_KEYS: &str = "EXECABORT a MULTI is atomic only for each key, so one over several \
-                            keys cannot read or have conditions; nothing was done: use a pipeline";
+                            keys cannot read or have conditions; nothing was done: send them \
+                            without MULTI, as redis-py does with pipeline(transaction=False)";

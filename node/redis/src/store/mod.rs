@@ -213,7 +213,14 @@ fn reply_of(error: &Error) -> Reply {
         _ if error.outcome() != Outcome::NotApplied => "ERR the command may have been applied:",
         ErrorKind::DiskFull => "OOM",
         ErrorKind::Denied => "NOPERM",
-        _ if error.is_retryable() => "TRYAGAIN",
+        // The advice of these errors is for programs that use the cluster directly.
+        ErrorKind::UnknownBucket => return Reply::error(DROPPED),
+        kind if error.is_retryable() => {
+            return Reply::Error(format!(
+                "TRYAGAIN the cluster cannot serve the command now ({kind:?}); nothing was \
+                 written: send it again, and see `starling status`"
+            ));
+        }
         _ => "ERR",
     };
     Reply::Error(format!("{code} {error}"))
@@ -228,3 +235,5 @@ const JOBS_AT_ONCE: usize = 256;
 const SCRIPT_THREADS: usize = 4;
 const MAX_REPLY: usize = 64 << 20;
 const INTERRUPTED: &str = "the command may have been applied: the front has stopped working on it";
+const DROPPED: &str = "the bucket of this database was dropped; nothing was done: the next command \
+                       creates an empty one, without a limit or a default time to live";

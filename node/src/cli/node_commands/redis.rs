@@ -21,13 +21,13 @@ pub(crate) struct RedisOptions {
     exposure: ExposureOptions,
     /// Keep the keys with this prefix linearizable, as locks need it; repeat it for several. All
     /// fronts of one --name need the same prefixes.
-    #[arg(long = "strong", value_name = "PREFIX", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(long = "strong", value_name = "PREFIX", value_parser = parse_prefix)]
     strong_prefixes: Vec<String>,
     /// Run Lua scripts on one key, which many rate limiters and locks need.
     #[arg(long)]
     scripts: bool,
     /// The beginning of the names of its buckets: database 0 is NAME-0.
-    #[arg(long, default_value = "redis")]
+    #[arg(long, default_value = "redis", value_parser = NonEmptyStringValueParser::new())]
     name: String,
     /// Serve /livez, /readyz and /metrics on this address, without a token.
     #[arg(long, value_name = "IP:PORT")]
@@ -35,6 +35,14 @@ pub(crate) struct RedisOptions {
     /// Listen on any address without TLS, although the token and all data can then be overheard.
     #[arg(long, conflicts_with = "tls_cert")]
     allow_plain: bool,
+}
+
+/// A pattern would match no key, and the locks would silently be ordinary keys.
+fn parse_prefix(text: &str) -> Result<String, &'static str> {
+    if text.is_empty() || text.contains('*') {
+        return Err("give the beginning of the keys, such as `lock:`; it is not a pattern");
+    }
+    Ok(text.to_owned())
 }
 
 /// Serves until a signal arrives.
