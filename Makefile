@@ -67,7 +67,7 @@ all_of = +@STARLING_SUMMARY=$(SUMMARY) $(MAKE) --no-print-directory --keep-going
 
 .PHONY: help demo install package test setup test-programs check format tidy lint lint-script lean doc items \
 	build unit units pure-tests other-tests doctests mutants sim chaos release-check crates newest upgrade \
-	chart gateway redis fuzz fix reference bench bench-help clean $(RELEASED)
+	chart gateway redis instructions fuzz fix reference bench bench-help clean $(RELEASED)
 
 # These compile whole crates once. Incremental data would only cost them time and gigabytes.
 test demo: export CARGO_INCREMENTAL ?= 0
@@ -169,7 +169,7 @@ chaos: setup test-programs ## Five real nodes under cuts, kills, full disks, wro
 fuzz: setup ## Feeds each parser with bytes that coverage guides, for MINUTES=n; TARGETS=...
 	$(call step,fuzz,deploy/fuzz.sh $(MINUTES) $(TARGETS))
 
-release-check: crates newest upgrade chart gateway redis ## What must pass before a release, besides `make test`.
+release-check: crates newest upgrade chart gateway redis instructions ## What must pass before a release, besides `make test`.
 
 crates: setup ## Packages each crate and compiles it from its package alone.
 	$(call step,crates,deploy/crates.sh)
@@ -182,6 +182,9 @@ gateway: setup test-programs ## Tests the gateway behind nginx, with a browser a
 
 redis: setup ## Runs Django, Express and other libraries against the Redis front.
 	$(call step,Redis libraries,deploy/check_redis.sh)
+
+instructions: setup ## Fails if a get or a put takes 5 % more instructions than recorded.
+	$(call step,instructions,deploy/check_instructions.sh)
 
 newest: setup ## Lints with the newest versions of all dependencies.
 	$(call step,newest dependencies,deploy/newest.sh)

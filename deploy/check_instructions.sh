@@ -1,0 +1,35 @@
+#!/usr/bin/env bash
+# Counts the instructions of a get and a put in the simulator, and fails if one has grown by more
+# than 5 %. That covers coordinators and replicas, but not the API, QUIC or RocksDB.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+# For x86-64 and the pinned toolchain. Lower them after a gain, and explain a rise in its commit.
+declare -A recorded=([get]=41230 [put]=120143)
+
+if [ "$(uname -m)" != x86_64 ] || ! command -v valgrind >/dev/null; then
+    echo "Nothing was counted: this check needs x86-64 and valgrind (apt-get install valgrind)." >&2
+    exit 1
+fi
+target=target/instructions
+CARGO_PROFILE_RELEASE_LTO=off cargo build --release --locked --target-dir "$target" \
+    --package starling-simulator --bin fixed_run
+
+count() {
+    valgrind --quiet --tool=cachegrind --cache-sim=no --cachegrind-out-file="$target/$1.out" \
+        --log-file="$target/$1.log" "$target/release/fixed_run" "$1" &&
+        sed -n 's/^summary: //p' "$target/$1.out"
+}
+
+none=$(count none)
+status=0
+for operation in get put; do
+    all=$(count "$operation")
+    each=$(((all - none) / 10000))
+    echo "$operation: $each instructions; ${recorded[$operation]} are recorded"
+    if ((each * 100 > recorded[$operation] * 105)); then
+        echo "That is over 5 % more. To see where: cg_annotate $target/$operation.out" >&2
+        status=1
+    fi
+done
+exit "$status"
