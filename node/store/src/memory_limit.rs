@@ -3,12 +3,25 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The memory limit of the container or service, in bytes: the smallest one of the control groups
-/// around this process. `None` if there is none.
+/// The bytes of the machine's memory, or the smallest limit of the control groups around this
+/// process if that is less. `None` if neither is known.
 #[must_use]
 pub fn memory_limit() -> Option<u64> {
-    let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
-    smallest(&groups, |file| fs::read_to_string(file).ok())
+    let read = |file: &Path| fs::read_to_string(file).ok();
+    let of_groups = read("/proc/self/cgroup".as_ref()).and_then(|groups| smallest(&groups, read));
+    let of_machine = read("/proc/meminfo".as_ref()).and_then(|text| total(&text));
+    of_groups.into_iter().chain(of_machine).min()
+}
+
+fn total(meminfo: &str) -> Option<u64> {
+    let line = meminfo
+        .lines()
+        .find_map(|line| line.strip_prefix("MemTotal:"))?;
+    line.trim_end_matches("kB")
+        .trim()
+        .parse::<u64>()
+        .ok()?
+        .checked_mul(1_024)
 }
 
 /// `groups` has a line for each hierarchy: its number, its controllers, and the path of the group.
@@ -37,7 +50,15 @@ fn smallest(groups: &str, read: impl Fn(&Path) -> Option<String>) -> Option<u64>
 
 #[cfg(test)]
 mod tests {
-    use super::smallest;
+    use super::{smallest, total};
+
+    #[test]
+    fn the_memory_of_the_machine_is_given_in_kibibytes() {
+        assert_eq!(
+            total("MemTotal:       2048 kB\nMemFree: 1 kB\n"),
+            Some(2 << 20)
+        );
+    }
 
     #[test]
     fn the_smallest_limit_around_the_process_counts() {

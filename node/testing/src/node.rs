@@ -119,7 +119,7 @@ impl Drop for TestNode {
 }
 
 const CONFIG: &str = r#"
-node = { name = "NAME", zone = "NAME", data_dir = "NAME" }
+node = { name = "NAME", zone = "NAME", data_dir = "NAME", shards = 1 }
 listen = { quic = "127.0.0.1:0", http = "127.0.0.1:0" }
 tls = { ca = "ca.pem", cert = "NAME.pem", key = "NAME.key" }
 storage = { engine = "memory" }

@@ -55,7 +55,7 @@ pub struct ConfigFile {
     pub seeds: Vec<String>,
     /// The storage engine.
     pub engine: Engine,
-    /// The number of shards.
+    /// The number of shards; with 0, the file does not name it.
     pub shards: usize,
     /// Lines to append to the `[storage]` section.
     pub extra: String,
@@ -83,8 +83,8 @@ impl ConfigFile {
         } = self;
         // Earlier releases do not know this key.
         let shards = match shards {
-            1 => String::new(),
-            more => format!("shards = {more}\n"),
+            0 => String::new(),
+            count => format!("shards = {count}\n"),
         };
         let region = region
             .as_ref()

@@ -188,7 +188,7 @@ impl Node {
     /// If its configuration cannot be written.
     pub fn set_binary(&mut self, binary: Option<PathBuf>) -> anyhow::Result<()> {
         if binary.is_some() {
-            self.config.shards = 1;
+            self.config.shards = 0;
         }
         self.binary = binary;
         self.config.write(&self.config_file())

@@ -4,23 +4,23 @@ use super::{Size, StorageSection};
 use protocol::disk_space::RoomGauge;
 
 impl StorageSection {
-    /// Returns the settings for a process that may use `memory` bytes. Sizes left at their defaults
-    /// shrink with it, so that a node with the default settings fits into a small container.
+    /// Returns the settings for a process that may use `memory` bytes. An automatic cache takes an
+    /// eighth, because nodes may share a machine. The default write buffer shrinks, so that a node
+    /// fits into a small container.
     #[must_use]
     pub fn within(&self, memory: Option<u64>) -> Self {
-        let default = Self::default();
-        let fitted = |size: Size, default: Size, part: u64| match memory {
-            Some(memory) if size == default => {
-                let mebibytes = u32::try_from((memory >> 20) / part).unwrap_or(u32::MAX);
-                size.min(Size::mebibytes(mebibytes))
-            }
-            _ => size,
+        let part = |part: u64| {
+            let mebibytes = (memory.unwrap_or(ASSUMED_MEMORY) >> 20) / part;
+            Size::mebibytes(u32::try_from(mebibytes).unwrap_or(u32::MAX))
         };
-        Self {
-            cache: fitted(self.cache, default.cache, 4),
-            write_buffer: fitted(self.write_buffer, default.write_buffer, 64),
-            ..self.clone()
+        let mut fitted = self.clone();
+        if self.cache == Size::AUTO {
+            fitted.cache = part(8);
         }
+        if self.write_buffer == Self::default().write_buffer {
+            fitted.write_buffer = self.write_buffer.min(part(64));
+        }
+        fitted
     }
 
     /// Returns a warning for each size that is below its minimum. The node uses the minimum.
@@ -40,6 +40,8 @@ impl StorageSection {
     }
 }
 
+const ASSUMED_MEMORY: u64 = 1 << 30;
+
 #[cfg(test)]
 mod tests {
     use super::{Size, StorageSection};
@@ -56,17 +58,21 @@ mod tests {
     }
 
     #[test]
-    fn unchanged_sizes_shrink_with_the_memory() {
+    fn the_cache_follows_the_memory_unless_it_is_set() {
         let default = StorageSection::default();
-        assert_eq!(default.within(None), default);
-        assert_eq!(default.within(Some(1 << 30)), default);
+        assert_eq!(default.within(None).cache, Size::mebibytes(128));
+        let large = default.within(Some(512 << 30));
+        assert_eq!(large.cache, Size::mebibytes(64 << 10));
+        assert_eq!(large.write_buffer, default.write_buffer);
         let small = default.within(Some(256 << 20));
-        assert_eq!(small.cache, Size::mebibytes(64));
+        assert_eq!(small.cache, Size::mebibytes(32));
         assert_eq!(small.write_buffer, Size::mebibytes(4));
         let chosen = StorageSection {
-            cache: Size::mebibytes(200),
+            cache: Size::mebibytes(128),
             ..default
         };
-        assert_eq!(chosen.within(Some(256 << 20)).cache, chosen.cache);
+        for memory in [256 << 20, 512 << 30] {
+            assert_eq!(chosen.within(Some(memory)).cache, chosen.cache);
+        }
     }
 }

@@ -139,6 +139,7 @@ pub struct StorageSection {
     /// The storage engine.
     pub engine: EngineKind,
     /// Size of the caches of rows and blocks.
+    #[serde(deserialize_with = "units::size_or_auto")]
     pub cache: Size,
     /// Size of the memtables, from which new rows are written to files.
     pub write_buffer: Size,
@@ -271,7 +272,7 @@ impl Default for NodeSection {
             region: Region::default(),
             weight: 100,
             seeds: Vec::new(),
-            shards: ShardCount::ONE,
+            shards: ShardCount::AUTO,
         }
     }
 }
@@ -312,7 +313,7 @@ impl Default for StorageSection {
     fn default() -> Self {
         Self {
             engine: EngineKind::default(),
-            cache: Size::mebibytes(128),
+            cache: Size::AUTO,
             write_buffer: Size::mebibytes(8),
             reserve: Size::mebibytes(256),
         }
@@ -353,7 +354,14 @@ mod tests {
     use std::fs;
     use std::path::Path;
 
-    use super::{Config, ConfigError, EngineKind, Size};
+    use super::{Config, ConfigError, EngineKind, ShardCount, Size};
+
+    #[test]
+    fn shards_follow_the_cores_unless_they_are_set() {
+        let chosen = [1, 2, 4, 64].map(|cores| Config::default().node.shards.with_cores(cores));
+        assert_eq!(chosen, [1, 1, 2, 4]);
+        assert_eq!(ShardCount::ONE.with_cores(64), 1);
+    }
 
     #[test]
     fn the_example_contains_exactly_the_default_values() {
@@ -403,7 +411,7 @@ mod tests {
             "[limits]\nrows_per_operation = 100001\n",
             "[limits]\nevent_log = \"0%\"\n",
             "[limits]\nevent_log = \"10\"\n",
-            "[node]\nshards = 0\n",
+            "[node]\nshards = -1\n",
             "[cluster]\nn = 0\n",
             "[cluster]\npartition_bits = 40\n",
             "[traces]\nendpoint = \"collector:4318\"\n",

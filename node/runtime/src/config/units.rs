@@ -2,6 +2,8 @@
 
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::LazyLock;
+use std::thread::available_parallelism;
 use std::time::Duration;
 
 use serde::de::Error;
@@ -15,6 +17,9 @@ use protocol::shards::MAX_SHARDS;
 pub struct Size(u64);
 
 impl Size {
+    /// Written as `"auto"`, which only `storage.cache` takes: the node chooses it at its start.
+    pub const AUTO: Self = Self(u64::MAX);
+
     /// Returns a size of `count` mebibytes.
     #[must_use]
     pub const fn mebibytes(count: u32) -> Self {
@@ -48,6 +53,7 @@ impl From<Size> for String {
 impl fmt::Display for Size {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
+            _ if *self == Self::AUTO => f.write_str("auto"),
             bytes if bytes % (1 << 20) == 0 => write!(f, "{}MiB", bytes >> 20),
             bytes => write!(f, "{bytes}B"),
         }
@@ -103,6 +109,16 @@ impl From<DiskShare> for String {
         match share {
             DiskShare::Percent(percent) => format!("{percent}%"),
             DiskShare::Size(size) => size.to_string(),
+        }
+    }
+}
+
+/// Parses a size, or `auto`.
+pub(super) fn size_or_auto<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Size, D::Error> {
+    match String::deserialize(deserializer)? {
+        text if text == "auto" => Ok(Size::AUTO),
+        text => {
+            Size::try_from(text).map_err(|error| D::Error::custom(format!("{error}, or \"auto\"")))
         }
     }
 }
@@ -180,19 +196,33 @@ pub(super) fn url<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, 
 /// Keeps the events of one operation below [`MAX_SPAN`](protocol::event::MAX_SPAN).
 const MAX_ROWS: u32 = 100_000;
 
-/// The number of shards of a node: 1 to 64.
+/// The number of shards of a node: 1 to 64, or 0 for as many as suit the machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "u32", into = "u32")]
 pub struct ShardCount(u32);
 
 impl ShardCount {
-    /// A single shard, which is the default.
+    /// As many as suit the machine, which is the default.
+    pub const AUTO: Self = Self(0);
+    /// A single shard.
     pub const ONE: Self = Self(1);
 
     /// Returns the number of shards.
     #[must_use]
     pub fn get(self) -> usize {
-        usize::try_from(self.0).unwrap_or(1)
+        // A node must not get another answer when the quota of its container changes.
+        static CORES: LazyLock<usize> =
+            LazyLock::new(|| available_parallelism().map_or(1, usize::from));
+        self.with_cores(*CORES)
+    }
+
+    /// Each shard has two busy threads. All share one socket and one write-ahead log, so more than
+    /// four are left to an operator who has measured them.
+    pub(super) fn with_cores(self, cores: usize) -> usize {
+        match self {
+            Self::AUTO => (cores / 2).clamp(1, 4),
+            Self(count) => usize::try_from(count).unwrap_or(1),
+        }
     }
 }
 
@@ -204,7 +234,7 @@ impl TryFrom<u32> for ShardCount {
         if (1..=MAX_SHARDS).contains(&count.get()) {
             Ok(count)
         } else {
-            Err(format!("{shards} is not between 1 and {MAX_SHARDS} shards"))
+            Err(format!("{shards} is more than {MAX_SHARDS} shards"))
         }
     }
 }

@@ -141,7 +141,14 @@ fn build(
 ) -> Result<(EventLoop, DataDirectory), StartError> {
     let clock = Clock::start();
     let here = opened.here;
-    tracing::info!(node = %here.node, cluster = %here.cluster, quic = %started.quic, "started");
+    let shards = opened.config.node.shards.get();
+    tracing::info!(
+        node = %here.node,
+        cluster = %here.cluster,
+        quic = %started.quic,
+        shards,
+        "started"
+    );
     let setup = control_setup(&opened, started);
     let introduction = watch::Sender::new(Introduction {
         member: setup.member.clone(),
@@ -151,7 +158,6 @@ fn build(
     });
     let control = Control::new(clock.now(), setup)
         .map_err(|error| StartError::cluster_state(opened.directory.path(), &error))?;
-    let shards = opened.config.node.shards.get();
     let others: Vec<Queue> = (1..shards).map(|_| mpsc::unbounded_channel()).collect();
     let inboxes = iter::once(&started.inbox).chain(others.iter().map(|(inbox, _)| inbox));
     let outlets = Outlets(inboxes.cloned().collect());

@@ -131,16 +131,24 @@ fn open_rocksdb(
 
     let database = directory.database();
     let storage = config.storage.within(memory_limit());
-    let cache_bytes = storage.cache.bytes();
-    let write_buffer_bytes = storage.write_buffer.bytes();
-    let reserve_bytes = u64::try_from(storage.reserve.bytes()).unwrap_or(u64::MAX);
+    let rocks = RocksConfig {
+        cache_bytes: storage.cache.bytes(),
+        write_buffer_bytes: storage.write_buffer.bytes(),
+        reserve_bytes: u64::try_from(storage.reserve.bytes()).unwrap_or(u64::MAX),
+        // This respects the quota of a container.
+        cores: std::thread::available_parallelism().map_or(1, usize::from),
+        recovery: LogRecovery::default(),
+    };
+    tracing::info!(
+        cache = %storage.cache,
+        write_buffer = %storage.write_buffer,
+        cores = rocks.cores,
+        flushes = rocks.flushes(),
+        compactions = rocks.compactions(),
+        "the store is sized for this machine"
+    );
     let open = move |recovery| -> Result<Arc<dyn Engine>, StoreError> {
-        let rocks = RocksConfig {
-            cache_bytes,
-            write_buffer_bytes,
-            reserve_bytes,
-            recovery,
-        };
+        let rocks = RocksConfig { recovery, ..rocks };
         Ok(Arc::new(RocksEngine::open(&database, rocks)?))
     };
     let engine = open(match last {

@@ -58,6 +58,7 @@ impl World {
         config.node.name = MemberName::new(name.clone()).expect("a name");
         config.node.zone = Zone::new(format!("zone-{number}")).expect("a zone");
         config.node.data_dir = self.directory.path().join(&name);
+        config.node.shards = crate::config::ShardCount::ONE;
         config.listen.quic = loopback();
         config.listen.http = loopback();
         config.tls.ca = self.directory.path().join("ca.pem");

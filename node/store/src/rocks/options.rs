@@ -14,7 +14,7 @@ use crate::backlog::{NONE_FROM_BYTES, NONE_FROM_FILES};
 use protocol::disk_space::RoomGauge;
 use protocol::storage::Table;
 
-/// The memory of a database. Smaller values count as [`RocksConfig::LEAST_BYTES`].
+/// The memory and the threads of a database. Smaller values count as [`RocksConfig::LEAST_BYTES`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RocksConfig {
     /// Bytes of blocks, indexes and filters, of all tables together; 128 MiB by default. More
@@ -27,6 +27,8 @@ pub struct RocksConfig {
     /// Bytes of the disk that stay free; 256 MiB by default. One compaction has to fit into them,
     /// so less means more and smaller files.
     pub reserve_bytes: u64,
+    /// The cores that the process may use; two by default.
+    pub cores: usize,
     /// Which damage of the log is accepted; by default, all that a crash of the machine can cause.
     pub recovery: LogRecovery,
 }
@@ -60,7 +62,8 @@ impl Default for RocksConfig {
         Self {
             cache_bytes: 128 << 20,
             write_buffer_bytes: 8 << 20,
-            reserve_bytes: 256 << 20,
+            reserve_bytes: RESERVE_OF_A_COMPACTION,
+            cores: 2,
             recovery: LogRecovery::default(),
         }
     }
@@ -70,13 +73,32 @@ impl RocksConfig {
     /// The smallest cache and write buffer.
     pub const LEAST_BYTES: usize = 1 << 20;
 
+    /// Returns how many write buffers are flushed at a time.
+    #[must_use]
+    pub fn flushes(self) -> usize {
+        (self.cores / 4).clamp(1, 4)
+    }
+
+    /// Returns how many compactions run at a time. All of them must fit into the reserve.
+    #[must_use]
+    pub fn compactions(self) -> usize {
+        let fitting = usize::try_from(self.reserve_bytes / RESERVE_OF_A_COMPACTION);
+        self.background_cores()
+            .min(fitting.unwrap_or(usize::MAX))
+            .max(1)
+    }
+
+    fn background_cores(self) -> usize {
+        (self.cores / 2).clamp(1, 16)
+    }
+
     /// The cache that all tables share.
     pub(super) fn cache(self) -> Cache {
         let mut options = LruCacheOptions::default();
         let blocks = self.cache_bytes.saturating_sub(self.row_cache_bytes());
         options.set_capacity(blocks.max(Self::LEAST_BYTES));
         // By default the cache has so many shards that a larger block does not fit into one.
-        options.set_num_shard_bits(CACHE_SHARD_BITS);
+        options.set_num_shard_bits((blocks / CACHE_SHARD).clamp(4, 64).ilog2().cast_signed());
         Cache::new_lru_cache_opts(&options)
     }
 
@@ -91,7 +113,12 @@ impl RocksConfig {
     /// When RocksDB does not know one of the options by its name.
     pub(super) fn database(self) -> Result<Options, Error> {
         // Each open log would take the space of a full one, of which a full disk has too little.
-        let mut options = Options::default().get_options_from_string("allow_fallocate=false")?;
+        let by_name = format!(
+            "allow_fallocate=false;max_background_flushes={};max_background_compactions={}",
+            self.flushes(),
+            self.compactions()
+        );
+        let mut options = Options::default().get_options_from_string(by_name)?;
         options.create_if_missing(true);
         options.create_missing_column_families(true);
         self.set_durability(&mut options);
@@ -153,10 +180,10 @@ impl RocksConfig {
         Ok(options)
     }
 
-    /// Lets a compaction read about half of the reserve at most. It needs as much for its output,
+    /// Lets compactions read about half of the reserve at most. They need as much for their output,
     /// and only a compaction can free a full disk.
     fn set_file_sizes(self, options: &mut Options) {
-        let half = self.reserve_bytes.max(RoomGauge::LEAST) / 2;
+        let half = self.reserve_bytes.max(RoomGauge::LEAST) / 2 / size(self.compactions());
         let file = (half / 4).min(32 << 20);
         options.set_target_file_size_base(file);
         options.set_blob_file_size(file);
@@ -184,7 +211,9 @@ impl RocksConfig {
         options.set_db_write_buffer_size(self.write_buffer().saturating_mul(4));
         options.set_max_open_files(OPEN_FILES);
         options.set_max_file_opening_threads(2);
-        options.set_max_background_jobs(2);
+        // The threads of one compaction share its files, so they need no more of the reserve.
+        let threads = self.background_cores() / self.compactions();
+        options.set_max_subcompactions(u32::try_from(threads).unwrap_or(1));
         options.set_max_manifest_file_size(4 << 20);
         options.set_log_level(LogLevel::Warn);
         options.set_max_log_file_size(1 << 20);
@@ -281,4 +310,28 @@ const _: () = assert!(
 const DELETED_IN_A_ROW: usize = 1_000;
 /// From this size on a row is stored in a blob file.
 pub(super) const LARGE_ROW: usize = 4 << 10;
-const CACHE_SHARD_BITS: i32 = 2;
+/// A larger cache has more shards, each with a lock of its own.
+const CACHE_SHARD: usize = 32 << 20;
+const RESERVE_OF_A_COMPACTION: u64 = 256 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::RocksConfig;
+    use crate::RocksEngine;
+
+    #[test]
+    fn jobs_follow_the_cores_as_far_as_the_reserve_has_room() {
+        let config = |cores, mebibytes: u64| RocksConfig {
+            cores,
+            reserve_bytes: mebibytes << 20,
+            ..RocksConfig::default()
+        };
+        let jobs = |config: RocksConfig| (config.flushes(), config.compactions());
+        assert_eq!(jobs(config(1, 16)), (1, 1));
+        assert_eq!(jobs(config(2, 4_096)), (1, 1));
+        assert_eq!(jobs(config(64, 256)), (4, 1));
+        assert_eq!(jobs(config(64, 2_048)), (4, 8));
+        let directory = tempfile::tempdir().expect("a directory");
+        RocksEngine::open(directory.path(), config(64, 2_048)).expect("RocksDB takes the options");
+    }
+}

@@ -18,7 +18,9 @@ use authority::{Authority, CA_CERTIFICATE, CertificateFiles, Validity};
 use client_commands::text::randomness_error;
 use protocol::cluster::InitMember;
 use ring::{Address, MemberName, NodeId, Zone};
-use runtime::config::{Config, EngineKind, ListenSection, NodeSection, StorageSection, TlsSection};
+use runtime::config::{
+    Config, EngineKind, ListenSection, NodeSection, ShardCount, Size, StorageSection, TlsSection,
+};
 use store::free_bytes;
 use views::clock;
 
@@ -186,6 +188,7 @@ impl DemoDirectory {
                 name: MemberName::new(name)?,
                 data_dir: self.path.join(name),
                 zone: Zone::new(name)?,
+                shards: ShardCount::ONE,
                 ..NodeSection::default()
             },
             listen: ListenSection {
@@ -201,6 +204,8 @@ impl DemoDirectory {
             },
             storage: StorageSection {
                 engine: ENGINE,
+                // Its nodes share a machine, which is in use for other things.
+                cache: Size::mebibytes(128),
                 ..StorageSection::default()
             },
             ..Config::default()
