@@ -8,6 +8,8 @@ use starling_tests::cluster::until;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bad_input_gets_an_error_and_changes_nothing() -> anyhow::Result<()> {
     let (cluster, front) = start(1).await?;
+    let mut slow = front.connect().await?;
+    slow.write("*2\r\n$3\r\nDEL\r\n$1\r\n").await?;
     let long_line = "x".repeat(4_096);
     for input in [
         "*x\r\n",
@@ -70,6 +72,7 @@ async fn bad_input_gets_an_error_and_changes_nothing() -> anyhow::Result<()> {
     for expected in [":1", "-ERR", ":1"] {
         ensure!(redis.receive().await?.text().starts_with(expected));
     }
+    ensure!(slow.receive().await?.text().contains("did not arrive"));
     cluster.finish()
 }
 
