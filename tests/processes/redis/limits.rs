@@ -167,7 +167,7 @@ async fn a_full_database_refuses_growth_but_expires_and_deletes() -> anyhow::Res
         })
         .await
     };
-    until_set("-OOM").await?;
+    until_set("-OOM the database has reached the limit").await?;
     for (line, expected) in [
         ("STRLEN a", ":700000"),
         ("EXPIRE a 1000", ":1"),

@@ -166,15 +166,8 @@ impl Call {
 impl Combine {
     /// If one key has failed, the command has.
     pub(crate) fn apply(self, mut replies: Vec<Reply>) -> Reply {
-        if let Some(failed) = replies.iter().position(Reply::is_error) {
-            let is_partial =
-                matches!(self, Self::Pairs | Self::Sum) && !replies.iter().all(Reply::is_error);
-            return match replies.swap_remove(failed) {
-                Reply::Error(text) if is_partial => Reply::Error(format!(
-                    "{text} (for its other keys, the command has succeeded)"
-                )),
-                error => error,
-            };
+        if let Some(failure) = self.failure(&replies) {
+            return failure;
         }
         match self {
             Self::Only => replies.pop().unwrap_or(Reply::Nil),
@@ -187,6 +180,25 @@ impl Combine {
             Self::Array => Reply::Array(replies),
             Self::Pairs => Reply::OK,
         }
+    }
+
+    /// The error of one key may say that nothing was written, which need not hold for the others.
+    fn failure(self, replies: &[Reply]) -> Option<Reply> {
+        let errors = Vec::from_iter(replies.iter().filter_map(|reply| match reply {
+            Reply::Error(text) => Some(text),
+            _ => None,
+        }));
+        let uncertain = errors.iter().find(|text| text.starts_with(MAY_BE_APPLIED));
+        let text = uncertain.or_else(|| errors.first())?;
+        let succeeded = replies.len() - errors.len();
+        Some(match self {
+            Self::Pairs | Self::Sum if succeeded > 0 => Reply::error(format_args!(
+                "the command has succeeded for only {succeeded} of its {} keys; for another one: \
+                 {text}",
+                replies.len()
+            )),
+            _ => Reply::Error((*text).clone()),
+        })
     }
 }
 
@@ -209,3 +221,23 @@ pub(crate) fn upper_case(word: &[u8]) -> String {
 }
 
 const LONGEST_NAME: usize = 32;
+/// The beginning of every error after which a write may count.
+pub(crate) const MAY_BE_APPLIED: &str = "ERR the command may have been applied:";
+
+#[cfg(test)]
+mod tests {
+    use super::{Combine, MAY_BE_APPLIED, Reply};
+
+    #[test]
+    fn the_error_for_several_keys_claims_only_what_holds_for_all() {
+        let refused = Reply::Error("TRYAGAIN nothing was written".to_owned());
+        let uncertain = Reply::Error(format!("{MAY_BE_APPLIED} no answer"));
+        assert_eq!(
+            Combine::Pairs.apply(vec![refused.clone(), uncertain.clone()]),
+            uncertain
+        );
+        let partial = Combine::Pairs.apply(vec![refused.clone(), refused, Reply::OK]);
+        let expected = "ERR the command has succeeded for only 1 of its 3 keys";
+        assert!(matches!(partial, Reply::Error(text) if text.starts_with(expected)));
+    }
+}

@@ -15,13 +15,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use tokio::sync::{Semaphore, oneshot};
 
-use crate::commands::{Access, Call, Plan};
+use crate::commands::{Access, Call, MAY_BE_APPLIED, Plan};
 use crate::metrics::Metrics;
 use crate::resp::Reply;
 use crate::settings::Settings;
 use buckets::Database;
 pub(crate) use scan::Filter;
-use starling::{Client, Error, ErrorKind, Outcome};
+use starling::{Client, Error, ErrorKind, FailureCode, Outcome};
 use views::clock::Stopwatch;
 
 #[derive(Debug)]
@@ -105,9 +105,9 @@ impl Store {
         async move {
             let mut all = vec![Reply::Nil; count];
             for (places, receiver) in jobs {
-                let replies = receiver
-                    .await
-                    .unwrap_or_else(|_| vec![Reply::error(INTERRUPTED); places.len()]);
+                let replies = receiver.await.unwrap_or_else(|_| {
+                    vec![Reply::Error(format!("{MAY_BE_APPLIED} it was interrupted")); places.len()]
+                });
                 places
                     .into_iter()
                     .zip(replies)
@@ -210,7 +210,10 @@ fn batch_length(queue: &VecDeque<Job>) -> usize {
 fn reply_of(error: &Error) -> Reply {
     let code = match error.kind() {
         // Some clients repeat a command after TRYAGAIN.
-        _ if error.outcome() != Outcome::NotApplied => "ERR the command may have been applied:",
+        _ if error.outcome() != Outcome::NotApplied => MAY_BE_APPLIED,
+        _ if error.code() == Some(&FailureCode::BUCKET_FULL) => {
+            return Reply::Error(FULL.to_owned());
+        }
         ErrorKind::DiskFull => "OOM",
         ErrorKind::Denied => "NOPERM",
         // The advice of these errors is for programs that use the cluster directly.
@@ -234,6 +237,7 @@ const COMMITS_AT_ONCE: usize = 256;
 const JOBS_AT_ONCE: usize = 256;
 const SCRIPT_THREADS: usize = 4;
 const MAX_REPLY: usize = 64 << 20;
-const INTERRUPTED: &str = "the command may have been applied: the front has stopped working on it";
+const FULL: &str = "OOM the database has reached the limit on its size; nothing was written: \
+                    delete keys, or raise the limit as `starling status` shows";
 const DROPPED: &str = "the bucket of this database was dropped; nothing was done: the next command \
                        creates an empty one, without a limit or a default time to live";
