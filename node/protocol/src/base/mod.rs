@@ -6,6 +6,7 @@
 //! | [`keys`], [`marks`] | keys in the store; entries that index some rows |
 //! | [`storage`], [`disk_space`] | the store as an argument; what a nearly full disk still takes |
 //! | [`event`], [`command`] | what changes a row; what a coordinator asks a vnode to write |
+//! | [`log_entry`] | an event as the event log stores it |
 //! | [`messages`] | messages between replicas |
 //! | [`archives`] | the old part of a clock under a name |
 //! | [`proposals`] | what the rows of strong keys hold: claims, proposals, queues of leases |
@@ -17,6 +18,7 @@ pub mod disk_space;
 pub mod event;
 pub(crate) mod fingerprint;
 pub mod keys;
+pub(crate) mod log_entry;
 pub mod marks;
 pub mod messages;
 pub mod proposals;

@@ -7,10 +7,11 @@ use crate::base::keys::{
     duplicate_range, entry_range, full_sync_key, journal_range, missing_causes_key, settling_key,
     successor, summary_key, vnode_end, vnode_prefix, voter_key,
 };
+use crate::base::log_entry::LogEntry;
 use crate::base::marks::{fields, in_maps, samples, vacant};
 use crate::base::storage::{Budget, ReadAhead, Source, SourceError, Table, decode_keyed};
 use crate::partition::retries::{Record, operation_of_key};
-use crate::partition::vnode::{LogEntry, Vnode};
+use crate::partition::vnode::Vnode;
 use crdt::kinds::Leaf;
 use ring::{QBits, VnodeId};
 

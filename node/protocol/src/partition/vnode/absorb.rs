@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::base::event::Event;
 use crate::base::keys::RowKey;
+use crate::base::log_entry::EntryFlags;
 use crate::base::messages::{Bundle, Change, KeyedRow};
 use crate::base::storage::{SourceError, Stage, versions_of};
 use crate::mutants::mutant;
 use crate::partition::transfer::{FullSync, MissingCauses};
 use crate::partition::vnode::clears::purge::kept_clear;
-use crate::partition::vnode::event_log::EntryFlags;
 use crate::partition::vnode::{State, Vnode};
 use crdt::dots::DotSet;
 use crdt::{Context, Hlc, Row};

@@ -16,13 +16,14 @@ use std::collections::BTreeMap;
 
 use crate::base::event::{Effect, Event};
 use crate::base::keys::RowKey;
+use crate::base::log_entry::LogEntry;
 use crate::base::storage::{SourceError, Stage};
 use crate::base::time::Time;
 use crate::mutants::mutant;
 use crate::partition::transfer::SettlePass;
 use crate::partition::vnode::summary::Summarised;
 use crate::partition::vnode::trim::settle;
-use crate::partition::vnode::{Limits, LogEntry, State, Vnode};
+use crate::partition::vnode::{Limits, State, Vnode};
 use crdt::Dot;
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;

@@ -17,9 +17,8 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use crate::base::event::Event;
-use crate::base::keys::{
-    Bounds, checkpoint_key, dot_of_event_key, event_key, successor, vnode_end, vnode_prefix,
-};
+use crate::base::keys::{Bounds, checkpoint_key, event_key, successor, vnode_end, vnode_prefix};
+use crate::base::log_entry::{EntryFlags, LogEntry};
 use crate::base::storage::{Source, SourceError, Stage, Table};
 use crate::partition::vnode::trim::has_work_at_trim;
 use crdt::dots::{Archive, DotSet};
@@ -63,23 +62,6 @@ impl LogSize {
     fn remove(&mut self, entries: u64) {
         *self = self.of(self.entries.saturating_sub(entries));
     }
-}
-
-/// What an entry says beside its event.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct EntryFlags {
-    /// The row had a context when the event was logged: the clock did not explain all removals yet.
-    /// The row has to be settled before the entry may go.
-    pub(crate) is_unsettled: bool,
-    /// This vnode made the event for a retry, so another owner may have applied the first try.
-    pub(crate) is_retry: bool,
-}
-
-/// An entry of the event log.
-#[derive(Debug)]
-pub(crate) struct LogEntry {
-    pub(crate) event: Event,
-    pub(crate) flags: EntryFlags,
 }
 
 /// What the log holds of some dots.
@@ -147,11 +129,7 @@ impl EventLog {
             self.to_read
                 .insert_range(event.dot.actor, 1, event.dot.counter);
         }
-        let mut entry = event.encode_value();
-        entry.insert(
-            0,
-            u8::from(flags.is_unsettled) * UNSETTLED + u8::from(flags.is_retry) * RETRY,
-        );
+        let entry = LogEntry::encode(event, flags);
         let key = event_key(self.vnode, event.dot);
         self.size.add(&key, &entry);
         stage.put(Table::Dotlog, key, entry);
@@ -317,27 +295,6 @@ impl EventLog {
     }
 }
 
-impl LogEntry {
-    /// Reads an entry: a byte with its flags, and the event.
-    pub(crate) fn decode(key: &[u8], stored: &[u8]) -> Result<Self, SourceError> {
-        let corrupt = |error| SourceError::corrupt(key, error);
-        let dot = dot_of_event_key(key).map_err(corrupt)?;
-        let Some((&flags, event)) = stored.split_first() else {
-            return Err(SourceError::corrupt(key, "the entry of an event is empty"));
-        };
-        Ok(Self {
-            event: Event::decode_value(dot, event).map_err(corrupt)?,
-            flags: EntryFlags {
-                is_unsettled: flags & UNSETTLED != 0,
-                is_retry: flags & RETRY != 0,
-            },
-        })
-    }
-}
-
-// The flags of an entry. Earlier releases take any of them for the first, which costs them a read.
-const UNSETTLED: u8 = 1;
-const RETRY: u8 = 2;
 /// About how many bytes the record of an operation takes.
 const RECORD_BYTES: u64 = 96;
 /// This many entries are trimmed at once.

@@ -62,7 +62,6 @@ use cap::Cuts;
 pub(crate) use comparison::{fingerprint_of_nothing, hash};
 use crdt::{Actor, Clock};
 pub(crate) use donor::is_short;
-pub(crate) use event_log::LogEntry;
 pub use limits::Limits;
 pub use read::{Selected, read_rows, select};
 pub(crate) use recover::Remains;

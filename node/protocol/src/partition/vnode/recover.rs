@@ -7,6 +7,7 @@ use crate::base::event::Event;
 use crate::base::keys::{
     catch_up_key, dot_of_event_key, event_key, successor, vnode_end, vnode_prefix,
 };
+use crate::base::log_entry::LogEntry;
 use crate::base::proposals::Voting;
 use crate::base::storage::{Source, SourceError, Table};
 use crate::mutants::mutant;
@@ -15,13 +16,13 @@ use crate::partition::journal::Journals;
 use crate::partition::owners::{CatchUp, Owners};
 use crate::partition::retries::Records;
 use crate::partition::transfer::{FullSync, MissingCauses};
+use crate::partition::vnode::Vnode;
 use crate::partition::vnode::cap::Cuts;
 use crate::partition::vnode::clears::Clears;
 use crate::partition::vnode::event_log::{EventLog, LogSize};
 use crate::partition::vnode::rows::Rows;
 use crate::partition::vnode::state::State;
 use crate::partition::vnode::summary::{Summarised, Summary};
-use crate::partition::vnode::{LogEntry, Vnode};
 use crdt::kinds::Leaf;
 use crdt::{Actor, Clock, Dot};
 use ring::{NodeId, QBits, VnodeId};

@@ -5,6 +5,7 @@ use bytes::Bytes;
 
 use crate::base::event::{Event, Operation};
 use crate::base::keys::RowKey;
+use crate::base::log_entry::EntryFlags;
 use crate::base::messages::{Change, KeyedRecord};
 use crate::base::storage::{SourceError, Stage, versions_of};
 use crate::mutants::mutant;
@@ -12,7 +13,7 @@ use crate::partition::counters::rights::{BoundedCounters, OwnRights};
 use crate::partition::journal::Journals;
 use crate::partition::owners::{Clocks, Owners};
 use crate::partition::retries::{Record, Records, RowChange};
-use crate::partition::vnode::event_log::{EntryFlags, EventLog};
+use crate::partition::vnode::event_log::EventLog;
 use crate::partition::vnode::rows::Rows;
 #[cfg(feature = "mutants")]
 use crate::partition::vnode::wrong;

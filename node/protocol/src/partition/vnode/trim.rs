@@ -2,12 +2,13 @@
 
 use crate::base::event::{Effect, Event};
 use crate::base::keys::KeyPrefix;
+use crate::base::log_entry::LogEntry;
 use crate::base::messages::Change;
 use crate::base::storage::{SourceError, Stage};
 use crate::mutants::mutant;
 use crate::partition::counters::garbage_collection::{self, Collection};
 use crate::partition::transfer::SettlePass;
-use crate::partition::vnode::{Limits, LogEntry, State, Vnode};
+use crate::partition::vnode::{Limits, State, Vnode};
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::{Clock, Hlc};

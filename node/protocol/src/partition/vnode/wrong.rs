@@ -1,10 +1,10 @@
 //! What some of the deliberate bugs do instead ([`crate::mutants`]).
 
 use crate::base::keys::RowKey;
+use crate::base::log_entry::LogEntry;
 use crate::base::messages::{Bundle, Change};
 use crate::base::storage::{SourceError, Stage};
 use crate::partition::counters::garbage_collection::{removal_of, reset_share};
-use crate::partition::vnode::LogEntry;
 use crate::partition::vnode::limits::Limits;
 use crate::partition::vnode::trim::Trimmer;
 use crdt::dots::DotSet;

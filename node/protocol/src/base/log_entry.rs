@@ -1,0 +1,63 @@
+//! An entry of the event log: a byte with flags, and the event.
+
+use crate::base::event::Event;
+use crate::base::keys::dot_of_event_key;
+use crate::base::storage::SourceError;
+
+/// An entry of the event log.
+#[derive(Debug)]
+pub(crate) struct LogEntry {
+    pub(crate) event: Event,
+    pub(crate) flags: EntryFlags,
+}
+
+/// What an entry says beside its event.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct EntryFlags {
+    /// The row had a context when the event was logged: the clock did not explain all removals yet.
+    /// The row has to be settled before the entry may go.
+    pub(crate) is_unsettled: bool,
+    /// This vnode made the event for a retry, so another owner may have applied the first try.
+    pub(crate) is_retry: bool,
+}
+
+impl LogEntry {
+    /// Encodes the entry of an event.
+    pub(crate) fn encode(event: &Event, flags: EntryFlags) -> Vec<u8> {
+        let mut entry = event.encode_value();
+        entry.insert(0, flags.to_byte());
+        entry
+    }
+
+    /// Decodes the entry that is stored under a key.
+    pub(crate) fn decode(key: &[u8], stored: &[u8]) -> Result<Self, SourceError> {
+        let corrupt = |error| SourceError::corrupt(key, error);
+        let dot = dot_of_event_key(key).map_err(corrupt)?;
+        let Some(event) = stored.get(1..) else {
+            return Err(SourceError::corrupt(key, "the entry of an event is empty"));
+        };
+        Ok(Self {
+            event: Event::decode_value(dot, event).map_err(corrupt)?,
+            flags: EntryFlags::of(stored),
+        })
+    }
+}
+
+impl EntryFlags {
+    /// Returns the flags of a stored entry, without decoding its event.
+    pub(crate) fn of(stored: &[u8]) -> Self {
+        let flags = stored.first().copied().unwrap_or(0);
+        Self {
+            is_unsettled: flags & UNSETTLED != 0,
+            is_retry: flags & RETRY != 0,
+        }
+    }
+
+    fn to_byte(self) -> u8 {
+        u8::from(self.is_unsettled) * UNSETTLED + u8::from(self.is_retry) * RETRY
+    }
+}
+
+// Earlier releases take any flag for the first, which costs them a read.
+const UNSETTLED: u8 = 1;
+const RETRY: u8 = 2;
