@@ -51,9 +51,16 @@ TARGETS ?=
 PREFIX ?= $(HOME)/.local
 DESTDIR ?=
 
-# What `make install` and `make package` take; another one is not built here.
+# What `make install` and `make package` take. With BINARY=path, they build nothing.
 RELEASED := $(or $(CARGO_TARGET_DIR),target)/release/starling
+OPTIMISED := $(or $(CARGO_TARGET_DIR),target)/dist/starling
+PACKAGED := $(or $(BINARY),$(OPTIMISED))
 BINARY ?= $(RELEASED)
+
+# After `make install`, the demo needs no second build. Otherwise it is built as the tests build it,
+# so that neither compiles again what the other has compiled.
+DEBUG := $(or $(CARGO_TARGET_DIR),target)/debug/starling
+DEMO := $(or $(wildcard $(RELEASED)),$(DEBUG))
 
 STARLING := cargo run --release --locked --package starling-node --bin starling --
 
@@ -67,31 +74,36 @@ all_of = +@STARLING_SUMMARY=$(SUMMARY) $(MAKE) --no-print-directory --keep-going
 
 .PHONY: help demo install package test setup test-programs check format tidy lint lint-script lean doc items \
 	build unit units pure-tests other-tests doctests mutants sim chaos release-check crates newest upgrade \
-	chart gateway redis instructions fuzz fix reference bench bench-help clean $(RELEASED)
+	chart gateway redis instructions fuzz fix reference bench bench-help clean \
+	$(RELEASED) $(OPTIMISED) $(DEBUG)
 
 # These compile whole crates once. Incremental data would only cost them time and gigabytes.
-test demo: export CARGO_INCREMENTAL ?= 0
-build demo doctests unit: export RUSTC_WORKSPACE_WRAPPER := $(CURDIR)/deploy/opt_levels.sh
+test $(DEBUG): export CARGO_INCREMENTAL ?= 0
+build $(DEBUG) doctests unit: export RUSTC_WORKSPACE_WRAPPER := $(CURDIR)/deploy/opt_levels.sh
 
 help: ## Lists the targets.
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' Makefile | expand -t 20
 
-# Built as the tests build it, so that neither compiles again what the other has compiled.
 # Without a terminal it ends with the verdict, so that a script can wait for that.
-demo: setup ## Three nodes, real data, a node killed on the way, every answer checked; ARGS=...
-	$(call step,build,cargo build --workspace --locked --bin starling)
+demo: $(DEMO) ## Three nodes, real data, a node killed on the way, every answer checked; ARGS=...
 	@$(if $(ARGS),,[ -t 0 ] && [ -t 1 ] || set -- --no-shell;) \
-		"$${CARGO_TARGET_DIR:-target}/debug/starling" demo $(ARGS) "$$@"
+		"$(DEMO)" demo $(ARGS) "$$@"
 
 install: $(BINARY) ## The command, its manual and completions, for this user; PREFIX=/usr/local.
 	$(call step,install,deploy/install.sh $(BINARY) $(DESTDIR)$(PREFIX))
 	@[ -n "$(DESTDIR)" ] || command -v starling || echo "Add $(PREFIX)/bin to your PATH."
 
-package: $(BINARY) ## A tarball and a Debian package in target/packages; BINARY=... takes a built one.
-	$(call step,package,deploy/package.sh $(BINARY) target/packages)
+package: $(PACKAGED) ## A tarball and a Debian package in target/packages; BINARY=... takes a built one.
+	$(call step,package,deploy/package.sh $(PACKAGED) target/packages)
 
 $(RELEASED): setup
 	$(call step,release build,cargo build --release --locked --package starling-node)
+
+$(OPTIMISED): setup
+	$(call step,optimised build,cargo build --profile dist --locked --package starling-node)
+
+$(DEBUG): setup
+	$(call step,build,cargo build --workspace --locked --bin starling)
 
 test: setup test-programs ## Everything that must pass; what CI runs.
 	@mkdir -p $(dir $(SUMMARY)) && : >$(SUMMARY)

@@ -11,9 +11,8 @@ if [ "$(uname -m)" != x86_64 ] || ! command -v valgrind >/dev/null; then
     echo "Nothing was counted: this check needs x86-64 and valgrind (apt-get install valgrind)." >&2
     exit 1
 fi
-target=target/instructions
-CARGO_PROFILE_RELEASE_LTO=off cargo build --release --locked --target-dir "$target" \
-    --package starling-simulator --bin fixed_run
+target=${CARGO_TARGET_DIR:-target}
+cargo build --release --locked --package starling-simulator --bin fixed_run
 
 count() {
     valgrind --quiet --tool=cachegrind --cache-sim=no --cachegrind-out-file="$target/$1.out" \
