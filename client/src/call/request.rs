@@ -248,6 +248,7 @@ mod tests {
             sloppy: None,
             pw: None,
             scope: wire::Scope::Local,
+            finished: None,
         })
     }
 

@@ -249,6 +249,7 @@ fn request(
         sloppy: options.sloppy,
         pw: options.pw,
         scope: target.scope,
+        finished: None,
     };
     request.check()?;
     let call_options = CallOptions {

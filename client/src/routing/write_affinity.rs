@@ -79,6 +79,7 @@ mod tests {
             sloppy: None,
             pw: None,
             scope: Scope::Local,
+            finished: None,
         };
         change(&mut write);
         write

@@ -158,6 +158,7 @@ impl FakeCluster {
                 bucket("maps", Kind::Map),
             ],
             regions: None,
+            accepts_finished: false,
         }
     }
 }
@@ -197,6 +198,7 @@ impl FakeNode {
             members: Vec::new(),
             buckets: Vec::new(),
             regions: None,
+            accepts_finished: false,
         };
         let requests = Vec::new();
         let state = FakeState {

@@ -310,15 +310,14 @@ mod tests {
     }
 
     fn write(items: Vec<WriteItem>) -> WriteRequest {
-        let operation = OperationId {
-            client: (0, 0),
-            sequence: 0,
-        };
         WriteRequest {
             bucket: "b".to_owned(),
             partition: ByteBuf::from(b"p"),
             items,
-            operation,
+            operation: OperationId {
+                client: (0, 0),
+                sequence: 0,
+            },
             age_ms: 0,
             ttl_ms: None,
             w: None,
@@ -328,6 +327,7 @@ mod tests {
             sloppy: None,
             pw: None,
             scope: crate::Scope::Local,
+            finished: None,
         }
     }
 

@@ -8,6 +8,8 @@ pub enum Mutant {
     LeaseCountedFromAnswer,
     /// A watch delivers a new snapshot before the program has saved the empty cursor.
     ResetBeforeSave,
+    /// An operation that was or may be retried is reported as finished, so its record is freed.
+    RetriedRecordFreed,
 }
 
 ring::mutant_switch!();

@@ -16,6 +16,7 @@ use super::session::SessionRequest;
 use super::siblings::Siblings;
 use super::strong::StrongRequest;
 use super::watch::WatchRequest;
+use crate::finished::Finished;
 
 /// The time to live of a write that must not expire, whatever the default of its bucket. Older
 /// nodes refuse it.
@@ -304,7 +305,7 @@ pub struct KeysRequest {
 }
 
 /// Changes keys with the same partition key, as one atomic batch.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct WriteRequest {
     /// The bucket's name.
     pub bucket: String,
@@ -333,8 +334,43 @@ pub struct WriteRequest {
     #[serde(default)]
     pub pw: Option<u8>,
     /// The regions in which the quorum is needed. Older nodes refuse [`Scope::Each`].
-    #[serde(default, skip_serializing_if = "Scope::is_local")]
+    #[serde(default)]
     pub scope: Scope,
+    /// The client's finished operations. Only in a write whose id the client keeps to itself, and
+    /// only if the [`Topology`](crate::Topology) allows it: older nodes refuse it.
+    #[serde(default)]
+    pub finished: Option<Finished>,
+}
+
+/// Leaves out the last fields while they are empty, because older nodes do not accept them.
+impl Serialize for WriteRequest {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let length = match self.finished {
+            Some(_) => 14,
+            None if self.scope.is_local() => 12,
+            None => 13,
+        };
+        let mut fields = serializer.serialize_tuple(length)?;
+        fields.serialize_element(&self.bucket)?;
+        fields.serialize_element(&self.partition)?;
+        fields.serialize_element(&self.items)?;
+        fields.serialize_element(&self.operation)?;
+        fields.serialize_element(&self.age_ms)?;
+        fields.serialize_element(&self.ttl_ms)?;
+        fields.serialize_element(&self.w)?;
+        fields.serialize_element(&self.durability)?;
+        fields.serialize_element(&self.return_value)?;
+        fields.serialize_element(&self.timeout_ms)?;
+        fields.serialize_element(&self.sloppy)?;
+        fields.serialize_element(&self.pw)?;
+        if length > 12 {
+            fields.serialize_element(&self.scope)?;
+        }
+        if length > 13 {
+            fields.serialize_element(&self.finished)?;
+        }
+        fields.end()
+    }
 }
 
 /// The changes of one key.

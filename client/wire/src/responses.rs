@@ -241,8 +241,11 @@ pub struct Topology {
     pub buckets: Vec<Bucket>,
     /// What the fields above leave out if members have regions. They describe one region alone, so
     /// that older clients stay there.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     pub regions: Option<AllRegions>,
+    /// Whether all nodes accept [`WriteRequest::finished`](crate::WriteRequest::finished).
+    #[serde(default)]
+    pub accepts_finished: bool,
 }
 
 /// The part of a [`Topology`] that concerns all regions.

@@ -37,6 +37,10 @@ pub enum Mutant {
     OwnDotAsVector,
     /// Operations are not recorded: a retry is not recognised.
     NoRecord,
+    /// The entries of a deferred record are trimmed, and the record is not stored.
+    DeferredRecordTrimmed,
+    /// A start does not look for deferred records.
+    DeferredRecordLostAtStart,
     /// The record of an operation is written some time after the batch of its effect.
     RecordOutsideBatch,
     /// A duplicate increment is never cancelled.

@@ -268,6 +268,7 @@ pub fn write_as(bucket: &str, kind: Kind, key: &str, mutation: Mutation) -> Requ
         sloppy: None,
         pw: None,
         scope: starling::Scope::Local,
+        finished: None,
     })
 }
 

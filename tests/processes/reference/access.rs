@@ -486,6 +486,7 @@ fn writes(admin: &Client) -> [Request; 5] {
         sloppy: None,
         pw: None,
         scope: starling::Scope::Local,
+        finished: None,
     };
     let one = |return_value| write(vec![item("", false)], return_value);
     [

@@ -126,6 +126,7 @@ impl Restore<'_> {
             sloppy: Some(false),
             pw: None,
             scope: Scope::Local,
+            finished: None,
         };
         let load = LoadRequest { first, others };
         persist(async |age| {

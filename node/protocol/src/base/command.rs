@@ -11,7 +11,7 @@ use crdt::kinds::rules::{Duplicates, RowLayout, Update};
 use crdt::window::End;
 use crdt::{Actor, Context, Dot, OpId};
 use ring::NodeId;
-use wire::{Expiry, Siblings};
+use wire::{Expiry, Finished, Siblings};
 
 /// A client's write. The server has checked it and decoded its contexts. All of it is applied in
 /// one atomic batch.
@@ -34,6 +34,8 @@ pub struct Command {
     pub read_back: Option<Box<Selection>>,
     /// What the owners had that the coordinator asked before a removal. `None` if it asked none.
     pub heard: Option<Box<Heard>>,
+    /// The client's finished operations. `None` unless it will report on this one too.
+    pub finished: Option<Finished>,
 }
 
 /// The clocks of the owners that a coordinator has heard before a removal, its own included.
@@ -149,6 +151,7 @@ impl Command {
             ttl_ms: None,
             read_back: None,
             heard: None,
+            finished: None,
         }
     }
 

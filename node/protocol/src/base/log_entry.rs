@@ -19,6 +19,8 @@ pub(crate) struct EntryFlags {
     pub(crate) is_unsettled: bool,
     /// This vnode made the event for a retry, so another owner may have applied the first try.
     pub(crate) is_retry: bool,
+    /// The record of its operation was not stored with it, and may have to be made from the log.
+    pub(crate) is_record_deferred: bool,
 }
 
 impl LogEntry {
@@ -50,14 +52,18 @@ impl EntryFlags {
         Self {
             is_unsettled: flags & UNSETTLED != 0,
             is_retry: flags & RETRY != 0,
+            is_record_deferred: flags & RECORD_DEFERRED != 0,
         }
     }
 
     fn to_byte(self) -> u8 {
-        u8::from(self.is_unsettled) * UNSETTLED + u8::from(self.is_retry) * RETRY
+        u8::from(self.is_unsettled) * UNSETTLED
+            + u8::from(self.is_retry) * RETRY
+            + u8::from(self.is_record_deferred) * RECORD_DEFERRED
     }
 }
 
 // Earlier releases take any flag for the first, which costs them a read.
 const UNSETTLED: u8 = 1;
 const RETRY: u8 = 2;
+const RECORD_DEFERRED: u8 = 4;

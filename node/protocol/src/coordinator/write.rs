@@ -97,6 +97,7 @@ impl Write {
         }
         if stands_in {
             operation.command.read_back = None;
+            operation.command.finished = None;
         }
         let mut tally = Tally::new(owners.clone(), operation.pw);
         let all = owners.all();
@@ -239,6 +240,7 @@ impl Write {
                     durability,
                     changes,
                     archives: Vec::new(),
+                    finished: self.operation.command.finished,
                 };
                 self.kept = self
                     .operation

@@ -74,6 +74,7 @@ impl Statistics {
         self.watches += other.watches;
         self.quarantined.extend(other.quarantined.clone());
         self.records += other.records;
+        self.freed_records += other.freed_records;
         self.events += other.events;
         self.log.bytes += other.log.bytes;
         self.log.limit += other.log.limit;

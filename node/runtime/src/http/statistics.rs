@@ -36,6 +36,8 @@ pub(crate) struct Statistics {
     pub(crate) watches: WatchCounts,
     /// The number of operation records.
     pub(crate) records: u64,
+    /// How many were freed early.
+    pub(crate) freed_records: u64,
     /// The size of all clocks together.
     pub(crate) clocks: ClockSize,
     /// The hints, by owner.
@@ -149,6 +151,7 @@ impl Statistics {
                 )
                 .collect(),
             records: replica.vnodes().map(Vnode::records).sum(),
+            freed_records: replica.freed_records(),
             clocks: clocks(replica),
             hints: replica.hints().kept(),
             hints_kept: replica.hints().total(),

@@ -205,6 +205,7 @@ pub(super) fn written_cluster(nodes: u64) -> (StepCluster, Vec<Replicate>) {
                 durability: Durability::Wal,
                 changes,
                 archives: Vec::new(),
+                finished: None,
             });
         }
     }

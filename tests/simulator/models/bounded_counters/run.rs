@@ -204,6 +204,7 @@ impl CounterRun {
                     durability,
                     changes,
                     archives: Vec::new(),
+                    finished: None,
                 })
             }
             Sending::Again(dots) => PeerRequest::Again(Again {

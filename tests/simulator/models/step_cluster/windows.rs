@@ -439,6 +439,7 @@ fn a_version_whose_window_row_is_lost_keeps_its_end() {
         durability: wire::Durability::Synced,
         changes,
         archives: Vec::new(),
+        finished: None,
     };
     owners.heal();
     owners.cluster.ask(

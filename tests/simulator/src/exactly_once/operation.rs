@@ -50,6 +50,7 @@ impl RetriedOperation {
             ttl_ms: None,
             read_back: None,
             heard: None,
+            finished: None,
         };
         Self {
             command,

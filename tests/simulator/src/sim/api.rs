@@ -73,6 +73,7 @@ impl Simulation {
                 sloppy: Some(asked.min_owners.is_some()),
                 pw: asked.min_owners,
                 scope: asked.scope,
+                finished: None,
             })
         };
         match work {

@@ -162,6 +162,7 @@ impl Simulation {
             sloppy: None,
             pw: None,
             scope: Scope::Local,
+            finished: None,
         })
     }
 

@@ -137,6 +137,7 @@ impl Probe {
             sloppy: None,
             pw: None,
             scope: Scope::Local,
+            finished: None,
         }
     }
 }

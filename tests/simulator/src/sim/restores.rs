@@ -126,6 +126,7 @@ impl Job {
             sloppy: Some(false),
             pw: None,
             scope: Scope::Local,
+            finished: None,
         }
     }
 

@@ -69,6 +69,7 @@ impl StepCluster {
             durability: Durability::Synced,
             changes,
             archives: Vec::new(),
+            finished: None,
         }
     }
 

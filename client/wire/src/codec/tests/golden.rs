@@ -68,6 +68,7 @@ pub(super) fn write_request() -> Request {
         sloppy: Some(true),
         pw: Some(1),
         scope: crate::Scope::Local,
+        finished: None,
     })
 }
 

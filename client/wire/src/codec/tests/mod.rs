@@ -243,6 +243,7 @@ fn any_write() -> impl Strategy<Value = WriteRequest> {
                 sloppy,
                 pw,
                 scope: crate::Scope::Local,
+                finished: None,
             }
         },
     )

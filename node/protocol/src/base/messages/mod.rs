@@ -25,7 +25,8 @@ mod shortened;
 mod strong;
 mod watch;
 
-use serde::{Deserialize, Serialize};
+use serde::ser::SerializeTuple;
+use serde::{Deserialize, Serialize, Serializer};
 use serde_bytes::ByteBuf;
 
 use crate::base::event::Event;
@@ -33,7 +34,7 @@ use crate::base::keys::{KeyPrefix, RowKey};
 use crdt::dots::DotSet;
 use crdt::{Clock, Dot, Row};
 use ring::{NodeId, VnodeId};
-use wire::Durability;
+use wire::{Durability, Finished};
 
 pub use reading::{Range, ReadRows, RowsRead, Selection};
 pub(crate) use shortened::{ExpandsArchives, name_in};
@@ -174,7 +175,7 @@ impl Change {
 }
 
 /// New deltas for a vnode. The events of one atomic batch are sent together.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Replicate {
     /// The vnode.
     pub vnode: VnodeId,
@@ -184,8 +185,33 @@ pub struct Replicate {
     pub changes: Vec<Change>,
     /// The archives that were left out of the contexts of deltas: the index of a change, and a
     /// name.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default)]
     pub archives: Vec<(usize, u64)>,
+    /// What the client of the write has reported as finished, if it will report on this write too.
+    #[serde(default)]
+    pub finished: Option<Finished>,
+}
+
+/// Leaves out the last fields while they are empty, because older nodes do not accept them.
+impl Serialize for Replicate {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let length = match self.finished {
+            Some(_) => 5,
+            None if self.archives.is_empty() => 3,
+            None => 4,
+        };
+        let mut fields = serializer.serialize_tuple(length)?;
+        fields.serialize_element(&self.vnode)?;
+        fields.serialize_element(&self.durability)?;
+        fields.serialize_element(&self.changes)?;
+        if length > 3 {
+            fields.serialize_element(&self.archives)?;
+        }
+        if length > 4 {
+            fields.serialize_element(&self.finished)?;
+        }
+        fields.end()
+    }
 }
 
 /// New deltas for all owners in the receiver's region.
@@ -403,7 +429,7 @@ pub struct KeyedRecord {
 }
 
 impl KeyedRecord {
-    fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         self.key.len() + self.value.len()
     }
 }

@@ -182,6 +182,7 @@ mod tests {
             durability: Durability::Wal,
             changes: Vec::new(),
             archives: Vec::new(),
+            finished: None,
         }));
         assert!(!copy.is_overdue(at(1_000_000)));
     }

@@ -33,6 +33,14 @@ impl Replica {
         }
     }
 
+    /// Limits the memory of deferred records, and of the reports that free them.
+    pub(super) fn cap_deferred_records(&mut self, now: Time) {
+        let deferred: usize = self.vnodes.awake().map(Vnode::deferred_records).sum();
+        let limits = &mut self.config.limits;
+        limits.may_defer_records = deferred < limits.deferred_records;
+        self.vnodes.reports.forget_silent(now);
+    }
+
     /// Cuts the largest journals until they fit beside the event logs.
     pub(super) fn cap_journals(&mut self, batch: &mut Batch<'_>) {
         let mut largest = BinaryHeap::new();

@@ -143,6 +143,7 @@ impl Replica {
         }
         let most = config.limits.rows_at_once / 2;
         self.housekeeping.has_more |= self.vnodes.repair_damaged(most, batch);
+        self.cap_deferred_records(now);
         self.cap_journals(batch);
         self.housekeeping.has_more |= self.cap_logs(now);
         self.housekeeping.end_round(now);
@@ -171,6 +172,7 @@ impl Replica {
         // Each vnode counts as an entry, so the step ends before it needs more of them.
         let ids = self.vnodes.awake_from(left).take(most).map(Vnode::id);
         for id in ids.collect::<Vec<_>>() {
+            self.freed_records += self.vnodes.forget_finished(id) as u64;
             // What has come for a waiting request must not be granted away before it has enough.
             let may_even_out = !self.rights_queue.is_waiting_in(id);
             let cleaned =
@@ -308,7 +310,7 @@ fn clean(
     let purged = vnode.purger().purge_cleared(hlc, limits, stage)?;
     made.extend(purged.own_changes);
     let trimmed = if vnode.trimmer().is_trim_due() {
-        let ranges = vnode.trimmer().trim_ranges(limits, stage);
+        let ranges = vnode.trimmer().trim_ranges(limits, stage)?;
         let mut trimmed = vnode.trim(hlc, limits, stage)?;
         trimmed.entries += ranges;
         trimmed

@@ -77,6 +77,8 @@ pub struct Replica {
     free_bytes: u64,
     /// How often a journal was cut at the cap.
     journal_cuts: u64,
+    /// Records that were forgotten because their operations were finished.
+    freed_records: u64,
     last_tick: Time,
     /// Inputs that were refused because their deadline had passed.
     expired: u64,
@@ -115,6 +117,7 @@ impl Replica {
             syncs: Syncs::default(),
             free_bytes: u64::MAX,
             journal_cuts: 0,
+            freed_records: 0,
             last_tick: Time::default(),
             expired: 0,
         }

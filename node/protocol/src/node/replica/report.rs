@@ -59,6 +59,12 @@ impl Replica {
         }
     }
 
+    /// Returns how many records were forgotten because their operations were finished.
+    #[must_use]
+    pub fn freed_records(&self) -> u64 {
+        self.freed_records
+    }
+
     /// Returns which of the node's vnodes this replica has.
     #[must_use]
     pub fn shard(&self) -> Shard {

@@ -59,6 +59,10 @@ impl Replication<'_> {
         if command.read_back.is_some() && batch.read_back_bytes >= READ_BACK_BYTES {
             return Ok(Err(WriteError::Refused(Refusal::Overloaded)));
         }
+        if let Some(report) = command.finished {
+            let reports = &mut self.vnodes.reports;
+            reports.handle_report(command.operation, report, batch.now.time);
+        }
         let hlc = self.hlc.stamp(batch.now.wall_ms);
         let passed_ms = command.has_windows().then(|| self.hlc.passed_ms());
         let written =
@@ -104,8 +108,14 @@ impl Replication<'_> {
             vnode: id,
             durability,
             changes,
+            finished,
             ..
         } = replicate;
+        let operation = changes.first().and_then(|change| change.event.operation);
+        if let Some((operation, report)) = operation.zip(*finished) {
+            let reports = &mut self.vnodes.reports;
+            reports.handle_report(operation.id, report, batch.now.time);
+        }
         if self.lacks_space(*id, &mut changes.iter().map(|change| &change.event)) {
             return Ok(PeerReply::Refused(Refusal::DiskFull));
         }
@@ -126,11 +136,12 @@ impl Replication<'_> {
             self.repair(from, *id, prefix, batch);
             return Ok(PeerReply::Refused(Refusal::Behind));
         }
-        let answers = self
-            .vnodes
-            .change(*id, &self.config.limits, batch, |vnode, _, stage| {
-                vnode.receive(hlc, changes, stage)
-            })?;
+        let answers =
+            self.vnodes
+                .change(*id, &self.config.limits, batch, |vnode, limits, stage| {
+                    let may_defer = finished.is_some() && limits.may_defer_records;
+                    vnode.receive_write(hlc, changes, may_defer, stage)
+                })?;
         Ok(match answers {
             Ok(answers) => {
                 self.entered(*id, *durability, &answers, batch);
@@ -256,6 +267,7 @@ impl Replication<'_> {
             durability: Durability::Memory,
             changes: changes.to_vec(),
             archives: Vec::new(),
+            finished: None,
         };
         let mut neighbours = self.vnodes.other_owners(id);
         neighbours.retain(|owner| !self.vnodes.topology.is_distant(*owner));

@@ -193,6 +193,7 @@ impl Owner<'_, '_> {
             durability: Durability::Memory,
             changes: vec![change],
             archives: Vec::new(),
+            finished: None,
         });
         let view = &self.state.view;
         Round {

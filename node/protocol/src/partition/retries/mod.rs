@@ -5,7 +5,9 @@
 //!   record          what is known of one operation, and the dots under which it was applied
 //!   records         the records of a vnode, from which a retry is recognised
 //!     ages          when they expire
+//!     deferred      those that only the event log holds
 //!     newest        operations that certainly have none
+//!   reports         operations that their clients will not send again
 //!   duplicates      operations that two coordinators applied, each unaware of the other
 //!     increments    count once: the others are cancelled
 //!     aliases       are one version under several dots: what removes one removes all
@@ -15,6 +17,7 @@
 
 mod ages;
 mod aliases;
+mod deferred;
 mod duplicates;
 mod increments;
 #[cfg(feature = "mutants")]
@@ -22,6 +25,7 @@ mod late_records;
 mod newest;
 mod record;
 mod records;
+mod reports;
 mod siblings;
 mod window;
 
@@ -31,5 +35,6 @@ pub(crate) use increments::{Cancellation, duplicate_increments, may_cancel};
 pub use record::reencode_record;
 pub(crate) use record::{Increment, Record};
 pub(crate) use records::{RECORDS_PER_SWEEP, Records, operation_of_key};
+pub(crate) use reports::FinishedReports;
 pub(crate) use siblings::{Retry, RetrySiblings};
 pub use window::RetryWindow;

@@ -11,11 +11,14 @@
 //! and then until a pass over the records finds it. It is kept longer while an increment of the
 //! operation still counts twice, and while one that this node made in a bounded counter may have a
 //! copy that is not known here. A retry after that is not recognised.
+//!
+//! The exception is an operation that its client reports as finished. Its record is never stored,
+//! and goes with its entries in the event log (`deferred`).
 
 use std::borrow::Cow;
 use std::ops::ControlFlow;
 
-use crate::base::event::Event;
+use crate::base::event::{Event, Operation};
 use crate::base::keys::{
     duplicate_key, duplicate_range, record_key, record_of_duplicate_key, vnode_end, vnode_prefix,
 };
@@ -24,11 +27,12 @@ use crate::base::storage::{Source, SourceError, Stage, Table};
 use crate::base::time::Time;
 use crate::mutants::mutant;
 use crate::partition::retries::ages::Ages;
+use crate::partition::retries::deferred::{Deferred, hull};
 use crate::partition::retries::duplicates::Duplicates;
 #[cfg(feature = "mutants")]
 use crate::partition::retries::late_records::LateRecords;
 use crate::partition::retries::newest::Newest;
-use crate::partition::retries::{Record, RetryWindow};
+use crate::partition::retries::{FinishedReports, Record, RetryWindow};
 use crdt::codec::{DecodeError, Decoder};
 use crdt::dots::DotSet;
 use crdt::{Dot, OpId};
@@ -38,13 +42,15 @@ use ring::VnodeId;
 #[derive(Debug)]
 pub(crate) struct Records {
     pub(super) vnode: VnodeId,
-    /// An estimate from a start with a summary until the end of the first pass.
+    /// How many are stored. After a start with a summary, an estimate until the first pass ends.
     count: u64,
     /// How many records lie before `sweep_from`.
     passed: u64,
     /// The store has a marker for each of the duplicates.
     are_duplicates_marked: bool,
     pub(crate) duplicates: Duplicates,
+    deferred: Deferred,
+    /// Concerns only the stored records.
     newest: Newest,
     /// The same, without clients whose records are gone. The pass over the records fills it.
     next_newest: Newest,
@@ -86,6 +92,7 @@ impl Records {
             passed: 0,
             are_duplicates_marked: about.is_some(),
             duplicates: Duplicates::default(),
+            deferred: Deferred::default(),
             newest: Newest::default(),
             next_newest: Newest::default(),
             sweep_from: Vec::new(),
@@ -130,6 +137,25 @@ impl Records {
         Ok(())
     }
 
+    /// Defers the records of these logged events again, unless they have been stored.
+    pub(crate) fn recover_deferred(
+        &mut self,
+        events: &[Event],
+        source: &dyn Source,
+    ) -> Result<(), SourceError> {
+        mutant!(DeferredRecordLostAtStart => return Ok(()));
+        for event in events {
+            if let Some(Operation { id, .. }) = event.operation
+                && source
+                    .get(Table::Records, &record_key(self.vnode, id))?
+                    .is_none()
+            {
+                self.deferred.insert(id, event);
+            }
+        }
+        Ok(())
+    }
+
     /// Marks the duplicates in the store from now on, so that a start need not search for them.
     pub(crate) fn mark_duplicates(&mut self, stage: &mut Stage<'_>) {
         if !std::mem::replace(&mut self.are_duplicates_marked, true) {
@@ -153,30 +179,88 @@ impl Records {
         self.passed += u64::from(is_passed);
     }
 
-    /// How many there are.
+    /// How many are stored.
     pub(crate) fn count(&self) -> u64 {
         self.count
+    }
+
+    /// How many are deferred.
+    pub(crate) fn deferred_count(&self) -> usize {
+        self.deferred.len()
     }
 
     /// Reads the record of an operation.
     pub(crate) fn get(&self, id: OpId, stage: &Stage<'_>) -> Result<Option<Record>, SourceError> {
         mutant!(RecordOutsideBatch => if self.late.has(id) { return Ok(self.late.get(id)) });
-        let key = record_key(self.vnode, id);
-        let stored = self.stored(id, &key, stage)?;
-        stored.map(|bytes| decode_record(&key, &bytes)).transpose()
-    }
-
-    /// Reads the bytes of an operation's record, whose key this is.
-    fn stored(
-        &self,
-        id: OpId,
-        key: &[u8],
-        stage: &Stage<'_>,
-    ) -> Result<Option<Vec<u8>>, SourceError> {
+        if let Some(span) = self.deferred.get(id) {
+            return span.record(self.vnode, stage);
+        }
         if self.newest.is_new(id) {
             return Ok(None);
         }
-        stage.get(Table::Records, key)
+        let key = record_key(self.vnode, id);
+        let stored = stage.get(Table::Records, &key)?;
+        stored.map(|bytes| decode_record(&key, &bytes)).transpose()
+    }
+
+    /// Defers the record of an operation that has none. The caller logs all of its events, of which
+    /// this is one.
+    pub(crate) fn defer(&mut self, id: OpId, event: &Event) {
+        mutant!(NoRecord => return);
+        self.deferred.insert(id, event);
+    }
+
+    /// Forgets the deferred records of finished operations whose events every owner holds durably.
+    /// Returns how many.
+    pub(crate) fn forget_finished(&mut self, durable: &DotSet, reports: &FinishedReports) -> usize {
+        self.deferred
+            .remove_finished(durable, |id| reports.contains(id))
+    }
+
+    /// Stores up to `limit` deferred records that need the entries of some of these events. Returns
+    /// the events whose entries are not needed any more.
+    pub(crate) fn store_deferred(
+        &mut self,
+        dots: DotSet,
+        limit: usize,
+        stage: &mut Stage<'_>,
+    ) -> Result<DotSet, SourceError> {
+        mutant!(DeferredRecordTrimmed => return Ok(dots));
+        if dots.is_empty() {
+            return Ok(dots);
+        }
+        let all = self.deferred.after(None);
+        let mut due = all.filter(|(_, span)| span.dots().any(|dot| dots.contains(dot)));
+        let now: Vec<_> = due.by_ref().take(limit).collect();
+        let later = hull(due.map(|(_, span)| span));
+        for (id, span) in now {
+            match span.record(self.vnode, stage)? {
+                Some(record) => self.stage(id, &record, stage),
+                None => _ = self.deferred.remove(id),
+            }
+        }
+        Ok(dots.difference(&later))
+    }
+
+    /// Returns dots that include those of all deferred records. A start has to read their entries.
+    pub(crate) fn deferred_dots(&self) -> DotSet {
+        hull(self.deferred.after(None).map(|(_, span)| span))
+    }
+
+    /// Returns the deferred records after an operation, in order, as another owner gets them.
+    pub(crate) fn deferred_after<'a>(
+        &'a self,
+        id: Option<OpId>,
+        stage: &'a Stage<'a>,
+    ) -> impl Iterator<Item = Result<KeyedRecord, SourceError>> + 'a {
+        self.deferred.after(id).filter_map(|(id, span)| {
+            let keyed = |record: Record| KeyedRecord {
+                key: record_key(self.vnode, id).into(),
+                value: record.encode().into(),
+            };
+            let record = span.record(self.vnode, stage).transpose()?;
+            Some(record.map(keyed))
+        })
     }
 
     /// Stores events in the records of their operations. Reads and writes each record once, and
@@ -244,17 +328,13 @@ impl Records {
             let Ok(id) = operation_of_key(key) else {
                 continue;
             };
-            let ours = self.stored(id, key, stage)?;
-            if ours.as_deref() == Some(&value[..]) {
-                // In a full sync, most records have come before with a row.
-                continue;
-            }
             let Ok(theirs) = Record::decode(value) else {
                 continue;
             };
-            let joined = match ours {
-                Some(ours) => {
-                    let mut ours = decode_record(key, &ours)?;
+            let joined = match self.get(id, stage)? {
+                // In a full sync, most records have come before with a row.
+                Some(ours) if ours == theirs => continue,
+                Some(mut ours) => {
                     ours.join(theirs);
                     ours
                 }
@@ -279,6 +359,9 @@ impl Records {
     }
 
     fn stage(&mut self, id: OpId, record: &Record, stage: &mut Stage<'_>) {
+        if self.deferred.remove(id) {
+            self.count_new(id);
+        }
         self.newest.note(id);
         self.next_newest.note(id);
         self.found.note_terms(record);

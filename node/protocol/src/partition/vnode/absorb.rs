@@ -136,7 +136,7 @@ impl Absorber<'_> {
                 event,
                 EntryFlags {
                     is_unsettled,
-                    is_retry: false,
+                    ..EntryFlags::default()
                 },
                 stage,
             );

@@ -143,6 +143,7 @@ impl LogCutter<'_> {
             }
         }
         if !gone.is_empty() {
+            let gone = self.state.records.store_deferred(gone, usize::MAX, stage)?;
             self.state
                 .log
                 .remove_all(&gone, limits.events_per_range, stage);

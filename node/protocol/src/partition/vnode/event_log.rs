@@ -386,6 +386,7 @@ mod tests {
         let flags = [true, false].map(|is_unsettled| EntryFlags {
             is_unsettled,
             is_retry: !is_unsettled,
+            is_record_deferred: is_unsettled,
         });
         log.append(&event(1), flags[0], &mut stage);
         log.append(&event(2), flags[1], &mut stage);

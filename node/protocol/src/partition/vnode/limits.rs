@@ -41,6 +41,11 @@ pub struct Limits {
     /// records expire. A record takes about 150 bytes; if the write inserted list items, 20 more
     /// and 8 for each item. Default 4,194,304.
     pub records: u64,
+    /// Deferred records of one shard. Each takes about 120 bytes of memory. Beyond this limit
+    /// records are stored at once. Default 262,144.
+    pub deferred_records: usize,
+    /// The shard is below that limit. Default true.
+    pub may_defer_records: bool,
     /// Bytes that the event logs of a node may take, with the records that they hold back. Beyond
     /// that they are cut. Default 1 GiB.
     pub event_log_bytes: u64,
@@ -71,6 +76,8 @@ impl Default for Limits {
             events_per_range: 16,
             retry_window: RetryWindow::DEFAULT,
             records: 4_194_304,
+            deferred_records: 262_144,
+            may_defer_records: true,
             event_log_bytes: 1 << 30,
             actors_per_archive: 8,
             events_per_summary: 256,

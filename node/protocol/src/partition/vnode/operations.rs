@@ -9,7 +9,9 @@ use crate::base::time::Time;
 use crate::base::windows::is_hidden;
 use crate::mutants::mutant;
 use crate::partition::journal::Journal;
-use crate::partition::retries::{Cancellation, Increment, Record, duplicate_increments};
+use crate::partition::retries::{
+    Cancellation, FinishedReports, Increment, Record, duplicate_increments,
+};
 use crate::partition::vnode::write::share_of;
 use crate::partition::vnode::{Limits, State, Vnode};
 use crdt::kinds::{Leaf, counter};
@@ -19,7 +21,23 @@ impl Vnode {
     /// How many operation records the vnode has.
     #[must_use]
     pub fn records(&self) -> u64 {
-        self.state.records.count()
+        self.state.records.count() + self.deferred_records() as u64
+    }
+
+    /// How many of them only the event log holds.
+    #[must_use]
+    pub fn deferred_records(&self) -> usize {
+        self.state.records.deferred_count()
+    }
+
+    /// Forgets the records of finished operations whose events every owner holds durably. Returns
+    /// how many.
+    pub(crate) fn forget_finished(&mut self, reports: &FinishedReports) -> usize {
+        if self.deferred_records() == 0 {
+            return 0;
+        }
+        let durable = self.state.owners.durable_everywhere();
+        self.state.records.forget_finished(&durable, reports)
     }
 
     /// Cancels increments that count twice, as far as every owner holds both. Checks a bounded

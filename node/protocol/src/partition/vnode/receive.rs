@@ -7,8 +7,8 @@ use crate::base::storage::{Source, SourceError, Stage};
 use crate::mutants::mutant;
 use crate::partition::vnode::Vnode;
 use crate::partition::vnode::state::EventOrigin;
-use crdt::Hlc;
 use crdt::dots::DotSet;
+use crdt::{Dot, Hlc, OpId};
 
 impl Vnode {
     /// Applies the deltas that are new here and ignores the others. Returns the events that this
@@ -22,9 +22,29 @@ impl Vnode {
         changes: &[Change],
         stage: &mut Stage<'_>,
     ) -> Result<Vec<Change>, SourceError> {
+        self.receive_write(hlc, changes, false, stage)
+    }
+
+    /// Does the same for the deltas of a client's write, whose record may be deferred.
+    pub(crate) fn receive_write(
+        &mut self,
+        hlc: Hlc,
+        changes: &[Change],
+        may_defer: bool,
+        stage: &mut Stage<'_>,
+    ) -> Result<Vec<Change>, SourceError> {
         let events = changes.iter().map(|change| &change.event);
         let new: Vec<&Event> = events.filter(|event| self.is_new(event)).collect();
-        self.state.record_events(&new, stage)?;
+        let origin = match whole_operation(&new).filter(|_| may_defer) {
+            Some(id) if self.state.records.get(id, stage)?.is_none() => {
+                self.state.defer_record(id, &new);
+                EventOrigin::Deferred
+            }
+            Some(_) | None => {
+                self.state.record_events(&new, stage)?;
+                EventOrigin::Other
+            }
+        };
         let mut own_changes = Vec::new();
         for change @ Change { event, delta } in changes {
             // One message may hold an event twice.
@@ -33,12 +53,11 @@ impl Vnode {
                     stage.overwritten(event.row.as_bytes(), &|dot| change.overwrites(dot));
                 let before = outline.map_or_else(|| stage.row(&event.row), Ok)?;
                 if !self.state.records.may_have_aliases(&event.row) {
-                    self.state
-                        .apply(event, before, delta, EventOrigin::Other, stage);
+                    self.state.apply(event, before, delta, origin, stage);
                     continue;
                 }
                 self.state
-                    .apply(event, before.clone(), delta, EventOrigin::Other, stage);
+                    .apply(event, before.clone(), delta, origin, stage);
                 own_changes.extend(self.state.remove_aliases(
                     hlc,
                     &event.row,
@@ -81,4 +100,12 @@ impl Vnode {
         let lacking = changes.iter().filter(is_total).find(lacks_previous);
         lacking.map(|change| change.event.row.prefix())
     }
+}
+
+/// Returns the operation of these events, if they are one whole application of it and nothing else.
+fn whole_operation(events: &[&Event]) -> Option<OpId> {
+    let first = events.first()?;
+    let span = (first.first..=first.last).map(|counter| Dot::new(first.dot.actor, counter));
+    let is_whole = events.iter().map(|event| event.dot).eq(span);
+    Some(first.operation.filter(|_| is_whole)?.id)
 }

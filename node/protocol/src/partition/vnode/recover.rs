@@ -7,7 +7,7 @@ use crate::base::event::Event;
 use crate::base::keys::{
     catch_up_key, dot_of_event_key, event_key, successor, vnode_end, vnode_prefix,
 };
-use crate::base::log_entry::LogEntry;
+use crate::base::log_entry::{EntryFlags, LogEntry};
 use crate::base::proposals::Voting;
 use crate::base::storage::{Source, SourceError, Table};
 use crate::mutants::mutant;
@@ -58,11 +58,16 @@ impl Vnode {
         let is_marked = source.get(Table::Meta, &catch_up_key(id))?.is_some();
         let unlogged = checkpoint.unwrap_or_default();
         let summary = Summary::read(id, source)?;
-        let records =
+        let mut records =
             Records::recover(id, summary.as_ref().map(|summary| summary.records), source)?;
         let summary = summary.unwrap_or_default();
-        let Logged { clock, own, size } =
-            Logged::read(id, setup.node, &unlogged, &summary, source)?;
+        let Logged {
+            clock,
+            own,
+            deferred,
+            size,
+        } = Logged::read(id, setup.node, &unlogged, &summary, source)?;
+        records.recover_deferred(&deferred, source)?;
         let counters = BoundedCounters::recover(setup.node, &own, &records, source)?;
         let full_sync = FullSync::recover(id, &clock, source)?;
         let catch_up = CatchUp::new(must_catch_up, is_marked);
@@ -148,6 +153,8 @@ struct Logged {
     clock: Clock,
     /// The events of the node's own rows of bounded counters that may have reserved something.
     own: Vec<Event>,
+    /// The events whose records were deferred when they were logged.
+    deferred: Vec<Event>,
     size: LogSize,
 }
 
@@ -176,6 +183,7 @@ impl Logged {
         let mut logged = Self {
             clock: unlogged.clone(),
             own: Vec::new(),
+            deferred: Vec::new(),
             size: size.of(known.len()),
         };
         logged.clock.join(&known);
@@ -199,6 +207,9 @@ impl Logged {
             let dot = dot_of_event_key(key).map_err(|error| SourceError::corrupt(key, error))?;
             self.clock.insert(dot);
             self.size.add(key, stored);
+            if EntryFlags::of(stored).is_record_deferred {
+                self.deferred.push(LogEntry::decode(key, stored)?.event);
+            }
             if dot.actor.node == node.0 {
                 let LogEntry { event, .. } = LogEntry::decode(key, stored)?;
                 self.own

@@ -45,6 +45,8 @@ pub(crate) struct State {
 pub(super) enum EventOrigin {
     /// It is the first event of a retry that this vnode has coordinated.
     Retry,
+    /// It belongs to an operation whose record is deferred.
+    Deferred,
     Other,
 }
 
@@ -70,6 +72,7 @@ impl State {
             EntryFlags {
                 is_unsettled,
                 is_retry: origin == EventOrigin::Retry,
+                is_record_deferred: origin == EventOrigin::Deferred,
             },
             stage,
         );
@@ -203,6 +206,14 @@ impl State {
         events.iter().for_each(|event| self.counters.observe(event));
         let duplicate = self.records.enter_first(id, events, stage);
         self.reserve_duplicates(duplicate.as_slice());
+    }
+
+    /// Defers the record of such an operation. These are all of its events.
+    pub(super) fn defer_record(&mut self, id: OpId, events: &[&Event]) {
+        events.iter().for_each(|event| self.counters.observe(event));
+        if let Some(event) = events.first() {
+            self.records.defer(id, event);
+        }
     }
 
     /// Joins the records that another owner sent.

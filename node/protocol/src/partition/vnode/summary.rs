@@ -5,8 +5,9 @@
 //!                    | varint bytes of the logged entries | varint records
 //! ```
 //!
-//! A start reads only the entries that the summary does not name, and the reserved adds. The
-//! records that it needs have markers (`retries/records`).
+//! A start reads only the entries that the summary does not name, and the reserved adds. It
+//! does not name those of deferred records. The stored records that a start needs have markers
+//! (`retries/records`).
 
 use crate::base::keys::summary_key;
 use crate::base::storage::{Source, SourceError, Stage, Table};
@@ -79,6 +80,7 @@ impl Summarised {
         state.records.mark_duplicates(stage);
         let durable = state.owners.durable();
         let logged = durable.missing_from(state.log.unlogged());
+        let logged = logged.difference(&state.records.deferred_dots());
         let summary = Summary {
             bytes: state.log.size().of(logged.len()).bytes,
             logged,

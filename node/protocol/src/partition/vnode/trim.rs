@@ -78,7 +78,10 @@ impl Trimmer<'_> {
         let mut done = Trimmed::default();
         mutant!(ShareCollectedEarly => done.own_changes = self.collect_early(hlc, limits, stage)?);
         let limit = limits.events_per_trim;
-        for entry in self.state.log.entries(&self.trimmable(), limit, stage)? {
+        let trimmable = self.trimmable();
+        let removable = self.removable(trimmable.clone(), limits, stage)?;
+        done.has_more = removable != trimmable;
+        for entry in self.state.log.entries(&removable, limit, stage)? {
             let event = &entry.event;
             if !self
                 .state
@@ -130,6 +133,7 @@ impl Trimmer<'_> {
         reserved
             .filter(|&dot| self.state.owners.is_durable_everywhere(dot))
             .for_each(|dot| safe.insert(dot));
+        let safe = self.removable(safe, limits, stage)?;
         let mut has_released = false;
         for entry in self
             .state
@@ -154,10 +158,14 @@ impl Trimmer<'_> {
 
     /// Trims whole ranges of entries without reading them, and leaves the rest to [`Vnode::trim`].
     /// Returns how many ranges it deleted.
-    pub(crate) fn trim_ranges(&mut self, limits: &Limits, stage: &mut Stage<'_>) -> usize {
-        self.state
-            .log
-            .remove_ranges(&self.trimmable(), limits.events_per_range, stage)
+    pub(crate) fn trim_ranges(
+        &mut self,
+        limits: &Limits,
+        stage: &mut Stage<'_>,
+    ) -> Result<usize, SourceError> {
+        let removable = self.removable(self.trimmable(), limits, stage)?;
+        let shortest = limits.events_per_range;
+        Ok(self.state.log.remove_ranges(&removable, shortest, stage))
     }
 
     /// Should housekeeping trim the log now?
@@ -173,6 +181,17 @@ impl Trimmer<'_> {
     fn trimmable(&self) -> DotSet {
         let durable = Clock::of(self.state.owners.durable_everywhere());
         durable.missing_from(self.state.log.unlogged())
+    }
+
+    /// Stores the deferred records of these events. Returns those whose entries may go now.
+    fn removable(
+        &mut self,
+        dots: DotSet,
+        limits: &Limits,
+        stage: &mut Stage<'_>,
+    ) -> Result<DotSet, SourceError> {
+        let limit = limits.events_per_trim;
+        self.state.records.store_deferred(dots, limit, stage)
     }
 
     /// Deletes the entry of an event. The caller writes the checkpoint in the same batch.

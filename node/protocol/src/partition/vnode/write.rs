@@ -127,8 +127,13 @@ impl Writer<'_> {
             Ok(plans) => plans,
             Err(rejected) => return Ok(Err(rejected)),
         };
-        let written = self.carry_out(hlc, command, plans, earlier.is_recorded, stage);
-        written.map(Ok)
+        let recording = match earlier.is_recorded {
+            true => Recording::Again,
+            false if command.finished.is_some() && limits.may_defer_records => Recording::Deferred,
+            false => Recording::First,
+        };
+        self.carry_out(hlc, command, plans, recording, stage)
+            .map(Ok)
     }
 
     /// Returns the command under its other id, if only that one has a record.
@@ -223,14 +228,13 @@ impl Writer<'_> {
         })
     }
 
-    /// Gives the planned changes consecutive dots and applies them. `is_recorded` says whether the
-    /// operation has a record already.
+    /// Gives the planned changes consecutive dots and applies them.
     fn carry_out(
         &mut self,
         hlc: Hlc,
         command: &Command,
         plans: Vec<Plan>,
-        is_recorded: bool,
+        recording: Recording,
         stage: &mut Stage<'_>,
     ) -> Result<Written, SourceError> {
         let targets = command.targets.iter();
@@ -259,11 +263,13 @@ impl Writer<'_> {
             }
             let ttl_ms = command.remaining_ttl_ms();
             let delta = delta(plan.body, &event, plan.context, ttl_ms, plan.window);
-            if is_recorded || self.state.records.may_have_aliases(&event.row) {
+            if recording == Recording::Again || self.state.records.may_have_aliases(&event.row) {
                 // The plan does not show cleared versions, but these may have aliases here, too.
                 changed_rows.push((event.row.clone(), stage.row(&event.row)?));
             }
-            let origin = if command.age_ms > 0 && changes.is_empty() {
+            let origin = if recording == Recording::Deferred {
+                EventOrigin::Deferred
+            } else if command.age_ms > 0 && changes.is_empty() {
                 EventOrigin::Retry
             } else {
                 EventOrigin::Other
@@ -272,11 +278,11 @@ impl Writer<'_> {
             changes.push(Change { event, delta });
         }
         let events: Vec<&Event> = changes.iter().map(|change| &change.event).collect();
-        if is_recorded {
-            self.state.record_events(&events, stage)?;
-        } else {
-            self.state
-                .record_first_events(command.operation, &events, stage);
+        let id = command.operation;
+        match recording {
+            Recording::Again => self.state.record_events(&events, stage)?,
+            Recording::First => self.state.record_first_events(id, &events, stage),
+            Recording::Deferred => self.state.defer_record(id, &events),
         }
         // This comes last, since removals of aliases take further dots of this vnode.
         for (row, before) in changed_rows {
@@ -302,6 +308,17 @@ struct Earlier {
     dots: Vec<Dot>,
     /// The operation has a record.
     is_recorded: bool,
+}
+
+/// What becomes of the record of an operation that is applied.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Recording {
+    /// It has one already, and the events are added to it.
+    Again,
+    /// It gets one.
+    First,
+    /// It gets one, which is not stored yet.
+    Deferred,
 }
 
 /// Returns the delta of an event. Its version expires `ttl_ms` after its stamp.

@@ -211,6 +211,7 @@ fn write_notes(
             ttl_ms: Some(change.ttl_ms),
             read_back: None,
             heard: None,
+            finished: None,
         },
     };
     let operation = ClientOperation::Write(operation);

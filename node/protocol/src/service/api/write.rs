@@ -58,6 +58,7 @@ impl ClientApi {
         let digest = digest(&write)?;
         let operation = op_id(write.operation);
         let (recorded_as, other_id) = self.recorded_ids(now, &location, operation, write.age_ms);
+        let may_defer = write.age_ms == 0 && location.cluster.gate.has(Feature::FinishedOperations);
         let returns_value = write.return_value && write.items.len() == 1;
         let mut targets = Vec::with_capacity(write.items.len());
         let mut subjects = Vec::with_capacity(write.items.len());
@@ -109,6 +110,7 @@ impl ClientApi {
                 ttl_ms: ttls_ms.pop_first().flatten(),
                 read_back: read_back.transpose()?.map(Box::new),
                 heard: None,
+                finished: write.finished.filter(|_| may_defer),
             },
         };
         let query = StateQuery::new(kind, location.bucket.siblings, now);

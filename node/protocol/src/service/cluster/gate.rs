@@ -51,6 +51,8 @@ pub enum Feature {
     KeyExpiry,
     /// Limits on the sizes of buckets.
     SizeLimits,
+    /// Reports of finished operations, and records that only the event log holds.
+    FinishedOperations,
 }
 
 impl Gate {
@@ -83,7 +85,10 @@ impl Gate {
             | Feature::Watches
             | Feature::Traces
             | Feature::Regions => 3,
-            Feature::BucketBallots | Feature::KeyExpiry | Feature::SizeLimits => 4,
+            Feature::BucketBallots
+            | Feature::KeyExpiry
+            | Feature::SizeLimits
+            | Feature::FinishedOperations => 4,
         };
         self.format >= since
     }

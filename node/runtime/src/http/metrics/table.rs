@@ -153,9 +153,12 @@ table! {
         /// Events in the event log. They are kept until all owners have them, so the number grows
         /// while an owner is down.
         dotlog_events: Gauge => statistics.events;
-        /// Operation records, which make a repeated write count once: one for each write in the
-        /// last half hour.
+        /// Operation records, which make a repeated write count once. A record is kept for two
+        /// retry windows, unless it is freed early.
         records: Gauge => statistics.records;
+        /// Records that were freed early since the node started, because their clients reported
+        /// that they will not repeat the writes.
+        records_freed: Gauge => statistics.freed_records;
         /// Bytes of the store's files.
         store_bytes: Gauge => statistics.disk_bytes;
         /// Free bytes on the store's disk.

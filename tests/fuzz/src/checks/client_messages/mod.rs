@@ -152,6 +152,7 @@ pub(super) fn write(kind: Kind, sequence: u64) -> WriteRequest {
         sloppy: None,
         pw: None,
         scope: wire::Scope::Local,
+        finished: None,
     }
 }
 

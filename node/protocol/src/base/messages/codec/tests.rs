@@ -121,6 +121,7 @@ fn replicate() -> Replicate {
         durability: Durability::Synced,
         changes: vec![change(), change()],
         archives: Vec::new(),
+        finished: None,
     }
 }
 

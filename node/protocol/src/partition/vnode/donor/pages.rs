@@ -7,6 +7,7 @@ use serde_bytes::ByteBuf;
 use crate::base::keys::{RowKey, successor, vnode_end, vnode_prefix};
 use crate::base::messages::{Bundle, Cursor, KeyedRecord, Page, Sync};
 use crate::base::storage::{Budget, Source, SourceError, Stage, Table, decode_keyed};
+use crate::partition::retries::operation_of_key;
 use crate::partition::vnode::Limits;
 use crate::partition::vnode::donor::Donor;
 use crate::partition::vnode::donor::bundle::BundleBuilder;
@@ -114,7 +115,8 @@ fn records(
     let end = vnode_end(donor.id);
     let mut records = Vec::new();
     // Records are small, and a busy cluster has many more of them than rows.
-    let mut budget = Budget::batch(8 * limits.rows_per_page).within(rows_budget(limits).bytes());
+    let most = 8 * limits.rows_per_page;
+    let mut budget = Budget::batch(most).within(rows_budget(limits).bytes());
     let last = stage.pass(
         Table::Records,
         &from,
@@ -128,6 +130,7 @@ fn records(
             Ok(ControlFlow::Continue(()))
         },
     )?;
+    let last = add_deferred(donor, after, last, most, &mut records, stage)?;
     let next = last.map(|last| Cursor::RecordsAfter(ByteBuf::from(last)));
     Ok(Content {
         bundle: Bundle::default(),
@@ -135,3 +138,34 @@ fn records(
         next,
     })
 }
+
+/// Adds the deferred records to a page of stored ones that ends with the key `last`, or with the
+/// vnode. Returns where the page ends then: earlier, if there are more than `most`.
+fn add_deferred(
+    donor: &Donor<'_>,
+    after: Option<&[u8]>,
+    mut last: Option<Vec<u8>>,
+    most: usize,
+    records: &mut Vec<KeyedRecord>,
+    stage: &Stage<'_>,
+) -> Result<Option<Vec<u8>>, SourceError> {
+    let after = after.and_then(|key| operation_of_key(key).ok());
+    let mut bytes = 0;
+    for (index, record) in donor.records.deferred_after(after, stage).enumerate() {
+        let record = record?;
+        if last.as_ref().is_some_and(|last| **last < record.key[..]) {
+            break;
+        }
+        bytes += record.size();
+        if index + 1 == most || bytes >= DEFERRED_BYTES {
+            last = Some(record.key.to_vec());
+            records.retain(|stored| stored.key <= record.key);
+        }
+        records.push(record);
+    }
+    records.sort_by(|a, b| a.key.cmp(&b.key));
+    Ok(last)
+}
+
+/// The bytes of deferred records after which a page ends.
+const DEFERRED_BYTES: usize = 256 << 10;

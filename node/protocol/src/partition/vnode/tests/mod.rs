@@ -4,6 +4,7 @@ mod aliases;
 mod bounded_counters;
 mod cap;
 mod clears;
+mod deferred_records;
 mod duplicates;
 mod edits;
 mod expiry;
@@ -333,6 +334,7 @@ fn batch(op: u64, changed: Vec<(KeyPrefix, Vec<FieldEdit>)>) -> Command {
         ttl_ms: None,
         read_back: None,
         heard: None,
+        finished: None,
     }
 }
 

@@ -129,7 +129,7 @@ fn entries_are_trimmed_unread_only_if_their_rows_are_known_to_be_settled() {
     exchange_clocks(&mut owners);
     for (owner, to_read) in owners.iter_mut().zip([0, 2, 2]) {
         owner.limits.events_per_range = 1;
-        owner.commit(|vnode, stage, limits| vnode.trimmer().trim_ranges(limits, stage));
+        owner.commit(|vnode, stage, limits| vnode.trimmer().trim_ranges(limits, stage).unwrap());
         assert_eq!(owner.stored(Table::Dotlog), to_read);
         assert_eq!(owner.trim(), to_read);
         let clock = owner.vnode.clock().clone();

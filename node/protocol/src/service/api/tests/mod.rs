@@ -165,6 +165,7 @@ fn write_edits(bucket: &str, edits: Vec<Edit>) -> WriteRequest {
         sloppy: None,
         pw: None,
         scope: wire::Scope::Local,
+        finished: None,
     }
 }
 

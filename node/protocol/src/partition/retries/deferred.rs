@@ -1,0 +1,117 @@
+//! Records that are not stored, because the event log says all that they would.
+//!
+//! Most operations are sent once, and their clients report them as finished within milliseconds.
+//! So the vnode only remembers where the events of such an operation are, and makes its record from
+//! them if a retry does come. When every owner holds the events durably and the entries may go, the
+//! record is forgotten if its operation is finished, and stored otherwise.
+//!
+//! Invariant: all events of a deferred record have their entries, and a start reads these.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use crate::base::event::Event;
+use crate::base::keys::event_key;
+use crate::base::log_entry::LogEntry;
+use crate::base::storage::{Source, SourceError, Stage, Table};
+use crate::partition::retries::Record;
+use crdt::dots::DotSet;
+use crdt::{Actor, Dot, OpId};
+use ring::VnodeId;
+
+/// The operations whose records are deferred.
+#[derive(Debug, Default)]
+pub(super) struct Deferred(BTreeMap<OpId, Span>);
+
+/// The dots of the only known application of an operation.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Span {
+    actor: Actor,
+    first: u64,
+    last: u64,
+}
+
+impl Deferred {
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Adds an operation, of which this is an event.
+    pub(super) fn insert(&mut self, id: OpId, event: &Event) {
+        let span = Span {
+            actor: event.dot.actor,
+            first: event.first,
+            last: event.last,
+        };
+        self.0.insert(id, span);
+    }
+
+    pub(super) fn get(&self, id: OpId) -> Option<Span> {
+        self.0.get(&id).copied()
+    }
+
+    /// Removes an operation. Returns whether it was there.
+    pub(super) fn remove(&mut self, id: OpId) -> bool {
+        self.0.remove(&id).is_some()
+    }
+
+    /// Removes the finished operations whose events are all among `dots`. Returns how many.
+    pub(super) fn remove_finished(
+        &mut self,
+        dots: &DotSet,
+        mut is_finished: impl FnMut(OpId) -> bool,
+    ) -> usize {
+        let before = self.0.len();
+        self.0
+            .retain(|&id, span| !(span.dots().all(|dot| dots.contains(dot)) && is_finished(id)));
+        before - self.0.len()
+    }
+
+    /// Returns the operations after one, in order.
+    pub(super) fn after(&self, id: Option<OpId>) -> impl Iterator<Item = (OpId, Span)> + '_ {
+        let start = id.map_or(Bound::Unbounded, Bound::Excluded);
+        let later = self.0.range((start, Bound::Unbounded));
+        later.map(|(&id, &span)| (id, span))
+    }
+}
+
+impl Span {
+    pub(super) fn dots(self) -> impl Iterator<Item = Dot> {
+        (self.first..=self.last).map(move |counter| Dot::new(self.actor, counter))
+    }
+
+    /// Makes the record from the entries of the event log.
+    ///
+    /// A start also finds what is left of an operation whose record was forgotten, so entries may
+    /// be missing.
+    pub(super) fn record(
+        self,
+        vnode: VnodeId,
+        stage: &Stage<'_>,
+    ) -> Result<Option<Record>, SourceError> {
+        let mut record: Option<Record> = None;
+        for key in self.dots().map(|dot| event_key(vnode, dot)) {
+            if let Some(stored) = stage.get(Table::Dotlog, &key)? {
+                let event = LogEntry::decode(&key, &stored)?.event;
+                record = record.or_else(|| Record::new(&event));
+                record.iter_mut().for_each(|record| record.enter(&event));
+            }
+        }
+        Ok(record)
+    }
+}
+
+/// Returns the dots of these spans and those between them: one range for each actor, however the
+/// writes of different clients alternate.
+pub(super) fn hull(spans: impl Iterator<Item = Span>) -> DotSet {
+    let mut ranges: BTreeMap<Actor, (u64, u64)> = BTreeMap::new();
+    for Span { actor, first, last } in spans {
+        let range = ranges.entry(actor).or_insert((first, last));
+        *range = (range.0.min(first), range.1.max(last));
+    }
+    let mut dots = DotSet::default();
+    for (actor, (first, last)) in ranges {
+        dots.insert_range(actor, first, last);
+    }
+    dots
+}
