@@ -12,6 +12,7 @@ mod departure;
 mod hedge;
 mod map_refresh;
 mod observe;
+mod own_operations;
 mod poll;
 mod profile;
 mod progress;
@@ -38,12 +39,14 @@ use crate::retry::Budget;
 use crate::routing::{ClusterMap, Ranking};
 use connections::Connections;
 use map_refresh::refresh_regularly;
+use own_operations::OwnOperations;
 use poll::PollPools;
 use ring::{NodeId, Region, Zone};
 use seeds::first_map;
 use transport::{EndpointConfig, Identity, TransportError, TrustRoots};
-use wire::OperationId;
+use wire::{Finished, OperationId};
 
+pub(crate) use own_operations::OwnOperation;
 pub(crate) use poll::PollPool;
 pub use profile::Profile;
 pub(crate) use run::{CallOptions, CallReply, Route};
@@ -69,9 +72,10 @@ pub(crate) struct ClientCore {
     seeds: Vec<String>,
     /// When the map was last refreshed. Locked during a refresh.
     refreshed: tokio::sync::Mutex<Option<Duration>>,
-    /// The first 128 bits of all operation ids.
+    /// The first 128 bits of the operation ids that programs can get.
     id: (u64, u64),
     sequence: AtomicU64,
+    own_operations: OwnOperations,
     /// The task that refreshes the map.
     refresh_task: Mutex<Option<AbortHandle>>,
 }
@@ -132,6 +136,7 @@ impl ClientCore {
             refreshed: tokio::sync::Mutex::new(None),
             id,
             sequence: AtomicU64::new(FIRST_SEQUENCE),
+            own_operations: OwnOperations::new((id.0, !id.1)),
             refresh_task: Mutex::new(None),
         });
         let task = tokio::spawn(refresh_regularly(Arc::downgrade(&core)));
@@ -174,6 +179,18 @@ impl ClientCore {
             client: self.id,
             sequence: self.sequence.fetch_add(1, Ordering::Relaxed),
         }
+    }
+
+    /// Begins a write for which the program has given no id.
+    pub(crate) fn begin_own_operation(&self) -> OwnOperation<'_> {
+        self.own_operations.begin()
+    }
+
+    /// Returns which of those writes are finished, if the cluster accepts such reports.
+    pub(crate) fn finished(&self) -> Option<Finished> {
+        let map = self.map.read().unwrap_or_else(PoisonError::into_inner);
+        map.accepts_finished()
+            .then(|| self.own_operations.finished())
     }
 
     pub(crate) fn profile(&self) -> &Profile {

@@ -59,6 +59,8 @@ pub(crate) struct CallReply {
     pub(crate) response: Response,
     /// Whether no other attempt of the call can have been applied.
     pub(crate) others_not_applied: bool,
+    /// How many requests were sent.
+    pub(crate) attempts: u32,
 }
 
 impl CallOptions {
@@ -171,6 +173,7 @@ impl ClientCore {
                         node,
                         response,
                         others_not_applied: retry.others_not_applied(),
+                        attempts: retry.attempts(),
                     });
                 }
                 Err(error) => error,

@@ -15,8 +15,8 @@ use crate::retry::Access;
 use crate::target::KeyTarget;
 use ring::NodeId;
 use wire::{
-    Durability, Edit, Expiry, Key, Kind, Mutation, NOTHING_SHOWN, OperationId, Outcome, Request,
-    Response, WriteItem, WriteRequest,
+    Durability, Edit, Expiry, Key, Kind, Mutation, NOTHING_SHOWN, OperationEnding, OperationId,
+    Outcome, Request, Response, WriteItem, WriteRequest,
 };
 
 /// The changes of one key, before they are sent.
@@ -171,9 +171,27 @@ pub(crate) async fn send(
             .iter_mut()
             .for_each(|(_, draft)| draft.set_kind(kind));
     }
-    let (call_options, request) = request(target, drafts, options)?;
+    let mut request = request(target, drafts, options)?;
     let sorts: Vec<ByteBuf> = request.items.iter().map(|item| item.sort.clone()).collect();
-    let reply = target.call(call_options, Request::Write(request)).await?;
+    let own = (options.operation.is_none()).then(|| target.client.begin_own_operation());
+    if let Some(own) = &own {
+        request.operation = own.id();
+        request.finished = target.client.finished();
+    }
+    let call_options = CallOptions {
+        route: Route::Owners,
+        access: Access::Write,
+        timeout: options.timeout,
+        operation: Some(request.operation),
+    };
+    let reply = target.call(call_options, Request::Write(request)).await;
+    if let Some(own) = own {
+        own.end(match &reply {
+            Ok(reply) => OperationEnding::Succeeded(reply.attempts),
+            Err(error) => OperationEnding::Failed(error.outcome()),
+        });
+    }
+    let reply = reply?;
     let node = reply.node;
     let response = match reply.response {
         Response::Written(response) if response.contexts.len() == sorts.len() => response,
@@ -212,12 +230,13 @@ fn is_first_owner(target: &KeyTarget, node: NodeId) -> bool {
     map.owners(&target.bucket, &target.key).first() == node
 }
 
-/// Checks drafts as far as the client can, and returns the request for them.
+/// Checks drafts as far as the client can, and returns the request for them. It has no id yet,
+/// unless the program has given one.
 fn request(
     target: &KeyTarget,
     drafts: Vec<(ByteBuf, Draft)>,
     options: &WriteOptions,
-) -> Result<(CallOptions, WriteRequest), Error> {
+) -> Result<WriteRequest, Error> {
     let must_be_explicit = target.client.profile().requires_explicit_blind_puts();
     if must_be_explicit && drafts.iter().any(|(_, draft)| draft.is_implicitly_blind()) {
         return Err(Error::local(ErrorKind::BadRequest, IMPLICITLY_BLIND));
@@ -232,14 +251,11 @@ fn request(
         draft.into_item(&target.bucket, &key, expiry)
     });
     let items = items.collect::<Result<Vec<_>, _>>()?;
-    let operation = options
-        .operation
-        .unwrap_or_else(|| target.client.next_operation());
     let request = WriteRequest {
         bucket: target.bucket.clone(),
         partition: target.key.partition.clone(),
         items,
-        operation,
+        operation: options.operation.unwrap_or(NO_ID),
         age_ms: u64::try_from(options.tried_before.as_millis()).unwrap_or(u64::MAX),
         ttl_ms,
         w: options.w,
@@ -252,13 +268,7 @@ fn request(
         finished: None,
     };
     request.check()?;
-    let call_options = CallOptions {
-        route: Route::Owners,
-        access: Access::Write,
-        timeout: options.timeout,
-        operation: Some(operation),
-    };
-    Ok((call_options, request))
+    Ok(request)
 }
 
 /// Returns the kind of a bucket, after a refresh if this client does not know the bucket. If no
@@ -274,6 +284,10 @@ async fn bucket_kind(client: &Arc<ClientCore>, bucket: &str) -> Kind {
     known().unwrap_or(Kind::Value)
 }
 
+const NO_ID: OperationId = OperationId {
+    client: (0, 0),
+    sequence: 0,
+};
 const FOREIGN_CONTEXT: &str =
     "the context belongs to another key; nothing was written: pass the context of this key";
 const IMPLICITLY_BLIND: &str = "the put has neither a context nor `blind()`, and this client's \

@@ -41,6 +41,8 @@ pub struct ClusterMap {
     forming: Option<FormingId>,
     nodes: BTreeMap<NodeId, NodeInfo>,
     buckets: BTreeMap<String, BucketProperties>,
+    /// Whether writes may report finished operations.
+    accepts_finished: bool,
 }
 
 impl ClusterMap {
@@ -82,6 +84,7 @@ impl ClusterMap {
             buckets: buckets
                 .map(|bucket| (bucket.name.clone(), bucket))
                 .collect(),
+            accepts_finished: topology.accepts_finished,
         })
     }
 
@@ -122,7 +125,13 @@ impl ClusterMap {
             forming: self.forming.or(other.forming),
             nodes,
             buckets,
+            accepts_finished: self.accepts_finished || other.accepts_finished,
         }
+    }
+
+    /// Returns whether writes may report finished operations.
+    pub(crate) fn accepts_finished(&self) -> bool {
+        self.accepts_finished
     }
 
     /// Returns this map with one more bucket.

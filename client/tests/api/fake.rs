@@ -94,6 +94,13 @@ impl FakeCluster {
         }
     }
 
+    /// Makes all nodes accept reports of finished operations from now on.
+    pub(crate) fn accept_finished(&self) {
+        for node in &self.nodes {
+            node.lock().topology.accepts_finished = true;
+        }
+    }
+
     pub(crate) fn builder(&self) -> ClientBuilder {
         let (certificate, key) = self.credentials();
         Client::builder()

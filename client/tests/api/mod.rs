@@ -6,6 +6,7 @@ mod batches;
 mod call_limit;
 mod errors;
 mod fake;
+mod finished;
 mod idempotency;
 mod into_bytes;
 mod kinds;

@@ -4,6 +4,7 @@
 
 mod addresses;
 mod certificates;
+mod finished_operations;
 mod init;
 mod large_maps;
 mod listing;
