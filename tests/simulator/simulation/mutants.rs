@@ -65,6 +65,8 @@ searches! {
     Node(AliasForgotten) aliases 1234 [Loss HotKeys -Wipes -OldDisks -MachineCrashes],
     Node(NoRecord) retries 0 [Loss],
     Node(RecordOutsideBatch) retries 110 [Loss ProcessCrashes],
+    Node(DeferredRecordTrimmed) retries 102 [FinishedReports Loss],
+    Node(DeferredRecordLostAtStart) retries 11 [FinishedReports Loss ProcessCrashes],
     Node(BelowQuorumCalledNotApplied) outcomes 1 [Loss],
     Node(DuplicateKept) counters 6 [Loss],
     Node(CancelledTwice) counters 6 [Loss],

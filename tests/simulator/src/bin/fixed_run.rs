@@ -36,6 +36,10 @@ fn put(cluster: &mut StepCluster, at: NodeId, number: u64) {
     let mut put = command(number, Action::Put(Bytes::from_static(&[7; 100])));
     put.targets[0].prefix = cluster.prefix(&(number % KEYS).to_string());
     put.targets[0].siblings = wire::Siblings::Latest;
+    put.finished = Some(wire::Finished {
+        start: 1,
+        end: number,
+    });
     cluster
         .coordinate(at, put, 2, 0, false)
         .expect("all nodes are up");

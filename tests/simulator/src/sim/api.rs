@@ -35,6 +35,7 @@ impl Simulation {
         let asked = &self.ledger.operations[operation];
         let subject = &self.ledger.subjects[asked.subject];
         let bucket = bucket_of(subject.kind);
+        let reports = self.plan.has(Feature::FinishedReports);
         let quorum = Some(asked.quorum);
         let timeout_ms = milliseconds(timeout);
         let work = if asked.changes.is_empty() {
@@ -73,7 +74,7 @@ impl Simulation {
                 sloppy: Some(asked.min_owners.is_some()),
                 pw: asked.min_owners,
                 scope: asked.scope,
-                finished: None,
+                finished: reports.then(|| self.clients[client].finished.finished()),
             })
         };
         match work {

@@ -18,13 +18,14 @@ use protocol::coordinator::{
     ClientOperation, OperationError, OperationResult, ReadDone, WriteDone,
 };
 use ring::NodeId;
-use wire::Outcome;
+use wire::{FinishedTracker, OperationEnding, Outcome};
 
 /// A client.
 #[derive(Debug)]
 pub(crate) struct Client {
     pub(crate) id: u128,
     pub(crate) sequence: u64,
+    pub(crate) finished: FinishedTracker,
     /// The latest context of each key, from reads and writes, and its token.
     pub(crate) contexts: BTreeMap<usize, (Context, Vec<u8>)>,
     pub(crate) current: Option<CurrentOperation>,
@@ -63,6 +64,7 @@ impl Client {
         Self {
             id,
             sequence: 0,
+            finished: FinishedTracker::new(1),
             contexts: BTreeMap::new(),
             current: None,
             session: ClientSession::default(),
@@ -341,7 +343,17 @@ impl Simulation {
         self.trace
             .note(now, format_args!("c{client} ends {operation}: {ending:?}"));
         self.ledger.operations[operation].ended = Some((now, ending));
-        self.clients[client].current = None;
+        let sequence = self.ledger.operations[operation].id.sequence;
+        let tries = self.clients[client]
+            .current
+            .take()
+            .map_or(0, |current| current.tries);
+        let ending = match ending {
+            ClientOutcome::Succeeded => OperationEnding::Succeeded(tries),
+            ClientOutcome::NotApplied => OperationEnding::Failed(Outcome::NotApplied),
+            ClientOutcome::Unknown => OperationEnding::Failed(Outcome::MaybeApplied),
+        };
+        self.clients[client].finished.handle_end(sequence, ending);
         let is_hurried = self.plan.has(Feature::HotKeys) && self.chance(0.5);
         let think = if is_hurried { MS } else { self.plan.think };
         let pause = self.up_to(2 * think);

@@ -43,6 +43,8 @@ features! {
     HotKeys 45,
     /// Most writes pass no context.
     BlindWrites 25,
+    /// Clients report which of their operations are finished.
+    FinishedReports 50 "a record was freed early",
     /// Some writes have a time to live.
     Expiry 20,
     /// Clients add to keys that expire as a whole, extend them, and delete them.

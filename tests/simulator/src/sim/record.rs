@@ -56,6 +56,7 @@ impl Simulation {
             }
         }
         self.record_cuts(node);
+        self.record_freed(node);
         self.record_trimmed_ranges(node, changes);
         let mut events = LoggedEvents::new();
         let mut rows = ChangedRows::new();

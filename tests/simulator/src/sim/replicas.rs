@@ -173,6 +173,10 @@ impl Replicas {
         self.shards.iter().flat_map(Replica::quarantined)
     }
 
+    pub(crate) fn freed_records(&self) -> u64 {
+        self.shards.iter().map(Replica::freed_records).sum()
+    }
+
     pub(crate) fn quarantines(&self) -> u64 {
         self.shards.iter().map(Replica::quarantines).sum()
     }

@@ -441,6 +441,7 @@ impl Simulation {
         if has(Feature::ShortLogs) {
             limits.event_log_bytes = 2_000;
             limits.events_per_summary = 4;
+            limits.deferred_records = 16;
         }
         if has(Feature::Archives) {
             limits.actors_per_archive = 2;

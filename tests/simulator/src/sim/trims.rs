@@ -35,6 +35,15 @@ impl Simulation {
         }
     }
 
+    /// Notes whether a node has freed a record early.
+    pub(super) fn record_freed(&mut self, node: usize) {
+        let process = self.nodes[node].process.as_ref();
+        let has_freed = process.is_some_and(|process| process.replica.freed_records() > 0);
+        if has_freed && !std::mem::replace(&mut self.ledger.has_freed_records, true) {
+            self.coverage.count("a record was freed early");
+        }
+    }
+
     /// Records the events that a batch trims by ranges.
     pub(super) fn record_trimmed_ranges(&mut self, node: usize, changes: &WriteBatch) {
         for keys in changes.removed_from(Table::Dotlog) {

@@ -65,6 +65,8 @@ pub(crate) struct Ledger {
     pub(crate) has_lost_state: bool,
     /// Whether an event log was cut at its cap.
     pub(crate) has_cuts: bool,
+    /// Whether a record was freed early.
+    pub(crate) has_freed_records: bool,
     /// The nodes whose disk was replaced by an empty one or an older copy.
     pub(crate) new_disks: BTreeSet<usize>,
     /// The nodes that were removed from the cluster.
@@ -278,6 +280,7 @@ impl Ledger {
             has_loss: false,
             has_lost_state: false,
             has_cuts: false,
+            has_freed_records: false,
             new_disks: BTreeSet::new(),
             removed: BTreeSet::new(),
             left: BTreeSet::new(),
