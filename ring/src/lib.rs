@@ -40,8 +40,8 @@ pub use count::{InvalidReplicaCount, ReplicaCount};
 pub use id::{BucketId, ClusterId, FormingId, NodeId, ParseIdError};
 pub use layout::{Layout, LayoutError, LayoutId, MalformedLayout};
 pub use membership::{
-    Address, Incarnation, InvalidAddress, InvalidMember, InvalidMemberName, Load, MAX_MEMBERS,
-    Member, MemberMap, MemberMapError, MemberName, MemberState,
+    Address, DEFAULT_PORT, Incarnation, InvalidAddress, InvalidMember, InvalidMemberName, Load,
+    MAX_MEMBERS, Member, MemberMap, MemberMapError, MemberName, MemberState, with_default_port,
 };
 pub use partition::{InvalidQBits, PartitionId, QBits, VnodeId};
 pub use preference::PreferenceList;

@@ -1,6 +1,5 @@
 //! Builds a client from its settings and connects it.
 
-use std::net::Ipv6Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,8 +60,11 @@ impl ClientBuilder {
     /// Adds nodes to connect to first, as `host:port`. The default port is 7401. One node that
     /// answers is enough, because it knows the others.
     pub fn seeds<S: Into<String>>(mut self, seeds: impl IntoIterator<Item = S>) -> Self {
-        self.seeds
-            .extend(seeds.into_iter().map(|seed| with_port(&seed.into())));
+        self.seeds.extend(
+            seeds
+                .into_iter()
+                .map(|seed| ring::with_default_port(&seed.into())),
+        );
         self
     }
 
@@ -241,44 +243,6 @@ impl Tls {
     }
 }
 
-fn with_port(seed: &str) -> String {
-    let seed = seed.trim();
-    if let Ok(address) = seed.parse::<Ipv6Addr>() {
-        return format!("[{address}]:{DEFAULT_PORT}");
-    }
-    let has_port = match seed.rsplit_once(':') {
-        // An IPv6 address in brackets contains colons itself.
-        Some((_, port)) => port.bytes().all(|byte| byte.is_ascii_digit()) && !port.is_empty(),
-        None => false,
-    };
-    if has_port {
-        seed.to_owned()
-    } else {
-        format!("{seed}:{DEFAULT_PORT}")
-    }
-}
-
-const DEFAULT_PORT: u16 = 7401;
 const NO_SEEDS: &str = "no seed is configured; nothing was sent: name at least one node";
 const NO_TLS: &str = "no certificate authority is configured; nothing was sent: set \
                       `Tls::ca_file`, or `ca` in the URL";
-
-#[cfg(test)]
-mod tests {
-    use super::with_port;
-
-    #[test]
-    fn a_seed_without_a_port_gets_the_default_port() {
-        for (seed, expected) in [
-            ("kv-0", "kv-0:7401"),
-            ("kv-0:17401", "kv-0:17401"),
-            ("10.0.0.1", "10.0.0.1:7401"),
-            ("[::1]", "[::1]:7401"),
-            ("::1", "[::1]:7401"),
-            (" kv-0:7401\n", "kv-0:7401"),
-            ("[::1]:7", "[::1]:7"),
-        ] {
-            assert_eq!(with_port(seed), expected);
-        }
-    }
-}

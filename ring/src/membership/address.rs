@@ -2,6 +2,7 @@
 //! dashboards.
 
 use std::fmt;
+use std::net::Ipv6Addr;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
@@ -80,6 +81,23 @@ impl fmt::Display for Address {
         self.0.fmt(f)
     }
 }
+
+/// Adds [`DEFAULT_PORT`] to a name or an IP address that a person has written without a port.
+pub fn with_default_port(address: &str) -> String {
+    let address = address.trim();
+    if let Ok(ip) = address.parse::<Ipv6Addr>() {
+        return format!("[{ip}]:{DEFAULT_PORT}");
+    }
+    // An IPv6 address in brackets contains colons itself.
+    let is_port = |port: &str| !port.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit());
+    match address.rsplit_once(':') {
+        Some((_, port)) if is_port(port) => address.to_owned(),
+        _ => format!("{address}:{DEFAULT_PORT}"),
+    }
+}
+
+/// The UDP port of a node, unless it is configured otherwise.
+pub const DEFAULT_PORT: u16 = 7401;
 
 /// A text that is not an address.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -222,5 +240,20 @@ mod tests {
         assert!(MemberName::new("x".repeat(256)).is_err());
         let error = MemberName::new("a\u{1b}[31m").unwrap_err();
         assert!(!error.to_string().contains('\u{1b}'));
+    }
+
+    #[test]
+    fn an_address_without_a_port_gets_the_default_port() {
+        for (address, expected) in [
+            ("kv-0", "kv-0:7401"),
+            ("kv-0:17401", "kv-0:17401"),
+            ("10.0.0.1", "10.0.0.1:7401"),
+            ("[::1]", "[::1]:7401"),
+            ("::1", "[::1]:7401"),
+            (" kv-0:7401\n", "kv-0:7401"),
+            ("[::1]:7", "[::1]:7"),
+        ] {
+            assert_eq!(super::with_default_port(address), expected);
+        }
     }
 }

@@ -12,6 +12,8 @@ mod member;
 #[cfg(test)]
 mod tests;
 
-pub use crate::membership::address::{Address, InvalidAddress, InvalidMemberName, MemberName};
+pub use crate::membership::address::{
+    Address, DEFAULT_PORT, InvalidAddress, InvalidMemberName, MemberName, with_default_port,
+};
 pub use crate::membership::map::{MAX_MEMBERS, MemberMap, MemberMapError};
 pub use crate::membership::member::{Incarnation, InvalidMember, Load, Member, MemberState};

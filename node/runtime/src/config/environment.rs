@@ -121,7 +121,7 @@ mod tests {
     fn an_invalid_value_is_refused_with_the_name_of_its_variable() {
         for (name, text) in [
             ("STARLING_NODE_WEIGHT", "much"),
-            ("STARLING_NODE_SEEDS", "a:1,b"),
+            ("STARLING_NODE_SEEDS", "a:1,b:c"),
             ("STARLING_CLUSTER_ENFORCE_ACCESS", "yes"),
         ] {
             let mut variables = [(name.to_owned(), text.to_owned())].into();

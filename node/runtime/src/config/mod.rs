@@ -3,6 +3,7 @@
 //! Every key has a default. The file `starling.toml` next to this one documents keys and defaults,
 //! and a test compares it with the code. An unknown key is refused, with a suggestion.
 
+mod addresses;
 mod environment;
 mod error;
 mod memory;
@@ -18,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use protocol::retries::RetryWindow;
 use ring::{Address, MemberName, QBits, Region, ReplicaCount, Zone};
 
+pub use addresses::parse_listen_address;
 pub use error::ConfigError;
 pub use units::{DiskShare, RowCount, ShardCount, Size, TimeSpan};
 
@@ -60,6 +62,7 @@ pub struct NodeSection {
     /// Its share of the data, relative to the other nodes' weights.
     pub weight: u32,
     /// Nodes to contact if none of the known members can be reached.
+    #[serde(deserialize_with = "addresses::seeds")]
     pub seeds: Vec<Address>,
     /// The number of shards among which the node divides its vnodes, to use more cores.
     pub shards: ShardCount,
@@ -95,8 +98,10 @@ pub struct TracesSection {
 #[serde(default, deny_unknown_fields)]
 pub struct ListenSection {
     /// Address for clients and nodes, over QUIC. Port 0 selects a free one.
+    #[serde(deserialize_with = "addresses::listen")]
     pub quic: SocketAddr,
     /// Address for health checks and metrics, over HTTP. Port 0 selects a free one.
+    #[serde(deserialize_with = "addresses::listen")]
     pub http: SocketAddr,
     /// Addresses under which others reach the QUIC port, best first. If empty, this is the address
     /// of `quic`, or if that is unspecified, the one under which the node was found when the
@@ -188,8 +193,10 @@ pub struct LimitsSection {
 #[serde(default, deny_unknown_fields)]
 pub struct LogSection {
     /// The least severe level to log.
+    #[serde(deserialize_with = "units::any_case")]
     pub level: LogLevel,
     /// The format of the log.
+    #[serde(deserialize_with = "units::any_case")]
     pub format: LogFormat,
     /// Client requests that take at least this long are logged, with the time spent in each step; 0
     /// logs none.
@@ -203,6 +210,7 @@ pub enum LogLevel {
     /// Someone must act.
     Error,
     /// Someone should look into it.
+    #[serde(alias = "warning")]
     Warn,
     /// Changes of state.
     #[default]
@@ -291,7 +299,7 @@ impl Default for ClusterSection {
 impl Default for ListenSection {
     fn default() -> Self {
         Self {
-            quic: SocketAddr::from((Ipv4Addr::UNSPECIFIED, 7401)),
+            quic: SocketAddr::from((Ipv4Addr::UNSPECIFIED, ring::DEFAULT_PORT)),
             http: SocketAddr::from((Ipv4Addr::LOCALHOST, 7480)),
             advertise: Vec::new(),
         }
@@ -379,6 +387,26 @@ mod tests {
     }
 
     #[test]
+    fn addresses_and_levels_are_read_as_people_write_them() {
+        let config = |seeds: &str, quic: &str, http: &str, level: &str| {
+            let listen = format!("[listen]\nquic = '{quic}'\nhttp = '{http}'");
+            Config::from_toml(&format!(
+                "[node]\nseeds = [{seeds}]\n{listen}\n[log]\nlevel = '{level}'"
+            ))
+            .expect("a configuration")
+        };
+        assert_eq!(
+            config("'kv-1', '::1'", ":7", "localhost:8", "WARNING"),
+            config(
+                "'kv-1:7401', '[::1]:7401'",
+                "0.0.0.0:7",
+                "127.0.0.1:8",
+                "warn"
+            ),
+        );
+    }
+
+    #[test]
     fn every_key_is_optional() {
         assert_eq!(Config::from_toml(""), Ok(Config::default()));
         let config = Config::from_toml("[storage]\nengine = \"memory\"\ncache = \"1GiB\"\n");
@@ -418,6 +446,8 @@ mod tests {
             "[node]\nshards = 65\n",
             "[storage]\ncache = \"much\"\n",
             "[listen]\nquic = \"here\"\n",
+            "[listen]\nhttp = \"kv-1:7480\"\n",
+            "[node]\nseeds = [\"kv-1:port\"]\n",
             "[listen]\nadvertise = [\"no-port\"]\n",
             "[node]\nzone = \"Zone A\"\n",
             "[node]\ndata_dir = \"~/data\"\n",

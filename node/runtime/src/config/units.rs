@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use std::thread::available_parallelism;
 use std::time::Duration;
 
-use serde::de::Error;
+use serde::de::{DeserializeOwned, Error, IntoDeserializer};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use protocol::shards::MAX_SHARDS;
@@ -179,6 +179,16 @@ where
     T: Deserialize<'de> + Into<u8>,
 {
     T::deserialize(deserializer).map(Into::into)
+}
+
+/// Reads one of several words, in upper or lower case.
+pub(super) fn any_case<'de, D, T>(deserializer: D) -> Result<T, D::Error>
+where
+    D: Deserializer<'de>,
+    T: DeserializeOwned,
+{
+    let word = String::deserialize(deserializer)?.to_ascii_lowercase();
+    T::deserialize(word.into_deserializer())
 }
 
 /// Reads the URL of an HTTP server, or nothing.

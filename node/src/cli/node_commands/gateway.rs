@@ -10,12 +10,14 @@ use super::exposure::{ExposureOptions, stop_signal};
 use client_commands::connect::GlobalOptions;
 use client_commands::exit::Exit;
 use gateway::{Propagation, Server, Settings};
+use runtime::config::parse_listen_address;
 
 /// The options of `gateway`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct GatewayOptions {
     /// The address to listen on. Any but a loopback address needs TLS, or --allow-plain-http.
     #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7490")]
+    #[arg(value_parser = parse_listen_address)]
     listen: SocketAddr,
     #[command(flatten)]
     exposure: ExposureOptions,
