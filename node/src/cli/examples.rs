@@ -133,7 +133,7 @@ pub const GROUPS: &[Group] = &[
             "cert ca",
             "cert node kv-0 kv-1 kv-2",
             "cert node kv-1 --renew",
-            "cert client shop",
+            "cert client shop reports --days 1y",
             "cert show certs/kv-0.pem",
             "cert revoke certs/shop.pem",
         ],

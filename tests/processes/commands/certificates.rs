@@ -5,6 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context, ensure};
 
+use crate::examples::page::run;
 use starling_tests::cluster::{Cluster, Options};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -27,6 +28,16 @@ async fn the_authority_of_a_running_cluster_is_replaced() -> anyhow::Result<()> 
     fs::write(&authority, &both[..end])?;
     restart_all(&mut cluster, "the new authority alone").await?;
     cluster.finish()
+}
+
+#[tokio::test]
+async fn one_command_creates_the_certificates_of_several_clients() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let script = "starling cert ca; starling cert client shop reports --days 1y
+        starling cert show certs/shop.pem; starling cert show certs/reports.pem";
+    let out = run(script, directory.path()).await?;
+    ensure!(out.matches("client/reports").count() == 2, "{out}");
+    Ok(())
 }
 
 /// Runs `starling cert`.

@@ -27,8 +27,8 @@ pub(crate) enum CertCommand {
         /// old certificate, too: copy it to all nodes and clients before you renew theirs.
         #[arg(long)]
         renew: bool,
-        /// How many days the certificate is valid.
-        #[arg(long, default_value_t = 3650)]
+        /// How long the certificate is valid: a number of days, or a period such as 90d or 1y.
+        #[arg(long, default_value_t = 3650, value_parser = parse_days)]
         days: u32,
     },
     /// Create a certificate for each of these nodes, each with a new random node id.
@@ -44,14 +44,15 @@ pub(crate) enum CertCommand {
         id: Option<NodeId>,
         #[command(flatten)]
         certs: CertificateDirectory,
-        /// How many days the certificate is valid.
-        #[arg(long, default_value_t = 825)]
+        /// How long the certificate is valid: a number of days, or a period such as 90d or 1y.
+        #[arg(long, default_value_t = 825, value_parser = parse_days)]
         days: u32,
     },
-    /// Create a certificate for a program, or with --admin for a person or an operations tool.
+    /// Create certificates for programs, or with --admin for people and operations tools.
     Client {
-        /// The name of the client in the cluster. The files are NAME.pem and NAME.key.
-        name: String,
+        /// The name of each client in the cluster. The files are NAME.pem and NAME.key.
+        #[arg(required = true, value_name = "NAME")]
+        names: Vec<String>,
         /// Create an admin's certificate. The access rules allow it everything.
         #[arg(long)]
         admin: bool,
@@ -61,8 +62,8 @@ pub(crate) enum CertCommand {
         renew: bool,
         #[command(flatten)]
         certs: CertificateDirectory,
-        /// How many days the certificate is valid.
-        #[arg(long, default_value_t = 825)]
+        /// How long the certificate is valid: a number of days, or a period such as 90d or 1y.
+        #[arg(long, default_value_t = 825, value_parser = parse_days)]
         days: u32,
     },
     /// Show the cluster and the role that a certificate names, and the id of its key.
@@ -121,22 +122,25 @@ impl CertCommand {
                 }
             }
             Self::Client {
-                name,
+                names,
                 admin,
                 renew,
                 certs,
                 days,
             } => {
                 let validity = Validity::days(now, days);
-                let keeps_key = renew && certs.directory.join(format!("{name}.key")).exists();
-                let issued = certs.issue(&name, renew, validity, |authority| {
-                    if admin {
-                        authority.issue_admin(&name, validity)
-                    } else {
-                        authority.issue_client(&name, validity)
-                    }
-                })?;
-                print_issued(&issued.0.principal, &issued.1, output)?;
+                let has_key = |name: &String| certs.directory.join(format!("{name}.key")).exists();
+                let keeps_key = renew && names.iter().any(has_key);
+                for name in names {
+                    let issued = certs.issue(&name, renew, validity, |authority| {
+                        if admin {
+                            authority.issue_admin(&name, validity)
+                        } else {
+                            authority.issue_client(&name, validity)
+                        }
+                    })?;
+                    print_issued(&issued.0.principal, &issued.1, output)?;
+                }
                 if keeps_key {
                     output.note(KEY_KEPT);
                 }
@@ -167,6 +171,24 @@ impl CertificateDirectory {
         let files = issued.save(&self.directory, name)?;
         Ok((issued, files))
     }
+}
+
+/// Parses a number of days, weeks or years. A year has 365 days.
+pub(super) fn parse_days(text: &str) -> Result<u32, String> {
+    let unit = text.trim_start_matches(|letter: char| letter.is_ascii_digit());
+    let days_each = match unit.trim().to_ascii_lowercase().as_str() {
+        "" | "d" | "day" | "days" => Some(1),
+        "w" | "week" | "weeks" => Some(7),
+        "y" | "year" | "years" => Some(365),
+        _ => None,
+    };
+    let number = text
+        .strip_suffix(unit)
+        .and_then(|number| number.parse::<u32>().ok());
+    let days = number
+        .zip(days_each)
+        .and_then(|(number, each)| number.checked_mul(each));
+    days.ok_or_else(|| "expected a number of days, or a period such as 90d, 12w or 1y".to_owned())
 }
 
 /// Reads the identity from a certificate in a PEM file. The private key is not needed.
@@ -222,3 +244,24 @@ const KEY_KEPT: &str = "note: the key is the same as before, so revoking the ear
                         revokes this one too; for a new key, delete the key's file and renew again";
 const ONE_ID: &str = "--id applies to one node, but several names were given; nothing was created: \
                       run the command once for each node";
+
+#[cfg(test)]
+mod tests {
+    use super::parse_days;
+
+    #[test]
+    fn a_period_is_a_number_of_days_weeks_or_years() {
+        for (text, days) in [
+            ("825", 825),
+            ("90d", 90),
+            ("2w", 14),
+            ("1y", 365),
+            ("2 Years", 730),
+        ] {
+            assert_eq!(parse_days(text), Ok(days), "{text}");
+        }
+        for text in ["", "y", "6m", "1.5y", "-1", "99999999y"] {
+            assert!(parse_days(text).is_err(), "{text}");
+        }
+    }
+}
