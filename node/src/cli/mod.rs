@@ -6,6 +6,7 @@
 mod examples;
 mod manual;
 mod node_commands;
+mod variables;
 
 use std::ffi::OsString;
 use std::future::Future;
@@ -211,6 +212,10 @@ pub fn definition() -> clap::Command {
 /// Runs the command that the process was started with.
 #[must_use]
 pub fn run() -> ExitCode {
+    // Before the command line, whose error may be that a variable is missing.
+    for warning in variables::warnings(Cli::command) {
+        Output::new(false, Color::Never).note(warning);
+    }
     let cli = match Cli::parse(std::env::args_os()) {
         Ok(cli) => cli,
         Err(error) if error.use_stderr() => {

@@ -28,6 +28,12 @@ impl Config {
             .collect()
     }
 
+    /// Returns the name of the variable of each key.
+    pub fn variable_names() -> impl Iterator<Item = String> {
+        let keys = Self::default().values().into_keys();
+        keys.map(|key| variable(&key))
+    }
+
     /// Applies the variables that name a key, and removes them from `variables`.
     ///
     /// # Errors
