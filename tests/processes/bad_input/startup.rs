@@ -67,6 +67,8 @@ async fn a_data_directory_of_another_node_is_refused() -> anyhow::Result<()> {
     let message = refusal(&mut intruder, &config).await?;
     contains(&message, &["is in use by process", "Nothing was changed"])?;
     owner.stop().await?;
+    // A node removes this file when it joins a cluster.
+    fs::remove_file(owner.data_directory().join("UNJOINED"))?;
     let before = fs::read(owner.data_directory().join("VERSION"))?;
     config.certificate = intruder.config().certificate.clone();
     let message = setup.refusal(&mut intruder, &config).await?;

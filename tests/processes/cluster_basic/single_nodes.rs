@@ -43,6 +43,7 @@ async fn every_node_reads_and_counts_what_one_has_written() -> anyhow::Result<()
         ensure!(metrics.contains("starling_peers_reachable 2"), "{metrics}");
         let write = r#"starling_operations_total{kind="write",outcome="ok"} 1"#;
         writes += metrics.matches(write).count();
+        ensure!(!node.data_directory().join("UNJOINED").exists());
         let state = node.data_directory().join("cluster.state").metadata()?;
         ensure!(
             state.permissions().mode() & 0o077 == 0,

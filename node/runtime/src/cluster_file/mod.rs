@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 
 use protocol::control::StoredState;
 use ring::ClusterId;
-use store::{DirectoryError, FileAccess, replace_file};
+use store::{DataDirectory, DirectoryError, FileAccess, replace_file};
 
 pub(crate) use writer::{StateWriter, WrittenState};
 
 /// Returns the path of the file.
 pub(crate) fn path(directory: &Path) -> PathBuf {
-    directory.join("cluster.state")
+    DataDirectory::cluster_state(directory)
 }
 
 /// Replaces the file.
@@ -21,6 +21,7 @@ pub(crate) fn path(directory: &Path) -> PathBuf {
 /// # Errors
 /// When the file cannot be written. The old one stays.
 fn write(directory: &Path, content: &[u8]) -> Result<(), DirectoryError> {
+    DataDirectory::mark_joined(directory)?;
     replace_file(&path(directory), content, FileAccess::Owner)
 }
 

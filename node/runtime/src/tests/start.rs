@@ -50,8 +50,11 @@ fn a_data_directory_belongs_to_one_node() {
     assert!(error.to_string().contains("in use by"), "{error}");
     node.shutdown().expect("an orderly end");
     let mut other = world.config(2);
-    other.node.data_dir = config.node.data_dir;
-    let error = refused(other);
+    other.node.data_dir = config.node.data_dir.clone();
+    let node = Node::start(other).expect("the directory has not been in a cluster");
+    node.shutdown().expect("an orderly end");
+    store::DataDirectory::mark_joined(&config.node.data_dir).expect("no marker");
+    let error = refused(config);
     let text = error.to_string();
     assert!(text.contains("node 0000000000000001") && text.contains("node 0000000000000002"));
 }

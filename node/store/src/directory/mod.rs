@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! LOCK           locked while the process lives; holds its process id
-//! VERSION        format number, cluster and node; written once
+//! VERSION        format number, cluster and node
+//! UNJOINED       empty; exists until the node joins a cluster
 //! boot.toml      the page cache of the last process, and whether that process ended in order
 //! cluster.state  the agreed state of the cluster; written by the runtime
 //! db/            the engine's own files
@@ -94,9 +95,28 @@ impl DataDirectory {
     /// # Errors
     /// As for [`open`](Self::open).
     pub fn examine(path: &Path, identity: Identity) -> Result<bool, DirectoryError> {
-        is_of(path, identity)?;
+        claim(path, identity)?;
         files::check_writable(path)?;
         DirectoryLock::is_held(path)
+    }
+
+    /// Returns the file with the agreed state of the cluster in the directory at `path`.
+    #[must_use]
+    pub fn cluster_state(path: &Path) -> PathBuf {
+        path.join("cluster.state")
+    }
+
+    /// Binds the directory at `path` to its node for good. Call it before the first state of a
+    /// cluster is written there, which also syncs this change.
+    ///
+    /// # Errors
+    /// The operating system refuses.
+    pub fn mark_joined(path: &Path) -> Result<(), DirectoryError> {
+        let marker = path.join(UNJOINED);
+        match fs::remove_file(&marker) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+            removed => removed.map_err(DirectoryError::io("remove", &marker)),
+        }
     }
 
     /// Records this start. Call it when the store is open, before anything is acknowledged. After a
@@ -165,11 +185,18 @@ impl DataDirectory {
         boot: BootId,
     ) -> Result<(Self, LastShutdown), DirectoryError> {
         let lock = DirectoryLock::acquire(path)?;
-        let last = if is_of(path, identity)? {
-            boot::last_shutdown(path, &boot)?
-        } else {
-            identity::write(path, identity)?;
-            LastShutdown::Fresh
+        let last = match claim(path, identity)? {
+            Claim::Own => boot::last_shutdown(path, &boot)?,
+            Claim::Unjoined => {
+                let last = boot::last_shutdown(path, &boot)?;
+                identity::write(path, identity)?;
+                last
+            }
+            Claim::New => {
+                replace_file(&path.join(UNJOINED), &[], FileAccess::Everyone)?;
+                identity::write(path, identity)?;
+                LastShutdown::Fresh
+            }
         };
         let directory = Self {
             path: path.to_path_buf(),
@@ -217,16 +244,32 @@ fn create(path: &Path) -> Result<(), DirectoryError> {
     missing.into_iter().try_for_each(files::sync_parent)
 }
 
-/// Whether the directory belongs to this node. If not, it is new.
-fn is_of(path: &Path, identity: Identity) -> Result<bool, DirectoryError> {
+/// Why a node may use a directory.
+enum Claim {
+    /// It belongs to this node.
+    Own,
+    /// It was used with another certificate, but never in a cluster. So it holds no data.
+    Unjoined,
+    /// It belongs to no node.
+    New,
+}
+
+fn claim(path: &Path, identity: Identity) -> Result<Claim, DirectoryError> {
+    // The state alone does not tell, since it may have been deleted. Nor does the marker, which
+    // earlier releases leave in place.
+    let is_unjoined = || {
+        let has_no_state = matches!(DataDirectory::cluster_state(path).try_exists(), Ok(false));
+        has_no_state && path.join(UNJOINED).exists()
+    };
     match identity::read(path)? {
-        Some(found) if found == identity => Ok(true),
+        Some(found) if found == identity => Ok(Claim::Own),
+        Some(_) if is_unjoined() => Ok(Claim::Unjoined),
         Some(found) => Err(DirectoryError::OtherIdentity {
             directory: path.to_path_buf(),
             found,
             expected: identity,
         }),
-        None => refuse_unnamed_database(path).map(|()| false),
+        None => refuse_unnamed_database(path).map(|()| Claim::New),
     }
 }
 
@@ -244,3 +287,4 @@ fn refuse_unnamed_database(path: &Path) -> Result<(), DirectoryError> {
 }
 
 const DATABASE: &str = "db";
+const UNJOINED: &str = "UNJOINED";

@@ -170,6 +170,7 @@ fn directories_of_other_nodes_and_clusters_are_refused_and_stay_as_they_were() {
         .0
         .mark_clean()
         .expect("a marker");
+    DataDirectory::mark_joined(parent.path()).expect("no marker");
     for other in [
         Identity {
             node: NodeId(0xb),
@@ -274,4 +275,21 @@ fn secrets_are_readable_by_their_owner_only() {
         .mode();
     assert_eq!(mode & 0o777, 0o600);
     assert!(!parent.path().join("secret.tmp").exists());
+}
+
+#[test]
+fn a_directory_that_never_joined_a_cluster_takes_another_certificate() {
+    let parent = directory();
+    let other = Identity {
+        cluster: ClusterId(0xc2),
+        node: NodeId(0xb),
+    };
+    drop(DataDirectory::open(parent.path(), other).expect("a new directory"));
+    assert!(DataDirectory::examine(parent.path(), OWNER).is_ok());
+    drop(open(parent.path(), "kernel"));
+    let found = DataDirectory::identity_at(parent.path()).expect("a directory");
+    assert_eq!(found, Some(OWNER));
+    // An earlier release joins a cluster without removing the marker.
+    fs::write(DataDirectory::cluster_state(parent.path()), "").expect("a file");
+    assert!(DataDirectory::open(parent.path(), other).is_err());
 }
