@@ -167,3 +167,35 @@ async fn an_import_that_is_killed_again_and_again_counts_once() -> anyhow::Resul
     }
     cluster.finish()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn warnings_and_advice_fit_the_file() -> anyhow::Result<()> {
+    let cluster = cluster(1).await?;
+    for (number, (rows, code, expected)) in [
+        ("a,1\nb,2\nc,3\n", 0, None),
+        ("", 0, Some("has no records")),
+        (
+            "a,1\nb,2\nTotal,3\n",
+            0,
+            Some(":4: the last record, \"Total\""),
+        ),
+        ("a,1\nb,2\nc,4\nSumme,7\n", 0, Some("looks like the total")),
+        ("a,1\nb,\"1,250\"\n", 1, Some("correct them in a new file")),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let path = file(&cluster, &format!("{number}.csv"), format!("sku,n\n{rows}"))?;
+        let options = "--bucket stock --kind counter --key-field sku --value-field n";
+        let line = format!("import {} {options}", path.display());
+        let output = cluster.run_line(&line).await?;
+        let err = output.err;
+        let fits = expected.map_or(err.is_empty(), |expected| err.contains(expected));
+        ensure!(output.code == code && fits, "{rows:?}: {err}");
+        ensure!(
+            !err.contains("strong") && !err.contains("same command"),
+            "{err}"
+        );
+    }
+    cluster.finish()
+}

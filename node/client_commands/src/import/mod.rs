@@ -8,8 +8,9 @@
 //!
 //! Files: `text_file` encodings and lines · `csv`, `json` splitting a file into records · `header`
 //! the columns of a table · `names` finding a field · `record` a record · `source` all records of a
-//! file · `number` parsing numbers and flags · `plan` from a record to a write · `precheck` checks
-//! before the first write · `progress` the progress file · `write` one write · `run` the loop.
+//! file · `number` parsing numbers and flags · `plan` from a record to a write · `precheck`,
+//! `total` checks before the first write · `progress` the progress file · `write` one write · `run`
+//! the loop.
 
 mod csv;
 #[cfg(any(test, feature = "fuzz"))]
@@ -25,6 +26,7 @@ mod record;
 mod run;
 mod source;
 mod text_file;
+mod total;
 mod write;
 
 use std::path::PathBuf;
@@ -312,14 +314,38 @@ fn print(summary: &ImportSummary, output: Output) -> anyhow::Result<()> {
         group_digits(summary.skipped),
         group_digits(summary.errors)
     ))?;
-    if !summary.is_complete || summary.errors > 0 {
-        output.note(
-            "the import is incomplete; the records written so far are kept. Run the same command \
-             again to import the rest, including the records with errors. A strong key with \
-             another value needs --replace",
-        );
-    }
+    advice(summary).for_each(|advice| output.note(advice));
     Ok(())
+}
+
+/// Returns what to do about each reason why records are missing.
+fn advice(summary: &ImportSummary) -> impl Iterator<Item = &'static str> {
+    let refused = summary.errors > summary.invalid + summary.conflicts;
+    let all = [
+        (
+            !summary.is_complete,
+            "the import was interrupted; the records written so far are kept: run the same command \
+             again to import the rest",
+        ),
+        (
+            summary.invalid > 0,
+            "invalid records were left out: correct them in a new file that has only these \
+             records, and import that file. If you change this file instead, all of its records \
+             are imported again",
+        ),
+        (
+            summary.conflicts > 0,
+            "strong keys that have other values were left as they are: run the command again with \
+             --replace to overwrite them",
+        ),
+        (
+            refused,
+            "the cluster refused some records: remove the cause, and run the same command again to \
+             import only these records",
+        ),
+    ];
+    all.into_iter()
+        .filter_map(|(applies, advice)| applies.then_some(advice))
 }
 
 /// How often to ask whether the bucket exists, and the pause after each time.

@@ -113,7 +113,7 @@ impl KeySpec {
         Ok(Self { parts, sort: None })
     }
 
-    fn key(&self, record: &Record) -> Result<Key, String> {
+    pub(super) fn key(&self, record: &Record) -> Result<Key, String> {
         let mut key = String::new();
         for part in &self.parts {
             match part {

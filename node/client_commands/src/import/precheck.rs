@@ -8,22 +8,33 @@ use anyhow::bail;
 use super::header::RequiredFields;
 use super::plan::{ImportPlan, ValueSpec};
 use super::source::SourceFile;
+use super::total::TotalFinder;
 use crate::export::{COLUMNS, ExportRecord};
 use starling::Kind;
 
-/// Reads all records, and returns their number.
+/// What the check of a file has found.
+pub(super) struct Checked {
+    /// The number of records.
+    pub(super) count: u64,
+    /// What may be a mistake, but does not stop the import.
+    pub(super) warning: Option<String>,
+}
+
+/// Reads all records.
 ///
 /// # Errors
 /// If the file cannot be read to its end, or if none of its records can be imported.
-pub(super) fn count(source: &SourceFile, plan: &ImportPlan) -> anyhow::Result<u64> {
+pub(super) fn check(source: &SourceFile, plan: &ImportPlan) -> anyhow::Result<Checked> {
     let mut records = source.records(&plan.required_fields())?;
     let mut count = 0;
     let mut has_valid = false;
     let mut first_error = None;
+    let mut total = TotalFinder::default();
     while let Some(entry) = records.next()? {
         count += 1;
         if !has_valid || plan.may_lose_expiry() {
-            match entry.record.and_then(|record| plan.convert(&record)) {
+            let record = entry.record.as_ref().map_err(String::clone);
+            match record.and_then(|record| plan.convert(record)) {
                 Ok(record) if plan.may_lose_expiry() && record.expires_as_whole() => bail!(
                     "{}:{}: the key expires as a whole; nothing was imported: first create a \
                      bucket for it with `starling bucket create --key-expiry`",
@@ -36,9 +47,12 @@ pub(super) fn count(source: &SourceFile, plan: &ImportPlan) -> anyhow::Result<u6
                 }
             }
         }
+        if let Ok(record) = entry.record {
+            total.handle_record(entry.line, record, plan);
+        }
     }
+    let file = source.file.display();
     if let Some((line, why)) = first_error.filter(|_| !has_valid) {
-        let file = source.file.display();
         let others = match count {
             1 => "the file has no other record",
             _ => "none of the other records can be imported either",
@@ -50,7 +64,13 @@ pub(super) fn count(source: &SourceFile, plan: &ImportPlan) -> anyhow::Result<u6
         };
         bail!("{file}:{line}: {why}; nothing was imported: {others}{advice}");
     }
-    Ok(count)
+    let warning = match total.warning(plan) {
+        Some((line, warning)) => Some(format!("{file}:{line}: {warning}")),
+        None => {
+            (count == 0).then(|| format!("{file} has no records, so there is nothing to import"))
+        }
+    };
+    Ok(Checked { count, warning })
 }
 
 /// Returns the kind of an exported bucket, from the first record; `None` if there is none.

@@ -9,7 +9,7 @@ use indicatif::ProgressBar;
 use tokio::task::JoinSet;
 
 use super::plan::ImportPlan;
-use super::precheck;
+use super::precheck::{self, Checked};
 use super::progress::{self, Progress, RecordEnding, RecordStatus};
 use super::source::{RecordReader, SourceFile};
 use super::write::{RecordWrite, WriteOutcome};
@@ -50,6 +50,10 @@ pub struct ImportSummary {
     pub expired: u64,
     /// Records that could not be imported.
     pub errors: u64,
+    /// Those of them that are invalid, so that only a change of the file helps.
+    pub invalid: u64,
+    /// Those of them whose strong keys have other values.
+    pub conflicts: u64,
     /// Whether the whole file was read.
     pub is_complete: bool,
     /// How long the import took.
@@ -93,7 +97,7 @@ pub struct PreparedImport {
     import: Import,
     progress: Progress,
     records: RecordReader,
-    count: u64,
+    checked: Checked,
 }
 
 impl Import {
@@ -115,7 +119,7 @@ impl Import {
             Ok(PreparedImport {
                 progress,
                 records: self.source.records(&self.plan.required_fields())?,
-                count: precheck::count(&self.source, &self.plan)?,
+                checked: precheck::check(&self.source, &self.plan)?,
                 import: self,
             })
         };
@@ -153,10 +157,13 @@ impl PreparedImport {
             import,
             progress,
             mut records,
-            count,
+            checked,
         } = self;
         for note in &records.notes {
             output.note(format_args!("{}: {note}", import.source.file.display()));
+        }
+        if let Some(warning) = &checked.warning {
+            output.note(format_args!("warning: {warning}"));
         }
         let watch = Stopwatch::start();
         let mut run = ImportRun {
@@ -169,7 +176,7 @@ impl PreparedImport {
             keys: BTreeSet::new(),
             failed_keys: BTreeSet::new(),
             bar: progress_bar::draw(
-                Some(count),
+                Some(checked.count),
                 "{bar:40} {human_pos} of {human_len}  {eta} left",
             ),
             watch,
@@ -211,7 +218,10 @@ impl ImportRun<'_> {
             });
             match record {
                 Ok(record) => self.start(number, line, status, record).await?,
-                Err(why) => self.record_error(number, line, &why)?,
+                Err(why) => {
+                    self.summary.invalid += 1;
+                    self.record_error(number, line, &why)?;
+                }
             }
             while self.writes.len() >= self.limit.current() {
                 self.finish_one().await?;
@@ -308,6 +318,11 @@ impl ImportRun<'_> {
         if is_ordered {
             self.failed_keys.insert(finished.key);
         }
+        match error.kind() {
+            ErrorKind::NotCurrent if self.import.plan.is_strong => self.summary.conflicts += 1,
+            ErrorKind::BadRequest | ErrorKind::TooLarge => self.summary.invalid += 1,
+            _ => {}
+        }
         self.record_error(number, line, &error.to_string())
     }
 
@@ -337,7 +352,8 @@ impl ImportRun<'_> {
         if usize::try_from(self.summary.errors).is_ok_and(|errors| errors >= self.max_errors) {
             bail!(
                 "{} records could not be imported, which is the limit set by --max-errors; the \
-                 records written so far are kept: run the same command again to resume",
+                 records written so far are kept: run the command again with a higher limit to \
+                 import the rest",
                 self.summary.errors
             );
         }
