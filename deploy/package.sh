@@ -36,12 +36,13 @@ lay_out() {
     "$deploy/install.sh" "$binary" "$usr"
     strip "$usr/bin/starling"
     install -D -m 644 -t "$usr/lib/systemd/system" "$deploy"/systemd/*.service
-    install -D -m 644 -t "$usr/share/starling" "$deploy"/systemd/*.env
+    install -D -m 644 -t "$usr/share/starling" "$deploy"/systemd/*.env \
+        "$deploy"/prometheus/{alerts.yaml,grafana.json}
     install -D -m 644 "$deploy/systemd/back-off.conf" "$usr/share/starling/back-off.conf"
     install -D -m 644 "$deploy/systemd/sysusers.conf" "$usr/lib/sysusers.d/starling.conf"
     install -D -m 644 "$deploy/systemd/sysctl.conf" "$usr/lib/sysctl.d/60-starling.conf"
     install -D -m 644 "$deploy/../LICENSE" "$doc/copyright"
-    install -m 644 "$deploy"/../docs/*.md "$doc"
+    install -m 644 "$deploy"/../docs/*.{md,png,svg} "$doc"
     install -D -m 644 -t "$doc/reference" "$deploy"/../docs/reference/*.md
     licences | gzip --best --no-name >"$doc/licences.gz"
 }

@@ -124,6 +124,7 @@ pub const GROUPS: &[Group] = &[
         title: "Run a cluster",
         examples: &[
             "demo --nodes 5",
+            "setup kv-1.example kv-2.example kv-3.example --client shop",
             "server -c kv-0.toml",
             "gateway --token-file token --read-only",
             "redis --token-file token --scripts --strong lock:",

@@ -25,7 +25,7 @@ use client_commands::{
     status, top, upgrade,
 };
 pub use examples::{GROUPS, Group};
-use node_commands::{cert, config, demo, doctor, gateway, init, redis, server, version};
+use node_commands::{cert, config, demo, doctor, gateway, init, redis, server, setup, version};
 use runtime::config::Config;
 use starling::Client;
 
@@ -48,6 +48,12 @@ struct Cli {
 enum Command {
     /// Start a cluster on this machine, run and check a job on it, and open a shell.
     Demo(demo::DemoOptions),
+    /// Write all certificates and configurations for a new cluster.
+    ///
+    /// The directory gets an authority, the files of each node and of a gateway, an admin, and a
+    /// configuration for Prometheus. No machine is contacted. The nodes form the cluster when all
+    /// of them run, and enforce access rules from the start.
+    Setup(setup::SetupOptions),
     /// Run a node.
     ///
     /// The first SIGTERM or SIGINT shuts it down gracefully, and a second one stops it immediately.
@@ -255,6 +261,7 @@ fn execute(cli: Cli, output: Output) -> anyhow::Result<ExitCode> {
             });
         }
         Command::Demo(options) => demo::run(&options, &global),
+        Command::Setup(options) => setup::run(&options, output),
         Command::Server(options) => server::run(&options),
         Command::Gateway(options) => block_on(gateway::run(options, &global))?,
         Command::Redis(options) => block_on(redis::run(options, &global))?,

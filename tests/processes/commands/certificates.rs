@@ -64,3 +64,25 @@ async fn restart_all(cluster: &mut Cluster, value: &str) -> anyhow::Result<()> {
 }
 
 const END: &str = "-----END CERTIFICATE-----\n";
+
+#[tokio::test]
+async fn setup_writes_everything_or_nothing_and_replaces_no_key() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    for wrong in [
+        "a a:7402",
+        "a --client a",
+        "a --client 'no name'",
+        "a --client ../x",
+    ] {
+        let script = format!("! starling setup {wrong}; ls -A");
+        let left = run(&script, directory.path()).await?;
+        ensure!(left.is_empty(), "{wrong}: {left}");
+    }
+    run("starling setup a b c", directory.path()).await?;
+    let key = directory.path().join("cluster/certs/ca.key");
+    let first = fs::read(&key)?;
+    let again = run("starling setup a b c", directory.path()).await;
+    ensure!(again.is_err_and(|error| error.to_string().contains("is not empty")));
+    ensure!(fs::read(&key)? == first);
+    Ok(())
+}

@@ -10,4 +10,6 @@ pub(super) mod gateway;
 pub(super) mod init;
 pub(super) mod redis;
 pub(super) mod server;
+pub(super) mod setup;
+mod url;
 pub(super) mod version;

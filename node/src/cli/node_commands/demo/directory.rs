@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 
 use super::ports::ReservedPorts;
+use crate::cli::node_commands::url::url_parameters;
 use authority::{Authority, CA_CERTIFICATE, CertificateFiles, Validity};
 use client_commands::text::randomness_error;
 use protocol::cluster::InitMember;
@@ -90,16 +91,7 @@ impl DemoDirectory {
 
     /// Returns the URL parameters that authenticate the demo's own client.
     pub(super) fn url_parameters(&self) -> String {
-        let CertificateFiles {
-            certificate,
-            private_key,
-        } = CertificateFiles::named(&self.certs(), CLIENT);
-        format!(
-            "ca={}&cert={}&key={}",
-            percent_encode(&self.certs().join(CA_CERTIFICATE)),
-            percent_encode(&certificate),
-            percent_encode(&private_key)
-        )
+        url_parameters(&self.certs(), CLIENT)
     }
 
     fn prepare(&self, count: usize) -> anyhow::Result<Vec<PreparedNode>> {
@@ -289,19 +281,6 @@ impl PreparedNode {
     }
 }
 
-/// Percent-encodes a path for a URL parameter.
-fn percent_encode(path: &Path) -> String {
-    let mut text = String::new();
-    for byte in path.as_os_str().as_encoded_bytes() {
-        if byte.is_ascii_alphanumeric() || b"/._-".contains(byte) {
-            text.push(char::from(*byte));
-        } else {
-            text += &format!("%{byte:02x}");
-        }
-    }
-    text
-}
-
 const CLIENT: &str = "demo";
 /// The files that the job writes.
 const JOB_FILES: [&str; 2] = ["packages.jsonl", "words.txt"];
@@ -315,15 +294,7 @@ const ENGINE: EngineKind = EngineKind::Memory;
 
 #[cfg(test)]
 mod tests {
-    use super::{DemoDirectory, Path, percent_encode};
-
-    #[test]
-    fn any_path_fits_in_a_url() {
-        assert_eq!(
-            percent_encode(Path::new("/tmp/a b&c=é/ca.pem")),
-            "/tmp/a%20b%26c%3d%c3%a9/ca.pem"
-        );
-    }
+    use super::DemoDirectory;
 
     #[test]
     fn a_kept_demo_continues_with_the_same_nodes() {
