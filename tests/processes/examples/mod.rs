@@ -5,6 +5,7 @@
 mod demo;
 mod manual;
 pub mod page;
+mod production;
 mod readme;
 mod terminal;
 
