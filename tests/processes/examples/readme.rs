@@ -43,10 +43,6 @@ async fn the_commands_in_the_readme_work_as_printed() -> anyhow::Result<()> {
 async fn the_make_targets_in_the_readme_exist() -> anyhow::Result<()> {
     let readme = Page::read("README.md")?;
     let commands = readme.block("Install, run, test", "sh")?;
-    let (clone, commands) = commands
-        .split_once('\n')
-        .context("the block has one line")?;
-    ensure!(clone.starts_with("git clone "), "{clone}");
     let mut dry = shell(commands, &root())?;
     let output = dry.env("MAKEFLAGS", "n").output().await?;
     let output = succeeded(commands, output)?;
