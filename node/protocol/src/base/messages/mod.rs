@@ -192,6 +192,14 @@ pub struct Replicate {
     pub finished: Option<Finished>,
 }
 
+impl Replicate {
+    /// Returns the operation of the write, and the report that its client has sent along.
+    pub(crate) fn report(&self) -> Option<(crdt::OpId, Finished)> {
+        let report = self.finished?;
+        Some((self.changes.first()?.event.operation?.id, report))
+    }
+}
+
 /// Leaves out the last fields while they are empty, because older nodes do not accept them.
 impl Serialize for Replicate {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

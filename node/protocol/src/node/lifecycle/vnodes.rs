@@ -27,7 +27,6 @@ use crate::node::lifecycle::scrub_pass::Pass;
 use crate::node::lifecycle::slots::Unreadable;
 use crate::node::lifecycle::topology::Topology;
 use crate::node::shards::Shard;
-use crate::partition::retries::FinishedReports;
 use crate::partition::vnode::{Limits, Vnode, VnodeSetup};
 use crdt::Clock;
 use ring::{NodeId, ReplicaCount, VnodeId};
@@ -57,8 +56,6 @@ pub(crate) struct Vnodes {
     read_error: Option<String>,
     /// The vnodes with strong keys that have started since this was last emptied.
     pub(crate) started: Vec<VnodeId>,
-    /// Which operations their clients will not send again.
-    pub(crate) reports: FinishedReports,
 }
 
 impl Vnodes {
@@ -83,7 +80,6 @@ impl Vnodes {
             damage: None,
             read_error: None,
             started: Vec::new(),
-            reports: FinishedReports::default(),
         }
     }
 
@@ -120,12 +116,6 @@ impl Vnodes {
     /// Returns the vnodes that are out of use until they can be read.
     pub(crate) fn unreadable(&self) -> impl Iterator<Item = (VnodeId, &Unreadable<Vnode>)> {
         self.slots.unreadable()
-    }
-
-    /// Lets a vnode forget the records of finished operations. Returns how many.
-    pub(crate) fn forget_finished(&mut self, id: VnodeId) -> usize {
-        let vnode = self.slots.get_mut(&id);
-        vnode.map_or(0, |vnode| vnode.forget_finished(&self.reports))
     }
 
     /// Returns the buckets whose rows are deleted.

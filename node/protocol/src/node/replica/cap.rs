@@ -38,7 +38,7 @@ impl Replica {
         let deferred: usize = self.vnodes.awake().map(Vnode::deferred_records).sum();
         let limits = &mut self.config.limits;
         limits.may_defer_records = deferred < limits.deferred_records;
-        self.vnodes.reports.forget_silent(now);
+        self.reports.forget_silent(now);
     }
 
     /// Cuts the largest journals until they fit beside the event logs.

@@ -22,7 +22,7 @@ use crate::base::time::Time;
 use crate::node::batch::Batch;
 use crate::node::replica::Replica;
 use crate::node::replication::{ReplicaConfig, log_rights};
-use crate::partition::retries::RECORDS_PER_SWEEP;
+use crate::partition::retries::{FinishedReports, RECORDS_PER_SWEEP};
 use crate::partition::vnode::{Limits, Trimmed, Vnode};
 use crdt::Hlc;
 use ring::{NodeId, VnodeId};
@@ -162,6 +162,7 @@ impl Replica {
         let is_responsive = |peer: &NodeId| self.rights_queue.is_responsive(*peer, &self.peers);
         let reachable: BTreeSet<NodeId> = self.peers.reachable().filter(is_responsive).collect();
         let mut made = Vec::new();
+        let reports = &self.reports;
         let mut entries = 0;
         let mut last = None;
         // The more requests a batch has, the more events follow, and the longer it takes anyway.
@@ -172,13 +173,13 @@ impl Replica {
         // Each vnode counts as an entry, so the step ends before it needs more of them.
         let ids = self.vnodes.awake_from(left).take(most).map(Vnode::id);
         for id in ids.collect::<Vec<_>>() {
-            self.freed_records += self.vnodes.forget_finished(id) as u64;
             // What has come for a waiting request must not be granted away before it has enough.
             let may_even_out = !self.rights_queue.is_waiting_in(id);
             let cleaned =
                 self.vnodes
                     .change(id, &self.config.limits, batch, |vnode, _, stage| {
-                        let mut cleaned = clean(vnode, hlc, now, passed_ms, limits, stage)?;
+                        let mut cleaned =
+                            clean(vnode, hlc, now, passed_ms, reports, limits, stage)?;
                         if may_even_out {
                             cleaned.add(
                                 vnode
@@ -195,6 +196,7 @@ impl Replica {
             if cleaned.is_marked {
                 batch.barrier = batch.barrier.max(Durability::Wal);
             }
+            self.freed_records += cleaned.freed_records as u64;
             self.housekeeping.has_more |= cleaned.has_more;
             if cleaned.is_changed {
                 batch.touched.push(id);
@@ -284,6 +286,7 @@ struct Cleaned {
     /// The vnode has marked itself as catching up.
     is_marked: bool,
     copies_journals: bool,
+    freed_records: usize,
     /// The events that the vnode has made.
     made: Vec<Change>,
 }
@@ -303,13 +306,16 @@ fn clean(
     hlc: Hlc,
     now: Time,
     passed_ms: u64,
+    reports: &FinishedReports,
     limits: &Limits,
     stage: &mut Stage<'_>,
 ) -> Result<Cleaned, SourceError> {
     let mut made = vnode.cancel_duplicates(hlc, limits, stage)?;
     let purged = vnode.purger().purge_cleared(hlc, limits, stage)?;
     made.extend(purged.own_changes);
+    let mut freed_records = 0;
     let trimmed = if vnode.trimmer().is_trim_due() {
+        freed_records = vnode.forget_finished(reports);
         let ranges = vnode.trimmer().trim_ranges(limits, stage)?;
         let mut trimmed = vnode.trim(hlc, limits, stage)?;
         trimmed.entries += ranges;
@@ -357,6 +363,7 @@ fn clean(
             || cut > 0
             || vnode.full_sync().lacks_contexts(),
         is_marked,
+        freed_records,
         copies_journals: vnode.copies_journals(),
         made,
     })

@@ -37,6 +37,7 @@ use crate::node::replication::{Pace, Peers, Stamps};
 use crate::node::rights_queue::{RightsQueue, Spend};
 use crate::node::strong::StrongKeys;
 use crate::node::watches::Watches;
+use crate::partition::retries::FinishedReports;
 use crate::partition::vnode::Vnode;
 use housekeeping::Housekeeping;
 use ring::{NodeId, ReplicaCount, Ring, VnodeId};
@@ -77,6 +78,8 @@ pub struct Replica {
     free_bytes: u64,
     /// How often a journal was cut at the cap.
     journal_cuts: u64,
+    /// Which operations their clients will not send again.
+    reports: FinishedReports,
     /// Records that were forgotten because their operations were finished.
     freed_records: u64,
     last_tick: Time,
@@ -117,6 +120,7 @@ impl Replica {
             syncs: Syncs::default(),
             free_bytes: u64::MAX,
             journal_cuts: 0,
+            reports: FinishedReports::default(),
             freed_records: 0,
             last_tick: Time::default(),
             expired: 0,
@@ -328,6 +332,10 @@ impl Replica {
         until: Time,
         batch: &mut Batch<'_>,
     ) -> Result<(), SourceError> {
+        if let Some(report) = command.finished {
+            self.reports
+                .handle_report(command.operation, report, batch.now.time);
+        }
         let result = self.replication().write(id, &command, durability, batch)?;
         if let Err(WriteError::Rejected(refusal @ Rejected::Insufficient { .. })) = result {
             let spend = Spend {

@@ -1,7 +1,8 @@
 //! Answers to the requests of peers.
 
 use crate::base::messages::{
-    CopyJournal, PeerReply, PeerRequest, Pull, PullKey, ReadRows, Refusal, RowsRead, Sync,
+    CopyJournal, PeerReply, PeerRequest, Pull, PullKey, ReadRows, Refusal, Replicate, RowsRead,
+    Sync,
 };
 use crate::base::storage::SourceError;
 use crate::node::batch::{Batch, Output};
@@ -32,6 +33,9 @@ impl Replica {
         request: PeerRequest,
         batch: &mut Batch<'_>,
     ) -> Result<Option<PeerReply>, SourceError> {
+        if let Some((id, report)) = request.as_replicate().and_then(Replicate::report) {
+            self.reports.handle_report(id, report, batch.now.time);
+        }
         let reply = match request {
             PeerRequest::Keep(kept) => return self.stand_in().keep(from, call, &kept, batch),
             PeerRequest::Again(again) => {

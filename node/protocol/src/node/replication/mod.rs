@@ -59,10 +59,6 @@ impl Replication<'_> {
         if command.read_back.is_some() && batch.read_back_bytes >= READ_BACK_BYTES {
             return Ok(Err(WriteError::Refused(Refusal::Overloaded)));
         }
-        if let Some(report) = command.finished {
-            let reports = &mut self.vnodes.reports;
-            reports.handle_report(command.operation, report, batch.now.time);
-        }
         let hlc = self.hlc.stamp(batch.now.wall_ms);
         let passed_ms = command.has_windows().then(|| self.hlc.passed_ms());
         let written =
@@ -111,11 +107,6 @@ impl Replication<'_> {
             finished,
             ..
         } = replicate;
-        let operation = changes.first().and_then(|change| change.event.operation);
-        if let Some((operation, report)) = operation.zip(*finished) {
-            let reports = &mut self.vnodes.reports;
-            reports.handle_report(operation.id, report, batch.now.time);
-        }
         if self.lacks_space(*id, &mut changes.iter().map(|change| &change.event)) {
             return Ok(PeerReply::Refused(Refusal::DiskFull));
         }
