@@ -1,8 +1,8 @@
 //! The options of RocksDB.
 //!
 //! The column families differ in their use: `data` is large and read at random. `dotlog` is
-//! appended, read soon after, and trimmed from the front. `records` grows for half an hour and is
-//! then swept. The others are small. [`LogRecovery`] decides which damage at the end of the log is
+//! appended, read soon after, and trimmed from the front. `records` keeps each entry for half an
+//! hour. The others are small. [`LogRecovery`] decides which damage at the end of the log is
 //! accepted.
 
 use rocksdb::{
@@ -133,9 +133,12 @@ impl RocksConfig {
     pub(super) fn family(self, table: Table, cache: &Cache) -> Result<Options, Error> {
         let mut options = Options::default().get_options_from_string(by_name(table))?;
         let write_buffer = match table {
+            // Events are trimmed within seconds. The longer they stay in memory, the fewer of them
+            // are ever written to a file.
+            Table::Dotlog => self.write_buffer().saturating_mul(3),
             // Every file of new records is merged with most of the old ones. Few large files cost
             // 10 % less than many small ones.
-            Table::Data | Table::Dotlog | Table::Records => self.write_buffer(),
+            Table::Data | Table::Records => self.write_buffer(),
             Table::Hints | Table::Meta => self.write_buffer() / 4,
         };
         options.set_write_buffer_size(write_buffer);
