@@ -233,8 +233,8 @@ struct LatencyHistogram {
 
 impl LatencyHistogram {
     fn add(&mut self, took: Duration) {
-        let bucket = bounds().position(|bound| took <= bound);
-        self.counts[bucket.unwrap_or(BUCKETS - 1)] += 1;
+        let bucket = BOUNDS.partition_point(|&bound| bound < took);
+        self.counts[bucket.min(BUCKETS - 1)] += 1;
         self.total += 1;
         if self.total >= DECAY_AT {
             self.counts.iter_mut().for_each(|count| *count /= 2);
@@ -248,22 +248,26 @@ impl LatencyHistogram {
             return None;
         }
         let mut under = 0;
-        let reached = bounds().zip(self.counts).find(|(_, count)| {
+        let reached = self.counts.iter().position(|count| {
             under += count;
             20 * under >= 19 * self.total
         });
-        reached.map(|(bound, _)| bound)
+        reached.map(|bucket| BOUNDS[bucket])
     }
 }
 
-/// Returns the upper bounds of the buckets: 64 µs, 90 µs, 128 µs and so on.
-fn bounds() -> impl Iterator<Item = Duration> {
-    (0..BUCKETS).map(|at| {
+/// The upper bounds of the buckets: 64 µs, 90 µs, 128 µs and so on.
+const BOUNDS: [Duration; BUCKETS] = {
+    let mut bounds = [Duration::ZERO; BUCKETS];
+    let mut at = 0;
+    while at < BUCKETS {
         let power = 64_u64 << (at / 2);
         let between = if at % 2 == 1 { power * 2 / 5 } else { 0 };
-        Duration::from_micros(power + between)
-    })
-}
+        bounds[at] = Duration::from_micros(power + between);
+        at += 1;
+    }
+    bounds
+};
 
 fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
