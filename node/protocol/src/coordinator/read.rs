@@ -44,6 +44,8 @@ pub(crate) struct Read {
     /// The owners that have been asked and have not answered.
     outstanding: NodeSet,
     replies: BTreeMap<NodeId, RowsRead>,
+    /// How many of them count towards `r`.
+    counted: u8,
     /// The owners whose replicas refuse reads.
     refusing: BTreeSet<NodeId>,
     begun: Time,
@@ -128,6 +130,7 @@ impl Read {
         } = timeouts;
         let hedge_at = (hedge_after < ask_next_after).then(|| now.after(hedge_after));
         Self {
+            counted: live.count(Quorum::Read(required), |_| false),
             operation,
             live,
             owners,
@@ -172,7 +175,9 @@ impl Read {
             return;
         }
         self.add_reply(from, rows);
-        if self.counted() < self.operation.r {
+        let r = Quorum::Read(self.operation.r);
+        self.counted = self.live.count(r, |node| self.has_counted(node));
+        if self.counted < self.operation.r {
             return;
         }
         if self.has_session_events() {
@@ -301,7 +306,7 @@ impl Read {
     /// Returns whether the replies are enough for an answer: `r` owners count, together they hold
     /// what the session has seen, and every value that the answer shows is there.
     pub(crate) fn is_answered(&self) -> bool {
-        self.counted() >= self.operation.r
+        self.counted >= self.operation.r
             && self.has_session_events()
             && large_values::missing_values(&self.replies).is_empty()
     }
@@ -323,7 +328,7 @@ impl Read {
             refusing: self.refusing.clone(),
             owners: self.live.clone(),
             reachable,
-            done: self.join_replies(self.counted()),
+            done: self.join_replies(self.counted),
             operation: self.operation.clone(),
         })
     }
@@ -331,7 +336,7 @@ impl Read {
     /// Returns the result, once enough owners have answered or no more can. The result takes the
     /// replies with it.
     pub(crate) fn poll_event(&mut self) -> Option<Result<ReadDone, OperationError>> {
-        let answered = self.counted();
+        let answered = self.counted;
         let required = self.operation.r;
         if self.is_answered() {
             return Some(Ok(self.join_replies(answered)));
@@ -413,18 +418,13 @@ impl Read {
         self.owners.append(&mut left);
     }
 
-    /// Returns the number of replies that count towards `r`.
-    fn counted(&self) -> u8 {
-        let r = Quorum::Read(self.operation.r);
-        self.live.count(r, |node| self.has_counted(node))
-    }
-
     fn has_counted(&self, owner: NodeId) -> bool {
         let counts = |reply: &RowsRead| !reply.catching_up || self.operation.local;
         self.replies.get(&owner).is_some_and(counts)
     }
 
     fn join_replies(&mut self, answered: u8) -> ReadDone {
+        self.counted = 0;
         answer(&mut self.operation, mem::take(&mut self.replies), answered)
     }
 }

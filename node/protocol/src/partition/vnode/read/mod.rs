@@ -241,9 +241,10 @@ fn with_clears(
 ) -> Result<Selected, SourceError> {
     let mut selected = Selected::default();
     selected.rows.extend(row);
-    let from = key.as_bytes();
-    let to = successor(key.as_bytes());
-    add_clears(source, from, &to, clears, &mut selected.rows)?;
+    if !clears.is_empty() {
+        let from = key.as_bytes();
+        add_clears(source, from, &successor(from), clears, &mut selected.rows)?;
+    }
     Ok(selected)
 }
 
