@@ -64,6 +64,7 @@ pub struct Encoder {
 
 impl Encoder {
     /// Creates an empty buffer with capacity for `capacity` bytes.
+    #[inline]
     #[must_use]
     pub fn with_capacity(capacity: usize) -> Self {
         Self {
@@ -72,16 +73,19 @@ impl Encoder {
     }
 
     /// Appends one byte.
+    #[inline]
     pub fn u8(&mut self, value: u8) {
         self.bytes.push(value);
     }
 
     /// Appends a varint.
-    pub fn varint(&mut self, value: u64) {
-        match u8::try_from(value) {
-            Ok(byte @ ..0x80) => self.u8(byte),
-            _ => self.varint_wide(u128::from(value)),
+    #[inline]
+    pub fn varint(&mut self, mut value: u64) {
+        while value >= 0x80 {
+            self.u8((value & 0x7f) as u8 | 0x80);
+            value >>= 7;
         }
+        self.u8((value & 0x7f) as u8);
     }
 
     /// Appends a varint of up to 128 bits.
@@ -99,27 +103,32 @@ impl Encoder {
     }
 
     /// Appends eight bytes, big endian.
+    #[inline]
     pub fn u64(&mut self, value: u64) {
         self.bytes.extend_from_slice(&value.to_be_bytes());
     }
 
     /// Appends sixteen bytes, big endian.
+    #[inline]
     pub fn u128(&mut self, value: u128) {
         self.bytes.extend_from_slice(&value.to_be_bytes());
     }
 
     /// Appends a length and that many bytes.
+    #[inline]
     pub fn bytes(&mut self, value: &[u8]) {
         self.varint(value.len() as u64);
         self.bytes.extend_from_slice(value);
     }
 
     /// Appends bytes without a length.
+    #[inline]
     pub fn raw(&mut self, value: &[u8]) {
         self.bytes.extend_from_slice(value);
     }
 
     /// Returns the bytes.
+    #[inline]
     #[must_use]
     pub fn finish(self) -> Vec<u8> {
         self.bytes
@@ -143,6 +152,7 @@ impl<'a> Decoder<'a> {
     ///
     /// # Errors
     /// [`DecodeError::Truncated`] at the end of the input.
+    #[inline]
     pub fn u8(&mut self, field: &'static str) -> Result<u8, DecodeError> {
         let (&first, rest) = self
             .rest
@@ -156,6 +166,7 @@ impl<'a> Decoder<'a> {
     ///
     /// # Errors
     /// At the end of the input, or when the byte names another format.
+    #[inline]
     pub fn format(&mut self, known: u8, field: &'static str) -> Result<(), DecodeError> {
         let found = self.u8(field)?;
         if found == known {
@@ -169,10 +180,19 @@ impl<'a> Decoder<'a> {
     ///
     /// # Errors
     /// When the input ends, the value has more than 64 bits, or the form is not the shortest.
+    #[inline]
     pub fn varint(&mut self, field: &'static str) -> Result<u64, DecodeError> {
-        if let [byte @ ..0x80, rest @ ..] = self.rest {
-            self.rest = rest;
-            return Ok(u64::from(*byte));
+        // Nine bytes cannot overflow. Longer and invalid numbers take the slow path.
+        let mut value = 0;
+        for (index, &byte) in self.rest.iter().take(9).enumerate() {
+            value |= u64::from(byte & 0x7f) << (7 * index);
+            if byte < 0x80 {
+                if byte == 0 && index > 0 {
+                    break;
+                }
+                self.rest = self.rest.get(index + 1..).unwrap_or_default();
+                return Ok(value);
+            }
         }
         let wide = self.varint_wide(field)?;
         u64::try_from(wide).map_err(|_too_wide| DecodeError::Invalid { field })
@@ -213,6 +233,7 @@ impl<'a> Decoder<'a> {
     ///
     /// # Errors
     /// [`DecodeError::Truncated`] when fewer are left.
+    #[inline]
     pub fn u64(&mut self, field: &'static str) -> Result<u64, DecodeError> {
         let (head, rest) = self
             .rest
@@ -226,6 +247,7 @@ impl<'a> Decoder<'a> {
     ///
     /// # Errors
     /// [`DecodeError::Truncated`] when fewer are left.
+    #[inline]
     pub fn u128(&mut self, field: &'static str) -> Result<u128, DecodeError> {
         let (head, rest) = self
             .rest
@@ -239,6 +261,7 @@ impl<'a> Decoder<'a> {
     ///
     /// # Errors
     /// When fewer bytes are left than the length says.
+    #[inline]
     pub fn bytes(&mut self, field: &'static str) -> Result<&'a [u8], DecodeError> {
         let length = self.count(field)?;
         let (head, rest) = self
@@ -254,6 +277,7 @@ impl<'a> Decoder<'a> {
     ///
     /// # Errors
     /// When the count is greater than the number of remaining bytes.
+    #[inline]
     pub fn count(&mut self, field: &'static str) -> Result<usize, DecodeError> {
         let count = self.varint(field)?;
         match usize::try_from(count) {
@@ -272,6 +296,7 @@ impl<'a> Decoder<'a> {
     ///
     /// # Errors
     /// [`DecodeError::TrailingBytes`] when bytes are left.
+    #[inline]
     pub fn finish(self) -> Result<(), DecodeError> {
         match self.rest.len() {
             0 => Ok(()),

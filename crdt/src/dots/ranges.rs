@@ -94,6 +94,15 @@ impl Ranges {
     /// Returns the counters that are in `self` and not in `other`.
     pub(super) fn difference(&self, other: &Self) -> Self {
         let mut left = SmallVec::new();
+        // Most sets are clocks without gaps.
+        if let ([(first, last)], [(begin, end)]) = (&self.0[..], &other.0[..])
+            && begin <= first
+        {
+            if end < last {
+                left.push((*first.max(&(end + 1)), *last));
+            }
+            return Self(left);
+        }
         let mut others = other.0.iter().copied().peekable();
         for &(first, last) in &self.0 {
             while others.next_if(|&(_, end)| end < first).is_some() {}
