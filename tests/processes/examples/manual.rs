@@ -126,6 +126,10 @@ fn every_command_for_operators_is_valid() -> anyhow::Result<()> {
         "docs/access.md",
         "docs/ring.md",
         "docs/troubleshoot.md",
+        "docs/emergencies.md",
+        "docs/upgrade.md",
+        "docs/regions.md",
+        "docs/reference/clusters.md",
         "docs/performance.md",
     ] {
         for block in Page::read(name)?.blocks() {

@@ -28,11 +28,11 @@ fn links_and_headings_are_found() {
     assert_eq!(anchors(text), ["a-b-c"]);
 }
 
-/// Returns the pages at the top of the tree, in `docs`, and in the folder of each crate.
+/// Returns the pages at the top of the tree, of the manual, and in the folder of each crate.
 fn pages(root: &Path) -> Vec<PathBuf> {
     let mut folders = entries(root);
     folders.retain(|path| path.is_dir() && !name_of(path).starts_with('.'));
-    folders.push(root.to_owned());
+    folders.extend([root.to_owned(), root.join("docs/reference")]);
     let files = folders.iter().flat_map(|folder| entries(folder));
     files
         .filter(|path| name_of(path).ends_with(".md"))
