@@ -213,11 +213,15 @@ impl fmt::Display for Error {
                     " [it may have been applied; resend it as operation {id}, and it counts once]"
                 )?;
             }
-            (Outcome::AppliedBelowQuorum { acks, required }, _) => write!(
-                f,
-                " [applied at {acks} of {required} replicas; it is not rolled back and will reach \
-                 the others]"
-            )?,
+            (Outcome::AppliedBelowQuorum { acks, required }, _) => {
+                let resend = operation.map(|id| format!("; resend it only as operation {id}"));
+                write!(
+                    f,
+                    " [applied at {acks} of {required} replicas; it is not rolled back and will \
+                     reach the others{}]",
+                    resend.unwrap_or_default()
+                )?;
+            }
         }
         match (node.map(|node| self.names.of_node(node)), attempts) {
             (None, 0) => Ok(()),

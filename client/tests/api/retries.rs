@@ -414,3 +414,17 @@ async fn an_error_keeps_the_answer_of_a_node_and_lists_all_attempts() {
         "{text}"
     );
 }
+
+#[tokio::test]
+async fn the_error_of_a_write_below_its_quorum_names_its_operation() {
+    let outcome = Outcome::AppliedBelowQuorum {
+        acks: 2,
+        required: 3,
+    };
+    let kind = FailureKind::QuorumNotReached;
+    let fake = FakeCluster::start(1, move |_, _| failed(kind, outcome));
+    let counter = fake.client().await.bucket("counters").counter("home");
+    let error = counter.add(1).await.unwrap_err();
+    let id = error.operation().unwrap().to_string();
+    assert!(error.to_string().contains(&id), "{error}");
+}

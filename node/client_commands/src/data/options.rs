@@ -86,8 +86,8 @@ pub struct WriteOptions {
     /// Print the key's state at the coordinator right after the write.
     #[arg(long)]
     pub(super) return_value: bool,
-    /// Id of the operation. If the outcome of a write is unknown, repeat it with the same id: it
-    /// counts once.
+    /// Id of the operation, 48 hexadecimal digits. If a write fails with an error that names its
+    /// id, repeat the write with that id: it counts once.
     #[arg(long, value_name = "ID", conflicts_with = "idempotency_key")]
     pub(super) operation: Option<OperationId>,
     /// A name of your own for the operation, such as an order number. An operation that is repeated
