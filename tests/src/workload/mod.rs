@@ -167,11 +167,14 @@ pub async fn clients_in(
         keep_alive: Duration::from_millis(200),
         ..Limits::default()
     };
+    // On a busy machine, a handshake can take longer than that timeout.
     let client = |profile: Profile| {
-        let builder = cluster.client_builder_in(region).limits(limits);
-        builder
-            .default_profile(profile.scope(scope).timeout(Duration::from_secs(2)))
-            .connect()
+        let profile = profile.scope(scope).timeout(Duration::from_secs(2));
+        crate::cluster::until("a client connects", move || {
+            let builder = cluster.client_builder_in(region).limits(limits);
+            let builder = builder.default_profile(profile.clone());
+            async move { builder.connect().await.ok() }
+        })
     };
     Ok([
         client(Profile::new()).await?,
