@@ -227,7 +227,7 @@ find_rocksdb() {
 }
 
 # Part of the name in the cache. Increase it when a change to compile_rocksdb changes the library.
-recipe=2
+recipe=3
 
 # Builds the library, and renames it into the cache when it is complete. So an interrupted build
 # never leaves an incomplete library there.
@@ -268,7 +268,7 @@ compile_rocksdb() {
         "The sources of librocksdb-sys $version are not where they were expected ($source, $lz4)." \
         "Point ROCKSDB_LIB_DIR at a RocksDB ${version#*+} of your own."
     write_parts "$source"
-    flags=(-std=c++20 -O3 -fPIC -ffunction-sections -fdata-sections -w -include cstdint
+    flags=(-std=c++20 -O2 -fPIC -ffunction-sections -fdata-sections -w -include cstdint
         -DNDEBUG=1 -DLZ4=1 -DHAVE_ALIGNED_NEW -DHAVE_UINT128_EXTENSION -DOS_LINUX
         -DROCKSDB_PLATFORM_POSIX -DROCKSDB_LIB_IO_POSIX -DROCKSDB_SCHED_GETCPU_PRESENT
         -DROCKSDB_AUXV_GETAUXVAL_PRESENT -DROCKSDB_FALLOCATE_PRESENT
