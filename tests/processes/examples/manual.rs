@@ -175,15 +175,16 @@ fn every_program_on_the_pages_is_a_part_of_an_example() -> anyhow::Result<()> {
         examples.push(without_indentation(&fs::read_to_string(entry?.path())?));
     }
     for name in [
-        "tutorial",
-        "recipes",
-        "client",
-        "guarantees",
-        "data-types",
-        "strong-keys",
-        "watches",
+        "README.md",
+        "docs/tutorial.md",
+        "docs/recipes.md",
+        "docs/client.md",
+        "docs/guarantees.md",
+        "docs/data-types.md",
+        "docs/strong-keys.md",
+        "docs/watches.md",
     ] {
-        let page = Page::read(&format!("docs/{name}.md"))?;
+        let page = Page::read(name)?;
         for block in page
             .blocks()
             .iter()
@@ -191,11 +192,7 @@ fn every_program_on_the_pages_is_a_part_of_an_example() -> anyhow::Result<()> {
         {
             let program = without_indentation(block.text);
             let is_run = examples.iter().any(|example| example.contains(&program));
-            ensure!(
-                is_run,
-                "docs/{name}.md: no example contains\n{}",
-                block.text
-            );
+            ensure!(is_run, "{name}: no example contains\n{}", block.text);
         }
     }
     Ok(())
