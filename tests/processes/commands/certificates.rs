@@ -86,3 +86,13 @@ async fn setup_writes_everything_or_nothing_and_replaces_no_key() -> anyhow::Res
     ensure!(fs::read(&key)? == first);
     Ok(())
 }
+
+#[tokio::test]
+async fn setup_does_not_take_a_second_client_or_zone_for_a_machine() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let script = "starling setup a b c --zones east west --client shop archivist >/dev/null
+        ls cluster/nodes cluster/certs/archivist.pem";
+    let out = run(script, directory.path()).await?;
+    ensure!(out.ends_with("cluster/nodes:\na\nb\nc\n"), "{out}");
+    Ok(())
+}

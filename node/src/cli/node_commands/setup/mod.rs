@@ -27,25 +27,27 @@ use runtime::config::parse_listen_address;
 /// Which cluster to set up.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct SetupOptions {
-    /// The DNS name or IP address of each machine, with :PORT unless its port is 7401.
+    /// The DNS name or IP address of each machine, with :PORT unless its port is 7401. Name the
+    /// machines before the options.
     #[arg(required = true, value_name = "HOST", num_args = 1..=255)]
     machines: Vec<Machine>,
     /// The directory to create.
     #[arg(short, long, default_value = "cluster", value_name = "DIR")]
     directory: PathBuf,
-    /// Programs that need a certificate, with commas between them.
-    #[arg(long = "client", value_name = "NAME", value_delimiter = ',')]
+    /// Programs that need a certificate, separated by commas or spaces.
+    #[arg(long = "client", value_name = "NAME", value_delimiter = ',', num_args = 1..)]
     clients: Vec<String>,
     /// The zones of the machines, in their order; a shorter list is repeated. By default, each
     /// machine is a zone of its own.
-    #[arg(long, value_name = "ZONE", value_delimiter = ',', value_parser = parse_zone)]
+    #[arg(long, value_name = "ZONE", value_delimiter = ',', num_args = 1..)]
+    #[arg(value_parser = parse_zone)]
     zones: Vec<Zone>,
     /// Where the nodes serve health checks and metrics, without authentication. Prometheus on
     /// another machine needs :7480, which means all interfaces.
     #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7480")]
     #[arg(value_parser = parse_listen_address)]
     http: SocketAddr,
-    /// The ring has 2^BITS partitions. With 8 bits, there are enough for 64 nodes.
+    /// The ring has 2^BITS partitions. 8 bits are enough for 64 nodes.
     #[arg(long, default_value_t = 8, value_name = "BITS")]
     partition_bits: u8,
     /// How long the certificates of nodes and clients are valid: a number of days, or a period such
