@@ -62,13 +62,13 @@ impl fmt::Display for Notice {
             Self::FormedAgain { old, new } => write!(
                 f,
                 "the cluster has formed again (forming {new}, before {old}) and has none of its \
-                 former data; this client goes on with the new one, which refuses the contexts, \
-                 sessions and cursors of the old one"
+                 former data; this client continues with the new cluster, which refuses the \
+                 contexts, sessions and cursors of the old cluster"
             ),
             Self::ForeignSeed { seed } => write!(
                 f,
-                "the seed {seed} belongs to another forming of the cluster than most seeds, and is \
-                 not used: see `starling status`"
+                "the seed {seed} and most other seeds belong to clusters that formed separately, \
+                 so this seed is not used: see `starling status`"
             ),
             Self::RegionOfSeed { seed, region } => write!(
                 f,
@@ -77,8 +77,7 @@ impl fmt::Display for Notice {
             ),
             Self::OtherRegion { home, serving } => write!(
                 f,
-                "region {home} does not have all data, so this client uses region {serving} until \
-                 it has"
+                "region {home} does not have all data, so this client uses region {serving} for now"
             ),
         }
     }

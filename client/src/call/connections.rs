@@ -250,7 +250,7 @@ impl NodeError {
     /// Returns the error for a node or seed of another forming.
     pub(super) fn other_forming(name: &str) -> Self {
         let message = format!(
-            "{name} belongs to another forming of the cluster, and counts as down; nothing was \
+            "{name} belongs to a cluster that formed separately, and counts as down; nothing was \
              sent: see `starling status`"
         );
         Self::new(Cause::OtherForming, message)

@@ -42,4 +42,5 @@ const VERSION: u8 = 1;
 const DAMAGED: &str =
     "the cursor is damaged or of another version; nothing was read: start from the beginning";
 const FOREIGN: &str = "the cursor belongs to another scan, list of keys, watch or cluster; nothing \
-                       was read: use it with the one that returned it, or start from the beginning";
+                       was read: use the cursor with the call that returned it, or start from the \
+                       beginning";

@@ -72,7 +72,7 @@ pub enum LeaseAction {
     Acquire {
         /// For how long after this request, in milliseconds.
         ttl_ms: u32,
-        /// What others see of the holder.
+        /// A note about the holder, which other clients can see.
         note: String,
         /// How long the node may hold the answer back while another client is ahead. With `None`
         /// the client does not join the queue.

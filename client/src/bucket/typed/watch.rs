@@ -33,7 +33,7 @@ fn all<T: DeserializeOwned, C: Codec>(
         | State::Estimate(_)
         | State::Map(_) => {
             let message = format!(
-                "bucket {} holds no values of a type; nothing was changed: watch it with \
+                "bucket {} does not hold typed values; nothing was changed: watch it with \
                  `Client::bucket`",
                 target.bucket
             );

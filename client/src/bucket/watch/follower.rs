@@ -215,5 +215,5 @@ fn classify(error: &Error) -> PollFailure {
     }
 }
 
-const BEHIND: &str = "no owner has all that this watch was shown; it goes on when one has caught \
-                      up, or starts again with a snapshot";
+const BEHIND: &str = "no owner has everything that this watch has seen; the watch continues when \
+    an owner has caught up, or starts again with a snapshot";
