@@ -142,7 +142,7 @@ async fn refuses_what_is_not_there(cluster: &Cluster, good: &str, bad: &str) -> 
             "--bucket carts --only-key z --missing",
             "does not have this key",
         ),
-        ("--at 2020-01-01T00:00:00Z", "the oldest one"),
+        ("--at 2020-01-01T00:00:00Z", "the oldest backup"),
         ("--backup 20200101T000000.000Z", "no backup 2020"),
     ] {
         cluster

@@ -81,7 +81,7 @@ async fn a_member_that_has_formed_its_own_cluster_counts_as_down() -> anyhow::Re
         .local()
         .on_node(cluster.nodes()[2].id())
         .await;
-    ensure!(refused.is_err_and(|error| error.to_string().contains("another forming")));
+    ensure!(refused.is_err_and(|error| error.to_string().contains("formed separately")));
     ensure!(users.get("stray").await?.siblings().is_empty());
     ensure!(
         stray

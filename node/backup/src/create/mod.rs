@@ -118,7 +118,8 @@ pub async fn create(
         }
     }
     Err(Error::Refused(
-        "later backups keep finishing before this one; it was not made: take one at a time"
+        "backups that started later keep finishing first; this backup was not made: run one \
+         backup at a time"
             .to_owned(),
     ))
 }

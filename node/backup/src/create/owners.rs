@@ -221,8 +221,8 @@ pub(super) fn check_omitted(client: &Client, without: &BTreeSet<String>) -> Resu
     let wrong = without.iter().find(|name| !others.contains(&name.as_str()));
     wrong.map_or(Ok(()), |name| {
         Err(Error::Refused(format!(
-            "region {name} cannot be omitted; nothing was done: the regions beside that of the \
-             seed are [{}]",
+            "region {name} cannot be omitted; nothing was done: the regions other than the seed's \
+             are [{}]",
             others.join(", ")
         )))
     })

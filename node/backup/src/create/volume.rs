@@ -57,8 +57,8 @@ pub(super) fn compare(manifest: &mut Manifest, previous: &Manifest) -> Option<St
         .larger
         .push((previous.id, manifest.id.0.saturating_add(WEEK_MS)));
     Some(format!(
-        "this backup has {} % of the size of {}, which `prune` keeps for a week: restore from that \
-         one if keys were lost",
+        "this backup has {} % of the size of {}, which `prune` keeps for a week: restore from \
+         that earlier backup if keys were lost",
         u128::from(now) * 100 / u128::from(before),
         previous.id
     ))

@@ -82,7 +82,7 @@ impl Repository {
         match ended.map(|backup| backup.id).max() {
             Some(id) => self.backup(id).await,
             None => Err(Error::Refused(format!(
-                "no backup had ended by that time; nothing was done: the oldest one is {oldest}"
+                "no backup had ended by that time; nothing was done: the oldest backup is {oldest}"
             ))),
         }
     }

@@ -85,5 +85,5 @@ impl fmt::Display for Location {
 }
 
 const BAD_LOCATION: &str = "a repository is a directory or s3://BUCKET/PREFIX, without \
-                            credentials; nothing was done: those come from the environment or \
-                            from --credentials";
+                            credentials; nothing was done: credentials come from the environment \
+                            or from --credentials";

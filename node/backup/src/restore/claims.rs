@@ -81,8 +81,8 @@ async fn await_end<'a>(
         }
         if let Some((bucket, _)) = new.find(|(_, note)| matches!(note, Note::Claim(_, 1..))) {
             return Err(Error::Refused(format!(
-                "another restore is writing bucket {bucket}; this one has written no key: wait for \
-                 its end"
+                "another restore is writing bucket {bucket}; this restore has written no key: \
+                 wait until the other restore ends"
             )));
         } else if others.is_empty() || asked_at >= since + ABANDONED_AFTER {
             return Ok(others);
@@ -120,7 +120,8 @@ impl Claim {
         {
             notes.write(&self.bucket, &[], &[note(count + 1)]).await?;
             return Err(Error::Refused(format!(
-                "bucket {} was emptied, or another restore has taken it over; this one has stopped",
+                "bucket {} was emptied, or another restore has taken it over; this restore has \
+                 stopped",
                 self.bucket
             )));
         }

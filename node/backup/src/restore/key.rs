@@ -283,7 +283,8 @@ impl KeyRestore {
 
 const HALF_WRITTEN: &str = "an interrupted restore has written a part of it, and it has changed \
                             since; it was left as it is: --replace overwrites it";
-const LACKING: &str = "the backup is incomplete, and may only lack it; it was not deleted";
+const LACKING: &str = "it may be missing from the backup only because the backup is incomplete; \
+    it was not deleted";
 const OVERSELL: &str = "raising it would let sold stock be sold again; it was not changed: pass \
  --allow-oversell";
 const GROW_ONLY: &str = "it has elements that the backup lacks, and a grow-only set cannot lose \

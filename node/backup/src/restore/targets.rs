@@ -261,5 +261,7 @@ fn refused(what: &str, advice: &str) -> Error {
     Error::Refused(format!("{what}; nothing was written: {advice}"))
 }
 
-const UNDO_ADVICE: &str = "--backup names the one before the mistake, and --undo the one after it";
-const SINCE_ADVICE: &str = "--since names the one that was restored, and --backup a later one";
+const UNDO_ADVICE: &str = "--backup names the backup before the mistake, and --undo the backup \
+    after it";
+const SINCE_ADVICE: &str = "--since names the backup that was restored, and --backup a later \
+    backup";

@@ -158,7 +158,7 @@ impl EventLoop {
             let report = reports.map(|reports| reports.get(&peer));
             let mut note = self.handler.peers.note(peer);
             if self.control.is_foreign(self.clock.time(), peer) {
-                note = "it belongs to another forming of this cluster";
+                note = "it belongs to a cluster that formed separately";
             } else if note.is_empty() && report == Some(None) {
                 note = "connected, and did not report in time";
             }

@@ -237,9 +237,9 @@ fn quarantine_message(id: VnodeId, damaged: &Quarantine) -> String {
             let nodes = damaged.unused_at().iter().map(ToString::to_string);
             format!(
                 "{what} is damaged ({reason}) and out of use, and so is the copy on node {}. If \
-                 that one is damaged too, the nodes may be waiting for each other. To discard this \
-                 copy, stop this node, move the directory `db` out of its data directory and start \
-                 it again; it then copies its data from the owners that are in use",
+                 that copy is damaged too, the nodes may be waiting for each other. To discard \
+                 this copy, stop this node, move the directory `db` out of its data directory and \
+                 start it again; it then copies its data from the owners that are in use",
                 nodes.collect::<Vec<_>>().join(", node ")
             )
         }

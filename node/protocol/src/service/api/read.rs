@@ -123,8 +123,8 @@ fn quorum(location: &KeyLocation<'_>, read: &ReadRequest) -> Result<u8, Failure>
               one replica",
         ),
         (true, true, _, _) => bad(
-            &"`local` and `monotonic` cannot be combined; nothing was read: one replica says \
-              nothing of the others",
+            &"`local` and `monotonic` cannot be combined; nothing was read: one replica cannot \
+                tell what the others hold",
         ),
         (_, true, Part::Page(_) | Part::Count(_) | Part::Estimate, _) => bad(
             &"pages, lengths and estimates cannot be monotonic; nothing was read: read the whole \

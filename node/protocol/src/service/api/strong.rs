@@ -88,7 +88,7 @@ impl ClientApi {
             if value.is_none() || !(1..=MAX_STRONG_TTL_MS).contains(ttl_ms) {
                 return Err(failure::bad_request(
                     &"a strong key takes a time to live of 1 ms to 1 day, and only with a value; \
-                      nothing was written: choose another one, or none",
+                      nothing was written: choose another time to live, or none",
                 ));
             }
         }

@@ -275,7 +275,7 @@ impl fmt::Display for BadToken {
         f.write_str("the context token ")?;
         match self {
             Self::TooLarge { size } => {
-                write!(f, "has {size} bytes, and none has more than {MAX_CONTEXT}")
+                write!(f, "has {size} bytes, but the limit is {MAX_CONTEXT}")
             }
             Self::Truncated => f.write_str("is cut short"),
             Self::UnknownVersion { found } => {

@@ -269,8 +269,8 @@ pub(super) fn edits(
         let is_reset = edit.kind == Kind::Counter && edit.mutation == Mutation::Delete;
         if is_reset && !item.context.is_empty() {
             return Err(failure::bad_request(
-                &"a counter is reset by what its owners have; nothing was written: reset it \
-                  without a context",
+                &"a reset removes the increments that the owners have, and takes no context; \
+                    nothing was written: reset it without a context",
             ));
         }
         let action = action(edit, operation, index, &location.bucket.name)?;

@@ -145,8 +145,8 @@ impl fmt::Display for ClusterRefusal {
         match self {
             Self::OtherCluster { cluster } => write!(
                 f,
-                "the node is of cluster {cluster}; nothing was changed: correct the addresses or \
-                 the certificates"
+                "the node belongs to cluster {cluster}; nothing was changed: correct the \
+                 addresses or the certificates"
             ),
             Self::WrongNode { certified } => write!(
                 f,

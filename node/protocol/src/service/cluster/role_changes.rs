@@ -67,8 +67,8 @@ pub enum RingError {
     /// A node is configured for another region than the role that it would get.
     #[error(
         "node {node} is in region {configured}, and cannot own data of region {region}; nothing \
-         was changed: choose a node of that region; one that has had a role moves only by being \
-         removed, and joining as a new node"
+         was changed: choose a node of that region; to move a node to another region, remove it \
+         and let it join as a new node"
     )]
     OtherRegion {
         /// The node.

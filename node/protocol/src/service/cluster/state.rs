@@ -383,12 +383,12 @@ impl fmt::Display for StateError {
         match self {
             Self::OtherCluster { here, there } => write!(
                 f,
-                "refused the state of cluster {there}, this node is of cluster {here} and stays \
-                 so: correct the addresses or the certificates"
+                "refused the state of cluster {there}, because this node belongs to cluster \
+                 {here}: correct the addresses or the certificates"
             ),
             Self::OtherSecret => f.write_str(
-                "refused a state with another secret: the two nodes belong to different formings \
-                 of this cluster; both keep their data and exchange none: see `starling status`",
+                "refused a state with another secret: the two nodes belong to clusters that \
+                 formed separately; both keep their data and exchange none: see `starling status`",
             ),
             Self::Members(error) => error.fmt(f),
             Self::Buckets(error) => error.fmt(f),

@@ -187,8 +187,8 @@ impl Control {
         if requester.key == Some(key.id) {
             return Err(failure::bad_request(
                 &"this request was made with the key that it revokes; nothing was revoked: create \
-                  another admin with `starling cert client NAME --admin`, and revoke it as that \
-                  one",
+                  another admin with `starling cert client NAME --admin`, and use the new \
+                  certificate to revoke this key",
             ));
         }
         Ok(())

@@ -196,14 +196,14 @@ impl Problem {
             }
             Self::NoVnodes => "wait a second; if nothing changes, see `starling ring transfers`",
             Self::AwaitingLayout => "wait until the current step ends: `starling ring transfers`",
-            Self::Guest => "give it one with `starling ring join NODE`",
+            Self::Guest => "give it a share with `starling ring join NODE`",
             Self::Left => "stop it, or give it a new share with `starling ring join NODE`",
             Self::Removed => {
                 "stop it; to use the machine again, give it a new certificate and an empty data \
                  directory"
             }
             Self::AwaitsConnections(_) => {
-                "wait; if it stays so, check listen.advertise, DNS, and the firewall for UDP"
+                "wait; if nothing changes, check listen.advertise, DNS, and the firewall for UDP"
             }
             Self::FetchesMissedWrites(_) => "wait before you stop another node",
             Self::CatchingUp { .. } => {

@@ -178,7 +178,7 @@ table! {
         /// Bytes of the event log and the records that it holds back, estimated. It grows while an
         /// owner is down.
         event_log_bytes: Gauge => statistics.log.bytes;
-        /// The limit of that: `limits.event_log`, or the free space if that is less.
+        /// The limit of the event log: `limits.event_log`, or the free space if that is less.
         event_log_limit_bytes: Gauge => statistics.log.limit;
         /// Vnodes that another owner has to copy whole, because the event log reached its limit.
         event_log_cut_vnodes: Gauge => statistics.log.cut_vnodes;

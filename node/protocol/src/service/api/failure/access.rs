@@ -66,7 +66,7 @@ pub(crate) fn without_contents(mut failure: Failure) -> Failure {
         failure.message = if failure.retry_after_ms == 0 {
             "the counter is too low; nothing was spent: add to it first".to_owned()
         } else {
-            "this node cannot spend so much now; nothing was spent: try again later".to_owned()
+            "this node cannot spend that much now; nothing was spent: try again later".to_owned()
         };
     }
     failure
@@ -103,7 +103,7 @@ pub(crate) fn upgrade_incomplete(older: &[String], silent: &[String]) -> Failure
 pub(crate) fn key_in_use(node: &str, uses: &str) -> Failure {
     let message = format!(
         "node {node} {uses} this key, and would be cut off from the cluster; nothing was revoked: \
-         first give it a certificate with a new key, or pass --accept-outage"
+         first give the node a certificate with a new key, or pass --accept-outage"
     );
     refused(FailureKind::BadRequest, message)
 }

@@ -192,8 +192,9 @@ pub(super) fn name_of(mutation: &Mutation) -> &'static str {
 /// others.
 pub(super) fn mixed_ttls() -> Failure {
     bad_request(
-        &"some keys of the write change their time to live, and the others would take that of the \
-          elements; nothing was written: change it for all of them, or write them separately",
+        &"some keys of the write change their time to live, and the other keys would take the \
+            elements' time to live; nothing was written: change it for all of them, or write them \
+            separately",
     )
 }
 

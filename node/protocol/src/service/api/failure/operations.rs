@@ -88,8 +88,8 @@ const SESSION_BEHIND: &str = "the owners that answered in time do not hold every
 const SESSION_LOST: &str = "all owners answered, and none holds what the session has seen: a disk \
                             or a machine has lost it; nothing was done: start a new session";
 
-const OWNERS_DIFFER: &str = "the key's owners have not caught up with each other, and this one \
-                             cannot remove everything yet; nothing was removed: try again";
+const OWNERS_DIFFER: &str = "the key's owners have not caught up with each other, and this owner \
+    cannot remove everything yet; nothing was removed: try again";
 const TOO_MANY_ROWS: &str = "the key's rows do not fit in one response; nothing was changed: read \
                              it in pages, or read single elements";
 const DROPPED: &str = "the bucket was just emptied or dropped, and the request reached its earlier \
@@ -179,8 +179,8 @@ pub(super) fn of_rejected(rejected: Rejected) -> Failure {
         Rejected::TooLate { window_ms } => too_late(window_ms),
         Rejected::OperationReused => refused(
             FailureKind::BadOperation,
-            "the operation id was already used for a different change; this one was not applied: \
-             give every operation its own id",
+            "the operation id was already used for a different change; this change was not \
+             applied: give every operation its own id",
         ),
         Rejected::NotOfKind => refused(
             FailureKind::WrongKind,

@@ -44,8 +44,8 @@ pub(super) fn of_strong(
             return refused(
                 FailureKind::TooLarge,
                 format!(
-                    "{MAX_CONTENDERS} clients hold or wait for this lease already; this one has \
-                     not joined them: try again later, or let fewer clients wait"
+                    "{MAX_CONTENDERS} clients hold or wait for this lease already; this client \
+                     has not joined the queue: try again later, or let fewer clients wait"
                 ),
             );
         }

@@ -67,7 +67,7 @@ fn a_bucket_with_properties_of_a_later_version_is_left_to_other_nodes() {
     let api = api_of(&state);
     let failure = refused(&api, &Request::Read(read("values", Kind::Value)));
     assert_eq!(failure.kind, FailureKind::Unavailable);
-    assert!(failure.message.contains("update this one"), "{failure:?}");
+    assert!(failure.message.contains("upgrade this node"), "{failure:?}");
     accepted(&api, &Request::Read(read("counts", Kind::Counter)));
 }
 

@@ -87,13 +87,13 @@ impl fmt::Display for BucketError {
             ),
             Self::Unsuitable { reason } => f.write_str(reason),
             Self::NoRoom => f.write_str(
-                "the cluster has no room for another name of a bucket, because it remembers those \
-                 that were dropped; nothing was created: use the name of a dropped bucket again",
+                "the cluster has no room for another bucket name, because it remembers the names \
+                 of dropped buckets; nothing was created: use the name of a dropped bucket again",
             ),
             Self::Newer { name } => write!(
                 f,
                 "bucket {name} has properties that this node does not know, because a later \
-                 version made it; nothing was done: ask another node, and update this one"
+                 version made it; nothing was done: ask another node, and upgrade this node"
             ),
             // The client may have no right to know the other bucket.
             Self::SameHash { name, .. } => write!(
