@@ -38,7 +38,7 @@ pub(super) struct LeaseRequest {
     ttl: Option<String>,
     /// How long to wait in its queue, at most `30s`. By default only a free lease is acquired.
     wait: Option<String>,
-    /// What others see of the holder; at most 256 bytes.
+    /// A note about the holder, which other clients can see; at most 256 bytes.
     note: Option<String>,
 }
 
@@ -127,7 +127,7 @@ pub(super) async fn acquire_lease(
     let arrived = Stopwatch::start();
     if headers.contains_key("idempotency-key") {
         return Err(Problem::bad_request(
-            "each request for a lease is another caller: leave out Idempotency-Key",
+            "each request for a lease counts as a new caller: leave out Idempotency-Key",
         ));
     }
     let ttl = wanted
@@ -282,5 +282,5 @@ const HELD: &str =
     "another caller holds the lease, or is next in its queue: ask again, with `wait`";
 const LOST: &str = "this handle does not hold this lease: it has expired or was released, and \
                     another caller may have it. Stop the work that it protects";
-const STOPPING: &str = "the gateway is stopping; the lease was not acquired: ask another one";
-const TOO_MANY_WAITERS: &str = "128 requests wait for leases at this gateway: use another one";
+const STOPPING: &str = "the gateway is stopping; the lease was not acquired: ask another gateway";
+const TOO_MANY_WAITERS: &str = "128 requests wait for leases at this gateway: use another gateway";

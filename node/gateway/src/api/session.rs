@@ -90,4 +90,4 @@ const TOO_LONG: &str = "too-long";
 const LONG_CONTEXT: &str = "the context was too long for a header; nothing was written: take \
                             `context` from the JSON of a read, and send it in the body of a POST";
 const LONG_SESSION: &str = "the session has used too many partitions for a header; nothing was \
-                            done: begin another one with `Starling-Session: new`";
+                            done: start a new session with `Starling-Session: new`";

@@ -131,7 +131,7 @@ pub(super) async fn watch(
         Problem::new(
             StatusCode::TOO_MANY_REQUESTS,
             "overloaded",
-            "the gateway has 256 watches: use another one",
+            "the gateway has 256 watches: use another gateway",
         )
     };
     let permit = Arc::clone(&gateway.watches)

@@ -42,7 +42,8 @@ async fn table(gateway: &Gateway, measured: Option<&str>) -> Result<Markup, Erro
         }
         section.card.scrolling {
             @if buckets.is_empty() {
-                p.muted { (prose("There is none. Create one with `starling bucket create`.")) }
+                p.muted { (prose("There are no buckets. Create one with `starling bucket \
+                    create`.")) }
             } @else {
                 table {
                     tr { @for heading in HEADINGS { th { (heading) } } }

@@ -129,7 +129,8 @@ fn buckets(map: &ClusterMap) -> Markup {
         section.card {
             h2 { "Buckets" }
             @if map.buckets().next().is_none() {
-                p.muted { (prose("There is none yet. Create one with `starling bucket create`.")) }
+                p.muted { (prose("There are no buckets yet. Create one with `starling bucket \
+                    create`.")) }
             }
             ul.tiles {
                 @for bucket in map.buckets() {

@@ -216,7 +216,7 @@ fn call(key: Option<&Bytes>, values: &[Value], entry: &mut Entry, budget: &Budge
         .ok_or_else(|| Reply::error(format_args!("a script cannot call {}", command.name)))??;
     if plan.calls.iter().any(|call| Some(&call.key) != key) {
         return Err(Reply::error(
-            "a script can use only KEYS[1], because other keys lie on other nodes",
+            "a script can use only KEYS[1], because other keys are on other nodes",
         ));
     }
     Ok(plan

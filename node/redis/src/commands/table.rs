@@ -221,10 +221,10 @@ pub(super) fn why_refused(name: &str) -> &'static str {
     } else if begins(&[
         "RENAME", "COPY", "MOVE", "SMOVE", "MSETNX", "SINTER", "SUNION", "SDIFF",
     ]) {
-        "a command cannot be atomic over several keys, which lie on different nodes"
+        "a command cannot be atomic over several keys, which are on different nodes"
     } else if begins(&["CLUSTER", "ASKING", "READONLY", "SENTINEL"]) {
         "the front is one standalone server: turn off the client's cluster or sentinel mode"
     } else {
-        "Starling has a closed list of commands, which COMMAND LIST shows"
+        "Starling supports only the commands that COMMAND LIST shows"
     }
 }

@@ -151,7 +151,7 @@ impl Session {
                 words[4..].to_vec(),
             )),
             _ => Err(Reply::error(
-                "a script takes one key, because keys lie on different nodes",
+                "a script takes one key, because keys are on different nodes",
             )),
         }
     }
@@ -373,6 +373,6 @@ const MAX_PATTERN: usize = 1 << 10;
 const WORD_OVERHEAD: usize = 64;
 const NO_AUTH: &str = "NOAUTH Authentication required: put the front's token into the URL, as in \
                        redis://:TOKEN@host";
-const SEVERAL_KEYS: &str = "EXECABORT a MULTI is atomic only for each key, so one over several \
-                            keys cannot read or have conditions; nothing was done: send them \
-                            without MULTI, as redis-py does with pipeline(transaction=False)";
+const SEVERAL_KEYS: &str = "EXECABORT a MULTI is atomic only for each key, so a MULTI over \
+    several keys cannot read or have conditions; nothing was done: send them without MULTI, as \
+    redis-py does with pipeline(transaction=False)";
