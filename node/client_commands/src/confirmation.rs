@@ -46,8 +46,8 @@ pub(crate) fn report_change(
     }
     if !names.is_empty() {
         output.note(format_args!(
-            "warning: not confirmed by {}. The change is in effect at the other nodes, and each of \
-             these learns it as soon as it reaches one of them",
+            "warning: not confirmed by {}. The change is in effect at the other nodes, which tell \
+             the missing nodes as soon as they can",
             names.join(", ")
         ));
     }

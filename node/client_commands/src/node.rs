@@ -104,7 +104,7 @@ async fn drain(
     let failing: Vec<String> = failing.iter().map(ToString::to_string).collect();
     if failing.is_empty() {
         output.note(
-            "clients use the other nodes; this one can be stopped as long as all others are \
+            "clients use the other nodes; this node can be stopped as long as all others are \
              running",
         );
     } else {

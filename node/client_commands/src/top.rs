@@ -12,7 +12,7 @@ use views::traffic::{Load, Rates, Traffic};
 /// The options of `top`.
 #[derive(Debug, Clone, Copy, Args)]
 pub struct TopOptions {
-    /// The most buckets, clients and keys to show.
+    /// How many buckets, clients and keys to show at most.
     #[arg(long, value_name = "N", default_value_t = 8)]
     #[arg(value_parser = clap::value_parser!(u8).range(1..=100))]
     limit: u8,

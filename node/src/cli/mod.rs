@@ -73,8 +73,8 @@ enum Command {
     Redis(redis::RedisOptions),
     /// Form a cluster from running nodes.
     ///
-    /// Run it on one of them, whose certificate authorises it. With `cluster.expect` in their
-    /// configuration, nodes do this by themselves.
+    /// Run it on one of these nodes; the node's certificate authorises the command. With
+    /// `cluster.expect` in their configuration, nodes do this by themselves.
     Init(init::InitOptions),
     /// Check a node's configuration, or print an example.
     #[command(subcommand)]

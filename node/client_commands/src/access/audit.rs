@@ -110,7 +110,8 @@ impl ClusterAudit {
         }
         if missing.iter().any(|missing| missing.right.is_none()) {
             output.line(
-                "what lacks `admin` needs another certificate: starling cert client NAME --admin",
+                "requests that need `admin` need another certificate: starling cert client NAME \
+                 --admin",
             )?;
         }
         if *omitted > 0 {

@@ -38,7 +38,7 @@ pub enum AccessCommand {
     List,
     /// Say whether a client has a right, and by which grant.
     ///
-    /// Exit code 1 if it has not, whether the rules are enforced or not.
+    /// Exit code 1 if the client lacks the right, whether the rules are enforced or not.
     Check {
         /// The name in the client's certificate.
         name: String,
@@ -49,8 +49,8 @@ pub enum AccessCommand {
     },
     /// List the requests that the rules do not allow, and the commands that would allow them.
     ///
-    /// Each node knows those that it has seen since its start. Before `access enforce`, these are
-    /// the requests that would have been refused.
+    /// Each node lists the requests that it has seen since it started. Before `access enforce`,
+    /// these are the requests that would have been refused.
     Audit,
     /// Refuse the requests that the rules do not allow, from now on.
     Enforce {
@@ -73,7 +73,7 @@ pub enum AccessCommand {
         /// omitted.
         #[arg(long, group = "quota", value_name = "SIZE", value_parser = parse_size)]
         bytes: Option<u64>,
-        /// Remove the quota. The one of '*' then applies, if there is one.
+        /// Remove the quota. The quota of '*' then applies, if it is set.
         #[arg(long, group = "quota", conflicts_with_all = ["requests", "bytes"])]
         remove: bool,
     },
@@ -84,8 +84,8 @@ pub enum AccessCommand {
 pub struct GrantArgs {
     /// The name in the client's certificate; `anonymous` for clients without one.
     name: String,
-    /// Some of read, write, manage, monitor and backup, separated by commas, or `all`. That
-    /// includes monitor and backup only together with the bucket '*'.
+    /// Some of read, write, manage, monitor and backup, separated by commas, or `all`. `all`
+    /// includes monitor and backup only if the bucket is '*'.
     rights: Rights,
     /// Names of buckets, or patterns such as 'shop-*' and '*'. Quote a pattern for the shell.
     #[arg(value_delimiter = ',')]

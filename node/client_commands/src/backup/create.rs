@@ -23,22 +23,23 @@ use views::text::{group_digits, seconds};
 pub struct Options {
     #[command(flatten)]
     repository: RepositoryOptions,
-    /// Let the nodes remember for so long which keys change, up to 7d. A backup within that time
-    /// reads only those.
+    /// How long the nodes remember which keys have changed, up to 7d. A backup within that time
+    /// reads only the changed keys.
     #[arg(long, value_name = "DURATION", default_value = "1h")]
     #[arg(value_parser = starling::parse_duration)]
     keep_journal: Duration,
-    /// Read at most so many bytes a second from the cluster, such as 50MB.
+    /// Read at most this many bytes a second from the cluster, such as 50MB.
     #[arg(long, value_name = "BYTES")]
     rate: Option<ByteSize>,
     /// Store everything again, and share no object with earlier backups.
     #[arg(long)]
     full: bool,
-    /// Continue a repository whose last backup is of another cluster, or of an earlier forming.
+    /// Use the repository even if its last backup is of another cluster, or from before this
+    /// cluster was formed again.
     #[arg(long)]
     new_cluster: bool,
-    /// Do not wait for this region, and lack the writes that have not arrived from there. Repeat
-    /// the option for several.
+    /// Do not wait for this region. The backup then lacks the writes that have not arrived from
+    /// there. Repeat the option for several.
     #[arg(long, value_name = "REGION")]
     without_region: Vec<String>,
 }

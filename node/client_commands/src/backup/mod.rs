@@ -60,21 +60,24 @@ pub enum RepositoryCommand {
         #[arg(long)]
         read: bool,
     },
-    /// Delete old backups, and the objects that no other needs. The newest one always stays.
+    /// Delete old backups, and the objects that no remaining backup needs. The newest backup always
+    /// stays.
     ///
-    /// So does the newest complete one. It first reads both, and deletes nothing if one is damaged.
+    /// The newest complete backup stays too. The command first reads both, and deletes nothing if
+    /// either is damaged.
     #[command(group = ArgGroup::new("keep").required(true).multiple(true))]
     Prune {
         /// Where the backups are.
         #[command(flatten)]
         repository: RepositoryOptions,
-        /// Keep so many of the newest backups.
+        /// Keep this many of the newest backups.
         #[arg(long, value_name = "COUNT", group = "keep")]
         keep_last: Option<usize>,
-        /// Keep the last backup of each of the latest so many days that have one, by UTC.
+        /// Keep the last backup of each day (UTC), for this many days that have a backup.
         #[arg(long, value_name = "COUNT", group = "keep")]
         keep_daily: Option<usize>,
-        /// Do not keep a backup for a week after the next one had less than half of its size.
+        /// Also delete a backup that is over twice as large as the next backup. Without this option
+        /// it stays for a week, in case keys were lost by mistake.
         #[arg(long)]
         accept_shrinkage: bool,
         /// Show what would be deleted.
@@ -228,8 +231,8 @@ async fn verify(
         return Ok(Exit::Done);
     }
     output.note(
-        "the other backups are whole: unless the newest one is, take one with `starling backup \
-         create --full`",
+        "the other backups are whole: if the newest backup is damaged, take a new one with \
+         `starling backup create --full`",
     );
     Ok(Exit::Failed)
 }
@@ -242,8 +245,8 @@ async fn prune(
 ) -> anyhow::Result<Exit> {
     let pruned = match backup::prune(repository, retention, is_dry_run).await {
         Err(error) if error.is_damage() => Err(error).context(
-            "a backup that is to stay cannot be restored, so the prune has stopped: run `starling \
-             backup verify`, take a new backup, and delete a damaged manifest by hand",
+            "a backup that would be kept cannot be restored, so the prune has stopped: run \
+             `starling backup verify`, take a new backup, and delete a damaged manifest by hand",
         ),
         pruned => Ok(pruned?),
     }?;

@@ -17,7 +17,7 @@ pub struct RepositoryOptions {
     // A text, because clap would repeat a refused value, with the password in it.
     #[arg(value_name = "REPOSITORY")]
     repository: String,
-    /// Encrypt and decrypt with the secret in this file, of 32 bytes at least.
+    /// Encrypt and decrypt with the secret in this file, which needs at least 32 bytes.
     #[arg(long, value_name = "FILE", env = "STARLING_BACKUP_KEY_FILE")]
     key_file: Option<PathBuf>,
     /// Read `AWS_ACCESS_KEY_ID=...` and the other settings for S3 from this file first. It may

@@ -26,7 +26,8 @@ use views::text::{escape, group_digits};
 pub struct Options {
     #[command(flatten)]
     repository: RepositoryOptions,
-    /// The backup to restore; by default the newest one, or with --undo the one before that.
+    /// The backup to restore; by default the newest backup, or the backup before the one that
+    /// --undo names.
     #[arg(long, value_name = "NAME")]
     backup: Option<BackupId>,
     /// Restore the last backup that had ended at this time, such as 2026-12-27T06:45:00Z or
@@ -54,12 +55,12 @@ pub struct Options {
     /// With --replace, also delete the keys that the backup lacks.
     #[arg(long, requires = "replace", conflicts_with_all = ["missing", "undo", "since"])]
     delete_extra: bool,
-    /// Take back what changed between the backup and this later one. Keys that have changed again
-    /// since then stay as they are.
+    /// Undo what changed between the restored backup and this later backup. Keys that have changed
+    /// again since then stay as they are.
     #[arg(long, value_name = "NAME", group = "mode")]
     undo: Option<BackupId>,
-    /// Write what changed between this earlier backup and the backup. Keys that do not equal the
-    /// earlier one stay as they are.
+    /// Write what changed between this earlier backup and the restored backup. Keys that differ
+    /// from the earlier backup stay as they are.
     #[arg(long, value_name = "NAME", group = "mode")]
     since: Option<BackupId>,
     /// Raise live bounded counters, although what was sold can then be sold again.

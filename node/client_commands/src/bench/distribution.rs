@@ -5,11 +5,11 @@ use clap::ValueEnum;
 /// How popular each key is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Distribution {
-    /// All keys alike.
+    /// All keys are equally likely.
     Uniform,
     /// By Zipf's law with the exponent 0.99, as in YCSB: the first keys are the most popular.
     Zipf,
-    /// The same, and the newest keys are the most popular.
+    /// Like `zipf`, but the newest keys are the most popular.
     Latest,
 }
 

@@ -21,8 +21,8 @@ pub struct DefaultOptions {
     /// Durability of a write at each replica. A new bucket has 'wal'.
     #[arg(long, value_enum, value_name = "LEVEL")]
     durability: Option<DurabilityName>,
-    /// Time to live of what is written from now on: of whole keys with --key-expiry, and otherwise
-    /// of values, registers, lists, `set` and `grow-set`. A new bucket has 'never'.
+    /// Time to live of what is written from now on. With --key-expiry it applies to whole keys, and
+    /// otherwise to values, registers, lists, `set` and `grow-set`. A new bucket has 'never'.
     #[arg(long, value_name = "DURATION|never", value_parser = parse_ttl)]
     ttl: Option<BucketSetting>,
     /// The approximate size, at each replica and before compression, above which writes that add

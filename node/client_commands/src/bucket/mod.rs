@@ -52,7 +52,7 @@ pub enum BucketCommand {
         /// The bucket's name.
         name: String,
     },
-    /// Change the defaults that are named, for the requests that do not say otherwise.
+    /// Change the given defaults of a bucket. Requests can override them.
     Set {
         /// The bucket's name.
         name: String,
@@ -77,10 +77,10 @@ pub struct Deletion {
     /// Do not ask for confirmation. Without a terminal, the command needs this.
     #[arg(long)]
     accept_data_loss: bool,
-    /// Continue although leases of a strong bucket may be held. Their holders notice only later.
+    /// Continue even if clients hold leases in this strong bucket. Their holders notice only later.
     #[arg(long)]
     end_leases: bool,
-    /// Continue although a majority of the owners of some keys does not answer. Until they are
+    /// Continue even if some keys have no majority of owners that answer. Until they are
     /// back, they may serve the old keys and accept writes that are then lost.
     #[arg(long)]
     accept_missing_owners: bool,

@@ -24,7 +24,7 @@ pub enum ExpireCommand {
         /// The time to live from now on: 1ms to 10years.
         #[arg(value_parser = starling::parse_duration)]
         ttl: Duration,
-        /// Only if the key has none.
+        /// Only if the key has no time to live.
         #[arg(long, conflicts_with = "extend")]
         if_none: bool,
         /// Only if the key has less time left.

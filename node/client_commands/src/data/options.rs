@@ -64,16 +64,17 @@ pub struct WriteOptions {
     /// write only if the coordinator has nothing.
     #[arg(long)]
     if_current: bool,
-    /// Write only if the key shows exactly what the read of --context has shown, so also not after
-    /// a delete or an expiry. Without --context, write only if it shows nothing.
+    /// Write only if the key is exactly as the read of --context returned it. A delete or an expiry
+    /// counts as a change. Without --context, write only if the key is empty.
     #[arg(long, conflicts_with = "if_current")]
     if_unchanged: bool,
-    /// Time to live, 1ms to 10years: of the whole key in a bucket with --key-expiry. Elsewhere of
-    /// the written value, register, list items, or elements of `set` and `grow-set`. A strong key
-    /// takes up to 1day.
+    /// Time to live, 1ms to 10years. In a bucket with --key-expiry, it applies to the whole key.
+    /// Elsewhere it applies to the written value, register, list items, or elements of `set` and
+    /// `grow-set`. A strong key takes up to 1day.
     #[arg(long, value_name = "DURATION", value_parser = starling::parse_duration)]
     pub(super) ttl: Option<Duration>,
-    /// Time to live of the key, unless it has one. Needs a bucket with --key-expiry.
+    /// Set the key's time to live, unless the key already has one. Needs a bucket with
+    /// --key-expiry.
     #[arg(long, value_name = "DURATION", value_parser = starling::parse_duration)]
     #[arg(conflicts_with_all = ["ttl", "no_ttl"])]
     ttl_if_none: Option<Duration>,

@@ -20,8 +20,8 @@ pub(super) fn whole_number_of_table(text: &str) -> Result<i64, String> {
     if is_ambiguous {
         let thousands = digits.replace('.', "");
         return Err(format!(
-            "{text:?} can mean {thousands}, or {digits} with a fraction: write the first without a \
-             point, or the second with fewer decimals"
+            "{text:?} can mean {thousands}, or {digits} with a fraction: remove the point if it \
+             separates thousands, or write the fraction with fewer decimals"
         ));
     }
     whole_number(text)

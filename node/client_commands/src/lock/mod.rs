@@ -31,11 +31,10 @@ pub struct LockOptions {
     /// How long the lease outlives a holder that has died: 1s to 1h.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "15s")]
     ttl: Duration,
-    /// What others see of the holder.
+    /// A note about the holder, which other clients can see.
     #[arg(long, value_name = "TEXT", default_value = "")]
     note: String,
-    /// Give up if it is not this command's turn within this time; with 0s, unless the lease is
-    /// free.
+    /// How long to wait for the lease. With 0s, the command gives up unless the lease is free.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     wait: Option<Duration>,
     /// The command and its arguments.

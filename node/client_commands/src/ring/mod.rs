@@ -68,7 +68,8 @@ pub enum RingCommand {
     },
     /// Remove nodes permanently; the others take over their copies. Staged until `apply`.
     Remove {
-        /// The nodes. One that still answers hands over its data first. They can never rejoin.
+        /// The nodes to remove. A node that still answers hands over its data first. Removed nodes
+        /// can never rejoin.
         #[arg(required = true, value_name = "NODE")]
         nodes: Vec<String>,
         #[command(flatten)]
@@ -129,7 +130,8 @@ pub enum RingCommand {
     /// Limit the rate at which each node receives data during a change.
     ///
     /// Without a limit, a node receives as fast as it can, but slowly while clients use the cluster
-    /// and no copy is missing. With one, it receives at up to that rate, regardless of client load.
+    /// and no copy is missing. With a limit, it receives at up to that rate, regardless of client
+    /// load.
     Limit {
         /// Bytes per second, such as `20MB`, or `none`.
         rate: String,
@@ -187,7 +189,8 @@ impl RingCommand {
                 output.note(
                     "for an hour, strong keys whose owners have lost data continue with what is \
                      left, \
-                     once all owners are up and have caught up; `starling status` shows which wait",
+                     once all owners are up and have caught up; `starling status` shows which \
+                     keys still wait",
                 );
                 Ok(Exit::Done)
             }

@@ -74,10 +74,11 @@ pub(crate) enum CertCommand {
     /// Revoke the key of a certificate for good, and close its connections.
     ///
     /// This needs an admin, and works whether the access rules are enforced or not. It covers every
-    /// certificate with this key. One with the same name and a new key keeps the name's rights.
+    /// certificate with this key. A certificate with the same name and a new key keeps the name's
+    /// rights.
     ///
-    /// Exit code 3 if some nodes have not confirmed it. The key is revoked at the others, and each
-    /// of the named nodes learns that as soon as it reaches one of them.
+    /// Exit code 3 if some nodes have not confirmed it. The key is then revoked at the other nodes,
+    /// which tell the missing nodes as soon as they can.
     Revoke(RevokeOptions),
 }
 

@@ -15,7 +15,7 @@ use runtime::config::parse_listen_address;
 /// The options of `gateway`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct GatewayOptions {
-    /// The address to listen on. Any but a loopback address needs TLS, or --allow-plain-http.
+    /// The address to listen on. An address other than loopback needs TLS, or --allow-plain-http.
     #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7490")]
     #[arg(value_parser = parse_listen_address)]
     listen: SocketAddr,

@@ -29,7 +29,7 @@ pub(crate) struct InitOptions {
     /// placed, and override the node's configuration. Repeat the option for each member.
     #[arg(long = "member", required = true, value_name = "MEMBER")]
     members: Vec<MemberOption>,
-    /// The ring has 2^BITS partitions. With 8 bits, there are enough for 64 nodes.
+    /// The ring has 2^BITS partitions. 8 bits are enough for 64 nodes.
     #[arg(long, default_value_t = 8, value_name = "BITS")]
     partition_bits: u8,
     /// Replicas of each key, in buckets that do not set their own number.

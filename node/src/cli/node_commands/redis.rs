@@ -15,7 +15,7 @@ use runtime::config::parse_listen_address;
 /// The options of `redis`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct RedisOptions {
-    /// The address to listen on. Any but a loopback address needs TLS, or --allow-plain.
+    /// The address to listen on. An address other than loopback needs TLS, or --allow-plain.
     #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:6379")]
     #[arg(value_parser = parse_listen_address)]
     listen: SocketAddr,
@@ -28,7 +28,7 @@ pub(crate) struct RedisOptions {
     /// Run Lua scripts on one key, which many rate limiters and locks need.
     #[arg(long)]
     scripts: bool,
-    /// The beginning of the names of its buckets: database 0 is NAME-0.
+    /// The prefix of its bucket names: database 0 is NAME-0.
     #[arg(long, default_value = "redis", value_parser = NonEmptyStringValueParser::new())]
     name: String,
     /// Serve /livez, /readyz and /metrics on this address, without a token.
@@ -42,7 +42,7 @@ pub(crate) struct RedisOptions {
 /// A pattern would match no key, and the locks would silently be ordinary keys.
 fn parse_prefix(text: &str) -> Result<String, &'static str> {
     if text.is_empty() || text.contains('*') {
-        return Err("give the beginning of the keys, such as `lock:`; it is not a pattern");
+        return Err("give a prefix of the keys, such as `lock:`; it is not a pattern");
     }
     Ok(text.to_owned())
 }

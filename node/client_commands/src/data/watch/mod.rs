@@ -37,7 +37,7 @@ pub struct WatchOptions {
     /// Follow only a share of the partitions: 0/4 to 3/4 for four workers.
     #[arg(long, value_name = "WORKER/WORKERS", value_parser = parse_share, conflicts_with = "key")]
     share: Option<(u32, u32)>,
-    /// For how long a cursor stays usable, up to 7d; 24h with --cursor, and otherwise 10m.
+    /// How long a cursor stays usable, up to 7d; 24h with --cursor, and otherwise 10m.
     #[arg(long, value_name = "DURATION", value_parser = parse_keep)]
     keep: Option<Duration>,
     /// Replicas that must hold a change before it is printed.

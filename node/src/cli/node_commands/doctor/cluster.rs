@@ -225,7 +225,7 @@ fn zones(summary: &Summary) -> Vec<Finding> {
         .count()
         == 2
     {
-        let what = "with two nodes, requests fail if either of them does, unless they use -r 1 \
+        let what = "with two nodes, requests fail when either node is down, unless they use -r 1 \
                     -w 1 and accept stale reads; strong keys and changes of buckets need both";
         return vec![Finding::new(
             what,
@@ -246,7 +246,7 @@ fn zones(summary: &Summary) -> Vec<Finding> {
         });
         let name = &inside.last()?.status.name;
         let what =
-            format!("requests fail if zone {zone} does: it has too many owners of some keys");
+            format!("requests fail when zone {zone} is down: it has too many owners of some keys");
         let next = format!("use at least three zones: starling ring zone {name} ZONE --apply");
         is_at_risk.then(|| Finding::new(what, next))
     };

@@ -26,7 +26,7 @@ use starling::{Client, ClientBuilder, Tls};
 pub(crate) struct DoctorOptions {
     #[command(flatten)]
     file: ConfigPath,
-    /// Check that this directory or `s3://BUCKET/PREFIX` has a backup of the last two days.
+    /// Check that this directory or `s3://BUCKET/PREFIX` has a backup from the last two days.
     #[arg(long, value_name = "REPOSITORY")]
     backups: Option<String>,
     /// Also write what a bug report needs to this new file: findings, versions, configuration,
