@@ -103,9 +103,8 @@ impl Connections {
             Ok(Err(_)) => Err(NodeError::interrupted(node)),
             Err(_) => {
                 let message = format!(
-                    "no connection to node {node} within {} ms; nothing was sent: check that it \
-                     is running",
-                    wait.as_millis()
+                    "no connection to node {node} in time; nothing was sent: check that it is \
+                     running"
                 );
                 Err(NodeError::new(Cause::Unreachable, message))
             }
