@@ -33,8 +33,9 @@ fn print(cluster: &ClusterReport, output: Output) -> anyhow::Result<()> {
     let reachable = members.iter().filter(|member| member.reachable).count();
     let id = hex(&cluster.status.cluster);
     let (style, health) = cluster.health_word();
+    let nodes = if members.len() == 1 { "node" } else { "nodes" };
     output.line(format_args!(
-        "cluster {}   {}   layout {}   {} partitions   {} nodes, {reachable} reachable",
+        "cluster {}   {}   layout {}   {} partitions   {} {nodes}, {reachable} reachable",
         id.get(..8).unwrap_or(&id),
         output.styled(style, health),
         cluster.status.layout,
