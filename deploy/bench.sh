@@ -70,6 +70,7 @@ awk -f "$(dirname "${BASH_SOURCE[0]}")/plot.awk" "$work/points" >"$plot"
 if [ "$many" -gt 0 ]; then
     table "$many keys"
     row '`get`' --workload get --keys "$many" --prefix many
+    row '`put` to keys that exist' --workload put --keys "$many" --prefix many --no-load
     row '`put` of new keys' --workload put --keys "$many"
 fi
 printf '\nThe plot is %s.\n' "$plot"
