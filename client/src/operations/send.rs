@@ -292,8 +292,8 @@ const FOREIGN_CONTEXT: &str =
     "the context belongs to another key; nothing was written: pass the context of this key";
 const IMPLICITLY_BLIND: &str = "the put has neither a context nor `blind()`, and this client's \
      profile requires one of them; nothing was sent: pass the context of a read, or call `blind()`";
-const TWO_TTLS: &str = "the write changes the time to live of its key twice; nothing was sent: leave out one of the \
-     changes";
+const TWO_TTLS: &str = "the write changes the time to live of its key twice; nothing was sent: \
+                        leave out one of the changes";
 
 const NO_FINGERPRINT: &str = "the context does not record what was read; nothing was sent: pass \
     the context of a read of the whole key, from a cluster whose upgrade is finished";

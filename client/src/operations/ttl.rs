@@ -45,5 +45,5 @@ pub(crate) fn ttl_ms(ttl: Duration) -> Result<u64, Error> {
     }
 }
 
-const BAD_TTL: &str = "a time to live must be 1 ms to 10 years; nothing was sent: choose another time to live, or \
-     none";
+const BAD_TTL: &str = "a time to live must be 1 ms to 10 years; nothing was sent: choose another \
+                       time to live, or none";
