@@ -41,7 +41,11 @@ async fn it_finds_planted_problems_and_bundles_no_data() -> anyhow::Result<()> {
     };
     let out = until("the zone has changed", async || {
         doctor("").await.ok().filter(|output| {
-            let settled = ["zone zone-n1 does", "n3; 64 at n1, n2", "ok       health"];
+            let settled = [
+                "zone zone-n1 is down",
+                "n3; 64 at n1, n2",
+                "ok       health",
+            ];
             settled.iter().all(|text| output.contains(text))
         })
     })
@@ -57,7 +61,7 @@ async fn it_finds_planted_problems_and_bundles_no_data() -> anyhow::Result<()> {
     ] {
         ensure!(out.contains(found), "{found} is missing from {out}");
     }
-    ensure!(!out.contains("if zone zone-n3"), "{out}");
+    ensure!(!out.contains("when zone zone-n3"), "{out}");
     doctor("--bundle bundle.json").await?;
     let bundle = fs::read_to_string(directory.join("bundle.json"))?;
     ensure!(bundle.contains("starling_ready 1") && bundle.contains("\"node.zone\""));
