@@ -77,9 +77,13 @@ all_of = +@STARLING_SUMMARY=$(SUMMARY) $(MAKE) --no-print-directory --keep-going
 	chart gateway redis instructions fuzz fix reference bench bench-help clean \
 	$(RELEASED) $(OPTIMISED) $(DEBUG)
 
+# The checks of a release that reuse what `make test` has compiled.
+AFTER_TEST := gateway redis $(RELEASES:%=upgrade-from-%)
+
 # These compile whole crates once. Incremental data would only cost them time and gigabytes.
-test $(DEBUG): export CARGO_INCREMENTAL ?= 0
-build $(DEBUG) doctests unit: export RUSTC_WORKSPACE_WRAPPER := $(CURDIR)/deploy/opt_levels.sh
+test $(DEBUG) $(AFTER_TEST): export CARGO_INCREMENTAL ?= 0
+build $(DEBUG) doctests unit $(AFTER_TEST): \
+	export RUSTC_WORKSPACE_WRAPPER := $(CURDIR)/deploy/opt_levels.sh
 
 help: ## Lists the targets.
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' Makefile | expand -t 20
