@@ -84,7 +84,7 @@ impl ClusterMap {
             buckets: buckets
                 .map(|bucket| (bucket.name.clone(), bucket))
                 .collect(),
-            accepts_finished: topology.accepts_finished,
+            accepts_finished: false,
         })
     }
 
@@ -126,6 +126,14 @@ impl ClusterMap {
             nodes,
             buckets,
             accepts_finished: self.accepts_finished || other.accepts_finished,
+        }
+    }
+
+    /// Returns this map as that of a cluster in which writes may report finished operations.
+    pub(crate) fn accepting_finished(self) -> Self {
+        Self {
+            accepts_finished: true,
+            ..self
         }
     }
 

@@ -57,7 +57,6 @@ fn topology(layout: &Layout, buckets: &[Bucket]) -> Topology {
         addresses: vec![format!("127.0.0.1:{}", 7400 + node.0)],
     };
     Topology {
-        accepts_finished: false,
         cluster: ByteBuf::from(CLUSTER.0.to_be_bytes()),
         layout: ByteBuf::from(rmp_serde::to_vec(layout).unwrap()),
         members: layout

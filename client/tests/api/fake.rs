@@ -50,6 +50,7 @@ pub(crate) struct FakeNode {
 }
 
 struct FakeState {
+    accepts_finished: bool,
     requests: Vec<Request>,
     script: Script,
     topology: Topology,
@@ -97,7 +98,7 @@ impl FakeCluster {
     /// Makes all nodes accept reports of finished operations from now on.
     pub(crate) fn accept_finished(&self) {
         for node in &self.nodes {
-            node.lock().topology.accepts_finished = true;
+            node.lock().accepts_finished = true;
         }
     }
 
@@ -165,7 +166,6 @@ impl FakeCluster {
                 bucket("maps", Kind::Map),
             ],
             regions: None,
-            accepts_finished: false,
         }
     }
 }
@@ -205,10 +205,10 @@ impl FakeNode {
             members: Vec::new(),
             buckets: Vec::new(),
             regions: None,
-            accepts_finished: false,
         };
         let requests = Vec::new();
         let state = FakeState {
+            accepts_finished: false,
             requests,
             script,
             topology,
@@ -285,6 +285,7 @@ fn answer(connection: &Connection, state: &Mutex<FakeState>, incoming: Incoming)
             Some(_) => Action::Reply(Response::Forming(Forming {
                 id: FormingId(1),
                 has_met_another: false,
+                accepts_finished: state.accepts_finished,
             })),
             None => failed(FailureKind::BadRequest, Outcome::NotApplied),
         },

@@ -65,8 +65,13 @@ async fn no_report_concerns_an_id_that_a_program_knows() {
 }
 
 #[tokio::test]
-async fn nodes_that_would_refuse_a_report_get_none() {
+async fn nodes_get_no_report_until_they_accept_it() {
     let fake = FakeCluster::start(1, |_, _| written(b""));
-    increment(&fake.client().await).await.unwrap();
+    let client = fake.client().await;
+    increment(&client).await.unwrap();
     assert_eq!(last_write(&fake).unwrap().finished, None);
+    fake.accept_finished();
+    client.refresh().await.unwrap();
+    increment(&client).await.unwrap();
+    assert!(last_write(&fake).unwrap().finished.is_some());
 }

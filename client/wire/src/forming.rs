@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use ring::FormingId;
 
-/// The forming of the node that answers. It does not change while the node's process runs.
+/// The forming of the node that answers. Its id does not change while the node's process runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Forming {
     /// Its id.
@@ -12,6 +12,9 @@ pub struct Forming {
     /// Whether the node has recently met one of another forming. The seeds of a client may then
     /// lead to both.
     pub has_met_another: bool,
+    /// Whether all nodes accept [`WriteRequest::finished`](crate::WriteRequest::finished).
+    #[serde(default)]
+    pub accepts_finished: bool,
 }
 
 /// A node that has a certificate of this cluster, and belongs to another forming.

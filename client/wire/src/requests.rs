@@ -337,7 +337,7 @@ pub struct WriteRequest {
     #[serde(default)]
     pub scope: Scope,
     /// The client's finished operations. Only in a write whose id the client keeps to itself, and
-    /// only if the [`Topology`](crate::Topology) allows it: older nodes refuse it.
+    /// only if the [`Forming`](crate::Forming) allows it: older nodes refuse it.
     #[serde(default)]
     pub finished: Option<Finished>,
 }

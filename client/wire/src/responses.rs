@@ -228,7 +228,8 @@ impl Bucket {
     }
 }
 
-/// The map of the cluster, by which clients route requests.
+/// The map of the cluster, by which clients route requests. Clients of the first release refuse a
+/// map with more than four fields, so what else a client must know belongs in [`Forming`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Topology {
     /// The cluster id, 16 bytes.
@@ -241,11 +242,8 @@ pub struct Topology {
     pub buckets: Vec<Bucket>,
     /// What the fields above leave out if members have regions. They describe one region alone, so
     /// that older clients stay there.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub regions: Option<AllRegions>,
-    /// Whether all nodes accept [`WriteRequest::finished`](crate::WriteRequest::finished).
-    #[serde(default)]
-    pub accepts_finished: bool,
 }
 
 /// The part of a [`Topology`] that concerns all regions.

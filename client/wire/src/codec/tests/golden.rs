@@ -283,3 +283,16 @@ const GOLDEN_STATUS: &str = concat!(
 const GOLDEN_CHANGE: &str =
     "0181a452696e6781a553746167659281a44a6f696e9304c0a16181a75265706c616365920205";
 const GOLDEN_RING: &str = "0181a452696e679801c400c4009103919404a26e34c30290c200";
+
+#[test]
+fn a_map_without_regions_has_the_four_fields_that_the_first_release_accepts() {
+    let topology = crate::Topology {
+        cluster: ByteBuf::new(),
+        layout: ByteBuf::new(),
+        members: Vec::new(),
+        buckets: Vec::new(),
+        regions: None,
+    };
+    let bytes = rmp_serde::to_vec(&topology).unwrap();
+    assert_eq!(bytes, [0x94, 0xc4, 0, 0xc4, 0, 0x90, 0x90]);
+}

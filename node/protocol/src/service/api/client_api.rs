@@ -194,7 +194,6 @@ impl ClientApi {
             layout: encode(&plain)?,
             members: near.into_iter().map(member).collect(),
             buckets: cluster.buckets.iter().map(describe).collect(),
-            accepts_finished: cluster.gate.has(Feature::FinishedOperations),
         })
     }
 

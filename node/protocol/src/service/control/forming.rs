@@ -3,6 +3,7 @@
 use super::{Control, Update};
 use crate::base::time::Time;
 use crate::service::api::failure;
+use crate::service::cluster::Feature;
 use ring::NodeId;
 use wire::{ForeignNode, Forming, Response};
 
@@ -33,6 +34,7 @@ impl Control {
         Response::Forming(Forming {
             id: state.secret.forming(),
             has_met_another: self.foreign_nodes(now).next().is_some(),
+            accepts_finished: state.gate.has(Feature::FinishedOperations),
         })
     }
 }
