@@ -97,6 +97,7 @@ async fn ask_known(client: &Client) -> anyhow::Result<MemberReports> {
     for &node in &silent {
         requests.spawn(ask(client.clone(), node));
     }
+    let mut awaited = silent.clone();
     let mut reports = MemberReports::new();
     let mut failed = None;
     loop {
@@ -105,13 +106,19 @@ async fn ask_known(client: &Client) -> anyhow::Result<MemberReports> {
         match tokio::time::timeout(timeout, requests.join_next()).await {
             Ok(Some(answer)) => match answer.context("a request task failed")? {
                 (node, Ok(report)) => {
+                    awaited.remove(&node);
                     silent.remove(&node);
                     reports.insert(node, report);
                 }
-                (_, Err(error)) => failed = Some(error),
+                (node, Err(error)) => {
+                    awaited.remove(&node);
+                    failed = Some(error);
+                }
             },
             Ok(None) => break,
-            Err(_) if are_suspected => break,
+            // Only repeated requests may be left. If their node has died since it answered, each
+            // outlasts the timeout, and repeating them would never end.
+            Err(_) if are_suspected || awaited.is_empty() => break,
             // Ask again, because the others may have noticed something by now.
             Err(_) => reports.keys().for_each(|&node| {
                 requests.spawn(ask(client.clone(), node));
