@@ -37,7 +37,7 @@ SEEDS ?= 1000
 PURE := simulation models simulator starling_protocol starling_wire ring ring_models crdt kinds
 
 # The commits of earlier releases. A cluster of each must be able to upgrade.
-RELEASES ?= 91aefd2 8baf3f1 d30d32a
+RELEASES ?= 91aefd2 8baf3f1 d30d32a e34d3c5b
 
 SUMMARY := $(abspath $(or $(CARGO_TARGET_DIR),target))/test-summary
 
