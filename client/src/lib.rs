@@ -217,6 +217,7 @@ mod clock;
 mod context;
 mod error;
 mod hex;
+mod key_target;
 mod lock;
 mod notice;
 mod observer;
@@ -226,7 +227,6 @@ mod outer_retries;
 pub mod prelude;
 mod retry;
 mod routing;
-mod target;
 
 #[doc(inline)]
 pub use {transport, wire};
@@ -250,6 +250,7 @@ pub use call::Profile;
 pub use client::{AdminRequest, BucketSize, BucketTtl, Client, ClientBuilder, NewBucket, Tls};
 pub use context::{BadContextToken, Context};
 pub use error::{Error, ErrorKind, FailedAttempt};
+pub use key_target::{IntoBytes, MAX_SESSION_BYTES};
 pub use notice::Notice;
 pub use observer::{Observation, Observer, OperationEnd};
 pub use operations::{
@@ -261,7 +262,6 @@ pub use operations::{
 #[doc(hidden)]
 pub use outer_retries::OuterRetries;
 pub use routing::{ClusterMap, NodeInfo};
-pub use target::{IntoBytes, MAX_SESSION_BYTES};
 pub use wire::trace::TraceParent;
 pub use wire::{
     AccessAudit, AccessCheck, AccessList, BadDuration, BadOperationId, Bucket as BucketProperties,

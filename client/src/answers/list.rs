@@ -5,7 +5,7 @@ use serde_bytes::ByteBuf;
 
 use super::{ReadAnswer, ReadInfo, owned, read_info};
 use crate::error::Error;
-use crate::target::IntoBytes;
+use crate::key_target::IntoBytes;
 use wire::{Item, State};
 
 /// The position of an item. It never changes, and no other item ever has the same one. Positions

@@ -11,7 +11,7 @@ use serde_bytes::ByteBuf;
 
 use crate::context::Context;
 use crate::error::Error;
-use crate::target::KeyTarget;
+use crate::key_target::KeyTarget;
 use info::{read_info, write_info};
 use ring::NodeId;
 use wire::{ReadResponse, State};

@@ -9,8 +9,8 @@ use serde_bytes::ByteBuf;
 use super::handle::Bucket;
 use crate::call::{CallOptions, Route};
 use crate::error::{Error, ErrorKind};
+use crate::key_target::KeyTarget;
 use crate::operations::{Draft, Plain, Write, read_options};
-use crate::target::KeyTarget;
 use wire::{
     Content, ContentsRequest, Edit, FailureCode, Key, Kind, Mutation, Outcome, Request, Response,
 };

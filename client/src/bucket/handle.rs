@@ -16,10 +16,10 @@ use super::typed::{MessagePack, Typed};
 use super::watch::watch_methods;
 use crate::answers::Read;
 use crate::call::ClientCore;
+use crate::key_target::{IntoBytes, KeyTarget, SessionState};
 use crate::operations::{
     Batch, BatchEdits, Draft, ModifyBytes, MultiGet, Plain, Query, Update, Write,
 };
-use crate::target::{IntoBytes, KeyTarget, SessionState};
 use wire::{Edit, Key, Kind, Mutation, State};
 
 /// A named set of keys. Its kind decides which methods can be used: [`get`](Bucket::get) and

@@ -14,8 +14,8 @@ use super::strong;
 use crate::call::{CallOptions, Route};
 use crate::context::hash;
 use crate::error::{Error, ErrorKind};
+use crate::key_target::{KeyTarget, cursor};
 use crate::operations::read_options;
-use crate::target::{KeyTarget, cursor};
 use wire::{Key, KeysRequest, Outcome, Request, Response, validate_bucket_name};
 
 /// The keys of a bucket, page by page, in no particular order. Call [`try_next`](Keys::try_next)

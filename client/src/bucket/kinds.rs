@@ -6,8 +6,8 @@ use serde::de::DeserializeOwned;
 
 use super::typed::{MessagePack, Typed};
 use crate::answers::{Count, Found, Read, ReadAnswer};
+use crate::key_target::{IntoBytes, KeyTarget};
 use crate::operations::{Adding, Plain, Query, Write, buffer, buffers};
-use crate::target::{IntoBytes, KeyTarget};
 use wire::{Kind, Mutation};
 
 /// A value: opaque bytes. Concurrent writes create siblings.

@@ -8,8 +8,8 @@ use serde::de::DeserializeOwned;
 use super::typed::{MessagePack, Typed};
 use crate::answers::{Gap, Items, ListItem, Position, Written};
 use crate::error::Error;
+use crate::key_target::{IntoBytes, KeyTarget};
 use crate::operations::{Length, Plain, Query, Scan, Write, estimated_length, insertion};
-use crate::target::{IntoBytes, KeyTarget};
 use wire::{Kind, Mutation, Page, Part};
 
 /// Items in an order. Items that several writers insert at the same place concurrently stay

@@ -4,10 +4,10 @@ use super::kinds::{Counter, Extreme, Flag, Register, Sketch, Value};
 use super::list::List;
 use super::set::{GrowSet, Set};
 use crate::answers::{Found, MapEntry, MapState, ReadAnswer};
+use crate::key_target::KeyTarget;
 use crate::operations::{
     Draft, EditTarget, Length, MapEdits, Plain, Query, Scan, Write, estimated_length,
 };
-use crate::target::KeyTarget;
 use wire::{Kind, Mutation, Part, State};
 
 /// A map with named fields of any kind. A field exists once something was written to it. Its name

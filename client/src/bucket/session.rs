@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::handle::Bucket;
-use crate::target::SessionState;
+use crate::key_target::SessionState;
 
 /// Operations that build on each other, in one or several processes. [`Session::token`] converts a
 /// session to text, with which [`Client::resume`](crate::Client::resume) continues it elsewhere.

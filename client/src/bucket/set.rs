@@ -6,10 +6,10 @@ use serde::de::DeserializeOwned;
 
 use super::typed::{MessagePack, Typed};
 use crate::answers::{Members, ReadAnswer};
+use crate::key_target::{IntoBytes, KeyTarget};
 use crate::operations::{
     Adding, Elements, Length, Plain, Query, Scan, Write, buffer, buffers, estimated_length,
 };
-use crate::target::{IntoBytes, KeyTarget};
 use wire::{Kind, Mutation, Part};
 
 /// A set of byte strings. If an element is added and removed concurrently, the add wins; in a

@@ -6,8 +6,8 @@ use std::time::Duration;
 use super::Client;
 use crate::call::{CallOptions, Route};
 use crate::error::Error;
+use crate::key_target::OperationFuture;
 use crate::retry::Access;
-use crate::target::OperationFuture;
 use ring::NodeId;
 use wire::{
     BucketChange, Confirmation, InspectRequest, Inspection, Key, MemberInfo, NodeStatus, Outcome,

@@ -8,8 +8,8 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use super::{AdminRequest, Client};
 use crate::call::{CallOptions, Route};
 use crate::error::{Error, ErrorKind};
+use crate::key_target::OperationFuture;
 use crate::retry::Access;
-use crate::target::OperationFuture;
 use wire::{
     Bucket as BucketProperties, BucketChange, BucketDetails, BucketSetting, Confirmation,
     CreateBucket, KeyExpiry, Kind, Outcome, Request, Response, Sample, SampleRequest, Siblings,

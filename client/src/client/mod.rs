@@ -18,9 +18,9 @@ use crate::bucket::typed::Typed;
 use crate::bucket::{Bucket, Session};
 use crate::call::ClientCore;
 use crate::error::{Error, ErrorKind};
+use crate::key_target::SessionState;
 use crate::operations::Bulk;
 use crate::routing::{ClusterMap, NodeInfo};
-use crate::target::SessionState;
 use wire::{ForeignNode, Key, OperationId};
 
 pub use admin::AdminRequest;

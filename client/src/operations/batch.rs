@@ -15,7 +15,7 @@ use super::send::{Condition, Draft, WriteOptions, send};
 use crate::answers::{Batched, owned};
 use crate::context::Context;
 use crate::error::Error;
-use crate::target::{KeyTarget, OperationFuture};
+use crate::key_target::{KeyTarget, OperationFuture};
 use wire::{Edit, Kind, Mutation};
 
 /// An atomic write of several keys with the same partition key. Await it to send it.

@@ -7,7 +7,7 @@ use super::multi_get::{DEFAULT_CONCURRENCY, InFlight, MAX_CONCURRENCY};
 use super::write::Write;
 use crate::answers::Written;
 use crate::error::Error;
-use crate::target::OperationFuture;
+use crate::key_target::OperationFuture;
 
 /// Many writes to any keys and buckets. Await it to send them. This is *not* one atomic write: each
 /// write has its own result, and some may fail while others succeed. Use a [`Batch`](super::Batch)

@@ -4,7 +4,7 @@ use serde_bytes::ByteBuf;
 
 use super::write::{buffer, buffers};
 use crate::answers::{Gap, Position};
-use crate::target::IntoBytes;
+use crate::key_target::IntoBytes;
 use wire::{Edit, Kind, Mutation};
 
 /// The field or key that an editor changes.

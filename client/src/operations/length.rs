@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::scan::Scan;
 use crate::answers::{Found, ReadAnswer};
-use crate::target::{KeyTarget, OperationFuture};
+use crate::key_target::{KeyTarget, OperationFuture};
 use wire::{Kind, MAX_PAGE};
 
 /// Counts elements, items or field names. Await it for the result.

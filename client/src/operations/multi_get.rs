@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::options::read_options;
 use super::read::Query;
 use crate::error::Error;
-use crate::target::OperationFuture;
+use crate::key_target::OperationFuture;
 use wire::Key;
 
 /// Reads of many keys. [`next`](MultiGet::next) returns them as they arrive, each with its own

@@ -25,7 +25,7 @@ macro_rules! read_options {
 }
 
 /// Defines the options of every write. Takes the field with the [`WriteOptions`] and the one with
-/// the [`KeyTarget`](crate::target::KeyTarget).
+/// the [`KeyTarget`](crate::key_target::KeyTarget).
 ///
 /// [`WriteOptions`]: super::send::WriteOptions
 macro_rules! write_options {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::answers::ReadAnswer;
 use crate::call::{CallOptions, CallReply, Route};
 use crate::error::Error;
-use crate::target::{KeyTarget, OperationFuture};
+use crate::key_target::{KeyTarget, OperationFuture};
 use ring::NodeId;
 use wire::{Kind, Outcome, Part, ReadRequest, Request, Response};
 

@@ -11,8 +11,8 @@ use crate::answers::WriteInfo;
 use crate::call::{CallOptions, ClientCore, Profile, Route};
 use crate::context::Context;
 use crate::error::{Error, ErrorKind};
+use crate::key_target::KeyTarget;
 use crate::retry::Access;
-use crate::target::KeyTarget;
 use ring::NodeId;
 use wire::{
     Durability, Edit, Expiry, Key, Kind, Mutation, NOTHING_SHOWN, OperationEnding, OperationId,

@@ -12,7 +12,7 @@ use super::send::{Condition, Draft, WriteOptions, send};
 use crate::answers::Written;
 use crate::context::Context;
 use crate::error::Error;
-use crate::target::{IntoBytes, KeyTarget, OperationFuture};
+use crate::key_target::{IntoBytes, KeyTarget, OperationFuture};
 use wire::{Edit, Kind, Mutation, Outcome};
 
 /// A write. Await it to send it. It has an operation id, so automatic retries count once. Several

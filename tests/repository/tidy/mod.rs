@@ -143,14 +143,15 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// Returns all `.rs` files except those below `target` and hidden folders, sorted.
+/// Returns all `.rs` files except those in hidden folders and in the output of a build, sorted.
 fn rust_files(root: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
     let mut folders = vec![root.to_path_buf()];
     while let Some(folder) = folders.pop() {
         for path in entries(&folder) {
             let name = name_of(&path);
-            if path.is_dir() && name != "target" && !name.starts_with('.') {
+            let is_output = name == "target" && folder.join("Cargo.toml").is_file();
+            if path.is_dir() && !is_output && !name.starts_with('.') {
                 folders.push(path);
             } else if path.is_file() && name.ends_with(".rs") {
                 files.push(path);

@@ -7,9 +7,9 @@ use std::time::Duration;
 use super::StrongWritten;
 use crate::call::{CallOptions, Route};
 use crate::error::Error;
+use crate::key_target::{KeyTarget, OperationFuture};
 use crate::operation_id::of_idempotency_key;
 use crate::retry::Access;
-use crate::target::{KeyTarget, OperationFuture};
 use wire::{
     OperationId, Outcome, Precondition, Request, Response, StrongAction, StrongRequest,
     StrongResponse,

@@ -11,8 +11,8 @@ use tokio::task::AbortHandle;
 use super::StrongCall;
 use crate::clock::Clock;
 use crate::error::Error;
+use crate::key_target::{KeyTarget, OperationFuture};
 use crate::lock::lock;
-use crate::target::{KeyTarget, OperationFuture};
 use wire::{
     LeaseAction, LeaseTenure, LeaseTurn, LeaseWaiter, OperationId, StrongAction, StrongResponse,
 };

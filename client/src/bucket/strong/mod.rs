@@ -14,7 +14,7 @@ use super::keys::Keys;
 use super::watch::watch_methods;
 use crate::clock::random_fraction;
 use crate::error::{Error, ErrorKind};
-use crate::target::{IntoBytes, KeyTarget};
+use crate::key_target::{IntoBytes, KeyTarget};
 use wire::{
     Key, LeaseAction, LeaseHolder, OperationId, Precondition, State, StrongAction, StrongResponse,
 };

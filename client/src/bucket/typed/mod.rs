@@ -22,8 +22,8 @@ use serde_bytes::ByteBuf;
 
 use super::handle::Bucket;
 use crate::error::{Error, ErrorKind};
+use crate::key_target::KeyTarget;
 use crate::operations::{Draft, Plain, Write};
-use crate::target::KeyTarget;
 use wire::{Edit, Kind, Mutation};
 
 #[cfg(feature = "json")]

@@ -10,8 +10,8 @@ use serde::de::DeserializeOwned;
 use super::{Codec, Marker, decode, encode};
 use crate::answers::{Read, Written};
 use crate::error::Error;
+use crate::key_target::KeyTarget;
 use crate::operations::Modify;
-use crate::target::KeyTarget;
 
 /// Merges the siblings of a value and changes the result.
 pub struct ModifyTyped<T, C, M, F> {

@@ -6,7 +6,7 @@ use super::{Codec, Typed, decode};
 use crate::bucket::strong::{self, StrongBucket, Versioned};
 use crate::bucket::watch::watch_methods;
 use crate::error::{Error, ErrorKind};
-use crate::target::KeyTarget;
+use crate::key_target::KeyTarget;
 use wire::State;
 
 /// Watches of values with all their siblings, of registers, and of the elements of sets and lists.

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use super::Convert;
 use crate::context::Context;
 use crate::error::{Error, ErrorKind};
-use crate::target::KeyTarget;
+use crate::key_target::KeyTarget;
 use wire::{Key, KeyPart, State, WatchEvent};
 
 /// The next events of one partition of the ring. It may have none, and only renew the cursor.

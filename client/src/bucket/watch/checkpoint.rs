@@ -6,7 +6,7 @@ use super::plan::Plan;
 use crate::bucket::kinds::Register;
 use crate::context::Context;
 use crate::error::Error;
-use crate::target::{KeyTarget, cursor};
+use crate::key_target::{KeyTarget, cursor};
 use wire::WatchStart;
 
 /// The register with the cursor of a partition.

@@ -11,7 +11,7 @@ use super::plan::{Plan, is_final};
 use super::strong_reads::StrongReads;
 use crate::call::PollPool;
 use crate::error::{Error, ErrorKind};
-use crate::target::KeyTarget;
+use crate::key_target::KeyTarget;
 use wire::{
     FailureCode, FollowerStep, PollFailure, WatchEvent, WatchFollower, WatchRequest, WatchScope,
     WatchStart,

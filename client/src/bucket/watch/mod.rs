@@ -26,7 +26,7 @@ use tokio::task::JoinSet;
 
 use super::handle::Bucket;
 use crate::error::{Error, ErrorKind};
-use crate::target::KeyTarget;
+use crate::key_target::KeyTarget;
 use follower::{Delivery, Follower, Saving};
 use plan::{Options, Outages};
 use wire::{Key, State, WatchScope};

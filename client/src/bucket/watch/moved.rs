@@ -11,7 +11,7 @@ use super::follower::{Sender, deliver};
 use super::plan::Plan;
 use crate::bucket::handle::Bucket;
 use crate::error::Error;
-use crate::target::KeyTarget;
+use crate::key_target::KeyTarget;
 
 /// Resets the checkpoints of another cluster. `own` are the partitions that the watch follows.
 pub(super) async fn reset_checkpoints(

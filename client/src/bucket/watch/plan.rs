@@ -10,8 +10,8 @@ use tokio::sync::Semaphore;
 use crate::clock::random_fraction;
 use crate::context::hash;
 use crate::error::{Error, ErrorKind};
+use crate::key_target::{KeyTarget, cursor};
 use crate::lock::lock;
-use crate::target::{KeyTarget, cursor};
 use wire::{Bucket, WatchScope, WatchStart, validate_bucket_name};
 
 /// What a program has asked for.

@@ -10,7 +10,7 @@ use super::changes::{Event, Raw};
 use super::plan::Plan;
 use crate::call::{CallOptions, Route};
 use crate::error::Error;
-use crate::target::KeyTarget;
+use crate::key_target::KeyTarget;
 use wire::{Key, Outcome, Request, Response, State, StrongAction, StrongRequest, StrongResponse};
 
 /// The versions that some strong keys of a partition were last reported with; 0 for none.

@@ -24,7 +24,7 @@ use super::options::read_options;
 use crate::call::{CallOptions, Route};
 use crate::context::hash;
 use crate::error::Error;
-use crate::target::{KeyTarget, cursor};
+use crate::key_target::{KeyTarget, cursor};
 use ring::NodeId;
 use wire::{Key, Page, Request, Response};
 

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::{Entry, PageReader, PageRequest, Scan};
 use crate::answers::{ListItem, MapEntry, ReadAnswer, owned};
 use crate::error::Error;
-use crate::target::KeyTarget;
+use crate::key_target::KeyTarget;
 use wire::{
     Kind, Outcome, Page, Part, ReadRequest, ReadResponse, Request, Response, ScanRequest, State,
 };

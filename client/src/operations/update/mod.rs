@@ -12,7 +12,7 @@ use std::task::{self, Poll};
 
 use super::options::write_options;
 use crate::error::Error;
-use crate::target::KeyTarget;
+use crate::key_target::KeyTarget;
 use rounds::{UpdateRounds, UpdateStage};
 
 pub use modify::{Modify, ModifyBytes};

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::answers::{Read, Written};
 use crate::error::Error;
-use crate::target::IntoBytes;
+use crate::key_target::IntoBytes;
 
 /// Creates the new value of an [`Update`](super::Update). The functions passed to
 /// [`Bucket::update`](crate::Bucket::update) and [`Typed::update`](crate::Typed::update) are

@@ -32,10 +32,10 @@ use crate::answers::{Read, WriteInfo, Written};
 use crate::clock;
 use crate::context::Context;
 use crate::error::{Error, ErrorKind};
+use crate::key_target::{KeyTarget, OperationFuture, SessionState};
 use crate::operations::read::Query;
 use crate::operations::send::{Draft, WriteOptions};
 use crate::operations::write::{Plain, Write, buffer};
-use crate::target::{KeyTarget, OperationFuture, SessionState};
 use wire::{Edit, Kind, Mutation, OperationId, Outcome};
 
 /// What an update keeps from one round to the next.

@@ -14,8 +14,8 @@ use super::plan::{Outages, SHORT_KEEP};
 use super::{Convert, Watch};
 use crate::clock;
 use crate::error::Error;
+use crate::key_target::{KeyTarget, OperationFuture};
 use crate::lock::lock;
-use crate::target::{KeyTarget, OperationFuture};
 use contents::Contents;
 use wire::{Key, State};
 
