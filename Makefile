@@ -157,8 +157,8 @@ build: setup
 units: pure-tests other-tests doctests ## Every test: laws, models, simulation, real processes.
 
 unit: setup ## The unit tests of one crate: CRATE=protocol, and ONLY=part of their names.
-	$(call step,unit tests,cargo test --locked --package starling-$(CRATE) --lib \
-		$(if $(filter store runtime,$(CRATE)),--features rocksdb) $(ONLY))
+	$(call step,unit tests,cargo test --locked --package starling-$(CRATE) --lib --all-features \
+		$(ONLY))
 
 pure-tests: build
 	@$(ASIDE) deploy/test_binaries.sh only $(PURE)
