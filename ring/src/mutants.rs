@@ -26,8 +26,8 @@ pub enum Mutant {
     DistantObserversDecide,
 }
 
-/// Defines `is_active` and `activate` for the `Mutant` of the calling module. The feature `mutants`
-/// of the calling crate decides whether its bugs are compiled in.
+/// Defines `is_active`, `activate` and `assert_catches` for the `Mutant` of the calling module. The
+/// feature `mutants` of the calling crate decides whether its bugs are compiled in.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! mutant_switch {
@@ -50,11 +50,38 @@ macro_rules! mutant_switch {
             ACTIVE.set(mutant);
         }
 
+        /// Checks that a scenario ends well, and that it does not with a deliberate bug.
+        ///
+        /// # Panics
+        /// If either is not so.
+        #[cfg(feature = "mutants")]
+        pub fn assert_catches(mutant: Mutant, ends_well: impl Fn() -> bool) {
+            assert!(ends_well(), "it fails without {mutant:?}");
+            activate(Some(mutant));
+            let has_escaped = ends_well();
+            activate(None);
+            assert!(!has_escaped, "{mutant:?} was not caught");
+        }
+
         /// Returns false: this build has no deliberate bugs.
         #[cfg(not(feature = "mutants"))]
         #[must_use]
         pub const fn is_active(_mutant: Mutant) -> bool {
             false
+        }
+    };
+}
+
+/// Does something else instead while a deliberate bug of the calling crate is switched on. A build
+/// without the bugs has nothing in its place.
+#[doc(hidden)]
+#[macro_export]
+#[expect(clippy::crate_in_macro_def, reason = "each crate has its own bugs")]
+macro_rules! mutant {
+    ($bug:ident => $wrong:expr) => {
+        #[cfg(feature = "mutants")]
+        if crate::mutants::is_active(crate::mutants::Mutant::$bug) {
+            $wrong
         }
     };
 }

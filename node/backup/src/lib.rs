@@ -20,6 +20,8 @@ mod error;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod layers;
+#[doc(hidden)]
+pub mod mutants;
 mod prune;
 mod repository;
 mod restore;

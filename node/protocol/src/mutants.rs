@@ -6,6 +6,8 @@
 //! In the code of the product a bug is one line, `mutant!(NAME => return WRONG);`, at the start of
 //! the small function that it breaks. What a bug needs beyond that is in `vnode/wrong.rs`.
 
+pub use ring::mutant;
+
 /// A deliberate bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mutant {
@@ -229,28 +231,8 @@ pub enum Mutant {
     JournalNotCopied,
     /// A backup reads from an owner that lacks what the others had.
     OneOwnerAsked,
-    /// A backup does not tell the owner of its pages which clocks it has collected.
-    ClocksNotDemanded,
     /// A backup holds an increment that counts twice until it is cancelled.
     DuplicateBackedUp,
-    /// A backup keeps the keys of its parent that a scan no longer finds.
-    DeletesMissed,
-    /// A backup of a partition ends with the last page of its scan.
-    ChangesInScanIgnored,
-    /// Layers that are merged above the base lose their removals.
-    MergeDropsDeletes,
-    /// A prune deletes the objects of a run that has not finished.
-    PruneIgnoresRunning,
-    /// A prune takes one listing of the repository for complete.
-    OneListingTrusted,
-    /// A restore writes without renewing its claim.
-    ClaimNotRenewed,
-    /// A restore writes without the context of its read.
-    RestoreWithoutContext,
-    /// A restore adds the saved value of a counter to the live one.
-    CounterAddedNotSet,
-    /// A resumed restore takes a key that it has half written for somebody else's.
-    BegunKeySkipped,
     /// Owners in other regions count for a local quorum.
     DistantAckCountsLocally,
     /// A relay acknowledges a write for the owners that it only forwards it to.
@@ -338,35 +320,3 @@ impl Mutant {
 }
 
 ring::mutant_switch!();
-
-/// Checks that a scenario ends well, and that it does not with a deliberate bug.
-///
-/// # Panics
-/// If either is not so.
-#[cfg(feature = "mutants")]
-pub fn assert_catches(mutant: Mutant, ends_well: impl Fn() -> bool) {
-    assert!(ends_well(), "it fails without {mutant:?}");
-    activate(Some(mutant));
-    let has_escaped = ends_well();
-    activate(None);
-    assert!(!has_escaped, "{mutant:?} was not caught");
-}
-
-/// Does something else instead while a deliberate bug is switched on. A build without the bugs has
-/// nothing in its place.
-#[cfg(feature = "mutants")]
-#[macro_export]
-macro_rules! mutant {
-    ($bug:ident => $wrong:expr) => {
-        if $crate::mutants::is_active($crate::mutants::Mutant::$bug) {
-            $wrong
-        }
-    };
-}
-/// Does nothing: this build has no deliberate bugs.
-#[cfg(not(feature = "mutants"))]
-#[macro_export]
-macro_rules! mutant {
-    ($bug:ident => $wrong:expr) => {};
-}
-pub use mutant;

@@ -9,11 +9,11 @@ use anyhow::ensure;
 use tokio::sync::Notify;
 
 use super::single_node;
+use backup::mutants::{Mutant, activate};
 use backup::{
     CreateOptions, Credentials, Event, Location, Manifest, Mode, Outcome, Progress, Repository,
     RestoreOptions, Retention, Selection,
 };
-use protocol::mutants::{Mutant, activate};
 use starling::{Client, Kind};
 use starling_tests::cluster::{Cluster, starling};
 

@@ -188,11 +188,7 @@ const CRATES: &[(&str, Names, Names)] = &[
         &["ring", "crdt", "wire", "transport", "protocol", "store"],
         &["rocksdb"],
     ),
-    (
-        "node/backup",
-        &["ring", "starling", "protocol"],
-        &["rocksdb", "axum"],
-    ),
+    ("node/backup", &["ring", "starling"], &["rocksdb", "axum"]),
     (
         "node/views",
         &["ring", "starling", "protocol"],

@@ -82,8 +82,8 @@ searches! {
     Node(StrongRetryApplied) strong_keys 6 [StrongKeys Loss],
     Client(LeaseCountedFromAnswer) leases 58 [Leases SlowLinks],
     Client(ResetBeforeSave) watches 3289 [Watchers LongCuts -ShortJournals -Regions -Expiry],
-    Node(ClocksNotDemanded) backups 161 [Backups Isolation],
-    Node(CounterAddedNotSet) backups 6 [Restores],
+    Backup(ClocksNotDemanded) backups 161 [Backups Isolation],
+    Backup(CounterAddedNotSet) backups 6 [Restores],
     Node(LeaseNeverExpires) progress 47 [Leases LastingFaults],
     Node(ExistingBucketNeedsMajority) progress 7 [LastingFaults],
     Node(NewBucketCatchesUp) progress 22 [LastingFaults],
@@ -96,13 +96,15 @@ searches! {
 type Node = protocol::mutants::Mutant;
 type Ring = ring::mutants::Mutant;
 type Client = wire::mutants::Mutant;
+type Backup = backup::mutants::Mutant;
 
-/// A deliberate bug in one of three crates.
+/// A deliberate bug in one of the crates.
 #[derive(Debug, Clone, Copy)]
 enum Bug {
     Node(Node),
     Ring(Ring),
     Client(Client),
+    Backup(Backup),
 }
 
 #[derive(Debug)]
@@ -214,16 +216,19 @@ impl Search {
 impl Bug {
     /// Runs something with this bug active in the current thread.
     fn during<T>(self, work: impl FnOnce() -> T) -> T {
-        match self {
-            Self::Node(mutant) => protocol::mutants::activate(Some(mutant)),
-            Self::Ring(mutant) => ring::mutants::activate(Some(mutant)),
-            Self::Client(mutant) => wire::mutants::activate(Some(mutant)),
-        }
+        self.set_active(true);
         let done = work();
-        protocol::mutants::activate(None);
-        ring::mutants::activate(None);
-        wire::mutants::activate(None);
+        self.set_active(false);
         done
+    }
+
+    fn set_active(self, is_active: bool) {
+        match self {
+            Self::Node(bug) => protocol::mutants::activate(is_active.then_some(bug)),
+            Self::Ring(bug) => ring::mutants::activate(is_active.then_some(bug)),
+            Self::Client(bug) => wire::mutants::activate(is_active.then_some(bug)),
+            Self::Backup(bug) => backup::mutants::activate(is_active.then_some(bug)),
+        }
     }
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde_bytes::ByteBuf;
 
 use super::survey::{Silent, Survey, note_result};
-use protocol::mutant;
+use ring::mutant;
 use ring::{Layout, NodeId, PartitionId, Region, ReplicaCount};
 use starling::wire::{BackupPage, BackupRead, BackupResponse, WatchStart};
 

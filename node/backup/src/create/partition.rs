@@ -16,7 +16,7 @@ use crate::clock::WEEK_MS;
 use crate::error::Error;
 use crate::layers::{self, LayerWriter, Merged, Overlay, Removals};
 use crate::repository::{Layer, Partition, Volume};
-use protocol::mutant;
+use ring::mutant;
 use starling::wire::{BackupChange, BackupEntry, BackupPage};
 
 /// One attempt at a partition.

@@ -15,7 +15,7 @@ use serde_bytes::ByteBuf;
 use crate::error::Error;
 use crate::repository::{BackupId, Layer, Repository};
 pub(crate) use merged::{Merged, Removals};
-use protocol::mutant;
+use ring::mutant;
 use starling::wire::{BackupChange, BackupEntry};
 pub(crate) use writer::LayerWriter;
 

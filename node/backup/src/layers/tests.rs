@@ -8,8 +8,8 @@ use proptest::prelude::{any, proptest};
 use serde_bytes::ByteBuf;
 
 use super::{LayerWriter, MAX_LAYERS, Merged, Overlay, Removals, push};
+use crate::mutants::{Mutant, assert_catches};
 use crate::repository::{BackupId, Repository};
-use protocol::mutants::{Mutant, assert_catches};
 use starling::wire::{BackupChange, BackupEntry, Content, Edit, Key, Kind, Mutation};
 
 /// A key, a part of it, and what happens: 0 clears the key, 1 removes the part, the others set it.

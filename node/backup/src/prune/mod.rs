@@ -18,7 +18,7 @@ use crate::clock::WEEK_MS;
 use crate::error::Error;
 use crate::repository::{BackupId, Folder, Inventory, Repository, Summary, run_of};
 use crate::verify::verify;
-use protocol::mutant;
+use ring::mutant;
 
 /// Which backups to keep. The newest one always stays, and so does the newest complete one.
 #[derive(Debug, Clone, Copy, Default)]

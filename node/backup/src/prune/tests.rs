@@ -17,9 +17,9 @@ use object_store::{
 };
 
 use super::{DAY_MS, Retention, discard, prune};
+use crate::mutants::{Mutant, assert_catches};
 use crate::repository::{BackupId, Chunk, Folder, Manifest, Partition, Repository};
 use crate::verify::verify;
-use protocol::mutants::{Mutant, assert_catches};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fault {

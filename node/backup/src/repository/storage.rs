@@ -12,7 +12,7 @@ use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload};
 
 use super::seal::MAX_BYTES;
 use crate::error::Error;
-use protocol::mutant;
+use ring::mutant;
 
 /// The objects of a repository.
 pub(super) struct Storage {

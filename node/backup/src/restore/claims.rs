@@ -16,7 +16,7 @@ use super::Event;
 use super::notes::{Note, Notes};
 use crate::clock;
 use crate::error::Error;
-use protocol::mutant;
+use ring::mutant;
 
 /// The claim on one bucket.
 pub(super) struct Claim {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::fields::Fields;
 use super::plan::{Plan, Step};
 use super::{Outcome, Reason};
-use protocol::mutant;
+use ring::mutant;
 use starling::wire::{BackupBucket, Content, Edit, Mutation};
 use starling::{BucketSetting, Kind, Siblings};
 

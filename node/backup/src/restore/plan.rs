@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_bytes::ByteBuf;
 
 use super::fields::{Field, Fields, Piece, are_equal};
-use protocol::mutant;
+use ring::mutant;
 use starling::Kind;
 use starling::wire::{Edit, MAX_EDITS, MAX_ELEMENTS, MAX_VALUE, Mutation};
 

@@ -16,7 +16,7 @@ use super::{Event, KeyProgress, KeyRestore, KeyRules, Mode, Overwrites, Restore}
 use crate::clock;
 use crate::error::Error;
 use crate::repository::{Layer, Manifest};
-use protocol::mutant;
+use ring::mutant;
 use ring::{BucketId, QBits, Token};
 use starling::Key;
 
