@@ -34,7 +34,7 @@ ONLY ?=
 SEEDS ?= 1000
 
 # The test binaries that wait for no clock, socket or disk, so that no load can make them fail.
-PURE := simulation models simulator starling_protocol starling_wire ring ring_models crdt kinds
+PURE := simulation models simulator starling_common starling_protocol starling_wire ring ring_models crdt kinds
 
 # The commits of earlier releases. A cluster of each must be able to upgrade.
 RELEASES ?= 91aefd2 8baf3f1 d30d32a e34d3c5b

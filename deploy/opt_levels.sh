@@ -7,6 +7,6 @@ case "${CARGO_CRATE_NAME:-}: $* " in
     # Its unit tests compute the layouts of large clusters.
     ring:*) exec "$@" ;;
     *"/src/lib.rs "*" --test "*) exec "$@" -C opt-level=0 ;;
-    starling_protocol:* | starling_store:* | simulator:*) exec "$@" -C opt-level=2 ;;
+    starling_common:* | starling_protocol:* | starling_store:* | simulator:*) exec "$@" -C opt-level=2 ;;
     *) exec "$@" ;;
 esac

@@ -4,7 +4,7 @@ use bytesize::ByteSize;
 
 use crate::exit::Exit;
 use crate::output::{Output, Style, TableCell};
-use protocol::health::{Fraction, Verdict};
+use common::health::{Fraction, Verdict};
 use starling::Client;
 use starling::wire::MemberStatus;
 use views::bytes::hex;

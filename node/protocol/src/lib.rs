@@ -14,7 +14,7 @@
 //!
 //! Each folder is a layer, and imports only from those before it: `base`, `partition`, `node`,
 //! `coordinator`, `service`. Its `mod.rs` lists its modules. Other crates use the modules without
-//! their layers.
+//! their layers. Below all of them lies [`common`], with the rules that the tools need too.
 
 #![deny(clippy::expect_used, clippy::wildcard_enum_match_arm)]
 
@@ -25,9 +25,8 @@ mod node;
 mod partition;
 mod service;
 
-pub use base::{
-    archives, disk_space, event, keys, marks, messages, proposals, quorum, storage, time, windows,
-};
+pub use base::{archives, disk_space, event, keys, marks, messages, proposals, storage, windows};
+pub use common::{health, quorum, time};
 pub use node::{batch, lifecycle, repair, replica, shards, strong, watches};
 pub use partition::{journal, retries, vnode};
-pub use service::{access, api, cluster, control, health, sizes, traffic};
+pub use service::{access, api, cluster, control, sizes, traffic};

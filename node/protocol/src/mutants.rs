@@ -233,14 +233,10 @@ pub enum Mutant {
     OneOwnerAsked,
     /// A backup holds an increment that counts twice until it is cancelled.
     DuplicateBackedUp,
-    /// Owners in other regions count for a local quorum.
-    DistantAckCountsLocally,
     /// A relay acknowledges a write for the owners that it only forwards it to.
     RelayAcksForOthers,
     /// A request for each region does without one that cannot be reached.
     EachSkipsUnreachableRegion,
-    /// A local quorum needs nobody in a live layout that gives its region no owner.
-    LocalSkipsLayoutWithoutRegion,
     /// A vnode trims events that only its own region holds.
     TrimIgnoresDistantOwners,
     /// A session's event counts as lost when the owners in one region lack it.
@@ -263,8 +259,6 @@ pub enum Mutant {
     ForeignNodeAdmitted,
     /// A grant survives a revocation that it has not seen.
     RevokedGrantReturns,
-    /// The verdict counts an owner for strong keys that gives no votes.
-    StatusIgnoresVotes,
     /// Reads show values that have expired.
     ExpiredShown,
     /// The lease of a silent holder never ends.

@@ -162,6 +162,7 @@ const PURE: &[&str] = &[
     "ring/src/",
     "crdt/src/",
     "client/wire/src/",
+    "node/common/src/",
     "node/protocol/src/",
 ];
 const IMPURE: &[&str] = &[
@@ -199,6 +200,7 @@ const CLOCK_CALLS: &[(&str, &str)] = &[
 /// Lints that are enabled only in certain modules.
 const LOCAL_LINTS: &[(&str, &str)] = &[
     ("ring/src/lib.rs", "clippy::wildcard_enum_match_arm"),
+    ("node/common/src/lib.rs", "clippy::wildcard_enum_match_arm"),
     (
         "node/protocol/src/lib.rs",
         "clippy::wildcard_enum_match_arm",

@@ -177,7 +177,12 @@ const CRATES: &[(&str, Names, Names)] = &[
         &["ring", "wire", "transport"],
         &["rocksdb", "axum"],
     ),
-    ("node/protocol", &["ring", "crdt", "wire"], RUNTIME),
+    ("node/common", &["ring", "wire"], RUNTIME),
+    (
+        "node/protocol",
+        &["ring", "crdt", "wire", "common"],
+        RUNTIME,
+    ),
     (
         "node/store",
         &["ring", "crdt", "wire", "protocol"],
@@ -191,19 +196,19 @@ const CRATES: &[(&str, Names, Names)] = &[
     ("node/backup", &["ring", "starling"], &["rocksdb", "axum"]),
     (
         "node/views",
-        &["ring", "starling", "protocol"],
+        &["ring", "starling", "common"],
         &["rocksdb", "axum", "clap"],
     ),
     (
         "node/client_commands",
         &[
-            "ring", "crdt", "starling", "protocol", "store", "backup", "views",
+            "ring", "crdt", "starling", "common", "store", "backup", "views",
         ],
         &["rocksdb", "axum"],
     ),
     (
         "node/gateway",
-        &["ring", "starling", "protocol", "views"],
+        &["ring", "starling", "common", "views"],
         &["rocksdb"],
     ),
     ("node/redis", &["starling", "views"], &["rocksdb"]),
@@ -233,6 +238,7 @@ const CRATES: &[(&str, Names, Names)] = &[
             "crdt",
             "wire",
             "transport",
+            "common",
             "protocol",
             "store",
             "runtime",
@@ -262,6 +268,7 @@ const FAMILY: &[&str] = &[
     "wire",
     "transport",
     "starling",
+    "common",
     "protocol",
     "store",
     "runtime",

@@ -38,7 +38,7 @@ searches! {
     Node(RepairOverwrites) causality 14 [Loss],
     Node(OwnDotAsVector) causality 4 [],
     Node(ClockNewerThanRow) contexts 203 [HotKeys Loss],
-    Node(DistantAckCountsLocally) quorums 1 [Regions],
+    Common(DistantAckCountsLocally) quorums 1 [Regions],
     Node(RelayAcksForOthers) quorums 1 [Regions],
     Node(EachSkipsUnreachableRegion) quorums 60 [Regions Isolation],
     Node(CatchingUpCounts) quorum_reads 3529 [Wipes LongPatience LongCuts],
@@ -87,13 +87,14 @@ searches! {
     Node(LeaseNeverExpires) progress 47 [Leases LastingFaults],
     Node(ExistingBucketNeedsMajority) progress 7 [LastingFaults],
     Node(NewBucketCatchesUp) progress 22 [LastingFaults],
-    Node(StatusIgnoresVotes) status 110 [StrongKeys LastingFaults],
+    Common(StatusIgnoresVotes) status 110 [StrongKeys LastingFaults],
     Ring(NewestOwnersOnly) convergence 49 [RingChanges],
     Ring(ForgottenWhileRead) durability 327 [RingChanges],
     Ring(UninvolvedIgnored) convergence 3 [RingChanges],
 }
 
 type Node = protocol::mutants::Mutant;
+type Common = common::mutants::Mutant;
 type Ring = ring::mutants::Mutant;
 type Client = wire::mutants::Mutant;
 type Backup = backup::mutants::Mutant;
@@ -102,6 +103,7 @@ type Backup = backup::mutants::Mutant;
 #[derive(Debug, Clone, Copy)]
 enum Bug {
     Node(Node),
+    Common(Common),
     Ring(Ring),
     Client(Client),
     Backup(Backup),
@@ -225,6 +227,7 @@ impl Bug {
     fn set_active(self, is_active: bool) {
         match self {
             Self::Node(bug) => protocol::mutants::activate(is_active.then_some(bug)),
+            Self::Common(bug) => common::mutants::activate(is_active.then_some(bug)),
             Self::Ring(bug) => ring::mutants::activate(is_active.then_some(bug)),
             Self::Client(bug) => wire::mutants::activate(is_active.then_some(bug)),
             Self::Backup(bug) => backup::mutants::activate(is_active.then_some(bug)),

@@ -6,7 +6,6 @@ use anyhow::{anyhow, bail};
 use super::{ApplyOption, plan, risk, transfers};
 use crate::exit::{Exit, UsageError};
 use crate::output::Output;
-use protocol::cluster::RingError;
 use ring::NodeId;
 use starling::Client;
 use starling::wire::{AcceptedHarm, RingRequest, RoleChange};
@@ -101,8 +100,7 @@ impl<'a> Change<'a> {
         let request = if self.view.is_guarded() {
             RingRequest::ApplyAccepting(accepted)
         } else if let Some(harms) = self.view.harms().beyond(accepted) {
-            let refused = RingError::Harmful(harms);
-            return Err(anyhow!("{refused}. {OLDER_NODES}"));
+            return Err(anyhow!("the plan was not applied. {harms}. {OLDER_NODES}"));
         } else {
             RingRequest::Apply
         };

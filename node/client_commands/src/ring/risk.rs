@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::health::BucketGroup;
-use protocol::quorum::majority;
+use common::health::BucketGroup;
+use common::quorum::majority;
 use ring::change::Loss;
 use ring::{Layout, NodeId, Zone};
 

@@ -5,7 +5,7 @@ use axum::response::{Html, IntoResponse, Response};
 use maud::{DOCTYPE, Markup, html};
 
 use crate::monitor::View;
-use protocol::health::Verdict;
+use common::health::Verdict;
 use views::Style;
 use views::status::{MemberSummary, Summary};
 use views::text::{format_age, milliseconds};

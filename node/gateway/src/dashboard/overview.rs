@@ -8,7 +8,7 @@ use super::layout::{self, badge, count, member_badge, prose, tone, verdict, with
 use super::{demo, plot};
 use crate::monitor::View;
 use crate::state::Shared;
-use protocol::health::Verdict;
+use common::health::Verdict;
 use views::Style;
 use views::status::Summary;
 

@@ -11,7 +11,7 @@ use maud::{Markup, html};
 use super::keys::{Choice, bucket_field};
 use super::layout::{self, badge, prose, with_summary};
 use crate::state::Shared;
-use protocol::health::PartitionState;
+use common::health::PartitionState;
 use ring::{BucketId, Layout, NodeId, PartitionId, ReplicaCount};
 use views::Style;
 use views::status::{MemberSummary, Summary};

@@ -2,7 +2,6 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | [`time`] | instants, which are arguments everywhere |
 //! | [`keys`], [`marks`] | keys in the store; entries that index some rows |
 //! | [`storage`], [`disk_space`] | the store as an argument; what a nearly full disk still takes |
 //! | [`event`], [`command`] | what changes a row; what a coordinator asks a vnode to write |
@@ -10,7 +9,6 @@
 //! | [`messages`] | messages between replicas |
 //! | [`archives`] | the old part of a clock under a name |
 //! | [`proposals`] | what the rows of strong keys hold: claims, proposals, queues of leases |
-//! | [`quorum`] | the rule by which reads, writes, votes and `status` count owners |
 
 pub mod archives;
 pub(crate) mod command;
@@ -22,7 +20,5 @@ pub(crate) mod log_entry;
 pub mod marks;
 pub mod messages;
 pub mod proposals;
-pub mod quorum;
 pub mod storage;
-pub mod time;
 pub mod windows;

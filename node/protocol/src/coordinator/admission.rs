@@ -12,8 +12,8 @@
 
 use std::time::Duration;
 
-use crate::base::time::Time;
 use crate::coordinator::OperationResult;
+use common::time::Time;
 
 /// The operations that recently succeeded, and the writes in flight.
 #[derive(Debug, Default)]

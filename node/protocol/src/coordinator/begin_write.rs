@@ -1,13 +1,13 @@
 //! How a write begins: at once, or after a [`Hearing`].
 
-use crate::base::quorum::LiveOwners;
-use crate::base::time::Time;
 use crate::coordinator::hearing::Hearing;
 use crate::coordinator::in_flight::InFlight;
 use crate::coordinator::relays::Relays;
 use crate::coordinator::routes::Routes;
 use crate::coordinator::write::Write;
 use crate::coordinator::{Coordinator, WriteOperation};
+use common::quorum::LiveOwners;
+use common::time::Time;
 use ring::NodeId;
 
 impl Coordinator {

@@ -12,12 +12,12 @@
 use std::collections::BTreeMap;
 
 use crate::base::messages::{ReadRows, RowsRead, Selection};
-use crate::base::time::Time;
 use crate::coordinator::answer::answer;
 use crate::coordinator::node_set::NodeSet;
 use crate::coordinator::outbox::Outbox;
 use crate::coordinator::read::Read;
 use crate::coordinator::{OperationError, ReadDone, ReadOperation};
+use common::time::Time;
 use crdt::Clock;
 use ring::NodeId;
 

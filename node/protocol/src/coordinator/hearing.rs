@@ -19,13 +19,13 @@ use std::collections::BTreeMap;
 use crate::base::command::{Heard, Rejected};
 use crate::base::keys::bucket_of;
 use crate::base::messages::{ReadRows, RowsRead, Selection};
-use crate::base::quorum::{LiveOwners, Quorum};
-use crate::base::time::Time;
 use crate::coordinator::node_set::NodeSet;
 use crate::coordinator::outbox::Outbox;
 use crate::coordinator::{OperationError, WriteOperation};
 use crate::mutants::mutant;
 use crate::node::batch::Input;
+use common::quorum::{LiveOwners, Quorum};
+use common::time::Time;
 use crdt::dots::DotSet;
 use ring::{LayoutId, NodeId};
 

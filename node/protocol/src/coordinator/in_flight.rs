@@ -10,7 +10,6 @@
 use std::time::Duration;
 
 use crate::base::messages::{PeerRequest, Refusal, RowsRead};
-use crate::base::time::{Moment, Time};
 use crate::coordinator::clocks_first::ClocksFirst;
 use crate::coordinator::hearing::Hearing;
 use crate::coordinator::inspect::Inspect;
@@ -22,6 +21,7 @@ use crate::coordinator::write::Write;
 use crate::coordinator::{OperationError, OperationResult};
 use crate::node::batch::{Held, Input, WriteError};
 use crate::partition::vnode::Written;
+use common::time::{Moment, Time};
 use ring::{LayoutId, NodeId};
 
 /// An operation in flight.

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use crate::base::messages::{ReadRows, RowsRead};
-use crate::base::time::Time;
 use crate::coordinator::outbox::Outbox;
 use crate::coordinator::{OperationError, OwnerReplies, ReadOperation};
+use common::time::Time;
 use ring::{NodeId, PreferenceList};
 
 /// An inspection in flight.

@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use crate::base::time::Time;
+use common::time::Time;
 use ring::NodeId;
 
 /// The owners that are asked again.

@@ -45,12 +45,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use rustc_hash::FxHashMap;
 
 use crate::base::messages::{PeerReply, RowsRead, StrongError, StrongFailure};
-use crate::base::quorum::Quorum;
-use crate::base::time::{Moment, Time};
 use crate::mutants::mutant;
 use crate::node::batch::Output;
 use admission::Admission;
 use clocks_first::ClocksFirst;
+use common::quorum::Quorum;
+use common::time::{Moment, Time};
 use in_flight::InFlight;
 use inspect::Inspect;
 use outbox::Outbox;
@@ -62,7 +62,7 @@ use ring::{NodeId, Ring};
 use session::MissingEvents;
 use strong::StrongOperations;
 
-pub use crate::base::quorum::{LiveOwners, majority};
+pub use common::quorum::{LiveOwners, majority};
 pub use config::CoordinatorConfig;
 pub use join::context_of_reader;
 pub use operation::{
@@ -71,7 +71,6 @@ pub use operation::{
 };
 pub use outbox::Effect;
 pub use polls::{MAX_POLLS, MAX_POLLS_OF_CLIENT};
-pub(crate) use reachability::MOST_STAND_INS;
 pub use reachability::PeerHealth;
 pub use strong::MAX_STRONG_OPERATIONS;
 pub use tally::Tally;

@@ -21,12 +21,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::base::messages::{Again, PeerRequest, RowsRead};
-use crate::base::quorum::{LiveOwners, Quorum};
-use crate::base::time::{Moment, Time};
 use crate::coordinator::outbox::Outbox;
 use crate::coordinator::{OperationError, ReadDone, ReadOperation};
 use crate::mutants::mutant;
 use crate::node::batch::{Held, Input};
+use common::quorum::{LiveOwners, Quorum};
+use common::time::{Moment, Time};
 use crdt::Dot;
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;

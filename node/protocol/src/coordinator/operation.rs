@@ -8,9 +8,9 @@ use crate::base::keys::{KeyPrefix, RowKey};
 use crate::base::messages::{
     Poll, PollAnswer, ReadRows, Refusal, RowsRead, Selection, StrongCommand, StrongFailure,
 };
-use crate::base::quorum::Quorum;
-use crate::base::time::Time;
 use crate::partition::vnode::{Command, Rejected};
+use common::quorum::Quorum;
+use common::time::Time;
 use crdt::dots::DotSet;
 use crdt::window::End;
 use crdt::{Context, Row};

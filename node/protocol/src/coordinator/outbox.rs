@@ -7,9 +7,9 @@ use std::time::Duration;
 use rustc_hash::FxHashMap;
 
 use crate::base::messages::{PeerReply, PeerRequest, ReadRows, Selection};
-use crate::base::time::Time;
 use crate::coordinator::OperationResult;
 use crate::node::batch::Input;
+use common::time::Time;
 use crdt::dots::Archive;
 use ring::latency::{LatencyTracker, PeerRank};
 use ring::{NodeId, VnodeId};

@@ -9,6 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use common::quorum::MOST_STAND_INS;
 use ring::latency::PeerRank;
 use ring::{NodeId, PreferenceList, Ring, VnodeId};
 
@@ -120,9 +121,6 @@ impl Reachability {
         self.health.get(&peer).copied().unwrap_or_default()
     }
 }
-
-/// The most nodes that may be asked to stand in for the owners of one key.
-pub(crate) const MOST_STAND_INS: usize = 8;
 
 #[cfg(test)]
 mod tests {

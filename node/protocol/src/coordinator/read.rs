@@ -16,8 +16,6 @@ use std::time::Duration;
 
 use crate::base::keys::KeyPrefix;
 use crate::base::messages::{ReadRows, RowsRead};
-use crate::base::quorum::{LiveOwners, Quorum};
-use crate::base::time::Time;
 use crate::coordinator::answer::answer;
 use crate::coordinator::monotonic::Unconfirmed;
 use crate::coordinator::node_set::NodeSet;
@@ -25,6 +23,8 @@ use crate::coordinator::read_repair::{Stale, repairs};
 use crate::coordinator::session::MissingEvents;
 use crate::coordinator::{OperationError, ReadDone, ReadOperation, large_values};
 use crate::mutants::mutant;
+use common::quorum::{LiveOwners, Quorum};
+use common::time::Time;
 use ring::latency::LatencyTracker;
 use ring::{LayoutId, NodeId, VnodeId};
 

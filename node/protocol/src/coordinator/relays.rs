@@ -7,9 +7,9 @@
 //! the write to the others itself.
 
 use crate::base::messages::{PeerRequest, Relay, Replicate};
-use crate::base::quorum::{LiveOwners, Quorum};
-use crate::base::time::Time;
 use crate::coordinator::outbox::Outbox;
+use common::quorum::{LiveOwners, Quorum};
+use common::time::Time;
 use ring::NodeId;
 
 /// The other regions of one write.

@@ -1,9 +1,9 @@
 //! The nodes that a write can go to, and what decides which of them count.
 
-use crate::base::quorum::LiveOwners;
 use crate::coordinator::relays::Relays;
 use crate::coordinator::{OperationError, Tally, WriteOperation};
 use crate::partition::vnode::{Action, Sending};
+use common::quorum::LiveOwners;
 use crdt::dots::DotSet;
 use ring::NodeId;
 

@@ -12,12 +12,12 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use crate::base::quorum::LiveOwners;
-use crate::base::time::Time;
 use crate::coordinator::OperationError;
 use crate::coordinator::outbox::Outbox;
 use crate::mutants::mutant;
 use crate::node::batch::Held;
+use common::quorum::LiveOwners;
+use common::time::Time;
 use crdt::dots::DotSet;
 use ring::NodeId;
 

@@ -9,8 +9,8 @@ use rustc_hash::FxHashMap;
 use super::operation::{OperationError, OperationResult, StrongOperation};
 use super::outbox::Outbox;
 use crate::base::messages::{StrongError, StrongFailure};
-use crate::base::time::Time;
 use crate::node::batch::Input;
+use common::time::Time;
 use wire::StrongResponse;
 
 /// The most operations on strong keys in flight at one shard. They have a limit of their own,

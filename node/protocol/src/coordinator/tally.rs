@@ -1,8 +1,8 @@
 //! Counts the owners that have a write, in every live layout at once.
 
-use crate::base::quorum::{LiveOwners, Quorum};
 use crate::coordinator::node_set::NodeSet;
 use crate::mutants::mutant;
+use common::quorum::{LiveOwners, Quorum};
 use ring::{LayoutId, NodeId};
 
 /// The owners that have acknowledged a write. The quorum is reached when each layout has at least

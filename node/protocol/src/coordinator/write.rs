@@ -8,7 +8,6 @@
 //! refused, as are conditional writes and removals of whole collections.
 
 use crate::base::messages::{Again, Kept, PeerRequest, Refusal, Replicate, RowsRead};
-use crate::base::time::Time;
 use crate::coordinator::join::Joined;
 use crate::coordinator::late_owners::LateOwners;
 use crate::coordinator::outbox::Outbox;
@@ -21,6 +20,7 @@ use crate::coordinator::stand_ins::StandIns;
 use crate::coordinator::{OperationError, Tally, WriteDone, WriteOperation};
 use crate::node::batch::{Held, Input, WriteError};
 use crate::partition::vnode::{Command, Sending, Written};
+use common::time::Time;
 use crdt::Context;
 use crdt::dots::DotSet;
 use crdt::window::End;

@@ -2,7 +2,6 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | [`health`] | the verdict on a cluster, from the reports of its nodes |
 //! | [`access`] | the access rules, which decide about every request; quotas |
 //! | [`traffic`] | the busiest buckets, clients and keys, from a sample of the requests |
 //! | [`cluster`] | what all nodes agree on, its exchange, and the rules for changing it |
@@ -18,6 +17,5 @@ pub mod access;
 pub mod api;
 pub mod cluster;
 pub mod control;
-pub mod health;
 pub mod sizes;
 pub mod traffic;

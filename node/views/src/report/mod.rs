@@ -1,7 +1,7 @@
 //! A report on the whole cluster, for `starling status` and the other commands of operators.
 //!
 //! Every node is asked about itself and about its view of the others (`poll`). All answers together
-//! decide the [health](protocol::health) of the cluster. The screen shows the view of the
+//! decide the [health](common::health) of the cluster. The screen shows the view of the
 //! node that reaches most of the others, with each member's own numbers, and advice on
 //! every problem (`advice`).
 
@@ -18,12 +18,12 @@ use std::collections::BTreeMap;
 
 use anyhow::Context;
 
+use common::health::{Assessment, BucketGroup, MemberReport, MemberReports, Verdict, codes};
 pub use members::full_zone;
 pub(crate) use members::region_of;
 pub use members::{phi, phi_text, state_name};
 pub use poll::decode;
 use poll::{KnownRing, ask_all, ask_for_ring, best_connected};
-use protocol::health::{Assessment, BucketGroup, MemberReport, MemberReports, Verdict, codes};
 pub use regions::{RegionState, RegionSummary};
 use ring::{FormingId, NodeId, RingState};
 use starling::wire::{ForeignNode, MemberStatus, Reason, RingReport};

@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use tokio::task::JoinSet;
 
-use protocol::health::{BucketGroup, Impairment, MemberReport, MemberReports, Problem, codes};
+use common::health::{BucketGroup, Impairment, MemberReport, MemberReports, Problem, codes};
 use ring::{NodeId, PartitionId, ReplicaCount, RingState, VnodeId};
 use starling::wire::{MemberStatus, NodeStatus, Reason, RingReport, RingRequest, VnodeStatus};
 use starling::{Client, Error, ErrorKind, Status};
@@ -252,7 +252,7 @@ const LAST_TIMEOUT: Duration = Duration::from_millis(250);
 #[cfg(test)]
 mod tests {
     use super::{Impairment, VnodeStatus, are_suspected, impaired, report_of_older};
-    use protocol::health::fixtures::{reports, status};
+    use common::health::fixtures::{reports, status};
     use ring::MemberState;
 
     #[test]

@@ -1,7 +1,7 @@
 //! What the nodes report of formats and access rules. Neither changes the verdict.
 
 use super::ClusterReport;
-use protocol::cluster::{Feature, Gate};
+use common::gate::{Feature, Gate};
 use starling::wire::Formats;
 
 impl ClusterReport {

@@ -2,8 +2,8 @@
 
 use super::poll::KnownRing;
 use super::{ClusterReport, Reason};
-use protocol::health::fixtures::{buckets, reports, ring_of};
-use protocol::health::{MemberReports, Verdict, overdue};
+use common::health::fixtures::{buckets, reports, ring_of};
+use common::health::{MemberReports, Verdict, overdue};
 
 /// Creates the report of a cluster of three nodes with a bucket for each n.
 pub(super) fn cluster_with(reports: MemberReports, counts: &[u8]) -> ClusterReport {

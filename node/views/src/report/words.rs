@@ -3,7 +3,7 @@
 use super::ClusterReport;
 use super::advice::{advice, bucket_notes};
 use crate::Style;
-use protocol::health::{Verdict, is_urgent};
+use common::health::{Verdict, is_urgent};
 use ring::MemberState;
 use starling::wire::{MemberStatus, MemberView, Reason};
 

@@ -5,8 +5,8 @@ mod waiting;
 use anyhow::Context;
 
 use crate::report::{ClusterReport, decode};
-use protocol::cluster::{Harms, Survey};
-use protocol::health::{BucketGroup, Conditions, MemberReport, MemberReports};
+use common::harm::{Harms, Survey};
+use common::health::{BucketGroup, Conditions, MemberReport, MemberReports};
 use ring::change::Moves;
 use ring::{Layout, NodeId, NodeRole, ReplicaCount, RingState, Roles};
 use starling::wire::{RingNode, RingReport};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::RingView;
 use crate::report::ClusterReport;
-use protocol::health::codes;
+use common::health::codes;
 use ring::{NodeId, NodeRole};
 use starling::wire::Reason;
 

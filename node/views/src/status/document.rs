@@ -6,7 +6,7 @@ use utoipa::ToSchema;
 use crate::bytes::hex;
 use crate::report::{ClusterReport, RegionSummary, hint_count, region_of, state_name};
 use crate::ring_view::under_way;
-use protocol::health::{self, BucketHealth, overdue};
+use common::health::{self, BucketHealth, overdue};
 use starling::wire::{self, MemberStatus, MemberView};
 
 /// The state of a cluster.

@@ -8,10 +8,10 @@ use std::time::Duration;
 use crate::Style;
 use crate::report::{ClusterReport, RegionSummary, full_zone};
 use crate::ring_view::{RingView, under_way};
+use common::health::Assessment;
 pub use document::{
     BucketCoverage, ClusterStatus, Coverage, ForeignNode, Member, Observer, Reason, Region,
 };
-use protocol::health::Assessment;
 use ring::Layout;
 use starling::Client;
 use starling::wire::{MemberStatus, Vitals};

@@ -181,7 +181,8 @@ fn the_others_pull_by_themselves_if_the_first_owner_cannot() {
 
 #[test]
 fn a_joining_region_writes_to_the_regions_that_older_layouts_read() {
-    assert_catches(Mutant::LocalSkipsLayoutWithoutRegion, || {
+    let bug = common::mutants::Mutant::LocalSkipsLayoutWithoutRegion;
+    common::mutants::assert_catches(bug, || {
         let mut state = RingState::new(ring(3).layout().clone());
         state.add(state.newest().next(ring(6).layout().roles()).unwrap());
         let mut cluster = cluster_on(state.ring(ClusterId(1), state.oldest().id()));

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::keys::{ALL_BUCKETS, Bounds, KeyPrefix, RESERVED_BUCKET, RowKey, bucket_of};
 use crate::base::messages::encoded;
-use crate::base::time::Time;
+use common::time::Time;
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::{Dot, Row};

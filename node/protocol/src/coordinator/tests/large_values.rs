@@ -6,10 +6,10 @@ use bytes::Bytes;
 
 use crate::base::keys::{KeyPrefix, RowKey};
 use crate::base::messages::{KeyedRow, RowsRead, Selection};
-use crate::base::quorum::LiveOwners;
 use crate::coordinator::read::{Read, ReadParts, ReadTimeouts};
 use crate::coordinator::tests::{moment, ring, vnode};
 use crate::coordinator::{OperationError, ReadOperation};
+use common::quorum::LiveOwners;
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::{Actor, Clock, Context, Dot, Hlc, Row, Version};

@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use crate::base::keys::KeyPrefix;
 use crate::base::messages::{KeyedRow, PeerReply, PeerRequest, Refusal, RowsRead, Selection};
-use crate::base::time::{Moment, Time};
 use crate::coordinator::{
     ClientOperation, Coordinator, CoordinatorConfig, Effect, OperationError, OperationResult,
     ReadOperation,
 };
 use crate::node::batch::{Input, Output};
+use common::time::{Moment, Time};
 use crdt::Clock;
 use crdt::dots::DotSet;
 use ring::{

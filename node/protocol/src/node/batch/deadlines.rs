@@ -10,9 +10,9 @@
 use crate::base::messages::{
     PeerReply, PeerRequest, Refusal, StrongCall, StrongError, StrongFailure,
 };
-use crate::base::time::Time;
 use crate::mutants::mutant;
 use crate::node::batch::{Held, Input, Output, WriteError};
+use common::time::Time;
 
 impl Input {
     /// Has the deadline of this input passed?

@@ -11,8 +11,8 @@ use crate::base::messages::{
 };
 use crate::base::proposals::AcceptedLoss;
 use crate::base::storage::{ReadAhead, WriteBatch};
-use crate::base::time::Time;
 use crate::partition::vnode::{Command, Rejected, Written};
+use common::time::Time;
 use crdt::dots::DotSet;
 use ring::change::Phase;
 use ring::{NodeId, ReplicaCount, Ring, VnodeId};

@@ -7,8 +7,8 @@ mod pending;
 mod read_ahead;
 
 use crate::base::storage::{ReadAhead, Source, Stage};
-use crate::base::time::Moment;
 use crate::mutants::mutant;
+use common::time::Moment;
 pub use io::{Commit, Held, Input, Output, StrongScope, WriteError};
 pub(crate) use pending::Pending;
 use ring::VnodeId;

@@ -90,8 +90,8 @@ mod tests {
     use crate::base::messages::{Cursor, Examine};
     use crate::base::storage::{KeyRange, Visit};
     use crate::base::storage::{Source, SourceError};
-    use crate::base::time::Time;
     use crate::partition::vnode::{Action, Command};
+    use common::time::Time;
     use crdt::kinds::Leaf;
     use crdt::{Clock, Context, OpId};
     use ring::{BucketId, NodeId, PartitionId, ReplicaCount, Token, VnodeId};

@@ -16,7 +16,7 @@
 use std::time::Duration;
 
 use crate::base::storage::PERMANENT_AFTER;
-use crate::base::time::Time;
+use common::time::Time;
 
 /// Failed attempts in a row.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

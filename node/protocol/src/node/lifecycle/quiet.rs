@@ -10,9 +10,9 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-use crate::base::time::Time;
 use crate::node::lifecycle::Vnodes;
 use crate::partition::vnode::{Limits, Vnode};
+use common::time::Time;
 use ring::VnodeId;
 
 impl Vnodes {

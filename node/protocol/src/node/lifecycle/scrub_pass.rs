@@ -12,10 +12,10 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use crate::base::storage::{ReadAhead, Source, SourceError};
-use crate::base::time::Time;
 use crate::node::lifecycle::verify::{Position, Verified, Verifier};
 use crate::node::lifecycle::{Backoff, Quarantine, Slots};
 use crate::partition::vnode::Vnode;
+use common::time::Time;
 use ring::VnodeId;
 
 /// How far the scrub pass has come.

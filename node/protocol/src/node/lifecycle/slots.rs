@@ -289,7 +289,7 @@ mod tests {
     use std::time::Duration;
 
     use super::{Slots, VnodeId};
-    use crate::base::time::Time;
+    use common::time::Time;
     use ring::{PartitionId, ReplicaCount};
 
     const ID: VnodeId = VnodeId {

@@ -13,11 +13,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::base::time::Time;
 use crate::mutants::mutant;
 use crate::node::batch::{Batch, Output};
 use crate::node::lifecycle::Vnodes;
 use crate::node::replication::Peers;
+use common::time::Time;
 use crdt::Clock;
 use ring::change::Phase;
 use ring::{NodeId, VnodeId};

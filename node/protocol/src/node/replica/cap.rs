@@ -5,10 +5,10 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use crate::base::time::Time;
 use crate::node::batch::Batch;
 use crate::node::replica::Replica;
 use crate::partition::vnode::Vnode;
+use common::time::Time;
 
 /// How much of their cap the event logs take.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -2,10 +2,10 @@
 
 use crate::base::messages::PeerReply;
 use crate::base::storage::SourceError;
-use crate::base::time::Time;
 use crate::node::batch::Batch;
 use crate::node::replica::Replica;
 use crate::node::replication::{Call, Purpose, Unanswered};
+use common::time::Time;
 use ring::NodeId;
 
 impl Replica {

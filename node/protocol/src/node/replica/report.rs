@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::AddAssign;
 use std::time::Duration;
 
-use crate::base::time::Time;
 use crate::node::lifecycle::{Quarantine, Unreadable};
 use crate::node::repair::hints::Hints;
 use crate::node::repair::scrub::ScrubCounts;
@@ -14,6 +13,7 @@ use crate::node::shards::Shard;
 use crate::partition::journal::Journal;
 use crate::partition::owners::Lag;
 use crate::partition::vnode::Vnode;
+use common::time::Time;
 use ring::{NodeId, Region, VnodeId};
 
 /// What watches cost a replica.

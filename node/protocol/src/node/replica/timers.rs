@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use crate::base::storage::{SourceError, WriteBatch};
-use crate::base::time::Time;
 use crate::node::batch::Batch;
 use crate::node::replica::Replica;
 use crate::node::replication::{Purpose, Unanswered};
+use common::time::Time;
 
 /// When written batches are synced to the disk that did not ask for it.
 #[derive(Debug, Default)]

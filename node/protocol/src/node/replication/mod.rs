@@ -17,10 +17,10 @@ use crate::base::messages::{
     Refusal, Relay, Replicate,
 };
 use crate::base::storage::SourceError;
-use crate::base::time::Time;
 use crate::mutants::mutant;
 use crate::node::batch::{Batch, WriteError};
 use crate::node::lifecycle::Vnodes;
+use common::time::Time;
 use crdt::kinds::Leaf;
 use ring::{NodeId, VnodeId};
 use wire::Durability;

@@ -9,9 +9,9 @@
 
 use std::time::Duration;
 
-use crate::base::time::Time;
 use crate::node::lifecycle::Need;
 use crate::node::replication::ReplicaConfig;
+use common::time::Time;
 
 /// Spaces out what is received. Without clients and without a limit nothing waits.
 #[derive(Debug, Default)]

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use crate::base::keys::KeyPrefix;
 use crate::base::messages::{CopyJournal, Fingerprint, PeerReply, PeerRequest};
-use crate::base::time::Time;
 use crate::node::batch::{Batch, Output};
 use crate::node::lifecycle::Vnodes;
 use crate::node::replication::confirmation::WaitingRequest;
 use crate::node::replication::relay::Forwarded;
+use common::time::Time;
 use ring::{NodeId, VnodeId};
 
 /// The nodes that share a vnode with this one, and the calls under way.

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::base::time::{Moment, Time};
 use crate::node::replication::wall_clock::WallClock;
+use common::time::{Moment, Time};
 use crdt::Hlc;
 use crdt::hlc::HlcClock;
 use ring::NodeId;

@@ -17,11 +17,11 @@ use std::time::Duration;
 
 use crate::base::messages::{Grant, PeerReply, Refusal};
 use crate::base::storage::SourceError;
-use crate::base::time::Time;
 use crate::node::batch::{Batch, Output, Pending, WriteError};
 use crate::node::lifecycle::Vnodes;
 use crate::node::replication::{Peers, ReplicaConfig, Replication, Stamps, log_rights};
 use crate::partition::vnode::{Command, Rejected, Vnode, Written};
+use common::time::Time;
 use ring::{NodeId, VnodeId};
 use search::{Counter, Searches};
 use wire::Durability;

@@ -14,11 +14,11 @@ use std::time::Duration;
 
 use crate::base::messages::{Again, PeerReply, PeerRequest};
 use crate::base::storage::SourceError;
-use crate::base::time::Time;
 use crate::node::batch::Batch;
 use crate::node::replication::Purpose;
 use crate::node::rights_queue::RightsHandler;
 use crate::node::rights_queue::search::{Calls, Counter};
+use common::time::Time;
 use crdt::dots::DotSet;
 use ring::{NodeId, VnodeId};
 use wire::Durability;

@@ -17,13 +17,13 @@ use std::time::Duration;
 use crate::base::keys::KeyPrefix;
 use crate::base::messages::{Grant, PeerReply, PeerRequest};
 use crate::base::storage::SourceError;
-use crate::base::time::Time;
 use crate::node::batch::Batch;
 use crate::node::replication::Purpose;
 use crate::node::rights_queue::RightsHandler;
 use crate::node::rights_queue::release::Release;
 use crate::partition::counters::rights::{Holder, Shortage};
 use crate::partition::vnode::{Command, Rejected};
+use common::time::Time;
 use ring::{NodeId, VnodeId};
 
 /// A bounded counter of a vnode.
@@ -304,8 +304,8 @@ mod tests {
 
     use super::{NEXT_OWNER_AFTER, Search, UNRESPONSIVE_AFTER};
     use crate::base::keys::KeyPrefix;
-    use crate::base::time::Time;
     use crate::partition::counters::rights::{Holder, Shortage};
+    use common::time::Time;
     use ring::{BucketId, NodeId, Token};
 
     fn shortage(lacking: u64, rights: &[u64]) -> Shortage {

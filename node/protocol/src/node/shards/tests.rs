@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use super::{Dispatcher, Shard};
 use crate::base::messages::{Differences, Fingerprint, PeerReply, PeerRequest, Refusal};
-use crate::base::time::Time;
 use crate::node::batch::{Input, Output};
+use common::time::Time;
 use ring::change::Phase;
 use ring::{Layout, NodeId, NodeRole, PartitionId, QBits, ReplicaCount, Roles, VnodeId, Zone};
 

@@ -202,7 +202,7 @@ impl Owner<'_, '_> {
         let leases = &mut self.state.leases;
         mutant!(ForeignReadingsKept => if draft.is_new {
             leases.observe(&row, &Proposal::default(), now);
-            leases.observe(&row, &draft.proposal, crate::base::time::Time::default());
+            leases.observe(&row, &draft.proposal, common::time::Time::default());
         });
         leases.observe(&row, &draft.proposal, now);
         if matches!(action, LeaseAction::Acquire { .. }) && !leases.has_room_for(&row) {

@@ -18,10 +18,10 @@ use super::votes::Round;
 use crate::base::messages::{
     PeerReply, Refusal, StrongCall, StrongCommand, StrongError, StrongFailure, StrongReply,
 };
-use crate::base::time::Time;
 use crate::mutants::mutant;
 use crate::node::batch::{Output, Pending};
 use crate::node::replication::StrongPurpose;
+use common::time::Time;
 use ring::NodeId;
 use wire::{LeaseAction, StrongAction, StrongResponse};
 

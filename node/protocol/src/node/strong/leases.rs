@@ -18,8 +18,8 @@ use super::takeover::ATTEMPT;
 use crate::base::keys::{RowKey, StrongRow, successor};
 use crate::base::messages::Vote;
 use crate::base::proposals::{Content, MAX_LEASES, Proposal, is_expiring};
-use crate::base::time::Time;
 use crate::mutants::mutant;
+use common::time::Time;
 use crdt::OpId;
 use wire::{LeaseAction, StrongAction};
 

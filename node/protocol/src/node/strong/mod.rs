@@ -48,10 +48,10 @@ use crate::base::messages::{
     PeerReply, Refusal, StrongCall, StrongCommand, StrongError, StrongFailure, StrongReply,
 };
 use crate::base::storage::SourceError;
-use crate::base::time::Time;
 use crate::node::batch::{Batch, Output, Pending};
 use crate::node::lifecycle::Vnodes;
 use crate::node::replication::{Peers, ReplicaConfig, Stamps, StrongPurpose};
+use common::time::Time;
 use jobs::Origin;
 use partition::{Halt, Owner, Partition};
 use quorum_call::View;

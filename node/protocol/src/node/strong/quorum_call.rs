@@ -8,9 +8,9 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{PATIENCE, PATIENCE_ACROSS_REGIONS};
 use crate::base::messages::Standing;
-use crate::base::quorum::{LiveOwners, Quorum};
-use crate::base::time::Time;
 use crate::mutants::mutant;
+use common::quorum::{LiveOwners, Quorum};
+use common::time::Time;
 use ring::{NodeId, Ring, VnodeId};
 
 /// The owners of a partition, as one of them sees them.

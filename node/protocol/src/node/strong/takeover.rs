@@ -13,9 +13,9 @@ use super::quorum_call::{QuorumCall, SurveyCall};
 use super::votes::Round;
 use crate::base::messages::{PeerReply, Standing, StrongCall, StrongReply};
 use crate::base::proposals::{Ballot, Claim};
-use crate::base::time::Time;
 use crate::mutants::mutant;
 use crate::node::replication::StrongPurpose;
+use common::time::Time;
 use crdt::Clock;
 use ring::NodeId;
 

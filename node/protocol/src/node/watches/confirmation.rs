@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use super::WatchHandler;
 use crate::base::messages::{Again, ChangePage, PeerReply, PeerRequest, Poll, PollAnswer, Refusal};
-use crate::base::time::Time;
 use crate::mutants::mutant;
 use crate::node::batch::Batch;
 use crate::node::replication::{Peers, Purpose};
 use crate::partition::owners::PeerView;
 use crate::partition::vnode::Vnode;
+use common::time::Time;
 use crdt::dots::DotSet;
 use ring::{NodeId, VnodeId};
 use wire::Durability;

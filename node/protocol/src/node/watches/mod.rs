@@ -22,10 +22,10 @@ use std::collections::VecDeque;
 
 use crate::base::messages::{Poll, PollAnswer, Position, Refusal, Start};
 use crate::base::storage::SourceError;
-use crate::base::time::Time;
 use crate::node::batch::{Batch, Output, Pending};
 use crate::node::replication::Replication;
 use crate::partition::journal::Subscription;
+use common::time::Time;
 use confirmation::Unconfirmed;
 use copy::Copies;
 use waiting::Waiting;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::base::messages::{Poll, PollScope};
-use crate::base::time::Time;
+use common::time::Time;
 use ring::VnodeId;
 
 /// The polls that wait for a change. Those with one scope are looked at together, so a write costs

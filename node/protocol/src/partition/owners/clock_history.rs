@@ -13,7 +13,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::base::time::Time;
+use common::time::Time;
 use crdt::Clock;
 
 /// The clocks of a vnode in the last seconds, the oldest first: at most one for each [`SPACING`] in

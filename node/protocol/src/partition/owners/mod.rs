@@ -13,9 +13,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::base::messages::Difference;
-use crate::base::time::Time;
 use crate::mutants::mutant;
 use clock_history::ClockHistory;
+use common::time::Time;
 use crdt::dots::{Archive, DotSet};
 use crdt::{Clock, Dot, Row};
 use incarnations::Incarnations;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::Owners;
 use crate::base::messages::Difference;
-use crate::base::time::Time;
 use crate::partition::owners::CatchUp;
+use common::time::Time;
 use crdt::{Actor, Clock, Dot};
 use ring::{NodeId, PartitionId, ReplicaCount, VnodeId};
 

@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::base::time::Time;
+use common::time::Time;
 use crdt::Dot;
 use crdt::dots::DotSet;
 

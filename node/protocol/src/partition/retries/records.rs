@@ -24,7 +24,6 @@ use crate::base::keys::{
 };
 use crate::base::messages::KeyedRecord;
 use crate::base::storage::{Source, SourceError, Stage, Table};
-use crate::base::time::Time;
 use crate::mutants::mutant;
 use crate::partition::retries::ages::Ages;
 use crate::partition::retries::deferred::{Deferred, hull};
@@ -33,6 +32,7 @@ use crate::partition::retries::duplicates::Duplicates;
 use crate::partition::retries::late_records::LateRecords;
 use crate::partition::retries::newest::Newest;
 use crate::partition::retries::{FinishedReports, Record, RetryWindow};
+use common::time::Time;
 use crdt::codec::{DecodeError, Decoder};
 use crdt::dots::DotSet;
 use crdt::{Dot, OpId};

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::base::time::Time;
+use common::time::Time;
 use crdt::OpId;
 use wire::Finished;
 

@@ -14,10 +14,10 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::base::messages::{Difference, Fingerprint, Pull, name_in};
 use crate::base::storage::Stage;
-use crate::base::time::Time;
 use crate::mutants::mutant;
 use crate::partition::owners::{Filling, PeerView};
 use crate::partition::vnode::Vnode;
+use common::time::Time;
 use crdt::Clock;
 use ring::{NodeId, VnodeId};
 

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 
 use crate::base::messages::Change;
 use crate::base::storage::{SourceError, Stage};
-use crate::base::time::Time;
 use crate::base::windows::is_hidden;
 use crate::mutants::mutant;
 use crate::partition::journal::Journal;
@@ -14,6 +13,7 @@ use crate::partition::retries::{
 };
 use crate::partition::vnode::write::share_of;
 use crate::partition::vnode::{Limits, State, Vnode};
+use common::time::Time;
 use crdt::kinds::{Leaf, counter};
 use crdt::{Dot, Hlc, Row};
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::base::time::Time;
+use common::time::Time;
 
 /// How far a user is ahead of its rate.
 #[derive(Debug, Clone, Copy, Default)]

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::meter::Meter;
-use crate::base::time::Time;
+use common::time::Time;
 use wire::{Quota, Role};
 
 /// The recent use of all clients that have a quota.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::meter::Meter;
 use super::{Lack, Policy};
-use crate::base::time::Time;
+use common::time::Time;
 use wire::{AccessAudit, MissingRight, Right, Role};
 
 /// The most missing rights that a node lists.

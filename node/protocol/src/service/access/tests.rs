@@ -10,7 +10,7 @@ use super::{
     AccessRules, Lack, MAX_AUDITED_OF_CLIENT, MAX_RULES, Policy, Quotas, Refusals, Requester,
     RuleError,
 };
-use crate::base::time::Time;
+use common::time::Time;
 use ring::{NodeId, Roles};
 use wire::{
     AccessChange, BucketPattern, Grant, Key, LeaseAction, OperationId, Quota, Request, Right, Role,

@@ -23,9 +23,9 @@ use crate::base::keys::{ALL_BUCKETS, RowKey, bucket_of, data_range};
 use crate::base::messages::{
     ChangePage, KeyUpdate, Poll, PollAnswer, PollScope, Position, Shape, Start,
 };
-use crate::base::time::Moment;
 use crate::coordinator::OperationError;
 use crate::service::cluster::{BucketRecord, Feature};
+use common::time::Moment;
 use crdt::Row;
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;

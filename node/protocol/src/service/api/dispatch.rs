@@ -9,9 +9,9 @@ use super::sample::sample;
 use super::session::in_session;
 use super::{failure, strong};
 use crate::base::keys::StrongRow;
-use crate::base::time::Moment;
 use crate::coordinator::OperationResult;
 use crate::service::access::{Decision, Requester, Verdict};
+use common::time::Moment;
 use ring::NodeId;
 use wire::{Failure, Request, Response, Right, Role};
 

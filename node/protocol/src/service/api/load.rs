@@ -10,9 +10,9 @@ use super::client_api::ClientApi;
 use super::expiry::Lifetimes;
 use super::failure;
 use super::write::{digest_of, edits, op_id};
-use crate::base::time::Moment;
 use crate::coordinator::ClientOperation;
 use crate::partition::vnode::Target;
+use common::time::Moment;
 use crdt::Context;
 use wire::{Failure, LimitError, LoadRequest, Siblings, WriteItem};
 

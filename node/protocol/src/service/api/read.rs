@@ -16,8 +16,8 @@ use super::token::Subject;
 use crate::base::keys::RowKey;
 use crate::base::marks::samples;
 use crate::base::messages::Selection;
-use crate::base::time::Moment;
 use crate::coordinator::{ClientOperation, OperationError, ReadDone, ReadOperation};
+use common::time::Moment;
 use wire::{Durability, Failure, Kind, Part, ReadRequest, ReadResponse, Response, State};
 
 impl ClientApi {

@@ -15,11 +15,11 @@ use super::selection::ROWS_PER_PAGE;
 use super::write::{digest_of, op_id};
 use crate::base::keys::{KeyPrefix, RESERVED_BUCKET, successor};
 use crate::base::messages::{Range, Selection};
-use crate::base::time::{Moment, Time};
 use crate::coordinator::{
     ClientOperation, OperationError, ReadDone, ReadOperation, WriteDone, WriteOperation,
 };
 use crate::partition::vnode::{Action, Command, FieldEdit, Target};
+use common::time::{Moment, Time};
 use crdt::Context;
 use crdt::kinds::Leaf;
 use crdt::kinds::map::Path;

@@ -13,10 +13,10 @@ use super::location::deadline;
 use super::selection::keys_of_scan;
 use crate::base::keys::{KeyPrefix, RowKey};
 use crate::base::messages::Selection;
-use crate::base::time::Moment;
 use crate::coordinator::{
     ClientOperation, OperationError, ReadDone, ReadOperation, context_of_reader,
 };
+use common::time::Moment;
 use crdt::Row;
 use wire::{Failure, Key, Response, ScanRequest, ScanResponse, ScannedKey};
 

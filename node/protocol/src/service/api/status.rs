@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use super::client_api::{ClientApi, ClusterView};
-use crate::service::health::Condition;
+use common::health::Condition;
 use ring::{Member, NodeId, NodeRole};
 use wire::{HintStatus, KeyId, MemberStatus, MemberView, Response, ScrubStatus, Status};
 

@@ -9,9 +9,9 @@ use super::location::deadline;
 use super::write::op_id;
 use crate::base::keys::KeyPrefix;
 use crate::base::messages::StrongCommand;
-use crate::base::time::Moment;
 use crate::coordinator::{ClientOperation, OperationError, StrongOperation};
 use crate::service::cluster::Feature;
+use common::time::Moment;
 use wire::{
     Content, ContentsRequest, ContentsResponse, Edit, Failure, Kind, LeaseAction, MAX_LEASE_MS,
     MAX_STRONG_TTL_MS, MIN_LEASE_MS, Mutation, OperationId, Precondition, Response, StrongAction,

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::base::time::Time;
+use common::time::Time;
 use ring::{FormingId, MemberMap, NodeId};
 use wire::ForeignNode;
 

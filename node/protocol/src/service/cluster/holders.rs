@@ -7,9 +7,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::base::quorum::majority;
-use crate::base::time::Time;
 use crate::mutants::mutant;
+use common::quorum::majority;
+use common::time::Time;
 use ring::{NodeId, ReplicaCount, RingState};
 
 /// The members that have confirmed one change.

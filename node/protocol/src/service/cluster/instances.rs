@@ -12,7 +12,7 @@ use std::fmt;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Duration;
 
-use crate::base::time::Time;
+use common::time::Time;
 use ring::NodeId;
 
 /// A fault that needs an operator.
@@ -109,7 +109,7 @@ mod tests {
     use ring::NodeId;
 
     use super::Instances;
-    use crate::base::time::Time;
+    use common::time::Time;
 
     pub(crate) fn hear(instances: &mut Instances, at: u64, instance: u64) -> bool {
         instances.heard(Time::at(Duration::from_millis(at)), NodeId(1), instance)

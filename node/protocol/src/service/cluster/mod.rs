@@ -23,8 +23,6 @@ mod buckets;
 mod exchange;
 mod formation;
 mod formings;
-mod gate;
-mod harm;
 mod holders;
 mod instances;
 mod messages;
@@ -34,7 +32,6 @@ mod ring_plan;
 mod role_changes;
 mod secret;
 mod state;
-mod step_size;
 
 #[cfg(test)]
 mod tests;
@@ -48,11 +45,12 @@ pub use buckets::{
     BucketError, BucketProperties, BucketRecord, BucketStamp, Buckets, Creation, Defaults,
     MAX_BUCKETS,
 };
+pub use common::gate::{Feature, Gate};
+pub use common::harm::{Harm, Harms, Survey};
+pub use common::step_size::StepSize;
 pub use exchange::{Event, Exchange, ExchangeConfig, Transmit};
 pub use formation::{Introduction, Obstacle, Shape, founders};
 pub use formings::Admitted;
-pub use gate::{Feature, Gate};
-pub use harm::{Harm, Harms, Survey};
 pub use holders::Holders;
 pub(crate) use holders::uninformed_majorities;
 pub use instances::Alarm;
@@ -63,4 +61,3 @@ pub use ring_plan::{AppliedPlan, RingPlan, TransferSettings};
 pub use role_changes::{Asked, RingError, apply, ready_to_retire, retire, stage};
 pub use secret::Secret;
 pub use state::{Changed, ClusterState, MAX_STATE, StateError};
-pub use step_size::StepSize;

@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 use crate::service::access::AccessRules;
 use crate::service::cluster::ballots::Decisions;
 use crate::service::cluster::buckets::Buckets;
-use crate::service::cluster::gate::Gate;
 use crate::service::cluster::ring_plan::RingPlan;
 use crate::service::cluster::secret::Secret;
 use crate::service::cluster::state::{ClusterState, StateError};
+use common::gate::Gate;
 use ring::change::Stage;
 use ring::{
     Address, ClusterId, Incarnation, Layout, LayoutError, Load, MAX_REGIONS, Member, MemberMap,

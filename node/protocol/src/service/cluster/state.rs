@@ -20,9 +20,9 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::service::access::AccessRules;
 use crate::service::cluster::ballots::{Decisions, Electorate, Proposal};
 use crate::service::cluster::buckets::{BucketError, BucketRecord, Buckets};
-use crate::service::cluster::gate::{Feature, Gate};
 use crate::service::cluster::ring_plan::RingPlan;
 use crate::service::cluster::secret::Secret;
+use common::gate::{Feature, Gate};
 use ring::{ClusterId, Layout, MemberMap, MemberMapError, NodeId, RingState};
 
 /// The largest state in bytes, so that it fits into one frame: 7 MiB. A cluster with the most

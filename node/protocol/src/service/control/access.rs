@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 use super::spread::Change;
 use super::surveys::Purpose;
 use super::{Control, Reports};
-use crate::base::time::Moment;
 use crate::service::access::Requester;
 use crate::service::api::failure;
 use crate::service::cluster::{Feature, Gate};
+use common::time::Moment;
 use ring::NodeId;
 use wire::{AccessChange, CertifiedKey, Failure, Role};
 

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use super::persistence::Promise;
 use super::{Call, Control, Effect, Update};
-use crate::base::time::Moment;
 use crate::node::replica::{Input, StrongScope};
 use crate::service::cluster::{Changed, ClusterReply, ClusterRequest, Event, Feature, Vote};
+use common::time::Moment;
 use ring::NodeId;
 
 impl Control {

@@ -30,10 +30,10 @@ use serde_bytes::ByteBuf;
 use super::persistence::Promise;
 use super::proposals::{Outcomes, QueuedTask};
 use super::{Call, Control, Effect};
-use crate::base::time::{Moment, Time};
 use crate::service::cluster::{
     Ballot, ClusterReply, ClusterRequest, Motion, Proposal, Tally, Vote,
 };
+use common::time::{Moment, Time};
 use ring::{LayoutId, NodeId};
 
 /// What this node wants decided, and how far it is with that.

@@ -19,12 +19,12 @@ use std::collections::BTreeSet;
 
 use super::Control;
 use super::spread::Change;
-use crate::base::time::Moment;
 use crate::mutants::mutant;
 use crate::service::api::{describe_bucket, failure};
 use crate::service::cluster::{
     BucketError, BucketProperties, BucketRecord, Defaults, Feature, Holders,
 };
+use common::time::Moment;
 use ring::{NodeId, RingState};
 use wire::{Bucket, BucketChange, Failure, Response};
 

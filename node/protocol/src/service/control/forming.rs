@@ -1,9 +1,9 @@
 //! What a node says of its forming, of the other formings that it meets, and of its wait for one.
 
 use super::{Control, Update};
-use crate::base::time::Time;
 use crate::service::api::failure;
 use crate::service::cluster::Feature;
+use common::time::Time;
 use ring::NodeId;
 use wire::{ForeignNode, Forming, Response};
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::Control;
-use crate::base::time::Time;
 use crate::service::api::failure;
+use common::time::Time;
 use ring::detector::Edge;
 use ring::{Member, NodeId};
 use wire::{EdgeInfo, MemberInfo, MemberView, RecordInfo, Response, Suspecting};

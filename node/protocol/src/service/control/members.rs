@@ -12,9 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::{Control, ControlSetup, Effect, MemberGauge, Notice, Update};
-use crate::base::time::{Moment, Time};
 use crate::coordinator::PeerHealth;
-use crate::service::health::PeerAtStart;
+use common::health::PeerAtStart;
+use common::time::{Moment, Time};
 use crdt::Hlc;
 use ring::change::Stage;
 use ring::gossip::{GossipError, GossipEvent, MemberStatus};

@@ -58,12 +58,12 @@ use std::collections::{BTreeMap, VecDeque};
 
 use thiserror::Error;
 
-use crate::base::time::{Moment, Time};
 use crate::node::replica::StrongScope;
 use crate::service::cluster::{
     ClusterState, Exchange, ExchangeConfig, Hello, InitMember, StateError,
 };
 use ballots::Ballots;
+use common::time::{Moment, Time};
 use crdt::Hlc;
 use members::Peers;
 use persistence::Persistence;

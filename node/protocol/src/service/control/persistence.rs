@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use super::{Control, Effect, stored_state};
 use crate::base::keys::DroppedBuckets;
-use crate::base::time::{Moment, Time};
 use crate::mutants::mutant;
 use crate::node::replica::Input;
 use crate::service::cluster::{ClusterRefusal, ClusterReply, Vote};
+use common::time::{Moment, Time};
 
 /// Which states have been written, and who waits for the others.
 #[derive(Debug, Default)]

@@ -9,12 +9,12 @@ use std::time::Duration;
 use super::Control;
 use super::buckets::BucketTask;
 use super::spread::Change;
-use crate::base::time::{Moment, Time};
 use crate::service::api::failure;
 use crate::service::cluster::{
     BucketError, BucketStamp, Buckets, ClusterState, Decisions, Proposal, Tally, request_hash,
     uninformed_majorities,
 };
+use common::time::{Moment, Time};
 use ring::{BucketId, NodeId, ReplicaCount};
 
 /// A task that waits for a decision.

@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use super::{Control, Effect, Standing, Update};
-use crate::base::time::{Moment, Time};
 use crate::mutants::mutant;
 use crate::node::replica::Input;
 use crate::service::cluster::{ClusterState, RingEffect, RingFollower, RingView, StepSize};
+use common::time::{Moment, Time};
 use ring::change::{Mark, Phase, Progress, Waiting};
 use ring::{Layout, LayoutError, Member, NodeId, ReplicaCount, Ring, RingState};
 

@@ -13,9 +13,9 @@ use super::persistence::Promise;
 use super::ring_changes::counts;
 use super::surveys::Purpose;
 use super::{Control, Reports};
-use crate::base::time::{Moment, Time};
 use crate::service::api::failure;
 use crate::service::cluster::{self, AppliedPlan, Asked, Feature, Gate, RingError, RingPlan};
+use common::time::{Moment, Time};
 use ring::change::Stage;
 use ring::{Member, MemberState, NodeId, RingState, Roles};
 use wire::{

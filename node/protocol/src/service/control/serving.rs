@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use super::surveys::Purpose;
 use super::{Control, Effect, Notice, Reports, Subject, Update};
-use crate::base::time::{Moment, Time};
 use crate::service::api::{ServingState, failure};
 use crate::service::cluster::Alarm;
-use crate::service::health::Condition;
+use common::health::Condition;
+use common::time::{Moment, Time};
 use ring::NodeId;
 
 /// The state of this node apart from its vnodes.

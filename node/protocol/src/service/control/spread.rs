@@ -9,11 +9,11 @@ use serde_bytes::ByteBuf;
 use super::buckets::BucketTask;
 use super::persistence::Promise;
 use super::{Call, Control, Effect};
-use crate::base::time::{Moment, Time};
 use crate::service::api::failure;
 use crate::service::cluster::{
     BucketRecord, ClusterRequest, Holders, Offer, uninformed_majorities,
 };
+use common::time::{Moment, Time};
 use ring::{NodeId, ReplicaCount};
 use wire::{Confirmation, Failure, Response};
 

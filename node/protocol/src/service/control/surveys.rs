@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::{Control, Effect, Subject};
-use crate::base::time::{Moment, Time};
 use crate::service::api::NodeReport;
 use crate::service::cluster::Survey;
-use crate::service::health::{BucketGroup, Conditions, Coverage, PartitionState};
+use common::health::{BucketGroup, Conditions, Coverage, PartitionState};
+use common::time::{Moment, Time};
 use ring::{NodeId, PreferenceList};
 use wire::{AcceptedHarm, CertifiedKey, Role};
 

@@ -3,10 +3,10 @@
 use super::buckets::BucketTask;
 use super::surveys::Purpose;
 use super::{Control, Effect, Subject};
-use crate::base::time::Moment;
 use crate::node::replica::Input;
 use crate::service::access::Requester;
 use crate::service::api::NodeTask;
+use common::time::Moment;
 use wire::{Failure, Response};
 
 impl Control {

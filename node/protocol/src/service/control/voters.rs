@@ -12,9 +12,9 @@
 use std::time::Duration;
 
 use super::Control;
-use crate::base::time::Time;
 use crate::mutants::mutant;
 use crate::service::cluster::{ClusterState, Feature};
+use common::time::Time;
 use ring::{LayoutId, NodeId, RingState};
 
 impl Control {

@@ -11,7 +11,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use crate::base::time::Time;
+use common::time::Time;
 use wire::{HotKey, Key, Request, Response, Role, SessionWork, TrafficReport, Usage, WriteRequest};
 
 /// Decides which requests of one shard are sampled.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{MAX_SAMPLES, SampledRequest, Sampler, Samples};
-use crate::base::time::Time;
+use common::time::Time;
 use wire::{Key, OperationId, Request, Role, StrongAction, StrongRequest};
 
 fn read(key: &str) -> Request {

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use bytesize::ByteSize;
 
-use protocol::health::{Assessment, BucketHealth, Fraction, MemberReports, Verdict};
+use common::health::{Assessment, BucketHealth, Fraction, MemberReports, Verdict};
 use starling::wire::LimitedBucket;
 
 /// Returns a paragraph for each group of buckets whose requests fail, or that lacks nodes.

@@ -8,7 +8,7 @@ use super::{ClusterReport, RegionState, SILENT, phi_text};
 use crate::text::{format_age, group_digits};
 use buckets::bucket_advice;
 pub(super) use buckets::bucket_notes;
-use protocol::health::{Verdict, codes, overdue, unreached_members};
+use common::health::{Verdict, codes, overdue, unreached_members};
 use ring::MemberState;
 use starling::wire::{MemberStatus, Reason};
 use strangers::{foreign_advice, replacement_advice};

@@ -6,8 +6,8 @@ use super::{
 use crate::report::poll::KnownRing;
 use crate::report::tests::{cluster, cluster_with};
 use crate::status::ClusterStatus;
-use protocol::health::fixtures::{buckets, member, reports, ring_of, without};
-use protocol::health::{MemberReports, Problem, Verdict};
+use common::health::fixtures::{buckets, member, reports, ring_of, without};
+use common::health::{MemberReports, Problem, Verdict};
 use ring::FormingId;
 use starling::wire::{ForeignNode, Vitals};
 

@@ -28,7 +28,6 @@ use std::collections::BTreeSet;
 
 use crate::base::messages::{Difference, Differences, Fingerprint, Page, PeerRequest, Pulled};
 use crate::base::storage::SourceError;
-use crate::base::time::Time;
 use crate::mutants::mutant;
 use crate::node::batch::{Batch, Output};
 use crate::node::lifecycle::Vnodes;
@@ -37,6 +36,7 @@ use crate::node::replication::{
     Call, Pace, Peers, Purpose, ReplicaConfig, Replication, Stamps, Unanswered,
 };
 use crate::partition::vnode::{Vnode, is_short};
+use common::time::Time;
 use crdt::Clock;
 use pull_order::{Candidate, PullOrder};
 use ring::{NodeId, VnodeId};

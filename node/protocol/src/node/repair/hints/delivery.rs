@@ -8,11 +8,11 @@ use crate::base::messages::{
     Absorb, Bundle, Differences, Fingerprint, Pull, PullKey, Pulled, Refusal,
 };
 use crate::base::storage::{SourceError, Stage};
-use crate::base::time::Time;
 use crate::mutants::mutant;
 use crate::node::repair::hints::Hints;
 use crate::node::repair::hints::store::HintStore;
 use crate::partition::vnode::{Limits, Vnode};
+use common::time::Time;
 use crdt::Clock;
 use crdt::dots::DotSet;
 use ring::{NodeId, VnodeId};

@@ -30,10 +30,10 @@ mod store;
 
 use std::collections::BTreeMap;
 
-use crate::base::time::Time;
 use crate::node::lifecycle::Slots;
 use crate::node::shards::Shard;
 use crate::partition::vnode::Vnode;
+use common::time::Time;
 use crdt::Dot;
 use loading::ListError;
 use ring::{NodeId, VnodeId};

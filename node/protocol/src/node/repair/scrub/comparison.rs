@@ -7,9 +7,9 @@ use serde_bytes::ByteBuf;
 use crate::base::messages::{
     Examine, Examined, KeyedRow, PeerReply, PeerRequest, Range, ReadRows, RowsRead, Selection,
 };
-use crate::base::time::Time;
 use crate::node::repair::scrub::digests::NextRows;
 use crate::node::replication::ComparisonId;
+use common::time::Time;
 use crdt::Clock;
 use ring::{NodeId, VnodeId};
 

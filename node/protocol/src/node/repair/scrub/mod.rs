@@ -29,11 +29,11 @@ use std::time::Duration;
 
 use crate::base::messages::{Examine, MAX_BOUNDS, PeerReply, PeerRequest, Refusal};
 use crate::base::storage::{ReadAhead, SourceError};
-use crate::base::time::Time;
 use crate::node::batch::Batch;
 use crate::node::lifecycle::Vnodes;
 use crate::node::replication::{ComparisonId, Pace, Peers, Purpose, ReplicaConfig};
 use crate::partition::vnode::Vnode;
+use common::time::Time;
 use comparison::{Comparison, Question, Task};
 use digests::Digests;
 use outcome::Outcome;

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::base::time::Time;
+use common::time::Time;
 use ring::VnodeId;
 
 /// Which vnode is compared next, and when.

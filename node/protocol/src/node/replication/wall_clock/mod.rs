@@ -26,7 +26,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::base::time::{Moment, Time};
+use common::time::{Moment, Time};
 use ring::NodeId;
 
 /// How far this node's wall clock is from those of its peers.

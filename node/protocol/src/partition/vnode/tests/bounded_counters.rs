@@ -2,12 +2,12 @@
 
 use crate::base::messages::{Bundle, Change, KeyedRow};
 use crate::base::storage::Stage;
-use crate::base::time::Time;
 use crate::partition::vnode::tests::full_sync::{lose_the_disk, sync};
 use crate::partition::vnode::tests::{
     NODES, Owner, changes, exchange_clocks, key, pull_all, tell_clocks,
 };
 use crate::partition::vnode::{Action, Rejected};
+use common::time::Time;
 use crdt::kinds::Leaf;
 use crdt::kinds::bounded::{Rights, part};
 use crdt::{Context, Hlc};

@@ -2,11 +2,11 @@
 
 use crate::base::messages::Pull;
 use crate::base::storage::{Stage, Table};
-use crate::base::time::Time;
 use crate::mutants::{Mutant, assert_catches};
 use crate::partition::vnode::Action;
 use crate::partition::vnode::tests::full_sync::{absorb, lose_the_disk};
 use crate::partition::vnode::tests::{ID, NODES, Owner, exchange_clocks, pull_all, put};
+use common::time::Time;
 use crdt::kinds::Leaf;
 use crdt::{Actor, Context, Dot};
 

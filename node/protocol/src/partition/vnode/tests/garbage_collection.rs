@@ -203,7 +203,7 @@ fn events_from_an_old_disk_show_nothing_in_a_removed_share() {
         let peer = NODES[at];
         let fingerprint = owners[2].vnode.fingerprint(peer).unwrap();
         let difference = owners[at].vnode.difference(&fingerprint).unwrap();
-        let now = crate::base::time::Time::default();
+        let now = common::time::Time::default();
         owners[2].vnode.handle_difference(now, peer, difference);
     }
     let cancelled = owners[2].cancel_duplicates();

@@ -2,13 +2,13 @@
 
 use crate::base::messages::{Bundle, Cursor, KeyedRow};
 use crate::base::storage::{Stage, Table};
-use crate::base::time::Time;
 use crate::partition::vnode::tests::full_sync::{absorb, lose_the_disk, sync, trimmed};
 use crate::partition::vnode::tests::missing_causes::sync_first_page;
 use crate::partition::vnode::tests::{
     NODES, Owner, command, edit, exchange_clocks, key, pull_all, put,
 };
 use crate::partition::vnode::{Command, Rejected};
+use common::time::Time;
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;
 use crdt::{Context, Dot, Hlc, Row, Version};

@@ -2,12 +2,12 @@
 
 use crate::base::messages::{Change, Pull};
 use crate::base::storage::{Stage, Table};
-use crate::base::time::Time;
 use crate::partition::vnode::tests::bounded_counters::{
     available, balance, change, settle, synced,
 };
 use crate::partition::vnode::tests::full_sync::{lose_the_disk, sync};
 use crate::partition::vnode::tests::{ID, NODES, Owner, pull_all};
+use common::time::Time;
 use crdt::Hlc;
 use crdt::dots::DotSet;
 

@@ -36,11 +36,11 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::base::keys::{KeyPrefix, RowKey};
 use crate::base::messages::{Change, Pull, Range, Selection};
 use crate::base::storage::{KeyRange, Source, SourceError, Stage, Table, Visit};
-use crate::base::time::Time;
 use crate::partition::vnode::{
     Action, Command, FieldEdit, Limits, Rejected, Selected, Sending, Target, Trimmed, Vnode,
     VnodeSetup, Written, read_rows,
 };
+use common::time::Time;
 use crdt::kinds::map::Path;
 use crdt::kinds::{Leaf, counter, value};
 use crdt::{Context, Hlc, OpId, Row};

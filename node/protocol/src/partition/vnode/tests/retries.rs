@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 
-use crate::base::time::Time;
 use crate::partition::retries::RetryWindow;
 use crate::partition::vnode::tests::full_sync::{lose_the_disk, sync};
 use crate::partition::vnode::tests::{
     NODES, Owner, changes, command, edit, exchange_clocks, pull_all, put, tell_clocks,
 };
 use crate::partition::vnode::{Action, Command, Rejected, Sending};
+use common::time::Time;
 use crdt::Context;
 use crdt::kinds::rules::Update;
 use crdt::kinds::{Leaf, hll};

@@ -5,12 +5,12 @@ use serde_bytes::ByteBuf;
 
 use super::{api_of, cluster, command_of, encoded, now, put, read, write};
 use crate::base::messages::Selection;
-use crate::base::time::Moment;
 use crate::coordinator::{ClientOperation, OperationError, OperationResult, ReadDone};
 use crate::partition::vnode::{Command, Rejected};
 use crate::service::access::Requester;
 use crate::service::api::{Accepted, ClientApi, ResponseFormat};
 use crate::service::cluster::{ClusterState, Gate};
+use common::time::Moment;
 use crdt::Context;
 use crdt::dots::DotSet;
 use ring::NodeId;

@@ -20,13 +20,13 @@ use bytes::{Bytes, BytesMut};
 use serde_bytes::ByteBuf;
 
 use super::{Accepted, ClientApi, ResponseFormat, ServingState};
-use crate::base::time::{Moment, Time};
 use crate::coordinator::ClientOperation;
 use crate::partition::vnode::{Action, Command};
 use crate::service::access::Requester;
 use crate::service::cluster::{
     BucketProperties, BucketStamp, ClusterState, InitMember, InitPlan, Secret,
 };
+use common::time::{Moment, Time};
 use crdt::{Actor, Context, Dot, Hlc, Row, Version};
 use ring::{Address, ClusterId, MemberName, NodeId, QBits, ReplicaCount, Zone};
 use wire::{

@@ -8,10 +8,10 @@ use super::{
     ClientApi, Dot, accepted, api, api_of, cluster, dot, now, put, read, refused, row, write,
 };
 use crate::base::keys::KeyPrefix;
-use crate::base::time::Moment;
 use crate::coordinator::{ClientOperation, OperationResult, ReadDone, WriteDone};
 use crate::service::access::Requester;
 use crate::service::api::{Accepted, ResponseFormat};
+use common::time::Moment;
 use crdt::Context;
 use crdt::dots::DotSet;
 use crdt::kinds::Leaf;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::base::quorum::majority;
 use crate::mutants::mutant;
+use common::quorum::majority;
 use ring::{NodeId, ReplicaCount};
 
 /// How many of the latest changes of buckets are recognised when their request is repeated. Beyond

@@ -5,9 +5,9 @@
 //! does not refuse what follows.
 
 use super::{Event, Exchange};
-use crate::base::time::{Moment, Time};
 use crate::mutants::mutant;
 use crate::service::cluster::state::{ClusterState, StateError};
+use common::time::{Moment, Time};
 use ring::NodeId;
 use wire::ForeignNode;
 

@@ -2,16 +2,16 @@
 
 use serde_bytes::ByteBuf;
 
-use crate::base::time::{Moment, Time};
 use crate::service::cluster::buckets::Buckets;
 use crate::service::cluster::exchange::{Event, Exchange, Known, ROUNDS_IN_ALARM};
-use crate::service::cluster::gate::{Feature, Gate};
 use crate::service::cluster::instances::{Alarm, SILENCE};
 use crate::service::cluster::messages::{
     ClusterRefusal, ClusterReply, ClusterRequest, Hello, Offer,
 };
 use crate::service::cluster::plan::InitPlan;
 use crate::service::cluster::state::{Changed, ClusterState, StateError};
+use common::gate::{Feature, Gate};
+use common::time::{Moment, Time};
 use ring::{FormingId, NodeId, RingState};
 
 impl Exchange {

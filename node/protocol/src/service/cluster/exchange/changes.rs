@@ -1,12 +1,12 @@
 //! Changes of the agreed state that begin at this node.
 
 use super::{Exchange, Known};
-use crate::base::time::Moment;
 use crate::service::access::AccessRules;
 use crate::service::cluster::{
     BucketError, BucketProperties, BucketRecord, BucketStamp, Buckets, Changed, ClusterState,
     Creation, Gate, RingPlan, StateError,
 };
+use common::time::Moment;
 use ring::RingState;
 use wire::BucketChange;
 

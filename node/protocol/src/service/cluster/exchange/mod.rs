@@ -31,7 +31,6 @@ use std::time::Duration;
 
 use serde_bytes::ByteBuf;
 
-use crate::base::time::{Moment, Time};
 use crate::service::cluster::ballots::{DiskId, Voter};
 use crate::service::cluster::formings::{Admitted, ForeignNodes};
 use crate::service::cluster::instances::{Alarm, Instances};
@@ -39,6 +38,7 @@ use crate::service::cluster::messages::{
     ClusterRefusal, ClusterReply, ClusterRequest, Hello, Offer,
 };
 use crate::service::cluster::state::{Changed, ClusterState, StateError};
+use common::time::{Moment, Time};
 use ring::{MemberMap, NodeId};
 
 /// How often states are compared.

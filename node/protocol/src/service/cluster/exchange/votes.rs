@@ -3,10 +3,10 @@
 use serde_bytes::ByteBuf;
 
 use super::{Exchange, Known};
-use crate::base::time::Moment;
 use crate::service::cluster::{
     Ballot, ClusterRefusal, ClusterReply, Feature, Motion, Proposal, StateError, Vote, Voter,
 };
+use common::time::Moment;
 use ring::NodeId;
 
 impl Exchange {

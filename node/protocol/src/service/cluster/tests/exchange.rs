@@ -6,12 +6,12 @@ use std::time::Duration;
 use proptest::prelude::{any, prop_assert, prop_assert_eq, proptest};
 
 use crate::base::messages::codec;
-use crate::base::time::{Moment, Time};
 use crate::service::cluster::tests::{node, plan};
 use crate::service::cluster::{
     Alarm, BucketError, BucketProperties, ClusterRefusal, ClusterReply, ClusterRequest,
     ClusterState, Creation, Event, Exchange, ExchangeConfig, Hello, Offer, Secret, Transmit,
 };
+use common::time::{Moment, Time};
 use ring::{Address, ClusterId, NodeId, ReplicaCount};
 use wire::Kind;
 

@@ -6,8 +6,8 @@ use crate::service::cluster::tests::{node, plan};
 use crate::service::cluster::{
     Asked, ClusterState, RingError, RingPlan, Survey, apply, retire, stage,
 };
-use crate::service::health::fixtures::{buckets, ring_of};
-use crate::service::health::{BucketGroup, Condition, Conditions};
+use common::health::fixtures::{buckets, ring_of};
+use common::health::{BucketGroup, Condition, Conditions};
 use ring::{MemberMap, NodeId, NodeState, ReplicaCount, RingState};
 use wire::{AcceptedHarm, RoleChange};
 

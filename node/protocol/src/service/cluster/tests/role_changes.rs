@@ -2,7 +2,7 @@
 
 use crate::service::cluster::tests::{node, plan};
 use crate::service::cluster::{Asked, ClusterState, RingError, RingPlan, Survey, apply, stage};
-use crate::service::health::Condition;
+use common::health::Condition;
 use ring::{Member, NodeState, Region, RingState};
 use wire::{AcceptedHarm, RingRequest, RoleChange};
 

@@ -16,7 +16,6 @@ use std::time::Duration;
 use super::{
     Call, Control, ControlSetup, Effect, LayoutJob, Notice, OwnState, StoredState, Update,
 };
-use crate::base::time::{Moment, Time};
 use crate::node::replica::Input;
 use crate::service::access::Requester;
 use crate::service::api::{NodeReport, NodeTask, ServingState};
@@ -24,7 +23,8 @@ use crate::service::cluster::{
     BucketProperties, ClusterReply, ClusterRequest, ClusterState, Gate, Hello, InitGate,
     InitMember, InitPlan, Secret,
 };
-use crate::service::health::Condition;
+use common::health::Condition;
+use common::time::{Moment, Time};
 use crdt::Hlc;
 use ring::gossip::GossipError;
 use ring::{Address, ClusterId, MemberName, NodeId, QBits, ReplicaCount, RingState, Zone};

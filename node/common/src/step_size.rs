@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use crate::base::time::Time;
+use crate::time::Time;
 use ring::LayoutId;
 
 /// Chooses the size of the next step by the time that the last one took.

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::buckets::BucketGroup;
-use crate::mutants::mutant;
-use ring::{NodeId, VnodeId};
+use ring::{NodeId, VnodeId, mutant};
 
 /// The conditions of the nodes that have answered.
 pub type Conditions = BTreeMap<NodeId, Condition>;

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::Problem;
-use crate::base::time::Time;
+use crate::time::Time;
 use ring::NodeId;
 
 /// A node that has not been ready since its start.

@@ -26,7 +26,7 @@ pub fn member(node: u64, reachable: bool) -> MemberStatus {
 /// Creates the view of a node in a cluster without problems.
 pub fn status(node: u64, nodes: u64) -> Status {
     Status {
-        cluster: serde_bytes::ByteBuf::from([7; 16]),
+        cluster: vec![7; 16].into(),
         node,
         layout: "1:00000000".to_owned(),
         partitions: 16,

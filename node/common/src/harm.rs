@@ -9,8 +9,8 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use crate::coordinator::majority;
-use crate::service::health::{BucketGroup, Conditions, Fraction};
+use crate::health::{BucketGroup, Conditions, Fraction};
+use crate::quorum::majority;
 use ring::{Layout, NodeId, NodeRole, PreferenceList, Region, Roles, VnodeId};
 use wire::AcceptedHarm;
 

@@ -12,8 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::buckets::{BucketGroup, Fraction};
 use super::condition::{Condition, Conditions};
 use super::report::{MemberReport, MemberReports};
-use crate::base::quorum::{LiveOwners, Quorum, majority};
-use crate::coordinator::MOST_STAND_INS;
+use crate::quorum::{LiveOwners, MOST_STAND_INS, Quorum, majority};
 use ring::{ClusterId, NodeId, QBits, Region, Ring, RingState, VnodeId};
 use wire::Scope;
 

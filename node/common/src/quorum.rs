@@ -10,13 +10,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::mutants::mutant;
-use ring::{Layout, LayoutId, NodeId, PreferenceList, Region, Ring, VnodeId};
+use ring::{Layout, LayoutId, NodeId, PreferenceList, Region, Ring, VnodeId, mutant};
 use wire::Scope;
 
 /// A number of owners that an operation needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Quorum {
+pub enum Quorum {
     /// This many of the owners that reads ask.
     Read(u8),
     /// This many in every live layout, so that every later read finds what they hold.
@@ -111,19 +110,19 @@ impl LiveOwners {
     }
 
     /// Returns the owners of all regions in the layout that reads follow.
-    pub(crate) fn in_read_layout(&self) -> impl Iterator<Item = NodeId> {
+    pub fn in_read_layout(&self) -> impl Iterator<Item = NodeId> {
         let groups = self.counted().chain(&self.ignored);
         let groups = groups.filter(|(id, _)| *id == self.read.0);
         groups.flat_map(|(_, list)| list.iter())
     }
 
     /// Returns the default r and w.
-    pub(crate) fn majority(&self) -> u8 {
+    pub fn majority(&self) -> u8 {
         u8::try_from(majority(self.read().len())).unwrap_or(u8::MAX)
     }
 
     /// Returns whether a node was removed from the cluster.
-    pub(crate) fn is_removed(&self, node: NodeId) -> bool {
+    pub fn is_removed(&self, node: NodeId) -> bool {
         self.removed.contains(&node)
     }
 
@@ -134,12 +133,12 @@ impl LiveOwners {
     }
 
     /// Returns whether reads need owners in other regions.
-    pub(crate) fn spans_regions(&self) -> bool {
+    pub fn spans_regions(&self) -> bool {
         self.others.iter().any(|(id, _)| *id == self.read.0)
     }
 
     /// Forgets layouts that are older than this one.
-    pub(crate) fn forget_before(&mut self, layout: LayoutId) {
+    pub fn forget_before(&mut self, layout: LayoutId) {
         if self.counted().any(|(id, _)| *id >= layout) {
             self.oldest = self.oldest.max(layout);
         }
@@ -151,7 +150,7 @@ impl LiveOwners {
     /// That is the number in the group where the fewest count. If it requires a majority of the
     /// owners that reads ask, it requires a majority in each group. The groups have different sizes
     /// if the bucket has more replicas than a region has nodes.
-    pub(crate) fn count(&self, quorum: Quorum, counts: impl Fn(NodeId) -> bool) -> u8 {
+    pub fn count(&self, quorum: Quorum, counts: impl Fn(NodeId) -> bool) -> u8 {
         let (Quorum::Read(required) | Quorum::Write(required)) = quorum;
         let in_group = |(list, needed): (&PreferenceList, usize)| {
             let counted = list.iter().filter(|node| counts(*node)).count();
@@ -162,7 +161,7 @@ impl LiveOwners {
     }
 
     /// Returns how many more owners a quorum needs in the groups of `owner`, at most.
-    pub(crate) fn lacking_beside(
+    pub fn lacking_beside(
         &self,
         owner: NodeId,
         quorum: Quorum,
@@ -176,7 +175,7 @@ impl LiveOwners {
     }
 
     /// Returns an owner in the region that is furthest from a quorum which spans regions.
-    pub(crate) fn lacking_region(
+    pub fn lacking_region(
         &self,
         quorum: Quorum,
         counts: impl Fn(NodeId) -> bool,
@@ -190,7 +189,7 @@ impl LiveOwners {
     }
 
     /// Returns whether an owner can help to reach a quorum.
-    pub(crate) fn counts_towards(&self, owner: NodeId, quorum: Quorum) -> bool {
+    pub fn counts_towards(&self, owner: NodeId, quorum: Quorum) -> bool {
         self.needs(quorum).any(|(list, _)| list.contains(owner))
     }
 
@@ -221,7 +220,7 @@ impl LiveOwners {
 
     /// For `QuorumOfUnion`: counts the owners of all layouts together.
     #[cfg(feature = "mutants")]
-    pub(crate) fn count_in_union(&self, counts: impl Fn(NodeId) -> bool) -> u8 {
+    pub fn count_in_union(&self, counts: impl Fn(NodeId) -> bool) -> u8 {
         let counted = self.all().into_iter().filter(|node| counts(*node)).count();
         u8::try_from(counted).unwrap_or(u8::MAX)
     }
@@ -249,6 +248,9 @@ fn lacks_region(layout: &Layout, vnode: VnodeId, home: Option<&Region>) -> bool 
 pub fn majority(owners: usize) -> usize {
     owners / 2 + 1
 }
+
+/// The most nodes that may be asked to stand in for the owners of one key.
+pub const MOST_STAND_INS: usize = 8;
 
 #[cfg(test)]
 mod tests {
