@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use rcgen::KeyPair;
 
 use super::{Authority, AuthorityError, Issued, Validity, new_key};
-use store::{FileAccess, replace_file};
+use atomic_file::{FileAccess, replace_file};
 use transport::{Identity, IdentityError, Pem, Principal};
 
 /// File name of an authority's certificate.

@@ -183,9 +183,10 @@ const CRATES: &[(&str, Names, Names)] = &[
         &["ring", "crdt", "wire", "common"],
         RUNTIME,
     ),
+    ("node/atomic_file", &[], RUNTIME),
     (
         "node/store",
-        &["ring", "crdt", "wire", "protocol"],
+        &["ring", "crdt", "wire", "protocol", "atomic_file"],
         &["tokio", "quinn"],
     ),
     (
@@ -202,7 +203,13 @@ const CRATES: &[(&str, Names, Names)] = &[
     (
         "node/client_commands",
         &[
-            "ring", "crdt", "starling", "common", "store", "backup", "views",
+            "ring",
+            "crdt",
+            "starling",
+            "common",
+            "atomic_file",
+            "backup",
+            "views",
         ],
         &["rocksdb", "axum"],
     ),
@@ -214,7 +221,7 @@ const CRATES: &[(&str, Names, Names)] = &[
     ("node/redis", &["starling", "views"], &["rocksdb"]),
     (
         "node/authority",
-        &["ring", "transport", "store"],
+        &["ring", "transport", "atomic_file"],
         &["rocksdb", "axum"],
     ),
     (
@@ -270,6 +277,7 @@ const FAMILY: &[&str] = &[
     "starling",
     "common",
     "protocol",
+    "atomic_file",
     "store",
     "runtime",
     "backup",

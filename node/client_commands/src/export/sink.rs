@@ -17,8 +17,8 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::table::{COLUMNS, Lines};
 use crate::output::Output;
 use crate::terminal::Content;
+use atomic_file::{FileAccess, replace_file};
 use starling::Kind;
-use store::{FileAccess, replace_file};
 use views::clock::Stopwatch;
 
 /// Writes the lines of an export.

@@ -22,7 +22,8 @@ use serde::{Deserialize, Serialize};
 
 use super::LastShutdown;
 use super::error::DirectoryError;
-use super::files::{FileAccess, read_text, replace_file};
+use super::files::{read_text, replace_file};
+use atomic_file::FileAccess;
 
 /// The kernel's boot id and the mount; empty where they are not known, and then equal to no other.
 #[derive(Clone, Debug, Deserialize, Serialize)]

@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::identity::Identity;
+use atomic_file::FileError;
 
 /// A data directory that cannot be used, and why. Nothing in it was changed.
 #[derive(Debug, thiserror::Error)]
@@ -94,5 +95,11 @@ impl DirectoryError {
             path,
             source,
         }
+    }
+}
+
+impl From<FileError> for DirectoryError {
+    fn from(error: FileError) -> Self {
+        Self::io(error.action, &error.path)(error.source)
     }
 }

@@ -15,7 +15,8 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use super::error::DirectoryError;
-use super::files::{FileAccess, read_text, replace_file};
+use super::files::{read_text, replace_file};
+use atomic_file::FileAccess;
 use ring::{ClusterId, NodeId};
 
 /// A node and its cluster.

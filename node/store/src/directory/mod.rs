@@ -15,8 +15,9 @@
 //! count for reads.
 
 pub use self::error::DirectoryError;
-pub use self::files::{FileAccess, replace_file};
+pub use self::files::replace_file;
 pub use self::identity::Identity;
+pub use atomic_file::FileAccess;
 
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;
@@ -241,7 +242,7 @@ fn create(path: &Path) -> Result<(), DirectoryError> {
         .mode(0o700)
         .create(path)
         .map_err(DirectoryError::io("create", path))?;
-    missing.into_iter().try_for_each(files::sync_parent)
+    Ok(missing.into_iter().try_for_each(atomic_file::sync_parent)?)
 }
 
 /// Why a node may use a directory.

@@ -7,7 +7,7 @@ use std::path::Path;
 use tempfile::TempDir;
 
 use super::boot::BootId;
-use super::{DataDirectory, DirectoryError, FileAccess, Identity, LastShutdown, replace_file};
+use super::{DataDirectory, DirectoryError, Identity, LastShutdown};
 use ring::{ClusterId, NodeId};
 
 const OWNER: Identity = Identity {
@@ -259,22 +259,6 @@ fn databases_without_an_owner_are_not_claimed() {
     fs::create_dir(parent.path().join("db")).expect("a database");
     let error = DataDirectory::open(parent.path(), OWNER).expect_err("a copied database");
     assert!(matches!(error, DirectoryError::Unnamed { .. }), "{error}");
-}
-
-#[test]
-fn secrets_are_readable_by_their_owner_only() {
-    let parent = directory();
-    let path = parent.path().join("secret");
-    fs::write(&path, "old").expect("an older file");
-    fs::write(parent.path().join("secret.tmp"), "left by a crash").expect("an older file");
-    replace_file(&path, b"new", FileAccess::Owner).expect("a replaced file");
-    assert_eq!(fs::read(&path).expect("the file"), b"new");
-    let mode = fs::metadata(&path)
-        .expect("its metadata")
-        .permissions()
-        .mode();
-    assert_eq!(mode & 0o777, 0o600);
-    assert!(!parent.path().join("secret.tmp").exists());
 }
 
 #[test]

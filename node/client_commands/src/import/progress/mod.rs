@@ -23,7 +23,7 @@ use anyhow::{Context, bail, ensure};
 use serde::{Deserialize, Serialize};
 
 use crate::text::randomness_error;
-use store::{FileAccess, replace_file};
+use atomic_file::{FileAccess, replace_file};
 
 /// What one plan has imported of one file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
