@@ -190,7 +190,7 @@ impl ClientCore {
         if let (Some(text), Some(observer)) = (take_explanation(&mut reply), &self.observer.0) {
             observer.explained(&text);
         }
-        match wire::decode_response(&reply) {
+        match Response::decode(&reply) {
             Ok(Response::Failed(failure)) => Err(AttemptError {
                 report: AttemptReport {
                     node,

@@ -284,7 +284,7 @@ pub(super) async fn fetch(
         .call(body.freeze(), ANSWER_TIMEOUT)
         .await
         .map_err(|error| NodeError::new(Cause::of(&error), error.to_string()))?;
-    match wire::decode_response(&reply) {
+    match Response::decode(&reply) {
         Ok(Response::Failed(failure)) => {
             Err(NodeError::new(Cause::Failed(failure.kind), failure.message))
         }

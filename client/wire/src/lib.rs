@@ -24,6 +24,7 @@ mod backup;
 mod buckets;
 mod codec;
 mod contents;
+mod decoders;
 mod duration;
 mod expiry;
 mod failure;

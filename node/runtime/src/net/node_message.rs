@@ -90,7 +90,7 @@ impl NodeRequest {
             Some((&REPLICA, rest)) => {
                 let (left, message) = rest.split_first_chunk().ok_or(MessageError::Empty)?;
                 let left = Duration::from_millis(u32::from_be_bytes(*left).into());
-                let request = codec::decode(message)?;
+                let request = PeerRequest::decode(message)?;
                 Ok(Self::Replica { left, request })
             }
             Some((&CLUSTER, message)) => codec::decode(message).map(Self::Cluster),
@@ -143,7 +143,7 @@ impl NodeReply {
     /// When the frame is malformed.
     pub fn decode(frame: &[u8]) -> Result<Self, MessageError> {
         match frame.split_first() {
-            Some((&REPLICA, message)) => codec::decode_reply(message).map(Self::Replica),
+            Some((&REPLICA, message)) => PeerReply::decode(message).map(Self::Replica),
             Some((&CLUSTER, message)) => codec::decode_reply(message).map(Self::Cluster),
             Some((&REPORT, message)) => codec::decode_reply(message).map(Self::Report),
             Some((&INTRODUCE, message)) => codec::decode_reply(message).map(Self::Introduction),

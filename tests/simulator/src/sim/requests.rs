@@ -225,7 +225,7 @@ impl Simulation {
         shown: Option<Shown>,
     ) {
         if self.plan.has(Feature::Encoding) {
-            let decoded = wire::decode_response(&encode_response(&response));
+            let decoded = Response::decode(&encode_response(&response));
             response = decoded.expect("a node sends valid responses");
         }
         let reply = Some(Box::new(Reply {

@@ -29,6 +29,7 @@ use serde::ser::SerializeTuple;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_bytes::ByteBuf;
 
+use self::codec::MessageError;
 use crate::base::event::Event;
 use crate::base::keys::{KeyPrefix, RowKey};
 use crdt::dots::DotSet;
@@ -88,6 +89,14 @@ pub enum PeerRequest {
 }
 
 impl PeerRequest {
+    /// Decodes a request. Unlike a call of the generic decoder, this is compiled only once.
+    ///
+    /// # Errors
+    /// If the bytes are not exactly one request.
+    pub fn decode(bytes: &[u8]) -> Result<Self, MessageError> {
+        codec::decode(bytes)
+    }
+
     /// Returns the deltas that an owner is asked to store.
     #[must_use]
     pub fn as_replicate(&self) -> Option<&Replicate> {
@@ -124,6 +133,16 @@ pub enum PeerReply {
     Journal(ChangedRows),
     /// Answers [`PeerRequest::Relay`] with the owners that have acknowledged.
     Relayed(Vec<NodeId>),
+}
+
+impl PeerReply {
+    /// Decodes a reply. Unlike a call of the generic decoder, this is compiled only once.
+    ///
+    /// # Errors
+    /// If the bytes are not exactly one reply.
+    pub fn decode(bytes: &[u8]) -> Result<Self, MessageError> {
+        codec::decode_reply(bytes)
+    }
 }
 
 /// Why a peer refused a request.

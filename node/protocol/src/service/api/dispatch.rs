@@ -33,7 +33,7 @@ impl ClientApi {
         admit: impl FnOnce(&Request, &Decision<'_>) -> Result<(), Failure>,
     ) -> Accepted {
         let accept = || {
-            let request = wire::decode(bytes).map_err(|error| failure::undecodable(&error))?;
+            let request = Request::decode(bytes).map_err(|error| failure::undecodable(&error))?;
             let policy = self.policy().ok_or_else(|| self.without_cluster())?;
             let decision = policy.decide(requester, &request);
             admit(&request, &decision)?;

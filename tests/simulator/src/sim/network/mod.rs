@@ -273,7 +273,7 @@ impl Simulation {
                     .note(now, format_args!("n{from} to n{to} call {call}"));
                 self.trace
                     .say(now, format_args!("    {}", RequestSummary(&request)));
-                let request = self.through_codec(request);
+                let request = self.through_codec(request, PeerRequest::decode);
                 self.handle_request((from, instance), to, call, request, left);
             }
             SimMessage::Reply {
@@ -286,22 +286,26 @@ impl Simulation {
                     .note(now, format_args!("n{from} answers n{to} call {call}"));
                 self.trace
                     .say(now, format_args!("    {}", ReplySummary(&reply)));
-                let reply = self.through_codec(reply);
+                let reply = self.through_codec(reply, PeerReply::decode);
                 self.end_call(call, Some(reply));
             }
         }
     }
 
-    fn through_codec<T>(&mut self, value: T) -> T
+    fn through_codec<T>(
+        &mut self,
+        value: T,
+        decode: impl Fn(&[u8]) -> Result<T, codec::MessageError>,
+    ) -> T
     where
-        T: serde::Serialize + serde::de::DeserializeOwned + PartialEq + std::fmt::Debug,
+        T: serde::Serialize + PartialEq + std::fmt::Debug,
     {
         if !self.plan.has(Feature::Encoding) {
             return value;
         }
         let decoded = codec::encode(&value)
             .ok()
-            .and_then(|bytes| codec::decode(&bytes).ok());
+            .and_then(|bytes| decode(&bytes).ok());
         match decoded {
             Some(decoded) if decoded == value => decoded,
             _ => {
