@@ -6,9 +6,9 @@
 //! byte of the agreed state, so a node that does not support it refuses the state, from its peers
 //! and from its disk.
 //!
-//! To add a format, raise [`Gate::SUPPORTED`], give it a [`Feature`], and ask [`Gate::has`] before
-//! anything of it is stored or sent. Nodes hear of the gate at different times, so each must read
-//! the new format before it writes it.
+//! A release has at most one new format, [`Gate::SUPPORTED`]. To add something to it, give that a
+//! [`Feature`], and ask [`Gate::has`] before anything of it is stored or sent. Nodes hear of the
+//! gate at different times, so each must read the new format before it writes it.
 //!
 //! Nodes report what they support when they are asked, not in their member records, which the first
 //! release could not read then. Once the gate is open, states of an older format are not joined.
@@ -57,7 +57,7 @@ pub enum Feature {
 
 impl Gate {
     /// The newest format of this version.
-    pub const SUPPORTED: u8 = 4;
+    pub const SUPPORTED: u8 = 5;
     /// The gate of a cluster that an earlier release has created.
     pub const CLOSED: Self = Self {
         format: Formats::UNREPORTED.in_use,
