@@ -1,7 +1,7 @@
 # A thin layer over cargo and deploy/setup.sh. `make help` lists what there is.
 #
-# Every step builds with --locked, says its name, and says its seconds. Only `make fix` and `make
-# reference` write to tracked files.
+# Every step builds with --locked, says its name, and says its seconds. Only `make fix`, `make
+# reference` and `make mutants` write to tracked files.
 
 SHELL := /bin/sh
 .DEFAULT_GOAL := help
@@ -78,7 +78,7 @@ all_of = +@STARLING_SUMMARY=$(SUMMARY) $(MAKE) --no-print-directory --keep-going
 	$(RELEASED) $(OPTIMISED) $(DEBUG)
 
 # The checks of a release that reuse what `make test` has compiled.
-AFTER_TEST := gateway redis $(RELEASES:%=upgrade-from-%)
+AFTER_TEST := mutants gateway redis $(RELEASES:%=upgrade-from-%)
 
 # These compile whole crates once. Incremental data would only cost them time and gigabytes.
 test $(DEBUG) $(AFTER_TEST): export CARGO_INCREMENTAL ?= 0
@@ -170,9 +170,9 @@ other-tests: build
 doctests: setup
 	$(call step,doctests,$(ASIDE) cargo test --workspace --locked --doc --no-fail-fast)
 
-mutants: setup ## Shows that the tests catch each deliberate bug.
-	$(call step,mutants,cargo test --workspace --locked --no-fail-fast --test simulation \
-		--test models --test ring_models --test kinds mutant -- --nocapture)
+mutants: setup ## Searches for seeds that catch the deliberate bugs, and records them.
+	$(call step,mutants,cargo test --workspace --locked --quiet --no-fail-fast --tests mutant \
+		-- --ignored --nocapture)
 
 sim: ## The simulator alone, optimised, on SEEDS=n fresh seeds.
 	$(call step,simulation,STARLING_SEEDS=$(SEEDS) cargo test --package starling-simulator --locked \
@@ -185,7 +185,7 @@ chaos: setup test-programs ## Five real nodes under cuts, kills, full disks, wro
 fuzz: setup ## Feeds each parser with bytes that coverage guides, for MINUTES=n; TARGETS=...
 	$(call step,fuzz,deploy/fuzz.sh $(MINUTES) $(TARGETS))
 
-release-check: crates newest upgrade chart gateway redis instructions ## What must pass before a release, besides `make test`.
+release-check: mutants crates newest upgrade chart gateway redis instructions ## What must pass before a release, besides `make test`.
 
 crates: setup ## Packages each crate and compiles it from its package alone.
 	$(call step,crates,deploy/crates.sh)

@@ -58,6 +58,7 @@ fn one_lost_disk_loses_no_increment_that_two_replicas_had() {
 }
 
 #[test]
+#[ignore = "a search: make mutants"]
 fn mutants_are_caught() {
     is_caught(Mutant::WritesLastAmount, Setting::default(), 20);
     is_caught(Mutant::NeverCancels, Setting::default(), 20);
@@ -65,7 +66,8 @@ fn mutants_are_caught() {
 }
 
 #[test]
-fn cancelling_before_the_winner_is_safe_is_caught() {
+#[ignore = "a search: make mutants"]
+fn the_mutant_that_cancels_before_the_winner_is_safe_is_caught() {
     is_caught(Mutant::CancelsBeforeWinnerIsSafe, Setting::losing(), 200);
 }
 

@@ -1,12 +1,15 @@
 //! Mutation tests: random runs must catch deliberate bugs, and every invariant must catch one.
 //!
 //! For each bug, the seeds whose plans have some features run until one violates its invariant. The
-//! same seed must pass without the bug. The search begins with a seed that is known to catch
-//! it: if it has become long, enter the seed that is printed. The other bugs are caught by the
-//! models, and by the tests next to their code. `STARLING_MUTANTS=a,b` chooses some by name.
+//! same seed must pass without the bug. A search begins with the seed that caught the bug last
+//! time, and writes the one that it has found into the table below. The other bugs are caught by
+//! the models, and by the tests next to their code.
+//!
+//! `make mutants` runs the searches. `STARLING_MUTANTS=a,b` chooses some by name.
 
+use std::num::NonZero;
 use std::sync::Mutex;
-use std::thread;
+use std::{fs, thread};
 
 use simulator::exactly_once::{self, RetryOptions};
 use simulator::invariants;
@@ -119,6 +122,7 @@ struct Search {
 }
 
 #[test]
+#[ignore = "a search: make mutants"]
 fn every_mutant_is_caught_by_its_invariant() {
     let only = std::env::var("STARLING_MUTANTS").unwrap_or_default();
     let is_asked = |search: &&Search| {
@@ -126,26 +130,32 @@ fn every_mutant_is_caught_by_its_invariant() {
             .any(|name| format!("{search:?}").contains(name))
     };
     let searches = Mutex::new(SEARCHES.iter().filter(is_asked));
-    let escaped = Mutex::new(Vec::new());
-    let next = || {
-        searches
-            .lock()
-            .expect("no search panics with the lock")
-            .next()
+    let next = || searches.lock().expect("no search holds the lock").next();
+    let work = || -> Vec<_> {
+        let searches = std::iter::from_fn(next);
+        searches.map(|search| (search, search.run())).collect()
     };
-    let work = || {
-        let missed = std::iter::from_fn(next).filter(|search| !search.run());
-        let missed: Vec<_> = missed.map(|search| search.bug).collect();
-        escaped
-            .lock()
-            .expect("no search panics with the lock")
-            .extend(missed);
-    };
-    thread::scope(|scope| {
-        scope.spawn(work);
-        work();
+    let cores = thread::available_parallelism().map_or(1, NonZero::get);
+    let results: Vec<_> = thread::scope(|scope| {
+        let workers: Vec<_> = (0..cores).map(|_| scope.spawn(work)).collect();
+        let results = workers.into_iter().map(|worker| worker.join());
+        results
+            .flat_map(|results| results.expect("no search panics"))
+            .collect()
     });
-    let escaped = escaped.into_inner().expect("no search has panicked");
+    let before = fs::read_to_string(SOURCE).expect("this file can be read");
+    let mut source = before.clone();
+    let mut escaped = Vec::new();
+    for (search, seed) in results {
+        match seed {
+            Some(seed) => source = source.replace(&search.line(search.first), &search.line(seed)),
+            None => escaped.push(search.bug),
+        }
+    }
+    if source != before {
+        fs::write(SOURCE, source).expect("this file can be written");
+        println!("Some seeds have changed. Commit {SOURCE}.");
+    }
     assert!(
         escaped.is_empty(),
         "these bugs were not caught: {escaped:?}"
@@ -162,8 +172,18 @@ fn every_invariant_has_a_mutant() {
     }
 }
 
+#[test]
+fn the_seed_of_every_search_can_be_rewritten() {
+    let source = fs::read_to_string(SOURCE).expect("this file can be read");
+    for search in SEARCHES {
+        let line = search.line(search.first);
+        assert_eq!(source.matches(&line).count(), 1, "{line}");
+    }
+}
+
 /// These need a long partition, a wrong sum, or a write with several aliases.
 #[test]
+#[ignore = "a search: make mutants"]
 fn the_model_of_retries_catches_its_mutants() {
     let options = RetryOptions {
         owners: 3,
@@ -187,8 +207,13 @@ fn the_model_of_retries_catches_its_mutants() {
 }
 
 impl Search {
-    /// Returns whether the bug is caught.
-    fn run(&self) -> bool {
+    /// Returns how its line in the table begins with this seed.
+    fn line(&self, seed: u64) -> String {
+        format!("{:?} {} {seed} [", self.bug, self.invariant)
+    }
+
+    /// Returns the seed that catches the bug.
+    fn run(&self) -> Option<u64> {
         let plans = (self.first..).map(Plan::of);
         let plans = plans.filter(|plan| self.with.iter().all(|&feature| plan.has(feature)));
         let plans = plans.filter(|plan| !self.without.iter().any(|&feature| plan.has(feature)));
@@ -196,12 +221,9 @@ impl Search {
             .take(MOST_RUNS)
             .map(|plan| sim::run(plan.focused_on(self.invariant), false))
             .enumerate();
-        let caught = self
+        let (runs, failure) = self
             .bug
-            .during(|| runs.find_map(|(at, run)| Some((at + 1, run.err()?))));
-        let Some((runs, failure)) = caught else {
-            return false;
-        };
+            .during(|| runs.find_map(|(at, run)| Some((at + 1, run.err()?))))?;
         let bug = self.bug;
         let seed = failure.plan.seed;
         let invariant = failure.invariant;
@@ -211,7 +233,7 @@ impl Search {
         );
         let without = sim::run(failure.plan, false);
         assert!(without.is_ok(), "seed {seed} fails without {bug:?}");
-        true
+        Some(seed)
     }
 }
 
@@ -237,3 +259,4 @@ impl Bug {
 
 /// A bug that so many runs miss counts as not caught.
 const MOST_RUNS: usize = 600;
+const SOURCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/simulation/mutants.rs");

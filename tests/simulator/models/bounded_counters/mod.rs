@@ -82,6 +82,7 @@ fn no_more_is_spent_than_was_added_when_event_logs_are_cut() {
 
 /// Each mutant removes one rule of the protocol; the model must notice.
 #[test]
+#[ignore = "a search: make mutants"]
 fn every_mutant_is_caught() {
     use protocol::mutants::{Mutant, activate};
 

@@ -332,7 +332,8 @@ fn each_decision_is_made_once_and_another_follows_when_the_faults_end() {
 }
 
 #[test]
-fn the_model_catches_every_deliberate_bug_of_the_ballots() {
+#[ignore = "a search: make mutants"]
+fn the_model_catches_every_mutant_of_the_ballots() {
     for mutant in Mutant::BALLOTS {
         mutants::activate(Some(mutant));
         let caught = (0..10 * SEEDS).find(|&seed| run(seed).has_conflict);
