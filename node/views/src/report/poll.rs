@@ -89,13 +89,24 @@ pub(super) fn best_connected(reports: &MemberReports) -> Vec<&MemberReport> {
     sorted
 }
 
-/// Asks the nodes in the client's map. Those that do not answer are asked again, until most of the
-/// others suspect them.
+/// Asks the nodes in the client's map.
 async fn ask_known(client: &Client) -> anyhow::Result<MemberReports> {
-    let mut silent: BTreeSet<u64> = client.topology().nodes().map(|node| node.node.0).collect();
+    let nodes = client.topology().nodes().map(|node| node.node.0).collect();
+    collect_reports(nodes, |node| ask(client.clone(), node)).await
+}
+
+/// Asks some nodes, and waits for those that do not answer until most of the others suspect them.
+async fn collect_reports<F, E>(
+    mut silent: BTreeSet<u64>,
+    ask: impl Fn(u64) -> F,
+) -> anyhow::Result<MemberReports>
+where
+    F: Future<Output = (u64, Result<MemberReport, E>)> + Send + 'static,
+    E: Into<anyhow::Error> + Send + 'static,
+{
     let mut requests = JoinSet::new();
     for &node in &silent {
-        requests.spawn(ask(client.clone(), node));
+        requests.spawn(ask(node));
     }
     let mut awaited = silent.clone();
     let mut reports = MemberReports::new();
@@ -121,7 +132,7 @@ async fn ask_known(client: &Client) -> anyhow::Result<MemberReports> {
             Err(_) if are_suspected || awaited.is_empty() => break,
             // Ask again, because the others may have noticed something by now.
             Err(_) => reports.keys().for_each(|&node| {
-                requests.spawn(ask(client.clone(), node));
+                requests.spawn(ask(node));
             }),
         }
     }
@@ -251,9 +262,35 @@ const LAST_TIMEOUT: Duration = Duration::from_millis(250);
 
 #[cfg(test)]
 mod tests {
-    use super::{Impairment, VnodeStatus, are_suspected, impaired, report_of_older};
+    use std::cell::Cell;
+
+    use anyhow::anyhow;
+    use tokio::time::{sleep, timeout};
+
+    use super::{
+        Impairment, TIMEOUT, VnodeStatus, are_suspected, collect_reports, impaired, report_of_older,
+    };
     use common::health::fixtures::{reports, status};
     use ring::MemberState;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_questions_end_although_a_node_dies_after_it_has_answered() {
+        let has_answered = Cell::new(false);
+        // Node 1 answers once, and does not suspect node 2, which never answers.
+        let ask = |node| {
+            let answers = node == 1 && !has_answered.replace(true);
+            async move {
+                if answers {
+                    return (node, Ok(reports(&[1], 2).remove(&1).unwrap()));
+                }
+                sleep(TIMEOUT * 21 / 2).await;
+                (node, Err(anyhow!("no answer")))
+            }
+        };
+        let collected = timeout(TIMEOUT * 1000, collect_reports([1, 2].into(), ask)).await;
+        let reports = collected.expect("an end").unwrap();
+        assert_eq!(reports.into_keys().collect::<Vec<_>>(), [1]);
+    }
 
     #[test]
     fn a_silent_node_is_given_up_if_most_of_the_others_suspect_it() {
