@@ -40,6 +40,7 @@ PURE := simulation models simulator starling_common starling_protocol starling_w
 RELEASES ?= 91aefd2 8baf3f1 d30d32a e34d3c5b
 
 SUMMARY := $(abspath $(or $(CARGO_TARGET_DIR),target))/test-summary
+PROCESSOR = $(shell LC_ALL=C lscpu | sed -n 's/^Model name: *//p' | head -n 1)
 
 # How long `make chaos` goes on, and each target of `make fuzz`.
 MINUTES ?= 10
@@ -114,7 +115,7 @@ test: setup test-programs ## Everything that must pass; what CI runs.
 	$(call all_of,format tidy build)
 	@printf '\n== the rest side by side; each step is shown when it has ended\n'
 	$(call all_of,--jobs=3 --assume-old=build STARLING_SIDE_BY_SIDE=yes other-tests pure-tests doc lint-script)
-	@printf '\n== summary\n' && cat $(SUMMARY)
+	@printf '\n== summary, on %s cores of %s\n' "$$(nproc)" "$(PROCESSOR)" && cat $(SUMMARY)
 	@! grep -q FAILED $(SUMMARY) && printf '\n== all passed\n'
 
 setup: ## Finds or installs libclang; builds RocksDB, once per user.
