@@ -37,6 +37,9 @@ impl WallClocks {
         let variable = |name: &str, value: &str| (name.into(), value.into());
         vec![
             variable("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
+            // The timed waits of this thread of jemalloc end at once under a clock that is behind,
+            // because the kernel goes by the true time. It would keep a core busy.
+            variable("_RJEM_MALLOC_CONF", "background_thread:false"),
             // The library reads the file at most once in this number of seconds.
             variable("FAKETIME_CACHE_DURATION", "1"),
             ("LD_PRELOAD".into(), self.library.clone().into_os_string()),
