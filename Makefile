@@ -86,6 +86,9 @@ test $(DEBUG) $(AFTER_TEST): export CARGO_INCREMENTAL ?= 0
 build $(DEBUG) doctests unit $(AFTER_TEST): \
 	export RUSTC_WORKSPACE_WRAPPER := $(CURDIR)/deploy/opt_levels.sh
 
+# What is installed or measured has all sources of randomness; see .cargo/config.toml.
+$(RELEASED) $(OPTIMISED) instructions bench-help: export AWS_LC_SYS_NO_JITTER_ENTROPY := 0
+
 help: ## Lists the targets.
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' Makefile | expand -t 20
 

@@ -353,6 +353,9 @@ write_config() {
     local config=".cargo/config.toml" title="# Written by deploy/setup.sh; git ignores it."
     local wanted="$title
 [env]
+# Builds for tests take their randomness from the kernel and the processor's own source. Measuring
+# its jitter was half of the CPU time of a short command. The Makefile keeps that for releases.
+AWS_LC_SYS_NO_JITTER_ENTROPY = '1'
 ROCKSDB_LIB_DIR = '$rocksdb_dir'"
     if [ -n "$rocksdb_static" ]; then wanted+=$'\nROCKSDB_STATIC = "1"'; fi
     if [ -n "$libclang_path" ]; then wanted+=$'\n'"LIBCLANG_PATH = '$libclang_path'"; fi
