@@ -122,7 +122,13 @@ impl Plan {
             self.add(field, saved[0].mutation.clone(), None, Writing::WithContext);
         });
         let mut missing = value(saved) - value(live);
-        self.raises_stock |= field.1 == Kind::BoundedCounter && missing > 0;
+        if field.1 == Kind::BoundedCounter {
+            // Nodes refuse a change by 0, and a counter that is sold out reads like a missing one.
+            if missing == 0 {
+                return;
+            }
+            self.raises_stock |= missing > 0;
+        }
         // The difference of two values may need 65 bits.
         loop {
             let amount =

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use super::fields::Fields;
+use super::plan::Plan;
 use super::{KeyProgress, KeyRestore, KeyRules, Outcome, Overwrites, Reason, RestoreStep};
 use starling::wire::{BackupBucket, Content, Edit, Kind, Mutation};
 
@@ -57,6 +59,16 @@ fn rules(overwrites: Overwrites, progress: KeyProgress) -> KeyRules {
 }
 
 const CHANGED: Outcome = Outcome::Kept(Reason::Changed);
+
+#[test]
+fn stock_of_zero_is_restored_without_a_write() {
+    let kind = Kind::BoundedCounter;
+    let zero = || Fields::of(vec![content(kind, Mutation::Increment(0))], kind, false, 0);
+    let missing = Fields::default;
+    for (saved, live) in [(zero(), missing()), (missing(), zero())] {
+        assert!(Plan::new(kind, &saved, &live, false).steps.is_empty());
+    }
+}
 
 #[test]
 fn stock_comes_back_without_consent_only_if_none_was_sold() {
