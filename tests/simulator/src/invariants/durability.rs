@@ -18,7 +18,11 @@ use crate::sim::ledger::Ledger;
 
 pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<(), String> {
     match observation {
-        Observation::Recovered { node, replica } => {
+        Observation::Recovered {
+            node,
+            replica,
+            counts,
+        } => {
             for (dot, level) in ledger.promised_by(*node) {
                 let Some(entry) = ledger.entry(dot) else {
                     continue;
@@ -27,7 +31,11 @@ pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<()
                 let holds = subject.is_none_or(|subject| {
                     let vnode = replica.vnode(subject.vnode);
                     let mut hints = replica.hints();
-                    vnode.is_some_and(|vnode| vnode.clock().contains(dot))
+                    // A node that could not store a bucket opens its vnodes when a peer has told it
+                    // of the bucket again.
+                    let is_unopened = vnode.is_none() && !counts.contains(&subject.vnode.n);
+                    is_unopened
+                        || vnode.is_some_and(|vnode| vnode.clock().contains(dot))
                         || hints.any(|hints| hints.holds(subject.vnode, iter::once(dot)))
                 });
                 if !holds {

@@ -105,7 +105,12 @@ pub(crate) enum Observation<'a> {
     /// A node committed a batch. The contents are what changed in one vnode.
     Committed(Committed<'a>),
     /// A node started and recovered its vnodes.
-    Recovered { node: usize, replica: &'a Replicas },
+    Recovered {
+        node: usize,
+        replica: &'a Replicas,
+        /// The n of the buckets in its `cluster.state`.
+        counts: &'a [ReplicaCount],
+    },
     /// A vnode accepted a client's write, or recognised it as a retry.
     WriteHandled {
         node: usize,

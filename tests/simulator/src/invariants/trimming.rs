@@ -8,7 +8,7 @@ use super::Observation;
 use crate::sim::ledger::Ledger;
 
 pub(super) fn check(observation: &Observation<'_>, ledger: &Ledger) -> Result<(), String> {
-    let Observation::Recovered { node, replica } = observation else {
+    let Observation::Recovered { node, replica, .. } = observation else {
         return Ok(());
     };
     if ledger.has_cuts || ledger.new_disks.contains(node) {

@@ -73,7 +73,8 @@ impl Simulation {
 
     /// Checks what a process has recovered, once all of its vnodes and hints can be read.
     pub(crate) fn observe_start(&mut self, node: usize) {
-        let Some(process) = &mut self.nodes[node].process else {
+        let here = &mut self.nodes[node];
+        let Some(process) = &mut here.process else {
             return;
         };
         process.has_recovered = true;
@@ -89,7 +90,13 @@ impl Simulation {
         if is_hidden || unread.is_some() || std::mem::replace(&mut process.is_checked, true) {
             return;
         }
-        self.ledger.check(&Observation::Recovered { node, replica });
+        let stored = here.state_file.as_ref();
+        let counts = stored.map_or_else(Vec::new, |stored| stored.state.buckets.counts());
+        self.ledger.check(&Observation::Recovered {
+            node,
+            replica,
+            counts: &counts,
+        });
     }
 
     /// Checks the answer to a read.
