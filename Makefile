@@ -78,8 +78,8 @@ all_of = +@STARLING_SUMMARY=$(SUMMARY) $(MAKE) --no-print-directory --keep-going
 	chart gateway redis instructions fuzz fix reference bench bench-help clean \
 	$(RELEASED) $(OPTIMISED) $(DEBUG)
 
-# The checks of a release that reuse what `make test` has compiled.
-AFTER_TEST := mutants gateway redis $(RELEASES:%=upgrade-from-%)
+# The longer checks that reuse what `make test` has compiled.
+AFTER_TEST := sim mutants gateway redis $(RELEASES:%=upgrade-from-%)
 
 # These compile whole crates once. Incremental data would only cost them time and gigabytes.
 test $(DEBUG) $(AFTER_TEST): export CARGO_INCREMENTAL ?= 0
@@ -178,9 +178,9 @@ mutants: setup ## Searches for seeds that catch the deliberate bugs, and records
 	$(call step,mutants,cargo test --workspace --locked --quiet --no-fail-fast --tests mutant \
 		-- --ignored --nocapture)
 
-sim: ## The simulator alone, optimised, on SEEDS=n fresh seeds.
-	$(call step,simulation,STARLING_SEEDS=$(SEEDS) cargo test --package starling-simulator --locked \
-		--release --test simulation seeds::new_seeds -- --nocapture)
+sim: setup ## The simulator alone, with assertions and overflow checks, on SEEDS=n fresh seeds.
+	$(call step,simulation,STARLING_SEEDS=$(SEEDS) cargo test --workspace --locked \
+		--test simulation seeds::new_seeds -- --nocapture)
 
 chaos: setup test-programs ## Five real nodes under cuts, kills, full disks, wrong clocks, for MINUTES=n.
 	$(call step,chaos,STARLING_CHAOS_SECONDS=$$(($(MINUTES) * 60)) cargo test \

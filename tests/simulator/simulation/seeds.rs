@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use simulator::sim::{self, Features, Plan, SOMETIMES, SeedRunner};
+use simulator::sim::{self, Features, Plan, RunFailure, SOMETIMES, SeedRunner};
 
 const RUNNER: SeedRunner = SeedRunner {
     run: |seed, verbose| sim::run(Plan::of(seed), verbose),
@@ -44,6 +44,23 @@ fn the_fixed_seeds_draw_every_pair_of_features_that_any_seed_does() {
 #[test]
 fn new_seeds_violate_no_invariant() {
     RUNNER.run_new();
+}
+
+#[test]
+#[should_panic(expected = "failed seeds:\n  a panic: {2}\n  naming: {0, 1, 3}")]
+fn all_seeds_run_and_the_failed_ones_are_listed_by_invariant() {
+    let run = |seed, _is_verbose| {
+        assert_ne!(seed, 2);
+        Err(Box::new(RunFailure {
+            plan: Plan::of(seed),
+            invariant: "naming",
+            at: 0,
+            what: "this test says so".to_owned(),
+            trace: 0,
+            lines: Vec::new(),
+        }))
+    };
+    SeedRunner { run, ..RUNNER }.run_all(0..4);
 }
 
 #[test]

@@ -4,11 +4,10 @@
 //! |---|---|
 //! | [`SeedRunner::new_seeds`] | so many new seeds; without it none |
 //! | `STARLING_FIRST=n` | the first new seed, which is random by default |
-//! | `STARLING_GO_ON=1` | prints all failing seeds instead of stopping at the first one |
 //! | [`SeedRunner::replayed_seed`] | the seed to repeat, which prints a log if it fails |
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZero;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 use std::{panic, thread};
@@ -33,26 +32,34 @@ pub struct SeedRunner {
 struct Results<I> {
     seeds: Mutex<I>,
     coverage: Mutex<Coverage>,
-    failures: AtomicUsize,
+    failures: Mutex<FailedSeeds>,
 }
 
+/// The seeds that have failed, by the invariant that they violate.
+type FailedSeeds = BTreeMap<&'static str, BTreeSet<u64>>;
+
 impl<I: Iterator<Item = u64>> Results<I> {
-    /// Runs seeds until none is left, or until one fails.
+    /// Runs seeds until none is left.
     fn add_all(&self, run: fn(u64, bool) -> RunResult) {
-        let goes_on = number("STARLING_GO_ON").is_some();
-        while goes_on || self.failures.load(Ordering::Relaxed) == 0 {
-            let Some(seed) = lock(&self.seeds).next() else {
-                return;
-            };
-            match panic::catch_unwind(|| run(seed, false)) {
+        for seed in std::iter::from_fn(|| lock(&self.seeds).next()) {
+            let invariant = match panic::catch_unwind(|| run(seed, false)) {
                 Ok(Ok(report)) => {
                     lock(&self.coverage).join(&report.coverage);
                     continue;
                 }
-                Ok(Err(failure)) => println!("{failure}"),
-                Err(_) => println!("seed {seed} has panicked"),
-            }
-            self.failures.fetch_add(1, Ordering::Relaxed);
+                Ok(Err(failure)) => {
+                    println!("{failure}");
+                    failure.invariant
+                }
+                Err(_) => {
+                    println!("seed {seed} has panicked");
+                    "a panic"
+                }
+            };
+            lock(&self.failures)
+                .entry(invariant)
+                .or_default()
+                .insert(seed);
         }
     }
 }
@@ -61,13 +68,13 @@ impl SeedRunner {
     /// Runs seeds on all cores, and prints how many there were and how long they took.
     ///
     /// # Panics
-    /// If an invariant is violated.
+    /// At the end, if an invariant was violated. The message lists the seeds by invariant.
     pub fn run_all(&self, seeds: impl IntoIterator<Item = u64, IntoIter: Send>) -> Coverage {
         let began = Instant::now();
         let results = Results {
             seeds: Mutex::new(seeds.into_iter()),
             coverage: Mutex::default(),
-            failures: AtomicUsize::new(0),
+            failures: Mutex::default(),
         };
         let cores = thread::available_parallelism().map_or(1, NonZero::get);
         thread::scope(|scope| {
@@ -88,7 +95,15 @@ impl SeedRunner {
         );
         println!("\npairs that never met: {:?}", coverage.unmet_pairs());
         println!("paths never taken: {:?}", coverage.unreached(self.paths));
-        assert_eq!(results.failures.into_inner(), 0, "number of failed seeds");
+        let failures = lock(&results.failures);
+        let lines = failures
+            .iter()
+            .map(|(invariant, seeds)| format!("\n  {invariant}: {seeds:?}"));
+        assert!(
+            failures.is_empty(),
+            "failed seeds:{}",
+            lines.collect::<String>()
+        );
         coverage
     }
 
