@@ -147,7 +147,7 @@
 //!
 //! | failure | read | write |
 //! |---|---|---|
-//! | no connection (within 250 ms, if there are others) | next owner, free | next owner, free |
+//! | no connection soon, if there are other owners | next owner, free | next owner, free |
 //! | connection lost after sending | next owner | same node once, then the next |
 //! | no answer in time, `Timeout` | next owner | same node once, then the next |
 //! | certificate or cluster not accepted | two more nodes, free | two more nodes, free |

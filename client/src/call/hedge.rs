@@ -17,11 +17,10 @@ use std::time::Duration;
 
 use super::ClientCore;
 use super::progress::{AttemptError, CallProgress};
-use super::request::{as_write, measured_access};
+use super::request::measured_access;
 use super::run::{CallOptions, Route};
 use crate::admission::CallPermit;
 use crate::retry::{Access, AttemptTiming, RetryState};
-use crate::routing::needs_one_coordinator;
 use ring::NodeId;
 use wire::{Request, Response};
 
@@ -65,16 +64,7 @@ impl ClientCore {
         };
         let waited = match access {
             Access::Read => self.wait_while_fast(&mut first, nodes, retry).await,
-            Access::Write => {
-                let is_patient = as_write(request).is_some_and(needs_one_coordinator);
-                let grace = if is_patient {
-                    GRACE_OF_COORDINATOR
-                } else {
-                    Duration::ZERO
-                };
-                self.wait_until_silent(&mut first, grace, nodes, retry)
-                    .await
-            }
+            Access::Write => self.wait_until_silent(&mut first, nodes, retry).await,
         };
         let second_node = match waited {
             ControlFlow::Break(result) => return (node, result),
@@ -134,19 +124,18 @@ impl ClientCore {
                 return ControlFlow::Continue(second);
             }
         }
-        self.wait_until_silent(first, Duration::ZERO, nodes, retry)
-            .await
+        self.wait_until_silent(first, nodes, retry).await
     }
 
-    /// Waits for the answer for as long as the node answers anything at all, and for `grace`
-    /// longer.
+    /// Waits for the answer for as long as the node answers anything at all, and for the grace
+    /// of the call.
     async fn wait_until_silent(
         &self,
         first: &mut FirstAttempt,
-        grace: Duration,
         nodes: &[NodeId],
         retry: &mut RetryState,
     ) -> FirstWait {
+        let grace = retry.grace();
         let mut since = first.begun;
         loop {
             let silent_at = self.ranking().silent_at(first.node, since) + grace;
@@ -188,6 +177,3 @@ impl ClientCore {
 
 /// A timer that fires this much too late shows that this process was stopped.
 const TIMER_DELAY: Duration = Duration::from_millis(20);
-
-/// How much longer a silence must last for a write that needs one coordinator.
-const GRACE_OF_COORDINATOR: Duration = Duration::from_secs(1);

@@ -202,6 +202,9 @@ impl ClientCore {
         let retries = self.profile.max_retries;
         let mut retry = RetryState::new(self.clock.now(), timeout, options.access, retries);
         retry.set_large(is_large(request));
+        if as_write(request).is_some_and(needs_one_coordinator) {
+            retry.set_needs_one_coordinator();
+        }
         let age_ms = match request {
             Request::Strong(strong) => strong.age_ms,
             _ => as_write(request).map_or(0, |write| write.age_ms),

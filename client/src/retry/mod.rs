@@ -32,6 +32,8 @@ pub(crate) use policy::{Access, Cause, NextStep, RetryPolicy, policy};
 pub(crate) struct RetryState {
     access: Access,
     is_large: bool,
+    /// How much longer than usual a node may take before another one is asked.
+    grace: Duration,
     started: Duration,
     /// How long before this call the same operation was first tried.
     tried_before: Duration,
@@ -128,6 +130,7 @@ impl RetryState {
         Self {
             access,
             is_large: false,
+            grace: Duration::ZERO,
             started: now,
             tried_before: Duration::ZERO,
             deadline: now.saturating_add(timeout),
@@ -156,6 +159,16 @@ impl RetryState {
     /// Gives the attempts of a large request more time.
     pub(crate) fn set_large(&mut self, is_large: bool) {
         self.is_large = is_large;
+    }
+
+    /// Gives each node more time to connect or to answer, for a write that needs one coordinator.
+    pub(crate) fn set_needs_one_coordinator(&mut self) {
+        self.grace = GRACE_OF_COORDINATOR;
+    }
+
+    /// Returns how much longer than usual a silence must last before another node is asked.
+    pub(crate) fn grace(&self) -> Duration {
+        self.grace
     }
 
     /// Returns the node to ask now: the same one again if the policy says so, else the first of
@@ -293,12 +306,12 @@ impl RetryState {
     }
 
     /// Returns how long to wait for a connection. While another owner was not asked in this round,
-    /// this is only [`HEAD_START`]; connecting continues in the background, and the next round
-    /// finds the connection ready.
+    /// this is only [`HEAD_START`] and the grace; connecting continues in the background, and the
+    /// next round finds the connection ready.
     pub(crate) fn connect_timeout(&self, now: Duration, owners: usize) -> Duration {
         let timeout = self.attempt_timeout(now);
         if self.max_retries > 0 && self.asked.len() < owners {
-            timeout.min(HEAD_START)
+            timeout.min(HEAD_START + self.grace)
         } else {
             timeout
         }
@@ -366,6 +379,8 @@ fn worse(one: Outcome, other: Outcome) -> Outcome {
 /// If the program notices the end of an attempt this much later than it can have taken, the program
 /// itself was late.
 const NOTICED_LATE: Duration = Duration::from_millis(100);
+/// How much longer a write that needs one coordinator waits for a node.
+const GRACE_OF_COORDINATOR: Duration = Duration::from_secs(1);
 /// An attempt gets at least this long, if the call's deadline allows it.
 const SHORTEST_ATTEMPT: Duration = Duration::from_millis(250);
 /// An attempt with less time than this is not started.

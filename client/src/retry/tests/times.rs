@@ -37,6 +37,15 @@ fn only_the_last_untried_node_gets_more_than_a_head_start_to_connect() {
 }
 
 #[test]
+fn a_write_that_needs_one_coordinator_waits_as_long_for_a_connection_as_for_an_answer() {
+    let mut retry = RetryState::new(Duration::ZERO, 3 * TIMEOUT, Access::Write, 10);
+    retry.set_needs_one_coordinator();
+    retry.choose(&OWNERS);
+    let patience = retry.connect_timeout(Duration::ZERO, OWNERS.len());
+    assert_eq!(patience, HEAD_START + Duration::from_secs(1));
+}
+
+#[test]
 fn a_second_owner_is_asked_only_if_that_is_allowed() {
     let mut call = TestCall::new(Access::Read);
     assert_eq!(call.choose(), A);
