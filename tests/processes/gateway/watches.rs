@@ -99,6 +99,45 @@ async fn a_range_resumes_by_its_id_and_a_bucket_by_its_checkpoint() -> anyhow::R
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_checkpoint_of_another_cluster_gives_resets_and_one_snapshot() -> anyhow::Result<()> {
+    let (cluster, api) = start(1).await?;
+    for bucket in ["b", "other", "cursors"] {
+        api.create(bucket, "register").await?;
+    }
+    api.send("PUT b/keys/k?sort=1", &[], "x", 200).await?;
+    let save = async |events: &Events| {
+        let cursors = json!({ "cursors": events.cursors });
+        api.send("POST cursors/checkpoints/index", &[], cursors, 204)
+            .await
+    };
+    // The cursors of another bucket are as foreign as those of another cluster.
+    let mut other = Events::open(api.request("GET other/watch")).await?;
+    other.catch_up().await?;
+    save(&other).await?;
+    // That cluster had more partitions, and a Rust program has left its note.
+    api.send("PUT cursors/keys/index?sort=5000", &[], "5000:", 200)
+        .await?;
+    api.send("PUT cursors/keys/index?sort=forming", &[], "x", 200)
+        .await?;
+
+    let line = "GET b/watch?checkpoint=cursors/index&from_now=true";
+    let mut moved = Events::open(api.request(line)).await?;
+    ensure!(moved.catch_up().await? == ["changed 1"]);
+    let resets = moved.cursors.iter().filter_map(Value::as_str);
+    let mut resets = resets.take_while(|cursor| cursor.ends_with(':'));
+    ensure!(
+        resets.any(|cursor| cursor == "5000:"),
+        "{:?}",
+        moved.cursors
+    );
+    save(&moved).await?;
+
+    let mut resumed = Events::open(api.request(line)).await?;
+    ensure!(resumed.catch_up().await?.is_empty() && resumed.resets == 0);
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watch_that_connects_again_by_itself_has_no_silent_gap() -> anyhow::Result<()> {
     let (cluster, api) = start(1).await?;
     api.create("cursors", "register").await?;

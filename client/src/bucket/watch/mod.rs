@@ -114,6 +114,15 @@ impl<T> Watch<T> {
         self
     }
 
+    /// Does the same as [`resume`](Self::resume), for cursors that may have been restored from the
+    /// backup of another cluster. If one of them is not of this watch, each partition that they
+    /// name gets a [reset](Event::Reset), also one that this cluster does not have, and a snapshot
+    /// follows. Forget the cursor of a partition that this cluster does not have after its reset.
+    pub fn resume_or_reset(mut self, cursors: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.options.may_have_moved = true;
+        self.resume(cursors)
+    }
+
     /// Keeps the cursors in a bucket of registers, under the partition key `name`, and continues
     /// from those that are there. A batch counts as done when the program asks for the next one.
     /// Checkpoints that were restored from another cluster give a reset of all their partitions.
@@ -230,6 +239,7 @@ impl<T> Watch<T> {
 impl Running {
     async fn start(options: &Options, outages: &Arc<Outages>) -> Result<Self, Error> {
         let (plan, starts) = options.plan(outages).await?;
+        let moved = options.moved_partitions();
         // Each follower has one batch in it at most.
         let (sender, batches) = mpsc::unbounded_channel();
         let behind: BTreeSet<u32> = starts.keys().copied().collect();
@@ -241,6 +251,9 @@ impl Running {
         }
         let mut tasks = JoinSet::new();
         tasks.spawn(async move {
+            if moved::reset_cursors(&moved, &own, &sender).await.is_none() {
+                return;
+            }
             match moved::reset_checkpoints(&plan, &own, &sender).await {
                 Ok(()) => drop(JoinSet::from_iter(followers).join_all().await),
                 Err(error) => drop(sender.send(Err(error))),

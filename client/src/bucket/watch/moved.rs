@@ -1,17 +1,31 @@
-//! Starts a watch whose checkpoints were restored from another cluster.
+//! Starts a watch whose cursors or checkpoints were restored from another cluster.
 //!
 //! Its keys lie in other partitions now, and their number may differ. So the program first forgets
 //! every partition that it had. A later reset could make it forget what a snapshot has brought.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::changes::{Changes, Event};
+use super::changes::{Changes, Event, Raw};
 use super::checkpoint::register_of;
 use super::follower::{Sender, deliver};
 use super::plan::Plan;
 use crate::bucket::handle::Bucket;
 use crate::error::Error;
 use crate::key_target::KeyTarget;
+
+/// Resets the partitions of another cluster's cursors, if there are any. `own` are the partitions
+/// that the watch follows. Returns `None` if the watch has ended.
+pub(super) async fn reset_cursors(
+    moved: &BTreeSet<u32>,
+    own: &BTreeSet<u32>,
+    sender: &Sender,
+) -> Option<()> {
+    // The new partitions too: without a cursor, `from_now` would skip their snapshots next time.
+    for &partition in moved.union(own).filter(|_| !moved.is_empty()) {
+        deliver(sender, reset_of(partition, own)).await?;
+    }
+    Some(())
+}
 
 /// Resets the checkpoints of another cluster. `own` are the partitions that the watch follows.
 pub(super) async fn reset_checkpoints(
@@ -41,9 +55,8 @@ pub(super) async fn reset_checkpoints(
     let is_here = here.is_some() && noted == here.as_ref();
     let has_other_forming =
         here.is_some() && noted.is_some() && !is_here && noted != after_move.as_ref();
-    let is_foreign = |(partition, text): (&u32, &&String)| {
-        *partition >= map.partitions() || plan.options.is_of_another(text)
-    };
+    let is_foreign =
+        |(partition, text): (&u32, &&String)| plan.options.is_foreign(*partition, text);
     if is_here || !(has_other_forming || saved.iter().any(is_foreign)) {
         return match here.filter(|_| noted.is_none()) {
             Some(here) => set(FORMING, &here).await,
@@ -59,14 +72,9 @@ pub(super) async fn reset_checkpoints(
     }
     for &partition in saved.keys() {
         let sort = partition.to_string();
-        let cursor = format!("{partition}:");
         let is_left = !own.contains(&partition);
-        let changes = Changes {
-            partition,
-            events: vec![Event::Reset],
-            cursor: cursor.clone(),
-            is_caught_up: is_left,
-        };
+        let changes = reset_of(partition, own);
+        let cursor = changes.cursor.clone();
         // A key or a range has one partition, so the first batch of its snapshot is enough.
         if plan.options.scope.is_none() && deliver(sender, changes).await.is_none() {
             return Ok(());
@@ -80,6 +88,17 @@ pub(super) async fn reset_checkpoints(
     match after_move {
         Some(text) => set(FORMING, &text).await,
         None => Ok(()),
+    }
+}
+
+/// Returns the batch that makes a program forget a partition. Nothing follows it unless the
+/// partition is among those that the watch follows.
+fn reset_of(partition: u32, own: &BTreeSet<u32>) -> Changes<Raw> {
+    Changes {
+        partition,
+        events: vec![Event::Reset],
+        cursor: format!("{partition}:"),
+        is_caught_up: !own.contains(&partition),
     }
 }
 

@@ -1,6 +1,6 @@
 //! The options of a watch, and what the followers of its partitions share.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -22,6 +22,8 @@ pub(super) struct Options {
     pub(super) scope: Option<WatchScope>,
     pub(super) share: (u32, u32),
     pub(super) cursors: Vec<String>,
+    /// The cursors may be those of another cluster.
+    pub(super) may_have_moved: bool,
     pub(super) checkpoints: Option<KeyTarget>,
     pub(super) is_from_now: bool,
     pub(super) r: Option<u8>,
@@ -70,6 +72,7 @@ impl Options {
             scope,
             share: (0, 1),
             cursors: Vec::new(),
+            may_have_moved: false,
             checkpoints: None,
             is_from_now: false,
             r: None,
@@ -146,7 +149,8 @@ impl Options {
             );
             return Err(Error::local(ErrorKind::BadRequest, message));
         }
-        let first = if self.is_from_now {
+        let has_moved = !self.moved_partitions().is_empty();
+        let first = if self.is_from_now && !has_moved {
             WatchStart::Now
         } else {
             WatchStart::Snapshot
@@ -155,7 +159,7 @@ impl Options {
             .clone()
             .filter(|partition| partition % workers == worker);
         let mut starts: BTreeMap<_, _> = own.map(|partition| (partition, first.clone())).collect();
-        for text in &self.cursors {
+        for text in self.cursors.iter().filter(|_| !has_moved) {
             let (partition, start) = self.parse_cursor(text)?;
             if !all.contains(&partition) {
                 return Err(cursor::damaged());
@@ -184,10 +188,23 @@ impl Options {
         Ok((partition, start))
     }
 
-    /// Returns whether a text is the cursor of another watch or cluster.
-    pub(super) fn is_of_another(&self, text: &str) -> bool {
+    /// Returns the partitions of the cursors to resume from, if those are of another cluster.
+    pub(super) fn moved_partitions(&self) -> BTreeSet<u32> {
+        let cursors = self.cursors.iter().filter(|_| self.may_have_moved);
+        let numbered =
+            cursors.filter_map(|text| Some((text.split_once(':')?.0.parse().ok()?, text)));
+        let has_moved = numbered
+            .clone()
+            .any(|(partition, text)| self.is_foreign(partition, text));
+        let partitions = numbered.map(|(partition, _)| partition);
+        partitions.filter(|_| has_moved).collect()
+    }
+
+    /// Returns whether the cursor of a partition is that of another watch or cluster.
+    pub(super) fn is_foreign(&self, partition: u32, text: &str) -> bool {
         let bound = text.split_once(':').map_or("", |(_, bound)| bound);
-        cursor::split(bound).is_some_and(|(binding, _)| binding != self.binding())
+        partition >= self.target.client.map().partitions()
+            || cursor::split(bound).is_some_and(|(binding, _)| binding != self.binding())
     }
 
     /// Lets the client refuse the cursor of another watch before any partition is read.

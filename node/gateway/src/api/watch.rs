@@ -25,6 +25,7 @@ use super::{BucketPath, header};
 use crate::forms::{Contents, Encoding};
 use crate::problem::Problem;
 use crate::state::{Gateway, Shared};
+use ring::QBits;
 use starling::{Changes, Event, Kind, Watch};
 use views::bytes::{JsonBytes, hex};
 
@@ -204,8 +205,10 @@ pub(super) async fn save_checkpoint(
         let partition = cursor
             .split_once(':')
             .and_then(|(number, _)| number.parse::<u32>().ok());
+        // After a restore, a reset may name a partition that only the old cluster had.
+        let is_reset = cursor.ends_with(':');
         Some((
-            partition.filter(|&partition| partition < partitions)?,
+            partition.filter(|&partition| partition < partitions || is_reset)?,
             cursor,
         ))
     });
@@ -215,6 +218,10 @@ pub(super) async fn save_checkpoint(
         last.ok_or_else(|| Problem::bad_request("expected the cursor of a `position` event"))?
     {
         let register = bucket.register((&path.name, partition.to_string()));
+        if partition >= partitions {
+            register.delete().await?;
+            continue;
+        }
         // With the context, it overwrites the last one whatever the clocks of the nodes say.
         register
             .set(cursor)
@@ -262,7 +269,7 @@ impl WatchOptions {
             }
             (None, None, None, None, Some(checkpoint)) if last_id.is_none() => bucket
                 .watch()
-                .resume(saved(gateway, name, checkpoint).await?),
+                .resume_or_reset(saved(gateway, name, checkpoint).await?),
             (None, None, None, None, None) if last_id.is_none() => {
                 bucket.watch().keep(Duration::from_secs(600))
             }
@@ -289,12 +296,13 @@ async fn saved(gateway: &Gateway, watched: &str, checkpoint: &str) -> Result<Vec
         .client
         .bucket(bucket)
         .scan_states(name, Kind::Register);
-    let registers = registers
-        .limit(gateway.client.topology().partitions() as usize)
-        .collect()
-        .await?;
+    // The cluster of a restored checkpoint may have had more partitions than this one.
+    let most = QBits::MAX.partition_count() as usize;
+    let registers = registers.limit(most).collect().await?;
     let cursors = registers
         .into_iter()
+        // A Rust program keeps a note beside its cursors.
+        .filter(|register| register.key.sort.iter().all(u8::is_ascii_digit))
         .filter_map(|register| match register.read.into_value() {
             starling::State::Register(Some(cursor)) => {
                 Some(String::from_utf8_lossy(&cursor).into_owned())
