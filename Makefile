@@ -158,7 +158,7 @@ items: setup ## Shows that the client still has the public items of earlier rele
 build: setup
 	$(call step,build of the tests,deploy/test_binaries.sh build)
 
-units: pure-tests other-tests doctests ## Every test: laws, models, simulation, real processes.
+units: pure-tests other-tests doctests ## The tests of `make test`: laws, models, simulation, real processes.
 
 unit: setup ## The unit tests of one crate: CRATE=protocol, and ONLY=part of their names.
 	$(call step,unit tests,cargo test --locked --package starling-$(CRATE) --lib --all-features \
