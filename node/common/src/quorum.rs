@@ -133,6 +133,7 @@ impl LiveOwners {
     }
 
     /// Returns whether reads need owners in other regions.
+    #[inline]
     pub fn spans_regions(&self) -> bool {
         self.others.iter().any(|(id, _)| *id == self.read.0)
     }
@@ -150,6 +151,7 @@ impl LiveOwners {
     /// That is the number in the group where the fewest count. If it requires a majority of the
     /// owners that reads ask, it requires a majority in each group. The groups have different sizes
     /// if the bucket has more replicas than a region has nodes.
+    #[inline]
     pub fn count(&self, quorum: Quorum, counts: impl Fn(NodeId) -> bool) -> u8 {
         let (Quorum::Read(required) | Quorum::Write(required)) = quorum;
         let in_group = |(list, needed): (&PreferenceList, usize)| {
@@ -189,11 +191,13 @@ impl LiveOwners {
     }
 
     /// Returns whether an owner can help to reach a quorum.
+    #[inline]
     pub fn counts_towards(&self, owner: NodeId, quorum: Quorum) -> bool {
         self.needs(quorum).any(|(list, _)| list.contains(owner))
     }
 
     /// Returns the groups that a quorum concerns, and how many owners it needs of each.
+    #[inline]
     fn needs(&self, quorum: Quorum) -> impl Iterator<Item = (&PreferenceList, usize)> {
         let (Quorum::Read(required) | Quorum::Write(required)) = quorum;
         let required = usize::from(required);
@@ -214,6 +218,7 @@ impl LiveOwners {
         })
     }
 
+    #[inline]
     fn counted(&self) -> impl Iterator<Item = &Group> {
         std::iter::once(&self.read).chain(&self.others)
     }

@@ -18,12 +18,14 @@ impl Time {
     }
 
     /// The instant `later` after this one.
+    #[inline]
     #[must_use]
     pub fn after(self, later: Duration) -> Self {
         Self(self.0.saturating_add(later))
     }
 
     /// How long this instant lies after `earlier`; zero if it does not.
+    #[inline]
     #[must_use]
     pub fn since(self, earlier: Self) -> Duration {
         self.0.saturating_sub(earlier.0)
