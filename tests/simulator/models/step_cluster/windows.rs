@@ -352,6 +352,27 @@ fn a_deleted_key_without_an_end_leaves_no_row() {
 }
 
 #[test]
+fn a_window_that_is_used_again_while_it_waits_for_its_removal_keeps_its_end() {
+    assert_catches(Mutant::RowRemovedBeforeVersions, || {
+        let mut owners = Owners::new();
+        // The window of another key waits for the missing owner, and all later ones behind it.
+        owners.cut(2);
+        let other = owners.command("other", Some(add("x")), After(1_000));
+        owners.send(0, other);
+        owners.cluster.advance(30);
+        owners.add(0, "x", Expiry::Never);
+        owners.delete(0);
+        owners.cluster.advance(30);
+        owners.add(0, "y", Expiry::Never);
+        owners.expire(0, After(1_000));
+        owners.cluster.advance(4);
+        owners.heal();
+        owners.cluster.advance(90);
+        owners.stored_rows() == [0; 3]
+    });
+}
+
+#[test]
 fn a_rate_limit_counts_from_zero_and_stays_small_while_an_owner_is_down() {
     for down in [0, 2] {
         let mut owners = Owners::new();

@@ -54,7 +54,10 @@ pub(super) struct WindowQueue {
 enum Step {
     /// To remove its versions, from this row on.
     RemoveVersions(Vec<u8>),
+    /// To remove its row, now that its versions are gone.
     RemoveRow,
+    /// To remove its row, if it still has neither an end nor versions.
+    RemoveUnused,
     /// To write its row with the end that a version has noted.
     WriteRow(End),
 }

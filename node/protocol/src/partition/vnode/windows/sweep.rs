@@ -72,7 +72,9 @@ impl WindowSweeper<'_> {
         };
         let passed_ms = self.queue().passed_ms;
         Ok(match self.state.turn_ms(key, end) {
-            None => !self.has_versions(key, stage)? && self.queue().enqueue(key, Step::RemoveRow),
+            None => {
+                !self.has_versions(key, stage)? && self.queue().enqueue(key, Step::RemoveUnused)
+            }
             Some(at_ms) if at_ms <= passed_ms && end.is_closed() => {
                 self.queue().enqueue(key, Step::RemoveVersions(Vec::new()))
             }
@@ -191,17 +193,25 @@ impl WindowSweeper<'_> {
                     Removal::Blocked => {}
                 }
             }
-            (Step::RemoveRow, Some(end)) => {
-                if end.is_closed()
-                    || (end.time_ms().is_none() && !self.has_versions(&key, stage)?)
-                {
-                    self.remove(&key, row.versions().keys().copied().collect(), swept, stage)?;
-                }
+            (Step::RemoveRow, Some(end)) if end.is_closed() => {
+                self.remove(&key, row.versions().keys().copied().collect(), swept, stage)?;
+            }
+            // It was used again while it waited. Without the row its versions would come back.
+            (Step::RemoveUnused, Some(end)) if end.is_closed() => {
+                mutant!(RowRemovedBeforeVersions => {
+                    return self.take_step(key, Step::RemoveRow, swept, stage)
+                });
+                self.queue().enqueue(&key, Step::RemoveVersions(Vec::new()));
+            }
+            (Step::RemoveUnused, Some(end))
+                if end.time_ms().is_none() && !self.has_versions(&key, stage)? =>
+            {
+                self.remove(&key, row.versions().keys().copied().collect(), swept, stage)?;
             }
             (Step::WriteRow(end), None) if self.has_versions(&key, stage)? => {
                 self.write_end(&key, end, swept, stage)?;
             }
-            (Step::RemoveVersions(_) | Step::RemoveRow | Step::WriteRow(_), _) => {}
+            _ => {}
         }
         Ok(())
     }
