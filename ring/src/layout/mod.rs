@@ -340,6 +340,15 @@ impl LayoutContent {
             is_step: self.is_step,
         };
         layout.id.digest = layout.digest();
+        debug_assert!(
+            (0..layout.q_bits.partition_count()).all(|partition| {
+                let owners = layout.entries(layout.n, PartitionId(partition));
+                let owners: Vec<u16> = owners.collect();
+                !owners.is_empty()
+                    && (1..owners.len()).all(|at| !owners[..at].contains(&owners[at]))
+            }),
+            "every partition has owners, and none of them twice"
+        );
         Ok(layout)
     }
 }

@@ -78,6 +78,12 @@ impl Voter {
         let is_next = decided.checked_add(1) == Some(ballot.number);
         mutant!(PromiseBroken => return is_next);
         mutant!(VotedOnDecided => return ballot >= self.promised);
+        debug_assert!(
+            self.accepted
+                .iter()
+                .all(|motion| motion.ballot <= self.promised),
+            "only what was promised is accepted, and promises only grow"
+        );
         is_next && ballot >= self.promised
     }
 
