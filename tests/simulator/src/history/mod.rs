@@ -1,6 +1,7 @@
 //! What clients were told about strong keys and leases, and whether that can be explained.
 //!
 //! - The operations on each key are linearizable, and its versions only grow (`search`).
+//! - A value with a time to live may vanish, but not before that time has passed.
 //! - All answers to the attempts of one write are equal.
 //! - No two clients rely on a lease at the same time, and its fencing tokens only grow.
 
@@ -20,6 +21,7 @@ pub struct History {
     operations: Vec<Operation>,
     /// Counts calls and answers, in the order of true time.
     steps: u64,
+    now: Duration,
     /// When each client relied on a lease.
     tenures: BTreeMap<Holder, Range<Duration>>,
 }
@@ -33,6 +35,8 @@ struct Operation {
     key: usize,
     action: StrongAction,
     called: u64,
+    /// The true times of the call and of the answer.
+    during: Range<Duration>,
     /// The first answer, and when it came.
     answer: Option<(StrongResponse, u64)>,
     /// The client was told that it has no effect.
@@ -40,6 +44,11 @@ struct Operation {
 }
 
 impl History {
+    /// Sets the true time of the next calls and answers.
+    pub fn set_time(&mut self, now: Duration) {
+        self.now = now;
+    }
+
     /// Records the first attempt of a read or a write. Returns its number.
     pub fn call(&mut self, key: usize, action: StrongAction) -> usize {
         self.steps += 1;
@@ -47,6 +56,7 @@ impl History {
             key,
             action,
             called: self.steps,
+            during: self.now..Duration::MAX,
             answer: None,
             is_withdrawn: false,
         });
@@ -62,7 +72,8 @@ impl History {
         if let StrongResponse::Written { is_repeated, .. } = &mut response {
             *is_repeated = false;
         }
-        let answer = &mut self.operations[operation].answer;
+        let Operation { answer, during, .. } = &mut self.operations[operation];
+        during.end = during.end.min(self.now);
         match answer.get_or_insert_with(|| (response.clone(), self.steps)) {
             (first, _) if *first == response => Ok(()),
             (first, _) => Err(format!(

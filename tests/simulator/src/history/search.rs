@@ -3,6 +3,7 @@
 //! The method is that of Wing and Gong (1993), with the memo of Lowe (2017).
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::Operation;
 use wire::{StrongAction, StrongResponse};
@@ -14,6 +15,8 @@ struct Register<'a> {
     version: u64,
     /// The greatest version that an answer has shown.
     greatest: u64,
+    /// The earliest time at which the value may expire.
+    expires: Option<Duration>,
 }
 
 /// The version of a value that no answer has shown yet.
@@ -43,7 +46,9 @@ pub(super) fn linearize(operations: &[&Operation]) -> Result<(), String> {
             .iter()
             .take_while(|&&index| operations[index].called < first.0)
         {
-            if let Some(after) = register.after(operations[next]) {
+            let before = [Some(register), register.expired(operations[next])];
+            let before = before.into_iter().flatten();
+            for after in before.filter_map(|before| before.after(operations[next])) {
                 let rest: Vec<usize> = left
                     .iter()
                     .copied()
@@ -63,23 +68,41 @@ pub(super) fn linearize(operations: &[&Operation]) -> Result<(), String> {
 }
 
 impl<'a> Register<'a> {
+    /// Returns the key without its value, if that may have expired before an operation ended.
+    fn expired(self, operation: &Operation) -> Option<Self> {
+        let expired = Self {
+            greatest: self.greatest,
+            ..Self::default()
+        };
+        (self.expires? <= operation.during.end).then_some(expired)
+    }
+
     /// Returns the key after an operation; `None` if the answer does not fit.
     fn after(self, operation: &'a Operation) -> Option<Self> {
         let answer = operation.answer.as_ref().map(|(answer, _)| answer);
         let StrongAction::Write {
-            value, condition, ..
+            value,
+            condition,
+            ttl_ms,
         } = &operation.action
         else {
-            let Some(StrongResponse::Entry { value, version, .. }) = answer else {
+            let Some(StrongResponse::Entry {
+                value,
+                version,
+                ttl_ms,
+            }) = answer
+            else {
                 return None;
             };
-            let is_equal = value.as_ref().map(|value| &value[..]) == self.value;
+            let is_equal = value.as_ref().map(|value| &value[..]) == self.value
+                && ttl_ms.is_some() == self.expires.is_some();
             return self.shown(*version).filter(|_| is_equal);
         };
         let holds = condition.holds_for(self.version);
         let written = Self {
             value: value.as_ref().map(|value| &value[..]),
             version: value.as_ref().map_or(0, |_| UNSEEN),
+            expires: ttl_ms.map(|ms| operation.during.start + Duration::from_millis(ms.into())),
             ..self
         };
         match answer {

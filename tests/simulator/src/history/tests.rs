@@ -1,5 +1,7 @@
 //! Small histories that the search must accept or reject.
 
+use std::time::Duration;
+
 use super::History;
 use wire::{Precondition, StrongAction, StrongResponse};
 
@@ -73,6 +75,29 @@ fn concurrent_writes_take_effect_in_the_order_of_their_versions() {
         written(&mut history, one, 6);
         written(&mut history, other, 5);
         read(&mut history, last.0, last.1);
+        assert_eq!(history.check_keys().is_ok(), is_linearizable);
+    }
+}
+
+#[test]
+fn a_value_expires_no_earlier_than_its_time_to_live() {
+    for (read_ms, is_linearizable) in [(999, false), (1_000, true)] {
+        let mut history = History::default();
+        let write = StrongAction::Write {
+            value: Some(vec![1].into()),
+            condition: Precondition::None,
+            ttl_ms: Some(1_000),
+        };
+        let write = history.call(0, write);
+        written(&mut history, write, 5);
+        history.set_time(Duration::from_millis(read_ms));
+        let get = history.call(0, StrongAction::Get);
+        let nothing = StrongResponse::Entry {
+            value: None,
+            version: 0,
+            ttl_ms: None,
+        };
+        assert_eq!(history.answer(get, nothing), Ok(()));
         assert_eq!(history.check_keys().is_ok(), is_linearizable);
     }
 }

@@ -2,6 +2,7 @@
 //! [`History`](crate::history::History) of the ledger judges what they are told.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::features::Feature;
 use super::queue::{Instant, MS, SECOND};
@@ -63,6 +64,7 @@ impl Simulation {
 
     /// Sends the next attempt of a client to any node.
     pub(crate) fn wake_strong_client(&mut self, client: usize) {
+        self.set_time_of_history();
         let node = self.random.usize(..self.nodes.len());
         let task = self.strong.tasks[client].take();
         let Some(task) = task.or_else(|| self.next_strong_task(node)) else {
@@ -141,10 +143,11 @@ impl Simulation {
             7 => (None, known),
             _ => (None, Precondition::None),
         };
+        let expires = value.is_some() && self.chance(0.3);
         StrongAction::Write {
             value,
             condition,
-            ttl_ms: None,
+            ttl_ms: expires.then(|| self.random.u32(50..3_000)),
         }
     }
 
@@ -185,7 +188,21 @@ impl Simulation {
         }
     }
 
+    fn set_time_of_history(&mut self) {
+        let now = Duration::from_micros(self.queue.now());
+        self.ledger.history.set_time(now);
+    }
+
     fn learn_strong(&mut self, task: &Task, response: StrongResponse) {
+        self.set_time_of_history();
+        if let StrongResponse::Entry {
+            ttl_ms: Some(_), ..
+        } = response
+        {
+            self.coverage.count("a strong key that expires was read");
+            // The last read of a key comes after its expiry.
+            self.strong.unread.push(task.key);
+        }
         if let StrongResponse::Entry { version, .. } | StrongResponse::Written { version, .. } =
             response
             && version > 0
