@@ -53,6 +53,10 @@ pub enum Feature {
     SizeLimits,
     /// Reports of finished operations, and records that only the event log holds.
     FinishedOperations,
+    /// Events and records that keep the number which an increment has returned.
+    IncrementResults,
+    /// Cursors of watches that say whether their copy has siblings.
+    SiblingsInCursors,
 }
 
 impl Gate {
@@ -89,6 +93,7 @@ impl Gate {
             | Feature::KeyExpiry
             | Feature::SizeLimits
             | Feature::FinishedOperations => 4,
+            Feature::IncrementResults | Feature::SiblingsInCursors => 5,
         };
         self.format >= since
     }

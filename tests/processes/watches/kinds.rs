@@ -6,8 +6,8 @@ use anyhow::ensure;
 
 use super::{catch_up, next, start};
 use starling::wire::Mutation;
-use starling::{Bucket, ErrorKind, Event, Key, Kind, Mirror, Watch};
-use starling_tests::cluster::until;
+use starling::{Bucket, ErrorKind, Event, Key, Kind, Mirror, State, Watch};
+use starling_tests::cluster::{PATIENCE, until};
 
 /// Waits until a mirror shows what a read does.
 async fn is_mirrored(mirror: &Mirror, bucket: &Bucket, kind: Kind) -> anyhow::Result<()> {
@@ -55,6 +55,28 @@ async fn every_kind_arrives_and_is_removed() -> anyhow::Result<()> {
             bucket.delete("k").await?;
             until(name, async || mirror.keys().ok()?.is_empty().then_some(())).await?;
         }
+    }
+    cluster.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_mirror_follows_when_its_bucket_hides_siblings_and_shows_them_again() -> anyhow::Result<()>
+{
+    let (cluster, client) = start().await?;
+    client.create_bucket("notes").await?;
+    let notes = client.bucket("notes");
+    for value in ["a", "b"] {
+        notes.put("k", value).w(3).timeout(PATIENCE).await?;
+    }
+    let mirror = notes.mirror().await?;
+    for (siblings, count) in [("latest --accept-data-loss", 1), ("64", 2)] {
+        let line = format!("bucket set notes --siblings {siblings}");
+        cluster.run_line(&line).await?.expect(0, &[])?;
+        until(&line, async || match mirror.get("k").ok()?? {
+            State::Value(values) if values.len() == count => Some(()),
+            _ => None,
+        })
+        .await?;
     }
     cluster.finish()
 }

@@ -45,6 +45,7 @@ impl ClientApi {
             name: bucket.id,
             bucket: bucket.storage_id(),
             scope: xxh3_64(&rmp_serde::to_vec(&watch.scope).unwrap_or_default()),
+            tells_siblings: cluster.gate.has(Feature::SiblingsInCursors),
             is_strong: bucket.is_strong(),
             query: StateQuery::new(bucket.kind, bucket.siblings, now),
         };
@@ -118,7 +119,7 @@ impl ClientApi {
             return Ok(Err(WatchResponse::Gap));
         };
         let cursor = Cursor::decode(&opened).ok();
-        let Some(cursor) = cursor.filter(|cursor| cursor.scope == watched.scope) else {
+        let Some(cursor) = cursor.filter(|cursor| cursor.is_of(watched)) else {
             return Err(failure::bad_request(
                 &"the cursor belongs to another watch or partition; the watch has ended: start \
                   without it",
@@ -127,6 +128,9 @@ impl ClientApi {
         let generation = |id: BucketId| id.0.wrapping_sub(watched.name.0);
         if generation(cursor.bucket) < generation(watched.bucket) {
             return Ok(Err(WatchResponse::Emptied));
+        }
+        if cursor.has_other_siblings(watched) {
+            return Ok(Err(WatchResponse::Gap));
         }
         let shown = self
             .expand(vnode, &cursor.shown)
@@ -157,7 +161,7 @@ impl ClientApi {
             }
         };
         let tokens = &self.cluster()?.tokens;
-        let cursor = Cursor::of(watched.bucket, watched.scope, &page.position).encode();
+        let cursor = Cursor::of_watch(watched, &page.position).encode();
         let cursor = tokens.seal_cursor(watched.name, &cursor);
         let cursor = cursor.ok_or_else(|| failure::unshowable("a cursor cannot be encrypted"))?;
         Ok(Response::Watch(WatchResponse::Page(WatchPage {

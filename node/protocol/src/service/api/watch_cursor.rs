@@ -5,13 +5,18 @@
 //!   u8 0xF1 | u64 bucket's generation | u64 hash of the scope | u8 has an archive | shown | unseen
 //!   | the bounds of the snapshot, if one is under way
 //! ```
+//!
+//! What a bucket shows of concurrent values can be changed without any event. So the hash of the
+//! scope is raised by 1 if the watcher was shown siblings, and by 2 if it was shown the latest.
 
+use super::accepted::Watched;
 use super::token::SealedDots;
 use crate::base::keys::Bounds;
 use crate::base::messages::Position;
 use crdt::codec::{DecodeError, Decoder, Encoder};
 use crdt::dots::DotSet;
 use ring::BucketId;
+use wire::Siblings;
 
 /// A [`Position`], and the watch that it belongs to.
 pub(super) struct Cursor {
@@ -23,6 +28,19 @@ pub(super) struct Cursor {
 }
 
 impl Cursor {
+    pub(super) fn of_watch(watched: Watched, position: &Position) -> Self {
+        let siblings = if watched.tells_siblings {
+            siblings_of(watched)
+        } else {
+            0
+        };
+        Self::of(
+            watched.bucket,
+            watched.scope.wrapping_add(siblings),
+            position,
+        )
+    }
+
     pub(super) fn of(bucket: BucketId, scope: u64, position: &Position) -> Self {
         Self {
             bucket,
@@ -31,6 +49,16 @@ impl Cursor {
             unseen: position.unseen.clone(),
             scan: position.scan.clone(),
         }
+    }
+
+    /// Does it belong to a watch of these keys?
+    pub(super) fn is_of(&self, watched: Watched) -> bool {
+        self.scope.wrapping_sub(watched.scope) <= 2
+    }
+
+    /// Was its watcher shown concurrent values in another way than reads show them now?
+    pub(super) fn has_other_siblings(&self, watched: Watched) -> bool {
+        ![0, siblings_of(watched)].contains(&self.scope.wrapping_sub(watched.scope))
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
@@ -63,6 +91,13 @@ impl Cursor {
             cursor.scan = Some((from, decoder.bytes("snapshot")?.to_vec()));
         }
         decoder.finish().map(|()| cursor)
+    }
+}
+
+fn siblings_of(watched: Watched) -> u64 {
+    match watched.query.siblings {
+        Siblings::Keep(_) => 1,
+        Siblings::Latest => 2,
     }
 }
 
